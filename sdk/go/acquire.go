@@ -22,11 +22,6 @@ func (c *Client) acquire(caller context.Context, spec claimSpec, o lockOptions) 
 	}
 	ctx, cancel := c.waitContext(caller, o.limit)
 	defer cancel()
-	if spec.prepare != nil {
-		if err := spec.prepare(ctx); err != nil {
-			return nil, err
-		}
-	}
 	if len(spec.exclusive) == 0 {
 		// Callers can hold this together. So only waiters queue, and each gets its last try.
 		if leave, err := c.gates.enter(ctx, spec.resource, o.limit); err == nil {
@@ -43,7 +38,10 @@ func (c *Client) acquire(caller context.Context, spec claimSpec, o lockOptions) 
 		}
 		go claim.release(caller)
 		sleep(ctx, releaseWait, claim.released)
-		if !errors.Is(err, ErrLost) {
+		if spec.create != nil && problemIn(err).Code == "semaphore-not-found" {
+			err = spec.create(ctx)
+		}
+		if err != nil && !errors.Is(err, ErrLost) {
 			return nil, err
 		}
 	}

@@ -19,8 +19,8 @@ type claimSpec struct {
 	// exclusive lists, in sorted order, the locks or the election that only this caller may hold.
 	// It is empty for semaphores and read-write locks.
 	exclusive []resource
-	// prepare runs first, within the deadline of the call.
-	prepare func(context.Context) error
+	// create makes a semaphore that does not exist, within the deadline of the call.
+	create func(context.Context) error
 }
 
 func (s claimSpec) isElection() bool { return s.resource.kind == "elections" }

@@ -157,7 +157,7 @@ func (h *held) OnReleaseRequest(callback func(reason string)) {
 func (h *held) Fence() string {
 	var items []string
 	for _, r := range h.grant.exclusive {
-		item := fmt.Sprintf("%s;ns=%q;token=%d", headerString(r.name), h.grant.namespace, h.Token())
+		item := fmt.Sprintf("%%%q;ns=%q;token=%d", escape(r.name), h.grant.namespace, h.Token())
 		if h.grant.isElection() {
 			item += `;kind="election"`
 		}

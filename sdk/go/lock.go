@@ -5,9 +5,9 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"net/http"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 )
 
@@ -94,7 +94,8 @@ type RWLock struct {
 // RWLock returns the read-write lock of this name.
 func (c *Client) RWLock(name string) *RWLock { return &RWLock{c, resource{"rw-locks", name}} }
 
-// Read is like [Client.Lock], but shares the lock with other readers.
+// Read is like [Client.Lock], but shares the lock with other readers. With a context from
+// [Held.Context], a reader gets it again at once.
 func (l *RWLock) Read(ctx context.Context, options ...LockOption) (Held, error) {
 	spec := claimSpec{resource: l.resource, body: object{"mode": "shared"}}
 	return l.client.acquire(ctx, spec, newLockOptions(options))
@@ -111,29 +112,25 @@ type Semaphore struct {
 	client   *Client
 	resource resource
 	limit    int
-	isStored atomic.Bool
 }
 
-// Semaphore returns the semaphore of this name. Its first use sets the limit for all clients.
+// Semaphore returns the semaphore of this name. The limit applies only if it does not exist yet.
 func (c *Client) Semaphore(name string, limit int) *Semaphore {
 	return &Semaphore{client: c, resource: resource{"semaphores", name}, limit: limit}
 }
 
 // Acquire is like [Client.Lock] for a number of permits, from 1 to the limit.
 func (s *Semaphore) Acquire(ctx context.Context, permits int, options ...LockOption) (Held, error) {
-	spec := claimSpec{resource: s.resource, body: object{"permits": permits}, prepare: s.storeLimit}
-	held, err := s.client.acquire(ctx, spec, newLockOptions(options))
-	if problemIn(err).Code == "semaphore-not-found" {
-		s.isStored.Store(false) // Someone has deleted it. The next call creates it again.
-	}
-	return held, err
+	spec := claimSpec{resource: s.resource, body: object{"permits": permits}, create: s.create}
+	return s.client.acquire(ctx, spec, newLockOptions(options))
 }
 
-func (s *Semaphore) storeLimit(ctx context.Context) error {
-	if s.isStored.Load() {
+func (s *Semaphore) create(ctx context.Context) error {
+	r := s.resource.request("PUT", "", object{"limit": s.limit})
+	r.header = http.Header{"If-None-Match": {"*"}}
+	err := s.client.transport.fetch(ctx, r, nil)
+	if problemIn(err).Code == "version-conflict" {
 		return nil
 	}
-	err := s.client.transport.fetch(ctx, s.resource.request("PUT", "", object{"limit": s.limit}), nil)
-	s.isStored.Store(err == nil)
 	return err
 }

@@ -63,8 +63,3 @@ func decodeBytes(text, encoding string) ([]byte, error) {
 	}
 	return []byte(text), nil
 }
-
-var quoteEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
-
-// headerString quotes text for a header such as If-Lock.
-func headerString(text string) string { return `"` + quoteEscaper.Replace(text) + `"` }

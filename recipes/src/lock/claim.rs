@@ -12,6 +12,8 @@
 //!   wait queue, and so in the order of the grants.
 //! - A refused claim writes nothing, not even the session that would have been opened with it.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use model::{KeyValue, LeaseId, Revision, wire};
 use serde_json::Value;
@@ -93,7 +95,7 @@ pub struct Claimed {
     pub value: Bytes,
     /// Whether it holds.
     pub status: ClaimStatus,
-    /// The first claim of the wait queue in which it waits.
+    /// The first holder of the wait queue in which it waits.
     pub holder: Option<KeyValue>,
 }
 
@@ -109,12 +111,12 @@ pub enum ClaimOutcome {
     },
     /// The claim would not hold at once, and the claimant does not wait. Nothing was written.
     Busy {
-        /// The first claim of the wait queue.
+        /// The first holder of the wait queue.
         holder: Option<KeyValue>,
     },
     /// The queue has reached the claimant's limit. Nothing was written.
     WaitQueueFull {
-        /// The first claim of the wait queue.
+        /// The first holder of the wait queue.
         holder: Option<KeyValue>,
     },
     /// The session does not exist: it expired, was closed, or was never opened. Nothing was
@@ -234,15 +236,12 @@ impl Claim {
                 ClaimOutcome::SessionExpired
             });
         }
-        let other_permits = self.permits().is_some() && known.permits != self.permits();
-        // A writer that has let readers in keeps its key, but is no longer alone.
-        let other_mode = known.keys != self.keys() || known.shared.is_some();
-        if other_permits || (self.record.is_some() && other_mode) {
+        let Some(targets) = self.targets_in(&known) else {
             return Ok(ClaimOutcome::OtherClaim);
-        }
+        };
         ledger.permit_participation(&record.key)?;
         let mut claim = None;
-        for target in &self.targets {
+        for target in targets.iter() {
             let Some(kv) = ledger
                 .get(&target.key(lease))?
                 .filter(|kv| kv.lease == record.lease)
@@ -273,7 +272,7 @@ impl Claim {
         if !is_same || record.version == 1 {
             ledger.put(record.key, value.clone(), record.lease)?;
         }
-        let key = self.targets[0].key(lease);
+        let key = targets[0].key(lease);
         Ok(ClaimOutcome::Claimed {
             claim: Claimed {
                 key,
@@ -285,6 +284,23 @@ impl Claim {
             },
             is_new: false,
         })
+    }
+
+    /// The targets of the existing claim, if it is the one that this command requests.
+    fn targets_in(&self, known: &ClaimRecord) -> Option<Cow<'_, [ClaimTarget]>> {
+        let targets = match (&self.targets[..], &known.shared) {
+            // A writer that has let readers in is a reader, but keeps its key.
+            ([ClaimTarget::Reader { prefix }], Some(_)) => {
+                let prefix = prefix.clone();
+                Cow::from(vec![ClaimTarget::Writer { prefix }])
+            }
+            ([ClaimTarget::Writer { .. }], Some(_)) => return None,
+            (targets, _) => Cow::from(targets),
+        };
+        let same_permits = self.permits().is_none() || known.permits == self.permits();
+        let same_keys =
+            self.record.is_none() || known.keys == keys_of(&targets, self.session.lease());
+        (same_permits && same_keys).then_some(targets)
     }
 
     /// Creates a claim, if session and wait queues allow.
@@ -373,20 +389,12 @@ impl Claim {
         }
         let value = ClaimRecord {
             holds,
-            keys: self.keys(),
+            keys: keys_of(&self.targets, lease),
             ..shown
         }
         .write();
         ledger.put(record.clone(), value.clone(), lease)?;
         Ok(value)
-    }
-
-    fn keys(&self) -> Vec<String> {
-        let lease = self.session.lease();
-        self.targets
-            .iter()
-            .map(|target| String::from_utf8_lossy(&target.key(lease)).into_owned())
-            .collect()
     }
 
     /// The requested permits of a claim on one semaphore.
@@ -400,6 +408,13 @@ impl Claim {
     fn hold(&self) -> &str {
         std::str::from_utf8(&self.hold).unwrap_or_default()
     }
+}
+
+fn keys_of(targets: &[ClaimTarget], lease: LeaseId) -> Vec<String> {
+    targets
+        .iter()
+        .map(|target| String::from_utf8_lossy(&target.key(lease)).into_owned())
+        .collect()
 }
 
 /// The kind of resource that has such targets.
@@ -448,13 +463,13 @@ fn exceeds<L: Ledger>(
     })
 }
 
-/// The first key in the wait queue of a target.
+/// The first holder in the wait queue of a target.
 pub(crate) fn first_of<L: Ledger>(
     target: &ClaimTarget,
     ledger: &mut L,
 ) -> Result<Option<KeyValue>, L::Fault> {
-    match ledger.contenders(target.wait_queue())?.head().cloned() {
-        Some(head) => ledger.get(&head.key),
+    match target.first_holder(ledger)? {
+        Some(key) => ledger.get(&key),
         None => Ok(None),
     }
 }

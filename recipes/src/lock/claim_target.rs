@@ -258,6 +258,23 @@ impl ClaimTarget {
         }
     }
 
+    /// The key of the first position, if it holds. In a semaphore it can wait, because the limit
+    /// can fall below its permits.
+    ///
+    /// # Errors
+    ///
+    /// The read failed or was refused. Stop, and return the error unchanged.
+    pub fn first_holder<L: Contenders>(
+        &self,
+        wait_queues: &mut L,
+    ) -> Result<Option<Bytes>, L::Fault> {
+        if matches!(self, Self::Permits { .. }) && self.claim_counts(wait_queues)?.holders == 0 {
+            return Ok(None);
+        }
+        let head = wait_queues.wait_queue(self.wait_queue())?.head();
+        Ok(head.map(|head| head.key.clone()))
+    }
+
     pub(crate) fn check(&self, lease: LeaseId) -> Result<(), Invalid> {
         if self.wait_queue().is_empty() {
             return Err(Invalid::EmptyPrefix);

@@ -32,9 +32,16 @@ pub struct SetLimit {
     pub key: Bytes,
     /// Number of permits. With zero, no claim is granted.
     pub limit: u32,
+    /// Whether an existing limit stays.
+    pub if_absent: bool,
 }
 
-wire!(SetLimit { prefix, key, limit });
+wire!(SetLimit {
+    prefix,
+    key,
+    limit,
+    if_absent
+});
 
 /// Outcome of [`SetLimit`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,7 +92,7 @@ impl SetLimit {
             .get(&self.key)?
             .map(|kv| SemaphoreLimit::read(&kv.value));
         let previous = known.map(|known| known.limit);
-        if previous != Some(self.limit) {
+        if previous.is_none_or(|previous| !self.if_absent && previous != self.limit) {
             let wait_queue = ledger.contenders(&self.prefix)?;
             let holders = known.unwrap_or_default().holders(wait_queue);
             let last = holders

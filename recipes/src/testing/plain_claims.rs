@@ -17,35 +17,10 @@ use crate::testing::MemoryLedger;
 
 /// Does the same as [`Claim`], for claims with one hold and without a description.
 pub fn claim(store: &mut MemoryLedger, claim: &Claim) -> ClaimOutcome {
-    let lease = claim.session.lease();
-    let keys: Vec<Bytes> = claim
-        .targets
-        .iter()
-        .map(|target| target.key(lease))
-        .collect();
+    let keys = keys_of(claim);
     let record_key = claim.record.clone().unwrap_or_else(|| keys[0].clone());
     if let Some(record) = read(store, &record_key) {
-        let known = ClaimRecord::read(&record.value);
-        let listed = known
-            .keys
-            .iter()
-            .map(|key| Bytes::from(key.clone()))
-            .eq(keys.iter().cloned());
-        if (claim.record.is_some() && (!listed || known.shared.is_some()))
-            || permits_of(claim).is_some_and(|permits| known.permits != Some(permits))
-        {
-            return ClaimOutcome::OtherClaim;
-        }
-        if keys
-            .iter()
-            .any(|key| read(store, key).is_none_or(|kv| kv.lease != record.lease))
-        {
-            return ClaimOutcome::Broken;
-        }
-        if record.version == 1 {
-            store.put_all([(record_key.clone(), record.value.clone(), record.lease)]);
-        }
-        return state(store, claim, &record_key, false);
+        return repeat(store, claim.clone(), &record);
     }
     match &claim.session {
         Session::Existing(lease) if store.lease_ttl(*lease).is_none() => {
@@ -97,6 +72,38 @@ pub fn claim(store: &mut MemoryLedger, claim: &Claim) -> ClaimOutcome {
         return refusal;
     }
     made
+}
+
+/// The outcome for a session that has a claim with this record.
+fn repeat(store: &mut MemoryLedger, mut claim: Claim, record: &KeyValue) -> ClaimOutcome {
+    let known = ClaimRecord::read(&record.value);
+    if known.shared.is_some() {
+        let ClaimTarget::Reader { prefix } = claim.targets[0].clone() else {
+            return ClaimOutcome::OtherClaim;
+        };
+        claim.targets = vec![ClaimTarget::Writer { prefix }];
+    }
+    let keys = keys_of(&claim);
+    let listed = known
+        .keys
+        .iter()
+        .map(|key| Bytes::from(key.clone()))
+        .eq(keys.iter().cloned());
+    if (claim.record.is_some() && !listed)
+        || permits_of(&claim).is_some_and(|permits| known.permits != Some(permits))
+    {
+        return ClaimOutcome::OtherClaim;
+    }
+    if keys
+        .iter()
+        .any(|key| read(store, key).is_none_or(|kv| kv.lease != record.lease))
+    {
+        return ClaimOutcome::Broken;
+    }
+    if record.version == 1 {
+        store.put_all([(record.key.clone(), record.value.clone(), record.lease)]);
+    }
+    state(store, &claim, &record.key, false)
 }
 
 /// Does the same as [`GiveUp`], except for single holds.
@@ -225,6 +232,15 @@ fn longest(store: &MemoryLedger, claim: &Claim) -> usize {
     waiting.max().unwrap_or(0)
 }
 
+fn keys_of(claim: &Claim) -> Vec<Bytes> {
+    let lease = claim.session.lease();
+    claim
+        .targets
+        .iter()
+        .map(|target| target.key(lease))
+        .collect()
+}
+
 fn permits_of(claim: &Claim) -> Option<u32> {
     match &claim.targets[..] {
         [ClaimTarget::Permits { permits, .. }] => Some(*permits),
@@ -275,10 +291,7 @@ fn state(store: &MemoryLedger, claim: &Claim, record_key: &Bytes, is_new: bool) 
             .filter(|kv| kv.create_revision < own.create_revision)
             .count();
         if worst.0.is_none_or(|known| ahead > known) {
-            worst = (
-                Some(ahead),
-                read_all_sorted(store, target).into_iter().next(),
-            );
+            worst = (Some(ahead), holders(store, target).into_iter().next());
         }
     }
     let (status, holder) = match worst {
@@ -298,10 +311,4 @@ fn state(store: &MemoryLedger, claim: &Claim, record_key: &Bytes, is_new: bool) 
         },
         is_new,
     }
-}
-
-fn read_all_sorted(store: &MemoryLedger, target: &ClaimTarget) -> Vec<KeyValue> {
-    let mut keys = read_all(store, target.wait_queue());
-    keys.sort_by_key(|kv| kv.create_revision);
-    keys
 }

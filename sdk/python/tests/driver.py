@@ -15,6 +15,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Callable
 from contextlib import aclosing, suppress
 from dataclasses import asdict, dataclass
+from datetime import timedelta
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -39,6 +40,35 @@ tasks: dict[str, list[asyncio.Task[None]]] = {}
 @dataclass
 class Shop:
     pool_size: int
+
+
+@dataclass
+class Tls:
+    ca_file: str | None = None
+
+
+@dataclass
+class Server:
+    host: str
+    max_conns: int | None = None
+    tls: Tls | None = None
+
+
+@dataclass
+class Table:
+    """The model of sdk/tests/bindings.json."""
+
+    pool_size: int | None = None
+    ratio: float | None = None
+    debug: bool | None = None
+    timeout: timedelta | None = None
+    db: Server | None = None
+    ups: list[Server] | None = None
+    zones: dict[str, Server] | None = None
+    ports: tuple[int, ...] | None = None
+
+
+MODELS = {False: None, True: Shop, "table": Table}
 
 
 async def result(value: Any) -> Any:
@@ -69,6 +99,9 @@ def encoded(data: bytes | None) -> str | None:
 
 
 def values_of(current: Any) -> dict[str, Any]:
+    if isinstance(current, Table):
+        timeout = current.timeout and current.timeout / timedelta(milliseconds=1)
+        return asdict(current) | {"timeout": timeout}
     return (
         {"pool.size": current.pool_size} if isinstance(current, Shop) else dict(current)
     )
@@ -169,6 +202,14 @@ class Command:
         except Exception:
             await result(outer.release())
             raise
+        await result(inner.release())
+        await self.hold(outer, inner_token=inner.token)
+
+    async def read_twice(self, name: str) -> None:
+        outer = await result(self.q.rw_lock(name).read())
+        self.emit("reading")
+        await result(self.q.barrier(name).wait())
+        inner = await result(self.q.rw_lock(name).read())
         await result(inner.release())
         await self.hold(outer, inner_token=inner.token)
 
@@ -303,20 +344,34 @@ class Command:
     async def stop(self) -> None:
         await self.emit_after("stopped", made[self.id].stop())
 
-    async def config(self, set: str, model: bool = False, **options: Any) -> None:
+    async def config(self, set: str, model: bool | str = False, **options: Any) -> None:
         def apply(current: Any) -> None:
             if values_of(current).get("refuse"):
                 raise ValueError("refused")
             self.emit("applied", values=values_of(current))
 
         made[self.id] = await result(
-            self.q.config(set, model=Shop if model else None, apply=apply, **options)
+            self.q.config(set, model=MODELS[model], apply=apply, **options)
         )
         await self.settings("ready")
 
     async def settings(self, kind: str = "settings") -> None:
         settings = made[self.id]
-        self.emit(kind, version=settings.version, values=values_of(settings.current))
+        self.emit(
+            kind,
+            stale=settings.is_stale,
+            version=settings.version,
+            values=values_of(settings.current),
+        )
+
+    async def crash(self) -> None:
+        with suppress(ValueError):
+            if USES_THREADS:
+                with self.q:
+                    raise ValueError("crashed")
+            async with self.q:
+                raise ValueError("crashed")
+        self.emit("closed")
 
     async def publish(self, set: str, values: Any) -> None:
         self.emit("published", version=await result(self.q.publish(set, values)))

@@ -10,6 +10,7 @@ use tokio::time::timeout;
 
 use crate::error::{Error, Result};
 use crate::protocol::claim::{Claim, ClaimGuard, Granted, as_loss};
+use crate::protocol::encoding::escape;
 use crate::protocol::time::Limit;
 
 const HELD_TOO_LONG: &str = "hold_at_most is over";
@@ -142,13 +143,13 @@ impl Grant {
             .exclusive
             .iter()
             .map(|resource| {
-                let name = resource.name.replace('\\', r"\\").replace('"', r#"\""#);
+                let name = escape(&resource.name);
                 let kind = if resource.is_election() {
                     r#";kind="election""#
                 } else {
                     ""
                 };
-                format!(r#""{name}";ns="{namespace}";token={}{kind}"#, self.token)
+                format!(r#"%"{name}";ns="{namespace}";token={}{kind}"#, self.token)
             })
             .collect();
         (!items.is_empty()).then(|| items.join(", "))

@@ -1,7 +1,6 @@
 //! Locks, lock sets, read-write locks and semaphores.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -68,13 +67,12 @@ impl Quorate {
         }
     }
 
-    /// Returns the semaphore of this name. Its first use sets the limit for all clients.
+    /// Returns the semaphore of this name. `limit` applies only if it does not exist yet.
     pub fn semaphore(&self, name: &str, limit: u32) -> Semaphore {
         Semaphore {
             client: self.clone(),
             resource: Resource::new("semaphores", name),
             limit,
-            is_stored: Arc::default(),
         }
     }
 }
@@ -133,9 +131,6 @@ impl Acquire {
     async fn run(self, limit: Limit) -> Result<Held> {
         let target = Arc::new(self.target);
         loop {
-            if let Some(semaphore) = &self.semaphore {
-                semaphore.store_limit().await?;
-            }
             match (
                 acquire(&self.client.context, target.clone(), limit).await,
                 &self.semaphore,
@@ -143,8 +138,8 @@ impl Acquire {
                 (Ok((guard, granted)), _) => {
                     return Ok(Held::new(guard, granted, self.hold_at_most));
                 }
-                (Err(error), Some(deleted)) if error.code() == Some("semaphore-not-found") => {
-                    deleted.is_stored.store(false, Ordering::Relaxed)
+                (Err(error), Some(absent)) if error.code() == Some("semaphore-not-found") => {
+                    absent.create().await?;
                 }
                 (Err(error), _) => return Err(error),
             }
@@ -172,6 +167,9 @@ pub struct RwLock {
 
 impl RwLock {
     /// Waits for the lock, and shares it with other readers.
+    ///
+    /// As with tokio's `RwLock`, a second call waits behind a writer that waits for the first
+    /// guard. So pass `&Held` to code that needs the lock.
     pub fn read(&self) -> Acquire {
         Acquire::new(
             &self.client,
@@ -198,7 +196,6 @@ pub struct Semaphore {
     client: Quorate,
     resource: Resource,
     limit: u32,
-    is_stored: Arc<AtomicBool>,
 }
 
 impl Semaphore {
@@ -211,15 +208,15 @@ impl Semaphore {
         }
     }
 
-    async fn store_limit(&self) -> Result<()> {
-        if !self.is_stored.load(Ordering::Relaxed) {
-            let request = self
-                .resource
-                .request(Method::PUT, "")
-                .json(&json!({ "limit": self.limit }));
-            self.client.context.transport.send(request).await?;
-            self.is_stored.store(true, Ordering::Relaxed);
+    async fn create(&self) -> Result<()> {
+        let request = self
+            .resource
+            .request(Method::PUT, "")
+            .header("if-none-match", "*")
+            .json(&json!({ "limit": self.limit }));
+        match self.client.context.transport.send(request).await {
+            Err(error) if error.code() == Some("version-conflict") => Ok(()),
+            result => result.map(drop),
         }
-        Ok(())
     }
 }

@@ -37,6 +37,21 @@ def test_fence_refuses_a_former_holder(connect, api, proxy, command):
     assert api.get(f"/v1/kv/{key}")["value"] == "first"
 
 
+def test_fence_takes_any_name(each_sdk, api):
+    def scenario(client, proxy):
+        name = f'müller/東京 🔒 "50%41"+\\{client.driver.sdk}'
+        for call in (
+            client.do("lock", name=name),
+            client.do("locks", names=[f"{name}-1", f"{name}-2"]),
+            client.do("elect", name=name, value="one"),
+        ):
+            key = f"{api.namespace}-{name}"
+            put = client.do("kv_put", key=key, data=data("x"), fence=call.held().id)
+            put.expect("written")
+
+    each_sdk(scenario)
+
+
 def test_watch_resumes_without_a_gap(connect, api, proxy):
     key = f"{api.namespace}-key"
     api.request("PUT", f"/v1/kv/{key}", b"old")

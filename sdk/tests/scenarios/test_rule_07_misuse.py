@@ -11,6 +11,21 @@ def test_caller_cannot_wait_for_its_own_lock(connect, api):
     api.expect("locks/x", {"holder": None, "waiting": 0})
 
 
+@pytest.mark.needs("unknown_option")
+def test_unknown_option_is_refused(each_sdk):
+    def scenario(client, proxy):
+        for command, fields in {
+            "lock": {},
+            "rw_lock": {"mode": "read"},
+            "semaphore": {"limit": 9},
+            "every": {"cron": "@daily", "mode": "done"},
+        }.items():
+            call = client.do(command, name="x", unknown_option=True, **fields)
+            assert "unknown_option" in call.fails("Invalid")["message"]
+
+    each_sdk(scenario)
+
+
 def test_calls_after_close_fail(connect, api):
     a = connect()
     a.close()

@@ -5,7 +5,12 @@ import { segment, withQuery } from "./core/endpoints.js";
 import { Request } from "./core/request.js";
 import { Use } from "./core/session.js";
 import { Backoff, type Limit, sleep, Wait } from "./core/time.js";
-import { checkCounts, formatDuration, hasCode } from "./core/values.js";
+import {
+    checkCounts,
+    checkOptionNames,
+    formatDuration,
+    hasCode,
+} from "./core/values.js";
 import { WaitTimeout } from "./errors.js";
 import type { CallOptions, WaitOptions } from "./options.js";
 
@@ -75,12 +80,15 @@ export function barrier(context: Context, name: string): Barrier {
     const path = `barriers/${segment(name)}`;
     return {
         async hold(options) {
+            checkOptionNames(options, ["signal"]);
             await context.call("PUT", path, options);
         },
         async release(options) {
+            checkOptionNames(options, ["signal"]);
             await context.call("DELETE", path, options);
         },
         async wait(options) {
+            checkOptionNames(options, ["waitMs", "signal"]);
             await waitWhile(context, path, "held", new Wait(options));
         },
     };
@@ -94,6 +102,7 @@ export function latch(context: Context, name: string, count: number): Latch {
         context.call("PUT", path, limit, { body: { count } });
     return {
         async countDown(options) {
+            checkOptionNames(options, ["by", "signal"]);
             const limit = context.limit(options);
             await create(limit);
             const state = await context.call<{ remaining: number }>(
@@ -105,11 +114,13 @@ export function latch(context: Context, name: string, count: number): Latch {
             return state.remaining;
         },
         async wait(options) {
+            checkOptionNames(options, ["waitMs", "signal"]);
             const wait = new Wait(options);
             await create(wait);
             await waitWhile(context, path, "remaining", wait);
         },
         async delete(options) {
+            checkOptionNames(options, ["signal"]);
             await context.call("DELETE", path, options);
         },
     };
@@ -125,6 +136,7 @@ export function doubleBarrier(
     const path = `double-barriers/${segment(name)}`;
     return {
         async enter(options) {
+            checkOptionNames(options, ["waitMs", "signal"]);
             const party = new Use(context, path, "dedicated");
             try {
                 const generation = await arrive(
@@ -154,6 +166,7 @@ export function cyclicBarrier(
     const path = `cyclic-barriers/${segment(name)}`;
     return {
         async wait(options) {
+            checkOptionNames(options, ["waitMs", "signal"]);
             const wait = new Wait(options);
             // With the generation, a retry cannot arrive in the next round.
             const { generation } = await context.call<Round>("GET", path, wait);
@@ -234,6 +247,7 @@ async function leave(
     generation: number,
     options?: WaitOptions,
 ): Promise<void> {
+    checkOptionNames(options, ["waitMs", "signal"]);
     if (!party.session) return;
     const path = `${party.key}/parties/${party.session.id}`;
     const wait = new Wait(options);

@@ -23,7 +23,11 @@ import { relativePath, segment } from "./core/endpoints.js";
 import { Request } from "./core/request.js";
 import { follow } from "./core/stream.js";
 import { DRAIN_MS, within } from "./core/time.js";
-import { checkDurations, checkHandler } from "./core/values.js";
+import {
+    checkDurations,
+    checkHandler,
+    checkOptionNames,
+} from "./core/values.js";
 import { type Counter, counter } from "./counter.js";
 import { type Election, election } from "./election.js";
 import { LockHeld } from "./errors.js";
@@ -46,6 +50,13 @@ import { type Queue, queue } from "./queue.js";
 import type { RawResponse, RequestOptions, StreamEvent } from "./raw.js";
 import { Schedule, type ScheduleOptions } from "./schedule.js";
 import type { Handler, Worker } from "./worker.js";
+
+const TRY_LOCK_OPTIONS = [
+    "holdAtMostMs",
+    "reentrant",
+    "meta",
+    "signal",
+] as const;
 
 /**
  * The client. One is enough for a process. Each call that sends a request can
@@ -74,6 +85,9 @@ export class Quorate implements AsyncDisposable {
      * await using held = await q.lock("job", { waitMs: 5000 });
      */
     async lock(name: string, options?: LockOptions): Promise<Held> {
+        if (typeof options === "function")
+            throw new TypeError("to run a function, use withLock");
+        checkOptionNames(options, [...TRY_LOCK_OPTIONS, "waitMs"]);
         const body = { meta: options?.meta };
         return hold(this.#context, `locks/${segment(name)}`, body, options);
     }
@@ -96,8 +110,7 @@ export class Quorate implements AsyncDisposable {
         name: string,
         options?: Omit<LockOptions, "waitMs">,
     ): Promise<Held | null> {
-        if (typeof options === "function")
-            throw new TypeError("expected options");
+        checkOptionNames(options, TRY_LOCK_OPTIONS);
         try {
             return await this.lock(name, { ...options, waitMs: 0 });
         } catch (error) {
@@ -116,7 +129,7 @@ export class Quorate implements AsyncDisposable {
         return rwLock(this.#context, name);
     }
 
-    /** Returns the semaphore of this name. All clients give the same limit. */
+    /** Returns the semaphore of this name. Only a new one gets this limit. */
     semaphore(name: string, limit: number): Semaphore {
         return semaphore(this.#context, name, limit);
     }
@@ -175,6 +188,12 @@ export class Quorate implements AsyncDisposable {
         handler: Handler,
         options?: ScheduleOptions,
     ): Promise<Worker> {
+        checkOptionNames(options, [
+            "timeZone",
+            "maxAttempts",
+            "timeoutMs",
+            "onError",
+        ]);
         const schedule = new Schedule(
             this.#context,
             name,
@@ -222,6 +241,7 @@ export class Quorate implements AsyncDisposable {
         path: string,
         options: RequestOptions = {},
     ): Promise<RawResponse> {
+        checkOptionNames(options, ["body", "headers", "waitMs", "signal"]);
         const { body, headers, waitMs = 0, signal } = options;
         checkDurations({ waitMs });
         const request = new Request(method.toUpperCase(), relativePath(path), {
@@ -238,6 +258,7 @@ export class Quorate implements AsyncDisposable {
         path: string,
         options?: CallOptions,
     ): AsyncGenerator<StreamEvent<T>, void> {
+        checkOptionNames(options, ["signal"]);
         return follow(this.#context, relativePath(path), options);
     }
 
@@ -246,7 +267,9 @@ export class Quorate implements AsyncDisposable {
      * everything. Meanwhile, handlers and the functions of `withLock` can make all
      * calls. Other calls that wait throw {@link Closed}.
      */
-    async close({ drainMs = DRAIN_MS }: DrainOptions = {}): Promise<void> {
+    async close(options: DrainOptions = {}): Promise<void> {
+        checkOptionNames(options, ["drainMs"]);
+        const { drainMs = DRAIN_MS } = options;
         checkDurations({ drainMs });
         await this.#context.close(drainMs);
     }

@@ -2,6 +2,7 @@
 
 import type { Context } from "./core/context.js";
 import { segment } from "./core/endpoints.js";
+import { checkOptionNames } from "./core/values.js";
 import type { CallOptions } from "./options.js";
 
 /**
@@ -28,6 +29,7 @@ export function counter(context: Context, name: string): Counter {
     const path = `counters/${segment(name)}`;
     return {
         async add(by, options) {
+            checkOptionNames(options, ["signal"]);
             const { value } = await context.call<CounterDocument>(
                 "POST",
                 `${path}/increments`,
@@ -37,6 +39,7 @@ export function counter(context: Context, name: string): Counter {
             return exact(value);
         },
         async get(options) {
+            checkOptionNames(options, ["signal"]);
             const { value } = await context.call<CounterDocument>(
                 "GET",
                 path,
@@ -45,6 +48,7 @@ export function counter(context: Context, name: string): Counter {
             return exact(value);
         },
         async set(value, options) {
+            checkOptionNames(options, ["signal"]);
             await context.call("PUT", path, options, {
                 body: { value: exact(value) },
             });

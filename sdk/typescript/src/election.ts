@@ -6,7 +6,12 @@ import { segment } from "./core/endpoints.js";
 import { Service } from "./core/service.js";
 import { follow } from "./core/stream.js";
 import { Flag, onAbort, sleep } from "./core/time.js";
-import { checkHandler, decode, type Encoded } from "./core/values.js";
+import {
+    checkHandler,
+    checkOptionNames,
+    decode,
+    type Encoded,
+} from "./core/values.js";
 import { type Held, Hold, hold } from "./lock.js";
 import type { CallOptions, OnError, WaitOptions } from "./options.js";
 import type { Worker } from "./worker.js";
@@ -49,10 +54,22 @@ export interface Election {
 export function election(context: Context, name: string): Election {
     const path = `elections/${segment(name)}`;
     return {
-        campaign: (value, options) => hold(context, path, { value }, options),
-        run: (value, lead, options) =>
-            new Campaign(context, path, value, lead, options?.onError).start(),
+        async campaign(value, options) {
+            checkOptionNames(options, ["waitMs", "signal"]);
+            return hold(context, path, { value }, options);
+        },
+        run(value, lead, options) {
+            checkOptionNames(options, ["onError"]);
+            return new Campaign(
+                context,
+                path,
+                value,
+                lead,
+                options?.onError,
+            ).start();
+        },
         async leader(options) {
+            checkOptionNames(options, ["signal"]);
             const state = await context.call<{ leader?: Leader }>(
                 "GET",
                 path,
@@ -61,6 +78,7 @@ export function election(context: Context, name: string): Election {
             return state.leader ? leaderOf(state.leader) : null;
         },
         async *observe(options) {
+            checkOptionNames(options, ["signal"]);
             const events = follow<Leader>(context, `${path}/events`, options);
             let previous;
             for await (const { event, data } of events) {

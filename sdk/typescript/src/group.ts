@@ -7,7 +7,7 @@ import { Service } from "./core/service.js";
 import { type Session, Use } from "./core/session.js";
 import { follow } from "./core/stream.js";
 import { type Limit, SHORTEST_CALL_MS, within } from "./core/time.js";
-import { decode, type Encoded } from "./core/values.js";
+import { checkOptionNames, decode, type Encoded } from "./core/values.js";
 import type { CallOptions } from "./options.js";
 
 /** A member of a group: the value with which it joined, and its session. */
@@ -45,6 +45,7 @@ export function group(context: Context, name: string): Group {
     const path = `groups/${segment(name)}`;
     return {
         async join(value, options) {
+            checkOptionNames(options, ["signal"]);
             const presence = new Presence(context, path, value);
             try {
                 await presence.join(context.limit(options));
@@ -56,9 +57,12 @@ export function group(context: Context, name: string): Group {
                 throw error;
             }
         },
-        members: async (options) =>
-            membersOf(await context.call("GET", path, options)),
+        async members(options) {
+            checkOptionNames(options, ["signal"]);
+            return membersOf(await context.call("GET", path, options));
+        },
         async *observe(options) {
+            checkOptionNames(options, ["signal"]);
             const events = follow<GroupDocument>(
                 context,
                 `${path}/events`,

@@ -7,6 +7,7 @@ import { follow } from "./core/stream.js";
 import {
     checkCounts,
     checkDurations,
+    checkOptionNames,
     decode,
     encode,
     type Encoded,
@@ -95,6 +96,7 @@ interface WatchDocument {
 export function kv(context: Context): KV {
     return {
         async get(key, options) {
+            checkOptionNames(options, ["signal"]);
             const headers = { accept: "application/json" };
             try {
                 return entryOf(
@@ -107,7 +109,14 @@ export function kv(context: Context): KV {
                 throw error;
             }
         },
-        async put(key, value, { ttlMs, ...options } = {}) {
+        async put(key, value, options = {}) {
+            checkOptionNames(options, [
+                "ifRevision",
+                "fence",
+                "ttlMs",
+                "signal",
+            ]);
+            const { ttlMs } = options;
             checkDurations({ ttlMs });
             const path = withQuery(pathOf(key), { ttl: formatDuration(ttlMs) });
             const response = await write(
@@ -120,10 +129,12 @@ export function kv(context: Context): KV {
             return response.json<KeyDocument>().mod_revision;
         },
         async delete(key, options = {}) {
+            checkOptionNames(options, ["ifRevision", "fence", "signal"]);
             checkCounts({ ifRevision: options.ifRevision });
             await write(context, "DELETE", pathOf(key), options);
         },
         async list(prefix, options) {
+            checkOptionNames(options, ["signal"]);
             const limit = context.limit(options);
             const entries: Entry[] = [];
             let token: string | undefined;
@@ -171,6 +182,7 @@ async function* watch(
     prefix: string,
     options?: CallOptions,
 ): AsyncGenerator<Change, void> {
+    checkOptionNames(options, ["signal"]);
     const path = withQuery("/v1/watch", { prefix });
     const events = follow<WatchDocument>(context, path, options);
     const known = new Map<string, number>();

@@ -5,7 +5,12 @@ import { acquire, type Claim, type Target } from "./core/claim.js";
 import { type Context, scope } from "./core/context.js";
 import { segment } from "./core/endpoints.js";
 import { Wait } from "./core/time.js";
-import { checkCounts, checkHandler } from "./core/values.js";
+import {
+    checkCounts,
+    checkHandler,
+    checkOptionNames,
+    hasCode,
+} from "./core/values.js";
 import { LockLost } from "./errors.js";
 import type { WaitOptions } from "./options.js";
 
@@ -14,6 +19,8 @@ export interface AcquireOptions extends WaitOptions {
     /** After this time, the lock is lost and released. */
     holdAtMostMs?: number;
 }
+
+const ACQUIRE_OPTIONS = ["waitMs", "holdAtMostMs", "signal"] as const;
 
 /** Options of a plain lock. */
 export interface LockOptions extends AcquireOptions {
@@ -54,15 +61,19 @@ export interface Held extends AsyncDisposable {
  * await using held = await q.rwLock("catalog").read();
  */
 export interface ReadWriteLock {
-    /** Waits for all earlier writers. Throws as {@link Quorate.lock}. */
+    /**
+     * Waits for all earlier writers, except inside a reader's {@link Held.run}.
+     * Throws as {@link Quorate.lock}.
+     */
     read(options?: AcquireOptions): Promise<Held>;
     /** Waits for all earlier readers and writers. */
     write(options?: AcquireOptions): Promise<Held>;
 }
 
 /**
- * Permits that all clients share. The first `acquire` stores the limit. Each
- * concurrent holder of one client needs a session, and so a connection.
+ * Permits that all clients share. `acquire` stores the limit only if the
+ * semaphore does not exist. Each concurrent holder of one client needs a
+ * session, and so a connection.
  * @example
  * await using permit = await q.semaphore("gpu", 4).acquire();
  */
@@ -94,9 +105,9 @@ export class Hold implements Held {
         const { document, target, isElection } = fence.#claim;
         // Only the response knows the namespace if it comes from the access token.
         const namespace = document?.etcd_key.split("/")[1];
-        const name = decodeURIComponent(target.gates[0]?.split("/")[1] ?? "");
+        const name = target.gates[0]?.split("/")[1];
         const kind = isElection ? ';kind="election"' : "";
-        return `${JSON.stringify(name)}${kind};token=${fence.token};ns="${namespace}"`;
+        return `%"${name}"${kind};token=${fence.token};ns="${namespace}"`;
     }
 
     get signal(): AbortSignal {
@@ -164,6 +175,7 @@ export async function lockSet(
     options?: AcquireOptions,
 ): Promise<Held> {
     if (typeof names === "string") throw new TypeError("locks takes an array");
+    checkOptionNames(options, ACQUIRE_OPTIONS);
     const locks = [...new Set(names)].sort();
     const gates = locks.map((name) => `locks/${segment(name)}`);
     const digest = createHash("sha256").update(locks.join("\n")).digest("hex");
@@ -177,8 +189,14 @@ export async function lockSet(
 export function rwLock(context: Context, name: string): ReadWriteLock {
     const path = `rw-locks/${segment(name)}`;
     return {
-        read: (options) => hold(context, path, { mode: "shared" }, options),
-        write: (options) => hold(context, path, { mode: "exclusive" }, options),
+        async read(options) {
+            checkOptionNames(options, ACQUIRE_OPTIONS);
+            return hold(context, path, { mode: "shared" }, options);
+        },
+        async write(options) {
+            checkOptionNames(options, ACQUIRE_OPTIONS);
+            return hold(context, path, { mode: "exclusive" }, options);
+        },
     };
 }
 
@@ -190,16 +208,34 @@ export function semaphore(
 ): Semaphore {
     checkCounts({ limit });
     const path = `semaphores/${segment(name)}`;
-    let isStored = false;
+    async function create(wait: Wait): Promise<void> {
+        const parts = { body: { limit }, headers: { "if-none-match": "*" } };
+        try {
+            await context.call("PUT", path, wait, parts);
+        } catch (error) {
+            if (!hasCode(error, "version-conflict")) throw error;
+        }
+    }
     return {
         async acquire(options = {}) {
+            checkOptionNames(options, [...ACQUIRE_OPTIONS, "permits"]);
             const { permits = 1 } = options;
             checkCounts({ permits });
             const wait = new Wait(options);
-            if (!isStored)
-                await context.call("PUT", path, wait, { body: { limit } });
-            isStored = true;
-            return hold(context, path, { permits }, options, wait);
+            for (;;) {
+                try {
+                    return await hold(
+                        context,
+                        path,
+                        { permits },
+                        options,
+                        wait,
+                    );
+                } catch (error) {
+                    if (!hasCode(error, "semaphore-not-found")) throw error;
+                }
+                await create(wait);
+            }
         },
     };
 }

@@ -3,7 +3,11 @@
 import { Consumer } from "./core/consumer.js";
 import type { Context } from "./core/context.js";
 import { segment, withQuery } from "./core/endpoints.js";
-import { checkDurations, formatDuration } from "./core/values.js";
+import {
+    checkDurations,
+    checkOptionNames,
+    formatDuration,
+} from "./core/values.js";
 import type { CallOptions } from "./options.js";
 import type { Handler, Worker, WorkOptions } from "./worker.js";
 
@@ -38,7 +42,9 @@ export interface Queue {
 export function queue(context: Context, name: string): Queue {
     const path = `queues/${segment(name)}`;
     return {
-        async send(body, { delayMs, idempotencyKey, signal } = {}) {
+        async send(body, options = {}) {
+            checkOptionNames(options, ["delayMs", "idempotencyKey", "signal"]);
+            const { delayMs, idempotencyKey, signal } = options;
             if (body === undefined)
                 throw new TypeError("a message needs a value");
             checkDurations({ delayMs });
@@ -51,7 +57,14 @@ export function queue(context: Context, name: string): Queue {
             );
             return sent.message;
         },
-        work: (handler, options = {}) =>
-            new Consumer(context, path, handler, options).start(),
+        work(handler, options = {}) {
+            checkOptionNames(options, [
+                "workers",
+                "maxAttempts",
+                "timeoutMs",
+                "onError",
+            ]);
+            return new Consumer(context, path, handler, options).start();
+        },
     };
 }

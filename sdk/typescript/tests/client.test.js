@@ -75,12 +75,16 @@ test("an abort at any step leaves no claim", async () => {
 });
 
 test("a model has simple types and schemas", async () => {
-  await q.publish("shop/prod", { "pool.size": 40 });
-  const model = { poolSize: "integer", hosts: z.array(z.string()).default([]) };
+  await q.publish("shop/prod", { "pool.size": "40", idle: "30s" });
+  const model = {
+    poolSize: "integer",
+    idle: "duration",
+    hosts: z.array(z.string()).default([]),
+  };
   const { current } = await q.config("shop/prod", { model });
-  expect(current).toEqual({ poolSize: 40, hosts: [] });
+  expect(current).toEqual({ poolSize: 40, idle: 30_000, hosts: [] });
   expect(Object.isFrozen(current)).toBe(true);
-  for (const poolSize of ["string", z.number().max(10)]) {
+  for (const poolSize of ["boolean", "duration", z.number().max(10)]) {
     const settings = q.config("shop/prod", { model: { poolSize } });
     await expect(settings).rejects.toThrow(ConfigError);
   }
@@ -147,4 +151,34 @@ test("node-cron keeps namespaces apart", async () => {
   expect(await shouldRun("prod")).toBe(true);
   expect(await shouldRun("staging")).toBe(true);
   expect(await shouldRun("prod")).toBe(false);
+});
+
+const handler = () => {};
+
+test.each(
+  Object.entries({
+    constructor: (options) => member.client(options),
+    lock: (options) => q.lock("o", options),
+    tryLock: (options) => q.tryLock("o", options),
+    locks: (options) => q.locks(["o"], options),
+    "rwLock.write": (options) => q.rwLock("o").write(options),
+    "election.campaign": (options) => q.election("o").campaign("me", options),
+    "election.run": (options) => q.election("o").run("me", handler, options),
+    "election.observe": (options) => q.election("o").observe(options).next(),
+    "barrier.wait": (options) => q.barrier("o").wait(options),
+    "latch.countDown": (options) => q.latch("o", 1).countDown(options),
+    "counter.add": (options) => q.counter("o").add(1, options),
+    "group.join": (options) => q.group("o").join("me", options),
+    "queue.send": (options) => q.queue("o").send("a", options),
+    "queue.work": (options) => q.queue("o").work(handler, options),
+    every: (options) => q.every("o", "@daily", handler, options),
+    "kv.put": (options) => q.kv.put("o", "a", options),
+    "kv.watch": (options) => q.kv.watch("o", options).next(),
+    "kv.delete": (options) => q.kv.delete("o", options),
+    request: (options) => q.request("GET", "locks", options),
+    close: (options) => q.close(options),
+  }),
+)("%s refuses an unknown option", async (_, call) => {
+  const misspelt = async () => call({ timezone: "Europe/Berlin" });
+  await expect(misspelt).rejects.toThrow("unknown option timezone");
 });

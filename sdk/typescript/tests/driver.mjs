@@ -4,7 +4,7 @@ import { context, propagation } from "@opentelemetry/api";
 import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { createInterface } from "node:readline";
-import { Quorate, QuorateError } from "../dist/index.js";
+import { Quorate, QuorateError, toMilliseconds } from "../dist/index.js";
 
 const ERRORS = { WaitTimeout: "Timeout", ConfigError: "Invalid" };
 
@@ -16,23 +16,48 @@ let traceparent;
 let tracerProvider;
 
 const ms = (seconds) => (seconds == null ? undefined : seconds * 1000);
+const defined = (options) =>
+  Object.fromEntries(
+    Object.entries(options).filter(([, value]) => value !== undefined),
+  );
 const bytes = (data) => Buffer.from(data, "base64");
 const base64 = (value) => value?.toString("base64") ?? null;
-const valuesOf = (current) =>
-  "poolSize" in current ? { "pool.size": current.poolSize } : current;
+
+/** The model of sdk/tests/bindings.json. */
+async function tableModel() {
+  const { z } = await import("zod");
+  const server = z.object({
+    host: z.string(),
+    maxConns: z.int().optional(),
+    tls: z.object({ caFile: z.string().optional() }).optional(),
+  });
+  const table = z.object({
+    poolSize: z.int(),
+    ratio: z.number(),
+    debug: z.boolean(),
+    timeout: z.preprocess(toMilliseconds, z.number()),
+    db: server,
+    ups: z.array(server),
+    zones: z.record(z.string(), server),
+    ports: z.array(z.int()),
+  });
+  return table.partial();
+}
 
 class Command {
   controller = new AbortController();
 
   constructor(fields) {
     this.id = fields.id;
-    this.options = {
+    this.unknown = defined({ unknown_option: fields.unknown_option });
+    this.options = defined({
       signal: this.controller.signal,
       waitMs: ms(fields.wait),
       holdAtMostMs: ms(fields.hold_at_most),
       meta: fields.meta,
       permits: fields.permits,
-    };
+      ...this.unknown,
+    });
     const parent = propagation.extract(context.active(), { traceparent });
     this.done = context
       .with(parent, async () => this[fields.do](fields))
@@ -120,6 +145,18 @@ class Command {
   async lock_twice({ name, reentrant }) {
     await q.withLock(name, async (outer) => {
       const inner = await q.lock(name, { reentrant });
+      await inner.release();
+      this.hold(outer, { inner_token: inner.token });
+      await once(outer.signal, "abort");
+    });
+  }
+
+  async read_twice({ name }) {
+    const outer = await q.rwLock(name).read();
+    this.emit("reading");
+    await outer.run(async () => {
+      await q.barrier(name).wait();
+      const inner = await q.rwLock(name).read();
       await inner.release();
       this.hold(outer, { inner_token: inner.token });
       await once(outer.signal, "abort");
@@ -245,7 +282,11 @@ class Command {
   }
 
   async every({ name, cron, mode, ...fields }) {
-    const options = { ...this.workOptions(fields), timeZone: fields.time_zone };
+    const options = defined({
+      ...this.workOptions(fields),
+      timeZone: fields.time_zone,
+      ...this.unknown,
+    });
     made.set(this.id, await q.every(name, cron, this.handler(mode), options));
     this.emit("working");
   }
@@ -283,22 +324,34 @@ class Command {
   }
 
   async config({ set, cache, secrets, model }) {
+    const valuesOf = (current) =>
+      model === true ? { "pool.size": current.poolSize } : current;
     const settings = await q.config(set, {
       cache,
       secrets,
-      model: model ? { poolSize: "integer" } : undefined,
+      model:
+        model === "table"
+          ? await tableModel()
+          : model && { poolSize: "integer" },
       apply: (current) => {
         if (current.refuse) throw new Error("refused");
         this.emit("applied", { values: valuesOf(current) });
       },
     });
-    made.set(this.id, settings);
+    made.set(this.id, { settings, valuesOf });
     this.settings({ event: "ready" });
   }
 
   settings({ event = "settings" }) {
-    const { version, current } = made.get(this.id);
-    this.emit(event, { version, values: valuesOf(current) });
+    const { settings, valuesOf } = made.get(this.id);
+    const { version, current, isStale: stale } = settings;
+    this.emit(event, { version, stale, values: valuesOf(current) });
+  }
+
+  async crash() {
+    await made.get(this.id).settings.reportFailure(new Error("crashed"));
+    await q.close();
+    this.emit("closed");
   }
 
   async publish({ set, values }) {

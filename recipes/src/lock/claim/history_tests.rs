@@ -155,6 +155,7 @@ impl Twins {
                     prefix: "/n/s/".into(),
                     key: LIMIT.into(),
                     limit,
+                    if_absent: false,
                 };
                 self.both(|store| {
                     store.run(set.clone());

@@ -101,6 +101,7 @@ fn set_limit(ledger: &mut MemoryLedger, limit: u32) -> LimitOutcome {
         prefix: PERMITS.into(),
         key: LIMIT.into(),
         limit,
+        if_absent: false,
     })
 }
 
@@ -715,6 +716,7 @@ fn the_limit_of_a_semaphore_cannot_be_in_its_wait_queue() {
         prefix: PERMITS.into(),
         key: inside(),
         limit: 1,
+        if_absent: false,
     };
     assert_eq!(set.check(), Err(Invalid::RecordContends));
     let target = ClaimTarget::Permits {
@@ -824,10 +826,11 @@ fn the_binary_forms_are_fixed() {
         prefix: "s/".into(),
         key: "l".into(),
         limit: 3,
+        if_absent: false,
     };
     assert_eq!(
         Command::SetLimit(limit).encode(),
-        &b"\x07\x02\0\0\0s/\x01\0\0\0l\x03\0\0\0"[..]
+        &b"\x07\x02\0\0\0s/\x01\0\0\0l\x03\0\0\0\0"[..]
     );
     let notify = Notify {
         record: "r".into(),

@@ -58,6 +58,22 @@ var commands = map[string]func(*call) error{
 		c.held = outer
 		return c.reply(inner.Release(), "held", fields{"token": outer.Token(), "inner_token": inner.Token()})
 	},
+	"read_twice": func(c *call) error {
+		outer, err := c.q.RWLock(c.Name).Read(c.ctx)
+		if err != nil {
+			return err
+		}
+		c.held = outer
+		c.emit("reading", nil)
+		if err := c.q.Barrier(c.Name).Wait(c.ctx); err != nil {
+			return err
+		}
+		inner, err := c.q.RWLock(c.Name).Read(outer.Context())
+		if err != nil {
+			return err
+		}
+		return c.reply(inner.Release(), "held", fields{"token": outer.Token(), "inner_token": inner.Token()})
+	},
 	"locks": func(c *call) error {
 		return c.hold(c.q.Locks(c.ctx, c.Names, c.lockOptions()...))
 	},
@@ -154,7 +170,10 @@ var commands = map[string]func(*call) error{
 
 	"config": func(c *call) error {
 		type shop struct{ PoolSize int }
-		if c.Model {
+		if c.Model == "table" {
+			return followConfig(c, table.fields)
+		}
+		if c.Model == true {
 			return followConfig(c, func(s shop) fields { return fields{"pool.size": s.PoolSize} })
 		}
 		return followConfig(c, func(values fields) fields { return values })

@@ -110,7 +110,7 @@ class AsyncQuorate(BaseClient):
         return AsyncReadWriteLock(self._context, name)
 
     def semaphore(self, name: str, limit: int) -> AsyncSemaphore:
-        """Returns the semaphore of this name. All clients give the same `limit`."""
+        """Returns the semaphore of this name. Only a new one gets this `limit`."""
         return AsyncSemaphore(self._context, name, limit)
 
     def election(self, name: str) -> AsyncElection:
@@ -311,8 +311,8 @@ class AsyncQuorate(BaseClient):
             raise
         return self
 
-    async def __aexit__(self, *error: object) -> None:
-        await self.close()
+    async def __aexit__(self, kind: object, error: object, traceback: object) -> None:
+        await self._context.close(cause=error)
 
     def _create_runtime(self, tls: ssl.SSLContext | None) -> Runtime:
         # Programs with threads should not pay for the import of aiohttp.

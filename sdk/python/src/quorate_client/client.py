@@ -78,7 +78,8 @@ class Quorate(BaseClient):
             wait: The longest wait in seconds; 0 tries once. None also waits through
                 an outage.
             hold_at_most: Seconds after which the lock is lost and released.
-            reentrant: Lets the thread that holds the lock take it again.
+            reentrant: Lets the thread that holds the lock take it again, in the same
+                `contextvars` context. Another request on that thread waits.
             meta: JSON that others see beside the holder, up to 4096 bytes.
 
         Raises:
@@ -122,7 +123,7 @@ class Quorate(BaseClient):
         return ReadWriteLock(self._runtime, AsyncReadWriteLock(self._context, name))
 
     def semaphore(self, name: str, limit: int) -> Semaphore:
-        """Returns the semaphore of this name. All clients give the same `limit`."""
+        """Returns the semaphore of this name. Only a new one gets this `limit`."""
         return Semaphore(self._runtime, AsyncSemaphore(self._context, name, limit))
 
     def election(self, name: str) -> Election:
@@ -267,12 +268,14 @@ class Quorate(BaseClient):
         Args:
             name: The application and the environment.
             model: A dataclass or a pydantic model. The item `pool.size` fills the
-                field `pool_size`.
+                field `pool_size`, or `size` in a nested `pool`. `"8080"` is a number
+                too, and `"30s"` a `timedelta`.
             apply: Gets each release, the first too. If it raises, the old values
                 stay, and a rollout counts a failure.
             secrets: Reads secrets too.
             cache: A file for the last good release, without secrets. A start uses it
                 if no member responds within 3 s, or if the live release is refused.
+                With a token, the client needs an explicit namespace.
             client_labels: What the selectors of a rollout see of this client.
 
         Raises:
@@ -355,8 +358,8 @@ class Quorate(BaseClient):
     def __enter__(self) -> "Quorate":
         return self
 
-    def __exit__(self, *error: object) -> None:
-        self.close()
+    def __exit__(self, kind: object, error: object, traceback: object) -> None:
+        self._runtime.run(self._context.close(cause=error))
 
     def _create_runtime(self, tls: ssl.SSLContext | None) -> Runtime:
         self._runtime = ThreadRuntime(tls)

@@ -14,7 +14,7 @@ from ._core.endpoints import segment
 from ._core.retry import Wait
 from ._core.thread_runtime import ThreadRuntime
 from ._core.values import check_counts
-from .errors import LockLost
+from .errors import LockLost, Problem
 
 
 class Fence:
@@ -43,6 +43,7 @@ class Fence:
         return f"<{type(self).__name__} {self._claim.name} token={self.token}>"
 
     def _signal_loss(self, signal: Callable[[], object]) -> None:
+        self._signal = signal
         self._claim.on_loss.append(signal)
         if self._claim.loss:
             signal()
@@ -50,7 +51,11 @@ class Fence:
     async def _release(self) -> None:
         if not self._is_released:
             self._is_released = True
-            await self._claim.release()
+            try:
+                await self._claim.release()
+            finally:
+                # An outer hold can keep the claim through any number of inner ones.
+                self._claim.on_loss.remove(self._signal)
 
     async def _exit(self, error: BaseException | None) -> None:
         """Releases, and lets the block's own error take precedence."""
@@ -200,7 +205,7 @@ class ReadWriteLock:
     def read(
         self, *, wait: float | None = None, hold_at_most: float | None = None
     ) -> Held:
-        """Waits until all earlier writers are done."""
+        """Waits until all earlier writers are done, unless the caller is a reader."""
         return self._inner.read(wait=wait, hold_at_most=hold_at_most)._block(
             self._runtime
         )
@@ -251,8 +256,8 @@ class AsyncReadWriteLock:
 class Semaphore:
     """A number of permits that all clients share.
 
-    The first `acquire` stores the limit. Each concurrent holder of one client needs
-    a session, and so a connection.
+    `acquire` stores the limit only if the semaphore does not exist. Each concurrent
+    holder of one client needs a session, and so a connection.
 
         with q.semaphore("gpu", limit=4).acquire():
             ...
@@ -283,7 +288,6 @@ class AsyncSemaphore:
         self._context = context
         self._path = f"semaphores/{segment(name)}"
         self._limit = limit
-        self._is_stored = False
 
     def acquire(
         self,
@@ -305,12 +309,23 @@ class AsyncSemaphore:
 
     async def _acquire(self, target: Target) -> Claim:
         wait = Wait.of(target.wait)
-        if not self._is_stored:
+        while True:
+            try:
+                return await acquire(self._context, target, wait)
+            except Problem as problem:
+                if problem.code != "semaphore-not-found":
+                    raise
+            await self._create(wait.deadline)
+
+    async def _create(self, deadline: float) -> None:
+        body = {"limit": self._limit}
+        try:
             await self._context.call(
-                "PUT", self._path, {"limit": self._limit}, deadline=wait.deadline
+                "PUT", self._path, body, {"if-none-match": "*"}, deadline=deadline
             )
-            self._is_stored = True
-        return await acquire(self._context, target, wait)
+        except Problem as problem:
+            if problem.code != "version-conflict":
+                raise
 
 
 def _lock(
@@ -351,6 +366,5 @@ def _if_lock(fence: Fence) -> str:
     # Only the response knows the namespace if it comes from the access token.
     namespace = document["etcd_key"].split("/")[1]
     name = document.get("election") or document.get("lock") or document["locks"][0]
-    quoted = name.replace("\\", "\\\\").replace('"', '\\"')
     kind = ';kind="election"' if "election" in document else ""
-    return f'"{quoted}"{kind};token={fence.token};ns="{namespace}"'
+    return f'%"{segment(name)}"{kind};token={fence.token};ns="{namespace}"'

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { hostname } from "node:os";
 import type { ClientOptions, Logger } from "../options.js";
 import { parseEndpoints, segment } from "./endpoints.js";
-import { checkDurations } from "./values.js";
+import { checkDurations, checkOptionNames } from "./values.js";
 
 export interface Options extends ClientOptions {
     urls: URL[];
@@ -16,10 +16,29 @@ export interface Options extends ClientOptions {
     logger: Logger;
 }
 
+const CLIENT_OPTIONS = [
+    "endpoints",
+    "endpointsInOrder",
+    "namespace",
+    "token",
+    "user",
+    "password",
+    "caFile",
+    "tls",
+    "name",
+    "ttlMs",
+    "disconnectGraceMs",
+    "timeoutMs",
+    "onState",
+    "onError",
+    "logger",
+] as const;
+
 export function withDefaults(options: ClientOptions): Options {
     if (typeof options !== "object" || Array.isArray(options)) {
         throw new TypeError("write new Quorate({ endpoints })");
     }
+    checkOptionNames(options, CLIENT_OPTIONS);
     if (options.token && options.user) {
         throw new TypeError("give only one of token and user");
     }

@@ -11,7 +11,7 @@ import {
     SHORTEST_CALL_MS,
     within,
 } from "./time.js";
-import { checkDurations } from "./values.js";
+import { checkDurations, checkOptionNames } from "./values.js";
 
 /** Repeats `step`, with a backoff after errors. */
 export abstract class Service {
@@ -38,7 +38,9 @@ export abstract class Service {
         if (this.context.isDraining) throw new Closed();
         this.context.services.add(this);
         this.context.diagnostics.spawn(() => this.#run());
-        const stop = async ({ drainMs = DRAIN_MS }: DrainOptions = {}) => {
+        const stop = async (options: DrainOptions = {}) => {
+            checkOptionNames(options, ["drainMs"]);
+            const { drainMs = DRAIN_MS } = options;
             checkDurations({ drainMs });
             return this.drain(within(drainMs));
         };

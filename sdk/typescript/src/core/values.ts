@@ -10,9 +10,13 @@ export interface Encoded {
 
 /** Refuses an unknown option, which JavaScript would otherwise ignore. */
 export function checkOptionNames<T extends object>(
-    options: T,
+    options: T | undefined,
     known: readonly (keyof T)[],
 ): void {
+    if (options === undefined) return;
+    if (typeof options !== "object") {
+        throw new TypeError(`expected options, not a ${typeof options}`);
+    }
     for (const name of Object.keys(options)) {
         if (!known.includes(name as keyof T)) {
             throw new TypeError(

@@ -22,7 +22,7 @@ pub struct Claim {
     pub value: Bytes,
     /// Its status: it holds, or waits behind a number of claims.
     pub status: ClaimStatus,
-    /// First claim of the queue that it waits in.
+    /// First holder of the queue that it waits in.
     pub holder: Option<KeyValue>,
     /// Revision of the store at which the claim was read.
     pub revision: Revision,
@@ -45,12 +45,12 @@ pub enum ClaimOutcome {
     },
     /// Other claims still held at the end of the wait. The claim was removed.
     Busy {
-        /// First claim of the queue.
+        /// First holder of the queue.
         holder: Option<KeyValue>,
     },
     /// The wait queue has the maximum length that the request accepts. Nothing was written.
     WaitQueueFull {
-        /// First claim of the queue.
+        /// First holder of the queue.
         holder: Option<KeyValue>,
     },
     /// No such session. Nothing was written.

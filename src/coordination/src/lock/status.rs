@@ -370,7 +370,7 @@ async fn read_claim(
     )))
 }
 
-/// Returns the first claim of the wait queue in which a claim waits.
+/// Returns the first holder of the wait queue in which a claim waits.
 pub(super) async fn first_in_wait_queue(
     coordinator: &Coordinator,
     identity: &Identity,

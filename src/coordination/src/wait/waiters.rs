@@ -78,7 +78,7 @@ pub(crate) struct ClaimWatch {
     /// State of the claim. The channel closes after `None`, and also for [`TOO_MANY_CONTENDERS`]
     /// and when the member stops.
     pub(crate) state: latest::Receiver<ClaimState>,
-    /// Key of the first claim in the wait queue in which it waits.
+    /// Key of the first holder in the wait queue in which it waits.
     pub(crate) head: Option<Bytes>,
 }
 
@@ -412,18 +412,12 @@ impl Waiters {
         });
     }
 
-    /// The first key of a queue that this claim waits in.
-    fn first_before(&self, claim: &FollowedClaim) -> Option<Bytes> {
-        let first = |target: &ClaimTarget| {
-            let head = self
-                .contenders
-                .by_prefix
-                .get(target.wait_queue())?
-                .queue
-                .head()?;
-            Some(head.key.clone()).filter(|head| *head != target.key(claim.lease))
-        };
-        claim.targets.iter().find_map(first)
+    /// The key of the first holder of a queue that this claim waits in.
+    fn first_before(&mut self, claim: &FollowedClaim) -> Option<Bytes> {
+        claim.targets.iter().find_map(|target| {
+            let Ok(holder) = target.first_holder(&mut self.contenders);
+            holder.filter(|holder| *holder != target.key(claim.lease))
+        })
     }
 
     fn follow(&mut self, batch: &AppliedBatch) {

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! If-Lock: "nightly";token=18420          a list of strings with parameters (RFC 9651)
+//! If-Lock: %"m%c3%bcller";token=18420     a display string, for any name: percent-encoded UTF-8
 //! ```
 //!
 //! Parameters are `token`, `kind="election"` for the leader of an election, and `ns` for a lock
@@ -19,6 +20,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName};
 use axum::response::{IntoResponse, Response};
 use model::{KeyRange, Rejection, Revision};
+use percent_encoding::percent_decode_str;
 use recipes::lock::{GUARDS_MAX, Guard};
 use recipes::names::Namespace;
 use recipes::{Resource, ResourceKind};
@@ -53,7 +55,8 @@ struct GuardPaths(Arc<OnceLock<Vec<String>>>);
 pub(crate) struct IfLock {
     /// Writes only while the lock is held under this fencing token: `"nightly";token=18420`. For
     /// the token of a leader: `"shards";kind="election";token=18430`. A list requires all its
-    /// locks. Otherwise the response is `fencing-token-stale` (412)
+    /// locks. Otherwise the response is `fencing-token-stale` (412). Percent-encode a name beyond
+    /// ASCII, with `%` before the quotes: `%"m%c3%bcller";token=18420`
     #[param(rename = "If-Lock")]
     if_lock: Option<String>,
 }
@@ -167,7 +170,8 @@ fn unreadable(rejection: Rejection, resource: &Resource) -> Problem {
 fn malformed() -> Problem {
     Problem::invalid(
         "If-Lock must have the form \"nightly\";token=18420, or for a leader \
-         \"shards\";kind=\"election\";token=18430, or be a list of these",
+         \"shards\";kind=\"election\";token=18430, or be a list of these; write a name beyond \
+         ASCII as %\"m%c3%bcller\"",
     )
 }
 
@@ -224,8 +228,13 @@ fn kind_of(name: &str) -> Result<ResourceKind, Problem> {
     }
 }
 
-/// Parses a string in quotes. Returns it with the rest of the text.
+/// Parses a string or a display string. Returns it with the rest of the text.
 fn string(text: &str) -> Option<(String, &str)> {
+    if let Some(display) = text.strip_prefix("%\"") {
+        let (encoded, rest) = display.split_once('"')?;
+        let decoded = percent_decode_str(encoded).decode_utf8().ok()?;
+        return Some((decoded.into_owned(), rest));
+    }
     let mut found = String::new();
     let mut chars = text.strip_prefix('"')?.char_indices();
     while let Some((at, char)) = chars.next() {
@@ -293,6 +302,14 @@ mod tests {
     }
 
     #[test]
+    fn a_display_string_names_any_lock() {
+        assert_eq!(
+            guards(r#"%"m%c3%BCller%22";token=7"#).unwrap(),
+            [held("/default/locks/müller\"/", 7)]
+        );
+    }
+
+    #[test]
     fn malformed_headers_are_refused() {
         for value in [
             "",
@@ -309,6 +326,8 @@ mod tests {
             r#""orders";kind="queue";token=1"#,
             r#""orders";kind=election;token=1"#,
             r#""ord"#,
+            r#"%"ord"#,
+            r#"%"%ff";token=1"#,
             r#""";token=1"#,
         ] {
             assert!(guards(value).is_err(), "{value}");
@@ -317,7 +336,7 @@ mod tests {
 
     #[test]
     fn claims_in_a_header_fuzzed() {
-        let good = br#""orders";token=1842, "a\"b";ns="n" ; token=1"#.to_vec();
+        let good = br#"%"%c3%bc";token=1842, "a\"b";ns="n" ; token=1"#.to_vec();
         bolero::check!()
             .with_generator(testkit::Edits::new([good]))
             .for_each(|input| {

@@ -1,7 +1,8 @@
 //! Locks with several holders: read-write locks, and semaphores with their limits.
 
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::header::IF_NONE_MATCH;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use coordination::ReadAt;
 use coordination::lock::{self, ClaimCounts};
@@ -19,6 +20,7 @@ use crate::problem::{Kind, Problem};
 use crate::request::body::Json;
 use crate::request::call::Call;
 use crate::request::caller::Caller;
+use crate::request::conditions::Tags;
 use crate::request::page::{PageParams, PageSize};
 use crate::request::query::Query;
 use crate::request::reply::reply;
@@ -294,32 +296,52 @@ impl Item for SharedLock {
         Path,
         description = "Its name; a slash in it is written %2F",
         example = "workers"
+    ), (
+        "If-None-Match" = Option<String>,
+        Header,
+        description = "`*`: only if the semaphore has no limit yet"
     )),
     request_body = LimitRequest,
     responses(
         (status = 201, description = "The semaphore had no limit before", body = LimitState),
         (status = 200, description = "The semaphore has the new limit", body = LimitState),
+        (status = 412, description = "`version-conflict`"),
     )
 )]
 pub(crate) async fn set_limit(
     State(rest): State<Rest>,
     Call(caller, resource): Call,
+    headers: HeaderMap,
     Json(request): Json<LimitRequest>,
 ) -> Result<Response, Problem> {
     let limit = request
         .limit
         .ok_or_else(|| Problem::invalid("limit is missing: the number of permits"))?;
+    let if_absent = match Tags::parse(&headers, &IF_NONE_MATCH)? {
+        None => false,
+        Some(Tags::Any) => true,
+        Some(Tags::Listed(_)) => {
+            return Err(Problem::invalid(
+                "a semaphore accepts only If-None-Match: *",
+            ));
+        }
+    };
     let prefix = resource.prefix();
     let set = SetLimit {
         prefix,
         key: resource.record(),
         limit,
+        if_absent,
     };
     let (revision, outcome) = rest
         .handle()
         .run(caller.0, set)
         .await
         .map_err(Problem::from_write_error)?;
+    if if_absent && let Some(previous) = outcome.previous {
+        let detail = format!("{} has the limit {previous} already", resource.name);
+        return Err(Problem::new(Kind::VersionConflict, detail));
+    }
     let status = if outcome.previous.is_some() {
         StatusCode::OK
     } else {

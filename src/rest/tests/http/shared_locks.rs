@@ -156,6 +156,72 @@ async fn a_downgraded_writer_is_never_reported_as_exclusive() {
     member.stop().await;
 }
 
+#[tokio::test]
+async fn a_downgraded_writer_can_repeat_its_claim_as_a_reader() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let writer = claim_path(client, "rw-locks/catalog").await;
+    let next = claim_path(client, "rw-locks/catalog").await;
+    let first = client.put(&writer, "").await.expect(201);
+    client.put(&next, KEEP).await.expect(202);
+    let shared = r#"{"mode":"shared"}"#;
+    patch(client, &writer, shared).await.expect(200);
+    let repeated = client.put(&writer, shared).await.expect(200);
+    assert_eq!(repeated["mode"], "shared");
+    assert_eq!(repeated["token"], first["token"]);
+    assert_eq!(repeated["etcd_key"], first["etcd_key"]);
+    client.delete(&writer).await.expect(204);
+    assert_eq!(client.get(&next).await.expect(200)["state"], "held");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_waiter_above_a_lowered_limit_is_not_named_as_holder() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let gpu = "/v1/semaphores/gpu";
+    let holder = claim_path(client, "semaphores/gpu").await;
+    let large = claim_path(client, "semaphores/gpu").await;
+    let small = claim_path(client, "semaphores/gpu").await;
+    client.put(gpu, r#"{"limit":2}"#).await.expect(201);
+    let held = client.put(&holder, "").await.expect(201);
+    let two = r#"{"permits":2,"keep_position":true}"#;
+    client.put(&large, two).await.expect(202);
+    client.put(gpu, r#"{"limit":1}"#).await.expect(200);
+    let refused = client.put(&small, "").await.problem(409, "lock-held");
+    assert_eq!(refused["holder"]["token"], held["token"]);
+
+    client.delete(&holder).await.expect(204);
+    for request in ["", r#"{"wait":"10ms"}"#] {
+        let refused = client.put(&small, request).await.problem(409, "lock-held");
+        assert!(refused["holder"].is_null(), "{refused}");
+        assert_eq!(refused["detail"], "gpu is not available");
+    }
+    assert!(client.put(&small, KEEP).await.expect(202)["holder"].is_null());
+    assert!(client.get(&small).await.expect(200)["holder"].is_null());
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_conditional_limit_does_not_replace_another() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let gpu = "/v1/semaphores/gpu";
+    let put = async |tag: &str, body: &'static str| {
+        let headers = [("content-type", "application/json"), ("if-none-match", tag)];
+        client.call(Method::PUT, gpu, &headers, body).await
+    };
+    put("*", r#"{"limit":0}"#).await.expect(201);
+    put("*", r#"{"limit":4}"#)
+        .await
+        .problem(412, "version-conflict");
+    put(r#""7""#, r#"{"limit":4}"#)
+        .await
+        .problem(400, "invalid-request");
+    assert_eq!(client.get(gpu).await.expect(200)["limit"], 0);
+    member.stop().await;
+}
+
 /// The session's event stream has the new token.
 #[tokio::test]
 async fn a_reader_that_becomes_the_writer_has_a_new_token() {

@@ -124,10 +124,10 @@ async fn refusal(
     let name = &resource.name;
     let problem = |kind, detail: &str| Problem::new(kind, format!("{name}: {detail}"));
     let (kind, detail, kv) = match outcome {
-        ClaimOutcome::Busy { holder } => (Kind::LockHeld, "is held by", holder),
+        ClaimOutcome::Busy { holder } => (Kind::LockHeld, "is", holder),
         ClaimOutcome::WaitQueueFull { holder } => (
             Kind::QueueFull,
-            "has more waiting claims than max_waiting allows; it is held by",
+            "has more waiting claims than max_waiting allows; it is",
             holder,
         ),
         ClaimOutcome::SessionNotFound => {
@@ -175,10 +175,14 @@ async fn refusal(
         }
         None => None,
     };
-    let who = holder.as_ref().map_or("other sessions", |holder| {
-        holder.name.as_deref().unwrap_or(&holder.session)
-    });
-    Problem::new(kind, format!("{name} {detail} {who}")).with(ProblemExtensions {
+    let state = match &holder {
+        Some(holder) => format!(
+            "held by {}",
+            holder.name.as_ref().unwrap_or(&holder.session)
+        ),
+        None => "not available".to_owned(),
+    };
+    Problem::new(kind, format!("{name} {detail} {state}")).with(ProblemExtensions {
         holder,
         ..ProblemExtensions::default()
     })

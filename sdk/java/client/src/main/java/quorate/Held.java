@@ -13,8 +13,7 @@ public interface Held extends Ownership, AutoCloseable {
    * Returns a value for the header {@code If-Lock}, with which Quorate refuses a write after a
    * loss.
    *
-   * @throws UnsupportedOperationException for a semaphore, a read-write lock, or a name that is not
-   *     printable ASCII
+   * @throws UnsupportedOperationException for a semaphore or a read-write lock
    * @see WriteOptions#withFence
    */
   String fence();

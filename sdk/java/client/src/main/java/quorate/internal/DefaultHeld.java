@@ -64,8 +64,8 @@ final class DefaultHeld implements Held {
     }
     String kind = target.resource().isElection() ? ";kind=\"election\"" : "";
     // The locks of a set are held and lost together, so one stands for all.
-    String name = target.gates().get(0).name();
-    return quote(name) + kind + ";ns=" + quote(claim.namespace()) + ";token=" + token();
+    String name = Resource.encode(target.gates().get(0).name());
+    return "%\"" + name + "\"" + kind + ";ns=\"" + claim.namespace() + "\";token=" + token();
   }
 
   @Override
@@ -80,12 +80,5 @@ final class DefaultHeld implements Held {
         claim.release();
       }
     }
-  }
-
-  private static String quote(String name) {
-    if (!name.matches("[ -~]+")) {
-      throw new UnsupportedOperationException("a fence needs a name in printable ASCII: " + name);
-    }
-    return "\"" + name.replace("\\", "\\\\").replace("\"", "\\\"") + "\"";
   }
 }

@@ -3,14 +3,14 @@ package quorate.internal;
 import java.util.Map;
 import quorate.Held;
 import quorate.LockOptions;
+import quorate.ProblemException;
 import quorate.Semaphore;
 
-/** A semaphore, which sets its limit before the first use. */
+/** A semaphore, which sets its limit only if it has none. */
 final class DefaultSemaphore implements Semaphore {
   private final Core core;
   private final Resource resource;
   private final int limit;
-  private volatile boolean hasLimit;
 
   DefaultSemaphore(Core core, Resource resource, int limit) {
     Arguments.require(limit > 0, "limit must be positive");
@@ -21,14 +21,30 @@ final class DefaultSemaphore implements Semaphore {
 
   @Override
   public Held acquire(int permits, LockOptions options) {
-    Arguments.require(permits > 0 && permits <= limit, "permits must be from 1 to the limit");
+    Arguments.require(permits > 0, "permits must be positive");
     Arguments.require(!options.reentrant(), "permits are not reentrant");
     Call call = core.waitingCall(options.maxWait());
-    if (!hasLimit) {
-      core.transport.send(new Request("PUT", resource.path()).body(Map.of("limit", limit)), call);
-      hasLimit = true;
+    var target = new Target(resource, Target.Mode.PERMITS, Map.of("permits", permits));
+    while (true) {
+      try {
+        return core.locks.acquire(target, options, call);
+      } catch (ProblemException e) {
+        if (!e.code().equals("semaphore-not-found")) {
+          throw e;
+        }
+      }
+      create(call);
     }
-    return core.locks.acquire(
-        new Target(resource, Target.Mode.PERMITS, Map.of("permits", permits)), options, call);
+  }
+
+  private void create(Call call) {
+    Request request = new Request("PUT", resource.path()).body(Map.of("limit", limit));
+    try {
+      core.transport.send(request.header("If-None-Match", "*"), call);
+    } catch (ProblemException e) {
+      if (!e.code().equals("version-conflict")) {
+        throw e;
+      }
+    }
   }
 }

@@ -124,6 +124,7 @@ public final class Driver {
               .tryLock(name)
               .ifPresentOrElse(held -> hold(command, held), () -> command.emit("busy"));
       case "lock_twice" -> lockTwice(command, options);
+      case "read_twice" -> readTwice(command);
       case "locks" -> hold(command, client.locks(command.get("names"), options));
       case "rw_lock" -> {
         ReadWriteLock lock = client.rwLock(name);
@@ -225,6 +226,11 @@ public final class Driver {
         command.emit("stopped");
       }
       case "config" -> config(command);
+      case "crash" -> {
+        ((Settings<?>) result(command.id())).reportFailure(new IllegalStateException("crashed"));
+        client.close();
+        command.emit("closed");
+      }
       case "settings" -> emitSettings(command, "settings");
       case "publish" ->
           command.emit(
@@ -296,6 +302,16 @@ public final class Driver {
     command.emit("held", "token", outer.token(), "inner_token", innerToken);
   }
 
+  private void readTwice(Command command) {
+    Held outer = client.rwLock(command.name()).read();
+    command.emit("reading");
+    client.barrier(command.name()).await();
+    Held inner = client.rwLock(command.name()).read();
+    inner.close();
+    keep(command, outer);
+    command.emit("held", "token", outer.token(), "inner_token", inner.token());
+  }
+
   private void work(Command command) {
     CountDownLatch gate = new CountDownLatch(1);
     Handler<Message> handler = message -> handle(command, message, gate);
@@ -320,17 +336,25 @@ public final class Driver {
         ConfigOptions.DEFAULT
             .withSecrets(command.isTrue("secrets"))
             .withCache(command.text("cache").map(Path::of).orElse(null));
+    Class<? extends Record> model = command.isTrue("model") ? Pool.class : Table.class;
     keep(
         command,
-        command.isTrue("model")
-            ? client.config(name, Pool.class, values -> apply(command, values), options)
+        command.get("model") != null
+            ? client.config(name, model, values -> apply(command, values), options)
             : client.config(name, values -> apply(command, values), options));
     emitSettings(command, "ready");
   }
 
   private void emitSettings(Command command, String event) {
     Settings<?> settings = (Settings<?>) result(command.id());
-    command.emit(event, "version", settings.version(), "values", items(settings.values()));
+    command.emit(
+        event,
+        "stale",
+        settings.isStale(),
+        "version",
+        settings.version(),
+        "values",
+        items(settings.values()));
   }
 
   private void keep(Command command, Object result) {
@@ -369,14 +393,14 @@ public final class Driver {
   }
 
   private static void apply(Command command, Object values) throws IOException {
-    if (Boolean.TRUE.equals(items(values).get("refuse"))) {
+    if (values instanceof Map<?, ?> map && Boolean.TRUE.equals(map.get("refuse"))) {
       throw new IOException("refused");
     }
     command.emit("applied", "values", items(values));
   }
 
-  private static Map<?, ?> items(Object values) {
-    return values instanceof Pool pool ? Map.of("pool.size", pool.poolSize) : (Map<?, ?>) values;
+  private static Object items(Object values) {
+    return values instanceof Pool pool ? Map.of("pool.size", pool.poolSize) : values;
   }
 
   private static void emitLeader(Command command, Optional<Election.Leader> current) {
