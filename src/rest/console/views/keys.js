@@ -40,7 +40,7 @@ export const title = "Keys";
 const VERSIONS = 8;
 
 /** @param {KeyRow} keyRow */
-const preview = ({ prefix, keys, encoding, value }) =>
+export const preview = ({ prefix, keys, encoding, value }) =>
   prefix
     ? plural(keys, "key")
     : encoding === "base64"
@@ -129,7 +129,7 @@ export function show() {
 }
 
 /** @param {KeyRow} keyRow */
-const decoded = ({ encoding, value }) =>
+export const decoded = ({ encoding, value }) =>
   encoding === "base64"
     ? Uint8Array.from(atob(value), (part) => part.charCodeAt(0))
     : value;

@@ -34,6 +34,7 @@ import {
   since,
   tag,
 } from "../components.js";
+import { DEAD_SUFFIX, deadLetters } from "./dead-letters.js";
 
 export const title = "Queues & more";
 
@@ -132,7 +133,7 @@ const rowKey = (row) => `${row.kind}/${row.name}`;
 const stateCell = ({ kind, name, state }) =>
   h(
     "span",
-    { class: name.endsWith(".dead") && state.messages && "warn" },
+    { class: name.endsWith(DEAD_SUFFIX) && state.messages && "warn" },
     (summaries[kind] ?? summary)(state),
   );
 
@@ -227,6 +228,7 @@ function details(kind, selected) {
     ...sessions.map((/** @type {string} */ session) => ({ session })),
   ];
   const waiting = Array.isArray(value.queue) ? value.queue : [];
+  const isDead = kind === "queues" && selected.endsWith(DEAD_SUFFIX);
   return panel(
     title,
     actions[kind] && h("div.actions", actions[kind](selected, path, value)),
@@ -235,7 +237,7 @@ function details(kind, selected) {
         ? timing(value)
         : {
             ...Object.fromEntries(numbers(value)),
-            "Dead letters": dead && !selected.endsWith(".dead") && queue(dead),
+            "Dead letters": dead && !isDead && queue(dead),
           },
     ),
     active.length + waiting.length > 0 && [
@@ -252,6 +254,7 @@ function details(kind, selected) {
         ),
       ),
     ],
+    isDead && deadLetters(value),
     example("GET", path),
   );
 }

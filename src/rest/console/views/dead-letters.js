@@ -1,0 +1,109 @@
+// The messages of a queue of dead letters. They are keys, so the console reads
+// them without a delivery.
+import { alert, api, callApi, confirm, enc, live, page } from "../app.js";
+import { button, count, h, quiet, risky } from "../components.js";
+import { decoded, preview } from "./keys.js";
+
+export const DEAD_SUFFIX = ".dead";
+
+const SHOWN = 10;
+const PREVIEW_CHARACTERS = 2000;
+
+/** @param {Api["QueueState"]} queueState */
+export function deadLetters({ name, messages }) {
+  const prefix = `/${page.ns}/queues/${name.replace(/[%/]/g, enc)}/`;
+  /** @type {ListSource<KeyRow>} */
+  const { items, error } = live(`v1/kv?prefix=${enc(prefix)}&limit=${SHOWN}`);
+  const queue = name.slice(0, -DEAD_SUFFIX.length);
+  return [
+    h("h3", "Dead letters"),
+    alert(error, "read dead letters"),
+    !messages && h("p", quiet("There are none.")),
+    messages > SHOWN &&
+      h("p", quiet(`These are the oldest of ${count(messages)}.`)),
+    h(
+      "ol",
+      items.map((letter) =>
+        entry(letter, letter.key.slice(prefix.length), queue),
+      ),
+    ),
+    messages > 0 && button("Delete all…", () => removeAll(name), risky),
+  ];
+}
+
+/**
+ * @param {KeyRow} letter
+ * @param {string} id
+ * @param {string} queue
+ */
+function entry(letter, id, queue) {
+  const text = preview(letter);
+  return h(
+    "li",
+    { key: id },
+    h(
+      "pre",
+      text.slice(0, PREVIEW_CHARACTERS),
+      text.length > PREVIEW_CHARACTERS && "…",
+    ),
+    h(
+      "div.actions",
+      h("code", id),
+      button("Retry…", () => retry(letter, id, queue)),
+      button("Delete…", () => remove(letter, id), risky),
+    ),
+  );
+}
+
+/** @param {KeyRow} letter */
+const pathOf = (letter) => `v1/kv/${enc(letter.key)}`;
+
+/**
+ * @param {KeyRow} letter
+ * @param {string} id
+ * @param {string} queue
+ */
+const retry = (letter, id, queue) =>
+  confirm({
+    title: `Retry message ${id}?`,
+    text: `It goes to the end of ${queue} with a new id, and starts at attempt 1.`,
+    action: "Retry",
+    // A failure between the requests loses nothing, and with the idempotency
+    // key, a second click sends no second message.
+    async run() {
+      await callApi("POST", api(`queues/${enc(queue)}/messages`), {
+        body: decoded(letter),
+        headers: {
+          "idempotency-key": `retry-${letter.create_revision}-${enc(id)}`,
+        },
+      });
+      await callApi("DELETE", pathOf(letter));
+    },
+    done: `The message is back in ${queue}.`,
+  });
+
+/**
+ * @param {KeyRow} letter
+ * @param {string} id
+ */
+const remove = (letter, id) =>
+  confirm({
+    title: `Delete message ${id}?`,
+    text: "No worker will handle it. You cannot undo this.",
+    action: "Delete",
+    danger: true,
+    request: () => ["DELETE", pathOf(letter)],
+    done: "Deleted the message.",
+  });
+
+/** @param {string} name */
+const removeAll = (name) =>
+  confirm({
+    title: `Delete all messages of ${name}?`,
+    text: "That includes those that are not shown. You cannot undo this.",
+    action: "Delete",
+    danger: true,
+    typed: name,
+    request: () => ["DELETE", api(`queues/${enc(name)}`)],
+    done: `Deleted all messages of ${name}.`,
+  });
