@@ -470,11 +470,10 @@ fn a_release_is_recognised_without_decoding() {
             !Proposal::is_critical(&revoke)
                 && !Proposal::is_critical(&of(user, Command::Auth(AuthCommand::Enable)))
         );
-        for cut in 0..revoke.len() {
-            assert!(
-                !Proposal::frees(&revoke[..cut.min(revoke.len() - 9)], |_| true),
-                "cut at {cut}"
-            );
+        // The command is a tag, an id and a flag.
+        let command_at = revoke.len() - (1 + 8 + 1);
+        for cut in 0..=command_at {
+            assert!(!Proposal::frees(&revoke[..cut], |_| true), "cut at {cut}");
         }
         assert!(Proposal::frees(
             &of(user, Command::Recipe(vec![3].into())),
