@@ -24,6 +24,8 @@ pub struct Claims<'a> {
     pub scopes: &'a [String],
     /// The only entry of `coord`.
     pub namespace: Option<&'a str>,
+    /// The `prefix` of that entry.
+    pub prefix: Option<&'a str>,
     /// Its expiry in seconds since 1970.
     pub expires_at: Option<u64>,
 }
@@ -39,6 +41,9 @@ pub fn issue(claims: Claims<'_>, key: &[u8; 32]) -> String {
     });
     if let Some(namespace) = claims.namespace {
         payload["coord"] = json!([{ "ns": namespace }]);
+        if let Some(prefix) = claims.prefix {
+            payload["coord"][0]["prefix"] = json!(prefix);
+        }
     }
     if let Some(expires_at) = claims.expires_at {
         payload["exp"] = json!(expires_at);
@@ -67,6 +72,7 @@ mod tests {
             subject: "billing",
             scopes: &["kv:read".to_owned(), "locks:acquire".to_owned()],
             namespace: Some("payments"),
+            prefix: Some("shop/"),
             expires_at: Some(10_000_000_000),
         };
         let token = issue(claims, &[1; 32]);
@@ -79,6 +85,9 @@ mod tests {
         let decoded = decode::<Value>(&token, &key, &validation).unwrap();
         assert_eq!(decoded.header.typ.as_deref(), Some("at+jwt"));
         assert_eq!(decoded.claims["scope"], "kv:read locks:acquire");
-        assert_eq!(decoded.claims["coord"], json!([{"ns": "payments"}]));
+        assert_eq!(
+            decoded.claims["coord"],
+            json!([{"ns": "payments", "prefix": "shop/"}])
+        );
     }
 }

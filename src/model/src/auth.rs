@@ -118,6 +118,8 @@ pub enum AuthCommand {
     ServiceTokenAdd(Box<ServiceToken>),
     /// Deletes the record of a service token, if it exists.
     ServiceTokenRevoke(ServiceTokenId),
+    /// Ends a token of [`Self::GrantToken`], because its user has signed out.
+    RevokeToken(TokenDigest),
 }
 
 pub(crate) const GRANT_TOKEN: u8 = 13;
@@ -139,6 +141,7 @@ wire! { AuthCommand:
     14 password => Initialize { password },
     15 token => ServiceTokenAdd(token),
     16 id => ServiceTokenRevoke(id),
+    17 token => RevokeToken(token),
 }
 
 wire!(Permission { access, range });
@@ -185,6 +188,7 @@ impl AuthCommand {
             | Self::RoleGrantPermission { .. }
             | Self::RoleRevokePermission { .. }
             | Self::GrantToken { .. }
+            | Self::RevokeToken(_)
             | Self::Initialize { .. }
             | Self::ServiceTokenAdd(_)
             | Self::ServiceTokenRevoke(_) => Ok(()),

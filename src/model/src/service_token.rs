@@ -8,6 +8,14 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use crate::{CodecError, TokenDigest, Wire, wire};
 
+const DAY_MS: u64 = 24 * 3600 * 1000;
+
+/// Time before the expiry of a long-lived token from which operators get a warning.
+const WARNING_MS: u64 = 14 * DAY_MS;
+
+/// Shortest lifetime of a long-lived token. A shorter one would cause a warning on its first day.
+const LONG_LIFETIME_MS: u64 = WARNING_MS + DAY_MS;
+
 /// The record of a service token. The token is valid only while its record exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceToken {
@@ -17,8 +25,12 @@ pub struct ServiceToken {
     pub name: String,
     /// The namespace of its scopes. `None` for an administrator of the whole cluster.
     pub namespace: Option<String>,
+    /// The start of the names that it may use in its namespace. `None`: all names.
+    pub prefix: Option<String>,
     /// Its scopes, such as `locks:acquire`.
     pub scopes: Vec<String>,
+    /// The user or subject that created it. `None` if authentication was off.
+    pub created_by: Option<String>,
     /// Its creation, in milliseconds since 1970.
     pub created_at_ms: u64,
     /// Its expiry, in milliseconds since 1970. `None`: it never expires.
@@ -29,7 +41,9 @@ wire!(ServiceToken {
     digest,
     name,
     namespace,
+    prefix,
     scopes,
+    created_by,
     created_at_ms,
     expires_at_ms
 });
@@ -45,6 +59,16 @@ impl ServiceToken {
     #[must_use]
     pub fn has_expired(&self, now_ms: u64) -> bool {
         self.expires_at_ms.is_some_and(|end| end <= now_ms)
+    }
+
+    /// Whether it is long-lived, and expires within 14 days of `now_ms`. This stays true after the
+    /// expiry, so that an alert does not end when the service begins to fail.
+    #[must_use]
+    pub fn needs_rotation(&self, now_ms: u64) -> bool {
+        self.expires_at_ms.is_some_and(|end| {
+            end.saturating_sub(self.created_at_ms) >= LONG_LIFETIME_MS
+                && end.saturating_sub(now_ms) <= WARNING_MS
+        })
     }
 }
 

@@ -268,7 +268,7 @@ pub(crate) struct TrafficDocument {
     p99: Vec<Option<ApiDuration>>,
 }
 
-/// Shows the health of the cluster, its members with their roles, and the alarms that are raised.
+/// Shows the health of the cluster, its members and its alarms.
 #[utoipa::path(
     get,
     path = "/cluster",
@@ -390,7 +390,11 @@ pub(crate) async fn show(
     };
     let recovery = rest.handle().cluster().recovery();
     let recovery = recovery.map_err(Problem::from_read_error)?;
+    let auth = rest.handle().auth();
+    let tokens_to_rotate = auth.permit_root(&caller).map(|()| auth.tokens_to_rotate());
     let observations = Observations {
+        tokens_to_rotate: &tokens_to_rotate.unwrap_or_default(),
+        now_ms: rest.handle().wall_clock_ms(),
         recovery: recovery.as_ref(),
         members: &members,
         alarms: &alarms,
@@ -422,8 +426,8 @@ pub(crate) async fn show(
     ))
 }
 
-/// Shows the traffic of clients at all members in the last 15 minutes: requests, failures and
-/// latency.
+/// Shows the traffic of clients at all members in the last 15 minutes. It has requests, failures
+/// and latency.
 #[utoipa::path(
     get,
     path = "/cluster/traffic",

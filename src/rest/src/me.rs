@@ -1,14 +1,14 @@
-//! The identity of the caller.
+//! The identity of the caller, and the end of its login.
 
 use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::{Extensions, HeaderMap, StatusCode};
 use axum::response::Response;
 use model::Grant;
 use serde::Serialize;
-use server::TokenGrant;
+use server::{Credentials, TokenGrant};
 use utoipa::ToSchema;
 
 use crate::operation::Target;
@@ -20,11 +20,12 @@ use crate::request::timestamp::Timestamp;
 use crate::routes::{Route, routes};
 use crate::state::Rest;
 
-/// The operations that show the caller.
+/// The operations about the caller.
 pub(crate) fn table() -> Vec<Route> {
     routes! {
         Target::Cluster;
         show: Users, Read, Nothing, scope None, audit Read;
+        sign_out: Users, Write, Nothing, scope None, audit Change;
     }
 }
 
@@ -52,6 +53,14 @@ pub(crate) struct MeDocument {
     /// Time at which the access token expires; absent if it never does.
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<Timestamp>,
+}
+
+/// The result of signing out.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = SignedOut, example = json!({"revoked": true}))]
+pub(crate) struct SignedOutDocument {
+    /// Whether the token has ended. It is false for all credentials except a simple login token.
+    revoked: bool,
 }
 
 /// Shows the identity and the permissions of the caller.
@@ -113,5 +122,41 @@ pub(crate) async fn show(
         rest.handle().revision(),
         [],
         &document,
+    ))
+}
+
+/// Signs out: ends the login token of this request.
+///
+/// All members then refuse new requests with this token. Open streams, sessions and the user's
+/// other logins stay. Only a simple token can end in this way: a JWT stays valid. After a 503 or
+/// 504, repeat the request at another member.
+#[utoipa::path(
+    delete,
+    path = "/login",
+    operation_id = "signOut",
+    tag = "tokens",
+    responses(
+        (status = 200, description = "Whether the token has ended", body = SignedOutDocument),
+        (status = 401, description = "`unauthenticated`"),
+    )
+)]
+pub(crate) async fn sign_out(
+    State(rest): State<Rest>,
+    _: Caller,
+    _: Query<()>,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let credentials = Credentials::from_http(&headers, &Extensions::new());
+    let revoked = rest
+        .handle()
+        .auth()
+        .sign_out(credentials.token().unwrap_or_default())
+        .await
+        .map_err(Problem::from_write_error)?;
+    Ok(reply(
+        StatusCode::OK,
+        rest.handle().revision(),
+        [],
+        &SignedOutDocument { revoked },
     ))
 }

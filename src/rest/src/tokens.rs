@@ -9,11 +9,12 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use model::{ServiceToken, ServiceTokenId, go_duration};
 use node::NewServiceToken;
-use recipes::names::Namespace;
+use recipes::names::{Namespace, escape};
 use serde::{Deserialize, Serialize};
 use server::{allows_everything, service_scopes};
 use utoipa::ToSchema;
 
+use crate::middleware::audit::CreatedToken;
 use crate::operation::Target;
 use crate::problem::{Kind, Problem};
 use crate::request::body::Json;
@@ -37,6 +38,8 @@ pub(crate) fn table() -> Vec<Route> {
 }
 
 const NAME_BYTES_MAX: usize = 128;
+/// Each log entry of a token has its escaped prefix for each kind of resource.
+const PREFIX_BYTES_MAX: usize = 200;
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const DEFAULT_LIFETIME: &str = "90d";
 const LIFETIME_DAYS_MAX: u32 = 3650;
@@ -50,8 +53,12 @@ pub(crate) struct ServiceTokenRequest {
     /// one subject, and share their sessions and claims.
     name: String,
     /// The namespace of its scopes. Without it, the token is for `default`, or for the whole
-    /// cluster if it has the scope `cluster:admin`.
+    /// cluster if it has the scope `cluster:admin` and no `prefix`.
     namespace: Option<String>,
+    /// Limits it to the names in its namespace that begin with this text. A configuration has the
+    /// name `app/env/`, so `shop/staging/` covers exactly one.
+    #[schema(examples("shop/staging/"))]
+    prefix: Option<String>,
     /// Its scopes. The default is `config:read`, `elections:acquire`, `kv:write`, `locks:acquire`
     /// and `sync:acquire`. The word `default` stands for these.
     #[schema(examples(json!(["default", "config:secrets"])))]
@@ -75,9 +82,17 @@ pub(crate) struct ServiceTokenDocument {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(examples("payments"))]
     namespace: Option<String>,
+    /// The start of the names that it may use; absent if it may use all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("shop/staging/"))]
+    prefix: Option<String>,
     /// Its scopes.
     #[schema(examples(json!(["config:read", "locks:acquire"])))]
     scopes: Vec<String>,
+    /// The user or subject that created it; absent if authentication was off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("root"))]
+    created_by: Option<String>,
     /// Time of its creation.
     #[serde(skip_serializing_if = "Option::is_none")]
     created_at: Option<Timestamp>,
@@ -87,6 +102,9 @@ pub(crate) struct ServiceTokenDocument {
     /// Whether it has expired.
     #[schema(examples(false))]
     expired: bool,
+    /// Whether it has a lifetime of 15 days or more, and at most 14 days are left.
+    #[schema(examples(false))]
+    needs_rotation: bool,
     /// The token itself, only in the response that creates it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(examples("eyJhbGciOi…"))]
@@ -130,17 +148,14 @@ pub(crate) async fn create(
         .create_service_token(caller.identity(), request.checked()?)
         .await
         .map_err(Problem::from_write_error)?;
-    let document = ServiceTokenDocument {
-        token: Some(token),
-        ..ServiceTokenDocument::new(&rest, &record)
-    };
+    let mut document = ServiceTokenDocument::new(&rest, &record);
+    let audited = CreatedToken(serde_json::json!(document));
+    document.token = Some(token);
     let headers = [(CACHE_CONTROL, "no-store".to_owned())];
-    Ok(reply(
-        StatusCode::CREATED,
-        rest.handle().revision(),
-        headers,
-        &document,
-    ))
+    let revision = rest.handle().revision();
+    let mut response = reply(StatusCode::CREATED, revision, headers, &document);
+    response.extensions_mut().insert(audited);
+    Ok(response)
 }
 
 /// Lists all service tokens that are not revoked. For administrators.
@@ -222,15 +237,25 @@ impl ServiceTokenRequest {
                 "a name has 1 to {NAME_BYTES_MAX} letters, digits, '.', '_' or '-'"
             )));
         }
+        if let Some(prefix) = &self.prefix
+            && (!(1..=PREFIX_BYTES_MAX).contains(&escape(prefix).len())
+                || prefix.contains(char::is_control))
+        {
+            return Err(Problem::invalid(format!(
+                "a prefix has 1 to {PREFIX_BYTES_MAX} bytes and no control characters; each '/' \
+                 and '%' counts as 3 bytes"
+            )));
+        }
         let scopes = service_scopes(self.scopes.as_deref()).map_err(Problem::invalid)?;
         let namespace = match self.namespace {
             Some(name) => Some(Namespace::parse(&name)?),
-            None if allows_everything(&scopes) => None,
+            None if allows_everything(&scopes) && self.prefix.is_none() => None,
             None => Some(Namespace::default()),
         };
         Ok(NewServiceToken {
             name: self.name,
             namespace: namespace.map(|namespace| namespace.as_str().to_owned()),
+            prefix: self.prefix,
             scopes,
             lifetime: lifetime(self.expires_in.as_deref().unwrap_or(DEFAULT_LIFETIME))?,
         })
@@ -261,10 +286,13 @@ impl ServiceTokenDocument {
             id: record.id().to_string(),
             name: record.name.clone(),
             namespace: record.namespace.clone(),
+            prefix: record.prefix.clone(),
             scopes: record.scopes.clone(),
+            created_by: record.created_by.clone(),
             created_at: Timestamp::from_ms(record.created_at_ms),
             expires_at: record.expires_at_ms.and_then(Timestamp::from_ms),
             expired: record.has_expired(rest.handle().wall_clock_ms()),
+            needs_rotation: record.needs_rotation(rest.handle().wall_clock_ms()),
             token: None,
         }
     }

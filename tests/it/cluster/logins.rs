@@ -133,3 +133,41 @@ async fn a_local_login_only_reads_and_ends_with_its_password() {
         assert_eq!(status(url, &token, "GET", "/v1/locks", "").await, 401);
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn signing_out_at_any_member_ends_one_token_at_all_members() {
+    let (folder, _) = fresh();
+    let flags = [&password_flag(folder.path()), QUICK_HASHES];
+    let mut cluster = Cluster::prepare(3, 0, &flags).await;
+    (0..3).for_each(|number| cluster.start_member(number));
+    let urls = cluster.client_urls();
+    let log_in = async |url: &str| {
+        let attempt = async || {
+            let reply = request(url, "POST", LOGIN, "", ROOT).await.ok()?;
+            reply.body["token"].as_str().map(str::to_owned)
+        };
+        cluster.until("a login", attempt).await
+    };
+    let all_respond = async |token: &str, expected: u16| {
+        for url in &urls {
+            let attempt =
+                async || (status(url, token, "GET", "/v1/me", "").await == expected).then_some(());
+            cluster.until("the expected status", attempt).await;
+        }
+    };
+    let mut tokens = Vec::new();
+    for url in &urls {
+        tokens.push(log_in(url).await);
+    }
+    for (url, token) in urls.iter().zip(&tokens) {
+        all_respond(token, 200).await;
+        assert_eq!(status(url, token, "DELETE", "/v1/login", "").await, 200);
+        all_respond(token, 401).await;
+    }
+    let local = local_token(&urls[0]).await;
+    assert_eq!(
+        status(&urls[0], &local, "DELETE", "/v1/login", "").await,
+        200
+    );
+    all_respond(&local, 401).await;
+}

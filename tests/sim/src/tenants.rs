@@ -73,6 +73,7 @@ impl Service {
             subject: self.name,
             scopes: &self.scopes(),
             namespace: Some(NAMESPACE),
+            prefix: None,
             expires_at: None,
         };
         issue(claims, &[0; 32])
@@ -84,6 +85,8 @@ impl Service {
             name: self.name.to_owned(),
             namespace: Some(NAMESPACE.to_owned()),
             scopes: self.scopes(),
+            prefix: None,
+            created_by: None,
             created_at_ms: 0,
             expires_at_ms: None,
         }

@@ -30,6 +30,7 @@ async fn create(context: &Context, flags: &TokenCreate) -> Result<(), Exit> {
     let body = json!({
         "name": flags.name,
         "namespace": flags.namespace,
+        "prefix": flags.prefix,
         "scopes": flags.scope,
         "expires_in": flags.expires,
     });
@@ -53,11 +54,19 @@ fn line(token: &Value) -> String {
     let namespace = token["namespace"].as_str().unwrap_or("all namespaces");
     let verb = if token["expired"] == true {
         "expired"
+    } else if token["needs_rotation"] == true {
+        "expires soon"
     } else {
         "expires"
     };
     let end = token["expires_at"].as_str().unwrap_or("never");
     let scopes = token["scopes"].as_array().into_iter().flatten();
     let scopes = scopes.map(plain).collect::<Vec<_>>().join(" ");
-    format!("{id}, {name}, {namespace}, {verb} {end}, {scopes}\n")
+    let optional = |label: &str, field: &str| {
+        let text = token[field].as_str();
+        text.map_or_else(String::new, |text| format!(", {label} {text}"))
+    };
+    let prefix = optional("prefix", "prefix");
+    let creator = optional("created by", "created_by");
+    format!("{id}, {name}, {namespace}, {verb} {end}, {scopes}{prefix}{creator}\n")
 }

@@ -12,7 +12,7 @@ use crate::show::{Show, Style, Table};
 /// Fields that a table of a list has, in this order, if an item has them.
 const COLUMNS: &str = "kind name state id ttl messages in_flight delayed cron time_zone queue \
     next_at version status expected error released_at author labels message namespace scopes \
-    expires_at";
+    prefix created_by expires_at";
 
 /// A JSON document from the REST API, with a function that formats it for people.
 pub(crate) struct Document {

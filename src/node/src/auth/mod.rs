@@ -11,6 +11,7 @@ pub(crate) mod jwt_tokens;
 pub(crate) mod passwords;
 pub(crate) mod service_tokens;
 pub(crate) mod simple_tokens;
+mod ticket_key;
 pub(crate) mod verified_tokens;
 
 use std::collections::BTreeSet;
@@ -530,6 +531,25 @@ impl AccessControl<'_> {
                 Ok((revision, simple_tokens::token(&letters, index)))
             }
         }
+    }
+
+    /// Ends a simple token at all members. Returns false for any other token.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unavailable`] or [`Error::Fault`]: the token has ended here, but may be valid at
+    /// other members. Retry at one of these.
+    pub async fn sign_out(self, token: &str) -> Result<bool, Error> {
+        // The removal comes first, so that concurrent requests cause only one proposal.
+        let Some(digest) = self.handle.inner().authentication.simple.remove(token) else {
+            return Ok(false);
+        };
+        if !simple_tokens::is_local(token) {
+            let command = Command::Auth(AuthCommand::RevokeToken(digest));
+            let proposer = &self.handle.context().proposer;
+            proposer.propose_as_cluster(command).await?;
+        }
+        Ok(true)
     }
 
     /// Changes users or roles, or turns authentication on or off. Returns the store's revision.

@@ -17,6 +17,8 @@ pub struct NewServiceToken {
     pub name: String,
     /// The namespace of its scopes.
     pub namespace: Option<String>,
+    /// The start of the names that it may use.
+    pub prefix: Option<String>,
     /// Its scopes.
     pub scopes: Vec<String>,
     /// Time until it expires. `None`: it never expires.
@@ -46,6 +48,7 @@ impl AccessControl<'_> {
             subject: &new.name,
             scopes: &new.scopes,
             namespace: new.namespace.as_deref(),
+            prefix: new.prefix.as_deref(),
             expires_at,
         };
         let token = issue(claims, &rand::random());
@@ -53,13 +56,30 @@ impl AccessControl<'_> {
             digest: digest(&token),
             name: new.name,
             namespace: new.namespace,
+            prefix: new.prefix,
             scopes: new.scopes,
+            created_by: (!identity.user.is_empty()).then(|| identity.user.clone()),
             created_at_ms,
             expires_at_ms: expires_at.map(|seconds| seconds.saturating_mul(1000)),
         };
         let command = AuthCommand::ServiceTokenAdd(Box::new(record.clone()));
         self.change(identity, command).await?;
         Ok((record, token))
+    }
+
+    /// The tokens in the local state that [need a rotation](ServiceToken::needs_rotation), the
+    /// earliest expiry first. Show their names only to administrators.
+    #[must_use]
+    pub fn tokens_to_rotate(self) -> Vec<ServiceToken> {
+        let now_ms = self.handle.wall_clock_ms();
+        let mut tokens: Vec<_> = self
+            .current()
+            .service_tokens()
+            .filter(|token| token.needs_rotation(now_ms))
+            .cloned()
+            .collect();
+        tokens.sort_by_key(|token| token.expires_at_ms);
+        tokens
     }
 
     /// Revokes a service token. Returns false if no token has this id.

@@ -29,8 +29,11 @@ import {
 const namespaceOf = (token) => token.namespace ?? "all namespaces";
 
 /** @param {Token} token */
-const expiryOf = ({ expired, expires_at: end }) =>
-  expired ? tag("expired", "bad") : (end?.slice(0, 10) ?? "never");
+function expiryOf({ expired, needs_rotation: isSoon, expires_at: end }) {
+  if (expired) return tag("expired", "bad");
+  const day = end?.slice(0, 10) ?? "never";
+  return isSoon ? tag(`soon: ${day}`, "warn") : day;
+}
 
 /** @type {Column<Token>[]} */
 const columns = [
@@ -77,8 +80,10 @@ const details = (token) =>
     definitions({
       Id: h("code", token.id),
       Namespace: namespaceOf(token),
+      Prefix: token.prefix,
       Scopes: token.scopes.join(", "),
       Created: token.created_at,
+      "Created by": token.created_by,
       [token.expired ? "Expired" : "Expires"]: token.expires_at ?? "never",
     }),
     h(
@@ -114,6 +119,11 @@ const create = () =>
         }),
       ),
       field("Namespace", "input", bind(form, "namespace", { required: true })),
+      field(
+        "Prefix of names (optional, such as shop/staging/)",
+        "input",
+        bind(form, "prefix"),
+      ),
       field("Scopes", "input", bind(form, "scopes", { required: true })),
       field(
         "Expires in (such as 12h, 30d or never)",
@@ -123,7 +133,11 @@ const create = () =>
     ],
     action: "Create",
     run: async (form) => {
-      const body = { ...form, scopes: form.scopes.match(/[^\s,]+/g) ?? [] };
+      const body = {
+        ...form,
+        prefix: form.prefix || undefined,
+        scopes: form.scopes.match(/[^\s,]+/g) ?? [],
+      };
       showOnce(await callApi("POST", "v1/tokens", { body }));
     },
   });

@@ -1,6 +1,6 @@
 //! The health verdict of a cluster. The console and `quorate status` only display it.
 
-use model::{Alarm, AlarmKind, Succession};
+use model::{Alarm, AlarmKind, ServiceToken, Succession};
 use node::{CLOCK_OFFSET_MS_MAX, STORE_FAILED};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -67,6 +67,10 @@ pub(super) struct Observations<'a> {
     pub(super) store: &'a StoreDocument,
     /// The recovery that began the cluster.
     pub(super) recovery: Option<&'a Succession>,
+    /// The earliest expiry first. Empty unless the caller is an administrator.
+    pub(super) tokens_to_rotate: &'a [ServiceToken],
+    /// Milliseconds since 1970.
+    pub(super) now_ms: u64,
     /// Whether a test write succeeded.
     pub(super) commits: bool,
     /// Id of the member that observes.
@@ -84,6 +88,7 @@ impl Observations<'_> {
         findings.extend(store_findings(self.store));
         findings.extend(self.security_findings());
         findings.extend(self.backup_finding());
+        findings.extend(self.token_finding());
         findings.extend(self.recovery.and_then(recovery_finding));
         findings.sort_by_key(|finding| !finding.critical);
         let (status, headline, summary) = match (self.outage(), findings.first()) {
@@ -230,6 +235,26 @@ impl Observations<'_> {
                 "Give them the same --backup-to, or backups stop when another member takes over",
             )
         })
+    }
+
+    /// Names only the first token, because tokens that were created together expire together.
+    fn token_finding(&self) -> Option<Finding> {
+        const DAY_MS: u64 = 24 * 3600 * 1000;
+        let (first, others) = self.tokens_to_rotate.split_first()?;
+        let left_ms = first.expires_at_ms?.saturating_sub(self.now_ms);
+        let expiry = match left_ms.div_ceil(DAY_MS) {
+            0 => "has expired".to_owned(),
+            1 => "expires within a day".to_owned(),
+            days => format!("expires within {days} days"),
+        };
+        let more = match others.len() {
+            0 => String::new(),
+            count => format!(" ({count} more to rotate)"),
+        };
+        Some(Finding::warning(
+            format!("The token {} of {} {expiry}{more}", first.id(), first.name),
+            "Give the service a new token with the same name, then revoke the old one",
+        ))
     }
 
     fn alarm_finding(&self, alarm: Alarm) -> Finding {
@@ -446,6 +471,8 @@ mod tests {
             cause: AlarmCause::Watch,
         });
         let observations = Observations {
+            tokens_to_rotate: &[],
+            now_ms: 0,
             members: &cluster.members,
             alarms: alarm.as_slice(),
             store: &cluster.store,

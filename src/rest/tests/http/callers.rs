@@ -351,9 +351,11 @@ async fn every_operation_is_for_the_callers_that_it_names() {
     };
 
     let all = |trial: &Trial, who| {
-        [trial.rest_attempts(who), trial.grpc_attempts(who)]
-            .into_iter()
-            .flatten()
+        let mut attempts = trial.rest_attempts(who);
+        attempts.extend(trial.grpc_attempts(who));
+        // The other requests need the token.
+        attempts.sort_by_key(|attempt| attempt.operation == "signOut");
+        attempts.into_iter()
     };
     let mut wrong = Vec::new();
     for attempt in all(&trial, CallerKind::Owner).filter(|attempt| !attempt.ends) {

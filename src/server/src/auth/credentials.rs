@@ -128,6 +128,12 @@ impl Credentials {
         Some(token_grant)
     }
 
+    /// The token without its scheme.
+    #[must_use]
+    pub fn token(&self) -> Option<&str> {
+        self.token.as_deref()
+    }
+
     /// Whether the token is a JSON Web Token with the claim `iss`, which a login token lacks.
     #[must_use]
     pub fn names_issuer(&self) -> bool {

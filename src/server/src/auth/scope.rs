@@ -56,7 +56,7 @@ const CHANGE: RightSet = RightSet::from_rights(&[Right::Read, Right::Write]);
 pub(crate) const EVERY_RIGHT: RightSet = ADMINISTER.and(CONFIGURE);
 
 /// The scope that allows everything.
-const EVERYTHING: &str = "cluster:admin";
+pub(super) const EVERYTHING: &str = "cluster:admin";
 
 /// The default scopes of a service. They do not let it break the claims of others, change
 /// configurations or read their secrets.
@@ -175,8 +175,8 @@ impl ScopeKind {
                 .collect(),
         };
         let ns = namespace.as_str();
-        // Keys are not escaped; other names are.
-        let escaped = if self == Self::Kv {
+        // The slashes in keys and in `app/env/` are separators. Those in other names are escaped.
+        let escaped = if matches!(self, Self::Kv | Self::Config) {
             name.to_owned()
         } else {
             escape(name)

@@ -20,7 +20,9 @@ impl Auth {
         command.check()?;
         match command {
             AuthCommand::Enable => self.check_root(),
-            AuthCommand::Disable | AuthCommand::ServiceTokenRevoke(_) => Ok(()),
+            AuthCommand::Disable
+            | AuthCommand::RevokeToken(_)
+            | AuthCommand::ServiceTokenRevoke(_) => Ok(()),
             AuthCommand::Initialize { .. } if self.is_initialized() => Err(Rejection::UserExists),
             AuthCommand::Initialize { .. } => Ok(()),
             AuthCommand::UserAdd { name, .. } => self.check_new_user(name),
@@ -154,6 +156,7 @@ impl Auth {
                     auth_revision,
                 });
             }
+            AuthCommand::RevokeToken(token) => return Some(AuthChange::TokenRevoked(token)),
             AuthCommand::Disable if !self.enabled => return None,
             AuthCommand::Disable => {
                 self.enabled = false;

@@ -184,6 +184,7 @@ impl Reference {
             }
             AuthCommand::UserChangePassword { .. }
             | AuthCommand::GrantToken { .. }
+            | AuthCommand::RevokeToken(_)
             | AuthCommand::Initialize { .. }
             | AuthCommand::ServiceTokenAdd(_)
             | AuthCommand::ServiceTokenRevoke(_) => {

@@ -24,6 +24,8 @@ fn add_token(harness: &mut Harness, number: u8) -> (ServiceToken, Identity) {
         name: "billing".to_owned(),
         namespace: Some("payments".to_owned()),
         scopes: vec!["kv:write".to_owned()],
+        prefix: None,
+        created_by: None,
         created_at_ms: 1,
         expires_at_ms: Some(2),
     };
