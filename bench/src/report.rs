@@ -26,8 +26,13 @@ pub(crate) const SCENARIOS: &[&str] = &[
     "hot-lock-new-lease",
     "leader-killed",
     "leader-frozen",
+    "limits-put",
+    "limits-lock",
+    "limits-flood",
     "flag-10",
     "flag-2000",
+    "config-reports-100",
+    "config-reports-10000",
     "config-fan-out",
     "config-fleet",
 ];

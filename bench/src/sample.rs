@@ -51,6 +51,8 @@ pub(crate) enum Metric {
     /// Throughput with the additional load or function of the scenario, in % of that without it in
     /// the same trial.
     Kept,
+    /// Difference between the admitted writes a second and their rate limit, in % of the limit.
+    RateError,
     /// 99th percentile of latency, divided by that without the scenario's additional work.
     P99OfUsual,
     /// Peak memory of a member during a backup, beyond that of an empty idle one, KiB.
@@ -93,6 +95,7 @@ impl Metric {
             Self::WriteGap => "longest write gap, ms",
             Self::JoinTime => "join, s",
             Self::Kept => "throughput kept, %",
+            Self::RateError => "difference from the rate, %",
             Self::P99OfUsual => "p99 ÷ usual",
             Self::BackupMemory => "backup, MiB",
             Self::ExportMemory => "export, MiB",
@@ -115,7 +118,7 @@ impl Metric {
             | Self::Followers => {
                 format!("{value:.0}")
             }
-            Self::ServerCpu | Self::Kept => format!("{value:.1}"),
+            Self::ServerCpu | Self::Kept | Self::RateError => format!("{value:.1}"),
             Self::P50 | Self::P99 | Self::CycleP50 | Self::WriteGap => {
                 format!("{:.3}", value / 1_000.0)
             }

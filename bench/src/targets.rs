@@ -92,6 +92,27 @@ pub(crate) const ALL: &[Target] = &[
         bound: Bound::AtMost(0.2),
     },
     Target {
+        name: "puts and locks with a rate limit and the audit log, in % of those without",
+        scenarios: &["limits-put", "limits-lock"],
+        metric: Metric::Kept,
+        against: Reference::Itself,
+        bound: Bound::AtLeast(95.0),
+    },
+    Target {
+        name: "difference of a tenant's writes from its rate, at ten times that rate, in %",
+        scenarios: &["limits-flood"],
+        metric: Metric::RateError,
+        against: Reference::Itself,
+        bound: Bound::AtMost(10.0),
+    },
+    Target {
+        name: "CPU for a report to a rollout, with 10,000 clients ÷ with 100",
+        scenarios: &["config-reports-10000"],
+        metric: Metric::ServerCpu,
+        against: Reference::Scenario("config-reports-100"),
+        bound: Bound::AtMost(1.5),
+    },
+    Target {
         name: "CPU for a flag, among 2,000 items ÷ among 10",
         scenarios: &["flag-2000"],
         metric: Metric::ServerCpu,

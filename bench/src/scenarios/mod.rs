@@ -4,11 +4,13 @@ mod auth;
 mod backup;
 mod bulk;
 mod config;
+mod config_reports;
 mod flag;
 mod hash;
 mod idle;
 mod kv;
 mod lease;
+mod limits;
 mod lock;
 mod lock_holder;
 mod many_sessions;
@@ -23,6 +25,7 @@ mod watch;
 use std::fmt;
 
 use kv::{At, Consistency, Shape};
+use limits::LimitedLoad;
 use lock::LockApi;
 pub(crate) use lock_holder::{HolderArguments, run as hold};
 pub(crate) use outage::{Outage, RequestKind};
@@ -85,6 +88,8 @@ pub(crate) enum Scenario {
     Auth,
     /// One load without authentication, as root and as a user.
     User(UserLoad),
+    /// A load in a namespace with a rate limit.
+    Limits(LimitedLoad),
     /// Ten times more clients than needed to saturate the server.
     Overload,
     /// Many sessions that wait for one lock.
@@ -95,6 +100,11 @@ pub(crate) enum Scenario {
     ConfigFanOut,
     /// Ten times as many, at read replicas.
     ConfigFleet,
+    /// Reports to a rollout.
+    ConfigReports {
+        /// Reporting clients.
+        clients: usize,
+    },
     /// Evaluations of a feature flag.
     Flag {
         /// Items of the configuration.
@@ -161,11 +171,16 @@ impl Scenario {
         Self::User(UserLoad::Get),
         Self::User(UserLoad::Watch),
         Self::User(UserLoad::LockGet),
+        Self::Limits(LimitedLoad::Put),
+        Self::Limits(LimitedLoad::Lock),
+        Self::Limits(LimitedLoad::Flood),
         Self::Overload,
         Self::Waiters,
         Self::Sessions,
         Self::Flag { items: 10 },
         Self::Flag { items: 2_000 },
+        Self::ConfigReports { clients: 100 },
+        Self::ConfigReports { clients: 10_000 },
         Self::ConfigFanOut,
         Self::ConfigFleet,
         Self::Bulk,
@@ -224,6 +239,7 @@ impl Scenario {
                  users"
             }
             Self::User(load) => load.about(),
+            Self::Limits(load) => load.about(),
             Self::Overload => {
                 "puts of 2,560 clients against those of 256, while leases are kept alive"
             }
@@ -235,6 +251,7 @@ impl Scenario {
             }
             Self::ConfigFanOut => "10,000 clients follow a configuration over server-sent events",
             Self::ConfigFleet => "100,000 clients follow a configuration at two read replicas",
+            Self::ConfigReports { .. } => "reports to a rollout with this number of clients",
             Self::Flag { .. } => "evaluations of one flag among this number of items, 16 clients",
             Self::Bulk => "many keys of 256 B: load, memory, restart",
             Self::PutDuringHash => "puts of 64 clients while all members hash many keys",
@@ -270,10 +287,12 @@ impl Scenario {
             ServerKind::Etcd => !matches!(
                 self,
                 Self::User(_)
+                    | Self::Limits(_)
                     | Self::Backup
                     | Self::GetOverGrpc
                     | Self::GetOverRest
                     | Self::Flag { .. }
+                    | Self::ConfigReports { .. }
                     | Self::ConfigFanOut
                     | Self::ConfigFleet
             ),
@@ -362,11 +381,13 @@ impl Scenario {
             Self::WatcherMemory => watch::memory(server, plan).await,
             Self::Auth => auth::cost(server, plan).await,
             Self::User(load) => users::compare(server, plan, load).await,
+            Self::Limits(load) => load.run(server, plan).await,
             Self::Overload => overload::run(server, plan).await,
             Self::Waiters => many_sessions::waiters(server, plan).await,
             Self::Sessions => many_sessions::sessions(server, plan).await,
             Self::ConfigFanOut => config::fan_out(server, plan).await,
             Self::ConfigFleet => config::fleet(server, plan).await,
+            Self::ConfigReports { clients } => config_reports::run(server, plan, clients).await,
             Self::Flag { items } => flag::run(server, plan, items).await,
             Self::Bulk => bulk::run(server, plan).await,
             Self::PutDuringHash => hash::run(server, plan).await,
@@ -416,11 +437,13 @@ impl fmt::Display for Scenario {
             Self::WatcherMemory => formatter.write_str("watchers-10k"),
             Self::Auth => formatter.write_str("auth"),
             Self::User(load) => formatter.write_str(load.name()),
+            Self::Limits(load) => formatter.write_str(load.name()),
             Self::Overload => formatter.write_str("overload"),
             Self::Waiters => formatter.write_str("waiters-100k"),
             Self::Sessions => formatter.write_str("sessions-50k"),
             Self::ConfigFanOut => formatter.write_str("config-fan-out"),
             Self::ConfigFleet => formatter.write_str("config-fleet"),
+            Self::ConfigReports { clients } => write!(formatter, "config-reports-{clients}"),
             Self::Flag { items } => write!(formatter, "flag-{items}"),
             Self::Bulk => formatter.write_str("keys-1m"),
             Self::PutDuringHash => formatter.write_str("hash-1m"),

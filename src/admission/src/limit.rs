@@ -40,6 +40,10 @@ pub enum Limit {
     AddressRate,
     /// Requests per second of a user.
     UserRate,
+    /// Writes per second in a namespace.
+    NamespaceRate,
+    /// Logins per second of a user from an address, after wrong passwords.
+    PasswordRate,
 }
 
 /// The documentation of a limit.
@@ -59,7 +63,7 @@ pub struct LimitInfo {
 
 impl Limit {
     /// All limits, in the order of their declaration.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 20] = [
         Self::RequestSize,
         Self::TxnOps,
         Self::NestedTxnOps,
@@ -78,6 +82,8 @@ impl Limit {
         Self::Backlog,
         Self::AddressRate,
         Self::UserRate,
+        Self::NamespaceRate,
+        Self::PasswordRate,
     ];
 
     /// Its documentation.
@@ -210,6 +216,20 @@ impl Limit {
                 flag: Some("--max-requests-per-second-per-user"),
                 advice: "Retry after a second.",
             },
+            Self::NamespaceRate => LimitInfo {
+                name: "namespace-rate",
+                subject: "writes per second in a namespace",
+                value: "as set by `quorate quota set`",
+                flag: None,
+                advice: "Retry after a second.",
+            },
+            Self::PasswordRate => LimitInfo {
+                name: "password-rate",
+                subject: "logins of a user from an address after 5 wrong passwords",
+                value: "1 per second",
+                flag: None,
+                advice: "Check the password, and retry after a second.",
+            },
         }
     }
 
@@ -225,6 +245,8 @@ impl Limit {
                 | Self::Backlog
                 | Self::AddressRate
                 | Self::UserRate
+                | Self::NamespaceRate
+                | Self::PasswordRate
         )
     }
 

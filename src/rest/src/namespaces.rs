@@ -85,6 +85,27 @@ pub(crate) struct UsageDocument {
     sessions: u64,
 }
 
+/// One quota at the member that responds.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(
+    as = QuotaLimit,
+    example = json!({"name": "writes_per_second", "granted": 167, "used": 41, "refused": 0})
+)]
+pub(crate) struct LimitDocument {
+    /// The name of its field in `quota`.
+    name: &'static str,
+    /// The whole quota for `keys`, `bytes` and `sessions`; otherwise the share of this member.
+    granted: u64,
+    /// Usage of `granted`; of a rate, that of the last full second. Absent for the rate of each
+    /// subject.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    used: Option<u64>,
+    /// Requests that this member has refused since its start. Absent for `keys`, `bytes` and
+    /// `sessions`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    refused: Option<u64>,
+}
+
 /// A namespace.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct NamespaceDocument {
@@ -97,6 +118,9 @@ pub(crate) struct NamespaceDocument {
     /// Its usage. Members count it only for namespaces with a quota, even an empty one.
     #[serde(skip_serializing_if = "Option::is_none")]
     usage: Option<UsageDocument>,
+    /// Each of its quotas at the member that responds; absent if it has none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    limits: Vec<LimitDocument>,
 }
 
 impl From<Quota> for QuotaDocument {
@@ -150,7 +174,15 @@ impl NamespaceDocument {
     fn new(rest: &Rest, namespace: &Namespace) -> Self {
         let account = rest.handle().namespaces().quota_account(namespace.as_str());
         let usage = account.map(|account| account.usage);
+        let reports = rest.quota_usage.report(rest.handle(), namespace.as_str());
+        let limits = reports.into_iter().map(|report| LimitDocument {
+            name: report.name,
+            granted: report.granted,
+            used: report.used,
+            refused: report.refused,
+        });
         Self {
+            limits: limits.collect(),
             name: namespace.as_str().to_owned(),
             quota: account.map(|account| account.quota.into()),
             usage: usage.map(|usage| UsageDocument {
@@ -162,8 +194,8 @@ impl NamespaceDocument {
     }
 }
 
-/// Lists all namespaces: the first parts of keys (`/payments/…`), and namespaces with a quota. For
-/// administrators.
+/// Lists all namespaces. These are the first parts of keys (`/payments/…`), and namespaces with a
+/// quota. For administrators.
 #[utoipa::path(
     get,
     path = "/namespaces",
@@ -262,8 +294,9 @@ pub(crate) async fn show(
 /// Replaces the quotas of a namespace. For administrators.
 ///
 /// `keys`, `bytes` and `sessions` apply to the store, whichever API writes: a write that exceeds
-/// one of them gets `quota-exceeded`. The other quotas apply to this API. Each member grants
-/// an equal share of them, rounded up. Keepalives, releases and acknowledgements are never refused.
+/// one of them gets `quota-exceeded`. The rates of writes also apply to all APIs, and `streams` and
+/// `waiters` to this one. Each member grants an equal share of these, rounded up. Keepalives,
+/// releases and acknowledgements are never refused.
 #[utoipa::path(
     put,
     path = "/namespaces/{namespace}/quota",

@@ -10,11 +10,11 @@ use coordination::config::Settings;
 use model::Revision;
 use node::Handle;
 use recipes::ResourceKind;
-use server::{AccessTokens, Draining, Requests, RestOperations, UserRates, WakeQueues};
+use server::{AccessTokens, Draining, QuotaUsage, Requests, RestOperations, UserRates, WakeQueues};
+use tokio::time::Instant;
 
 use crate::events::cursor::{Cursor, Epoch};
-use crate::middleware::quota_usage::QuotaUsage;
-use crate::middleware::tickets::Tickets;
+use crate::events::framing::Heartbeat;
 use crate::problem::{Kind, Problem};
 use crate::request::request_id::RequestIds;
 use crate::routes::ReadFields;
@@ -39,7 +39,6 @@ pub(crate) struct RestState {
     pub(crate) user_rates: UserRates,
     pub(crate) access_tokens: AccessTokens,
     pub(crate) quota_usage: QuotaUsage,
-    pub(crate) tickets: Tickets,
     pub(crate) lists: BTreeMap<ResourceKind, ReadFields>,
     pub(crate) wake_queues: WakeQueues,
 }
@@ -67,6 +66,12 @@ impl Rest {
             epoch: self.epoch(),
             revision,
         }
+    }
+
+    /// The heartbeat of a stream whose access token expires at `expires_at`.
+    pub(crate) fn heartbeat(&self, expires_at: Option<Instant>) -> Heartbeat {
+        let staleness = self.handle().cluster().staleness();
+        Heartbeat::new(self.draining.clone(), staleness, expires_at)
     }
 
     /// Waits for `response`, unless the member stops before. Dropping `response` cancels its

@@ -12,8 +12,8 @@ use crate::draining::Draining;
 use crate::frame::CallBody;
 use crate::metrics::ApiMetrics;
 use crate::options::Options;
+use crate::rates::{QuotaUsage, UserRates};
 use crate::rest_operations::RestOperations;
-use crate::user_rates::UserRates;
 use crate::wake_queue::WakeQueues;
 
 /// The pending response to a gRPC call.
@@ -33,6 +33,8 @@ pub struct ApiContext {
     pub draining: Draining,
     /// The request rate of each user, over all APIs.
     pub user_rates: UserRates,
+    /// What namespaces use of their quotas, over all APIs.
+    pub quota_usage: QuotaUsage,
     /// The order in which the streams of tenants run.
     pub wake_queues: WakeQueues,
     /// The metrics that the APIs record.
@@ -63,6 +65,7 @@ impl ApiContext {
     pub fn new(coordinator: Coordinator, options: Options, draining: Draining) -> Self {
         Self {
             user_rates: UserRates::new(options.requests_per_second_per_user),
+            quota_usage: QuotaUsage::default(),
             wake_queues: WakeQueues::default(),
             metrics: ApiMetrics::new(coordinator.handle().traffic()),
             coordinator,

@@ -4,11 +4,12 @@
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::StatusCode;
-use http::header::CONTENT_TYPE;
+use http::header::{CONTENT_TYPE, HeaderName, RETRY_AFTER};
 use node::Unavailable;
 use serde::Serialize;
 use tonic::{Code, Status};
 
+use crate::rates::{RATE_LIMIT, RATE_LIMIT_POLICY};
 use crate::refusals::{DETAIL_HEADER, LIMIT_HEADER};
 
 /// The body of an error.
@@ -40,8 +41,14 @@ struct StreamError<'a> {
 pub fn refusal(status: &Status) -> Response {
     let mut response = respond(http_status_of(status), status.code(), status.message());
     let metadata = status.metadata().clone().into_headers();
-    for name in [LIMIT_HEADER, DETAIL_HEADER] {
-        if let Some(value) = metadata.get(name) {
+    for name in [
+        HeaderName::from_static(LIMIT_HEADER),
+        HeaderName::from_static(DETAIL_HEADER),
+        RETRY_AFTER,
+        RATE_LIMIT,
+        RATE_LIMIT_POLICY,
+    ] {
+        if let Some(value) = metadata.get(&name) {
             response.headers_mut().insert(name, value.clone());
         }
     }

@@ -39,11 +39,11 @@ pub mod audit;
 mod auth;
 pub mod frame;
 pub mod large_messages;
+mod rates;
 mod refusals;
 mod request_router;
 mod traces;
 mod traffic;
-mod user_rates;
 mod wake_queue;
 
 pub mod calls;
@@ -64,11 +64,11 @@ pub use access::{Names, RefusedPage, authority};
 pub use apis::{ApiContext, EtcdApi, GrpcFuture, GrpcHandler, RestApi};
 pub use audit::{Audit, AuditScope, AuditTarget};
 pub use auth::{
-    AccessTokens, ClientCertificate, Credentials, Login, LoginFrom, Logins, ScopeKind, Secured,
-    TokenGrant, allows_everything, service_scopes,
+    AccessTokens, ClientCertificate, Credentials, Login, LoginFrom, Logins, PasswordRate,
+    ScopeKind, Secured, TokenGrant, allows_everything, service_scopes,
 };
 pub use connection::account::{Account, report_refusal};
-pub use connection::admission::{AddressRate, exceeds_call_limit};
+pub use connection::admission::{AddressRate, admit_call};
 pub use connection::request_memory::{
     ARRIVAL_DEADLINE, JSON_FACTOR, MemoryShare, RequestMemoryExceeded, whole_body,
 };
@@ -81,12 +81,14 @@ pub use metrics::{
 pub use operation::{Callers, Effect, Holds};
 pub use options::{Options, SecretKey};
 pub use prometheus_client::metrics::counter::Counter;
+pub use rates::{
+    Allowance, NamespaceShare, QuotaReport, QuotaSlot, QuotaUsage, RateExceeded, UserRates,
+};
 pub use refusals::Refusal;
-pub use rest_operations::{RestOperation, RestOperations};
+pub use rest_operations::{NoMemory, RestOperation, RestOperations};
 pub use served_apis::ServedApis;
 pub use server::{Port, Server};
 pub use traces::{TraceOptions, Traces};
 pub use traffic::Traffic;
-pub use user_rates::UserRates;
 pub use version::SERVER as ETCD_VERSION;
 pub use wake_queue::WakeQueues;

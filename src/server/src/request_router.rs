@@ -11,7 +11,7 @@ use std::task::{Context, Poll, ready};
 use axum::response::IntoResponse;
 use bytes::{Buf, Bytes};
 use futures::future::{self, BoxFuture};
-use http::header::{CONTENT_TYPE, RETRY_AFTER};
+use http::header::{ACCEPT, CONTENT_TYPE, RETRY_AFTER};
 use http::{Method, Request, Response, StatusCode, Uri, Version};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::Either;
@@ -30,7 +30,7 @@ use crate::auth::client_info::ClientInfo;
 use crate::auth::{AccessTokens, Credentials};
 use crate::connection::account::{Account, Accounts, ConnectionAccounts, report_refusal};
 use crate::connection::activity::{ActiveRequest, Activity};
-use crate::connection::admission::exceeds_call_limit;
+use crate::connection::admission::admit_call;
 use crate::connection::backpressure::{self, AdmittedBody, Framing};
 use crate::connection::purpose::purpose_of;
 use crate::connection::read_ahead::{ReadAhead, RequestBody};
@@ -44,7 +44,7 @@ use crate::frame::{CallBody, Inbound, Outbound, STREAMS};
 use crate::methods;
 use crate::ops;
 use crate::refusals::Refusal;
-use crate::rest_operations::RestOperations;
+use crate::rest_operations::{NoMemory, RestOperations};
 use crate::served_apis::ServedApis;
 use crate::traces::{Protocol, RequestSpan, Traces};
 use crate::traffic::Traffic;
@@ -264,7 +264,11 @@ impl RequestRouter {
             .traces
             .as_ref()
             .and_then(|traces| traces.begin(&request, protocol));
-        let response = if !account.is_admitted() && !ops::is_probe(request.uri().path()) {
+        let lacks_memory = !account.is_admitted() && !ops::is_probe(request.uri().path());
+        if lacks_memory {
+            request.extensions_mut().insert(NoMemory);
+        }
+        let response = if lacks_memory && !routes.is_from_event_source(&request) {
             account.scope(|| routes.refuse(speaks_grpc))
         } else if request.headers().len() > HEADERS_MAX {
             Pending::Http(Box::pin(std::future::ready(Ok(
@@ -312,10 +316,9 @@ impl Routes {
     ) -> Pending {
         let Traffic { received, sent } = &self.traffic;
         let (mut head, body) = request.into_parts();
-        let admitted = if exceeds_call_limit(called, &head.extensions) {
-            Err(account.refuse(Limit::AddressRate))
-        } else {
-            compression::settle(&mut head.headers)
+        let admitted = match admit_call(called, &head.extensions) {
+            Ok(()) => compression::settle(&mut head.headers),
+            Err(exceeded) => Err(account.scope(|| Status::from(exceeded))),
         };
         let body = Inbound::new(
             Either::Left(body),
@@ -343,6 +346,16 @@ impl Routes {
             response,
             sent: sent.clone(),
         }
+    }
+
+    /// Whether a request calls the REST API as a browser's `EventSource` does.
+    fn is_from_event_source(&self, request: &Request<IncomingBody>) -> bool {
+        let accept = request.headers().get(ACCEPT);
+        let path = request.uri().path();
+        request.method() == Method::GET
+            && accept.is_some_and(|accept| accept == "text/event-stream")
+            && request.body().is_end_stream()
+            && self.rest_operations.find(&Method::GET, path).is_some()
     }
 
     /// Refuses a request, because its account is full.

@@ -76,6 +76,7 @@ impl Server {
             coordinator,
             &context.metrics,
             Arc::clone(&accounts),
+            context.quota_usage.clone(),
             &options,
         );
         let monitoring = ops::router(handle.clone(), Arc::new(metrics));

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 
 use super::http::request;
 use super::members::{Cluster, LONG_ELECTION_TIMEOUT};
+use crate::commands::{self, Outcome};
 use crate::server::{Server, fresh, refused};
 
 const QUICK_HASHES: &str = "--bcrypt-cost=4";
@@ -156,4 +157,33 @@ fn a_new_member_does_not_start_without_its_password() {
             "{output}"
         );
     }
+}
+
+#[tokio::test]
+async fn the_command_quota_limits_the_grpc_writes_of_a_token() {
+    let (folder, data) = fresh();
+    let flag = password_flag(&folder.path().join("password"));
+    let server = Server::start(&data, &[&flag, QUICK_HASHES]);
+    let [_, token] = create_token(&server.url).await;
+    let command = |line: &str, variable: &str, value: &str| {
+        let mut command = commands::quorate(folder.path(), line);
+        command.env("QUORATE", &server.url).env(variable, value);
+        command
+    };
+    let as_root = |line: &str| command(line, "QUORATE_USER", "root:first");
+    let put = || command("put /pay/kv/a 1", "QUORATE_TOKEN", &token);
+
+    as_root("quota set pay").fails_with("missing: <--keys");
+    as_root("quota set pay --keys many").fails_with("a whole number");
+    as_root("quota set pay --bytes 1KiB").succeeds();
+    as_root("quota set pay --writes-per-second 0").succeeds();
+    put().fails_with("etcdserver: too many requests");
+    let table = as_root("quota get pay").succeeds().replace(' ', "");
+    assert!(table.contains("|bytes|1024|1024|0||"), "{table}");
+    assert!(table.contains("|writes-per-second|0|0|0|1|"), "{table}");
+
+    as_root("quota set pay --writes-per-second none").succeeds();
+    put().succeeds();
+    as_root("quota delete pay").succeeds();
+    assert_eq!(as_root("quota get pay").succeeds(), "pay has no quotas\n");
 }

@@ -1,6 +1,7 @@
-//! Commands for authentication, users, roles and service tokens.
+//! Commands for authentication, users, roles, service tokens and quotas.
 
 pub(crate) mod auth;
+pub(crate) mod quota;
 pub(crate) mod role;
 pub(crate) mod token;
 pub(crate) mod user;

@@ -2,10 +2,12 @@
 
 use std::ffi::OsString;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 use model::ServiceTokenId;
 
 use super::positional::{Positional, named};
+use crate::namespace::Namespace;
+use crate::size::byte_size;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Auth {
@@ -106,7 +108,7 @@ pub(crate) struct Permission {
 pub(crate) enum Token {
     /// Creates a token for a service, and prints it once
     Create(TokenCreate),
-    /// Lists the tokens: id, name, namespace, expiry and scopes
+    /// Lists the tokens: id, name, namespace, expiry, scopes, prefix and creator
     List,
     /// Revokes a token at all members, and ends its streams
     Revoke {
@@ -123,6 +125,9 @@ pub(crate) struct TokenCreate {
     /// Namespace in which the token works [default: "default"; with cluster:admin, all]
     #[arg(long, visible_alias = "ns", env = "QUORATE_NAMESPACE")]
     pub(crate) namespace: Option<String>,
+    /// Limits the token to names that begin with this text, such as the configuration shop/staging/
+    #[arg(long)]
+    pub(crate) prefix: Option<String>,
     /// Scopes, such as locks:acquire,kv:read or default,config:secrets [default: use all recipes
     /// and keys, and read configurations without their secrets]
     #[arg(long, value_delimiter = ',')]
@@ -130,6 +135,73 @@ pub(crate) struct TokenCreate {
     /// Lifetime, such as 12h or 30d, or never [default: 90d]
     #[arg(long, value_name = "DURATION")]
     pub(crate) expires: Option<String>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Quota {
+    /// Prints the quotas, with their usage and refusals at one member
+    Get {
+        /// The namespace
+        #[arg(value_parser = namespace_name)]
+        namespace: String,
+    },
+    /// Changes the given quotas, and keeps the others. The value "none" removes one
+    Set(QuotaSet),
+    /// Removes all quotas of a namespace. Its keys stay
+    Delete {
+        /// The namespace
+        #[arg(value_parser = namespace_name)]
+        namespace: String,
+    },
+}
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("limits").required(true).multiple(true))]
+pub(crate) struct QuotaSet {
+    /// The namespace
+    #[arg(value_parser = namespace_name)]
+    pub(crate) namespace: String,
+    /// Live keys
+    #[arg(long, group = "limits", value_name = "N", value_parser = count_limit)]
+    pub(crate) keys: Option<QuotaLimit>,
+    /// Size of live keys and values, such as 100MiB
+    #[arg(long, group = "limits", value_name = "SIZE", value_parser = size_limit)]
+    pub(crate) bytes: Option<QuotaLimit>,
+    /// Open sessions
+    #[arg(long, group = "limits", value_name = "N", value_parser = count_limit)]
+    pub(crate) sessions: Option<QuotaLimit>,
+    /// Open event streams of the REST API
+    #[arg(long, group = "limits", value_name = "N", value_parser = count_limit)]
+    pub(crate) streams: Option<QuotaLimit>,
+    /// REST requests that wait for other clients
+    #[arg(long, group = "limits", value_name = "N", value_parser = count_limit)]
+    pub(crate) waiters: Option<QuotaLimit>,
+    /// Writes per second over all APIs and members
+    #[arg(long, group = "limits", value_name = "N", value_parser = count_limit)]
+    pub(crate) writes_per_second: Option<QuotaLimit>,
+    /// Writes per second of one user or service
+    #[arg(long, group = "limits", value_name = "N", value_parser = count_limit)]
+    pub(crate) writes_per_second_per_subject: Option<QuotaLimit>,
+}
+
+/// The value of a quota's flag. `None`: no limit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct QuotaLimit(pub(crate) Option<u64>);
+
+fn count_limit(text: &str) -> Result<QuotaLimit, &'static str> {
+    let limit = (text != "none").then(|| text.parse()).transpose();
+    limit
+        .map(QuotaLimit)
+        .map_err(|_| "use a whole number, or none")
+}
+
+fn size_limit(text: &str) -> Result<QuotaLimit, &'static str> {
+    let limit = (text != "none").then(|| byte_size(text)).transpose();
+    limit.map(QuotaLimit)
+}
+
+fn namespace_name(text: &str) -> Result<String, String> {
+    Namespace::parse(text).map(|_| text.to_owned())
 }
 
 fn token_id(text: &str) -> Result<ServiceTokenId, &'static str> {

@@ -17,7 +17,6 @@ mod text;
 
 use std::sync::Arc;
 
-use admission::Limit;
 use axum::Router;
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse, Response};
@@ -25,10 +24,9 @@ use axum::routing::any;
 use node::Handle;
 use server::audit::SharedOrigin;
 use server::encoding_limiter::share_of;
-use server::error::status;
 use server::frame::{CallBody, Outbound, bytes_max_of};
 use server::methods::{GATEWAY_PREFIXES, Method};
-use server::{Account, ApiContext, ClientCertificate, Traffic, exceeds_call_limit, json_errors};
+use server::{Account, ApiContext, ClientCertificate, Traffic, admit_call, json_errors};
 use tokio::time::{Instant, timeout_at};
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
@@ -119,9 +117,7 @@ impl Gateway {
             ..
         } = self;
         let (mut parts, body) = request.into_parts();
-        if exceeds_call_limit(Some(route.method), &parts.extensions) {
-            return Err(status(Limit::AddressRate));
-        }
+        admit_call(Some(route.method), &parts.extensions)?;
         SharedOrigin::translate(&mut parts.extensions);
         if route.responses == Responses::Stream {
             parts

@@ -7,10 +7,10 @@ use node::LoginPriority;
 use proto::authpb;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb as pb;
-use server::Login;
 use server::audit::{AuditedRequest, AuditedResponse};
 use server::error::status;
 use server::methods::Method;
+use server::{Login, LoginFrom};
 use tonic::{Request, Status};
 
 use crate::grpc::service_context::{GrpcResult, ServiceContext, is_local_login};
@@ -174,13 +174,23 @@ impl pb::auth_server::Auth for Auth {
                 .await;
             let priority = login.as_ref().map_or(LoginPriority::High, Login::priority);
             let is_local = is_local_login(request.metadata());
+            let from = request.extensions().get::<LoginFrom>().copied();
             let pb::AuthenticateRequest { name, password } = request.into_inner();
+            // The rate comes after the wait, so that it sees the results of concurrent guesses.
+            let rate = self.context.password_rate();
+            if let Some(from) = from {
+                rate.admit(from, &name)?;
+            }
             let auth = self.context.handle().auth();
             let authenticated = if is_local {
-                auth.authenticate_locally(name, password, priority).await
+                auth.authenticate_locally(name.clone(), password, priority)
+                    .await
             } else {
-                auth.authenticate(name, password, priority).await
+                auth.authenticate(name.clone(), password, priority).await
             };
+            if let Some(from) = from {
+                rate.record(from, &name, &authenticated);
+            }
             let (revision, token) = authenticated.map_err(status)?;
             login.into_iter().for_each(Login::succeed);
             Ok(pb::AuthenticateResponse {

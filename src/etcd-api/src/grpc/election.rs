@@ -74,6 +74,7 @@ impl Election {
             .transpose()
             .map_err(status)?;
         let prefix = prefix_of(&name);
+        self.context.write_rates(&caller).claim(&prefix)?;
         let session = claimant(&self.context, caller.clone(), &prefix, lease).await?;
         let request = CampaignRequest {
             prefix,
@@ -269,6 +270,9 @@ impl pb::election_server::Election for Election {
         let result = self
             .context
             .respond(Method::Proclaim, request, async |caller, request| {
+                if let Some(leader) = &request.leader {
+                    self.context.write_rates(&caller).claim(&leader.key)?;
+                }
                 let leader = request
                     .leader
                     .ok_or_else(|| Status::unknown(LEADER_MISSING))?;

@@ -91,6 +91,7 @@ impl pb::kv_server::Kv for Kv {
         let result = self
             .context
             .respond(Method::Put, request, async |caller, request| {
+                self.context.write_rates(&caller).put(&request.key)?;
                 let response = self
                     .context
                     .handle()
@@ -112,10 +113,12 @@ impl pb::kv_server::Kv for Kv {
         let result = self
             .context
             .respond(Method::DeleteRange, request, async |caller, request| {
+                let delete = convert::delete(request);
+                self.context.write_rates(&caller).delete(&delete.range)?;
                 let response = self
                     .context
                     .handle()
-                    .delete(caller, convert::delete(request))
+                    .delete(caller, delete)
                     .await
                     .map_err(status)?;
                 Ok(convert::delete_response(
@@ -135,6 +138,7 @@ impl pb::kv_server::Kv for Kv {
                 let response = if txn.is_read_only() {
                     read_with_memory(0, || handle.txn(caller.clone(), txn.clone()), txn_bytes).await
                 } else {
+                    self.context.write_rates(&caller).txn(&txn)?;
                     handle.txn(caller, txn).await
                 };
                 let response = response.map_err(status)?;

@@ -113,9 +113,11 @@ impl pb::lease_server::Lease for Lease {
         &self,
         request: Request<pb::LeaseGrantRequest>,
     ) -> GrpcResult<pb::LeaseGrantResponse> {
+        let credentials = Credentials::from_call(request.metadata(), request.extensions());
         let result = self
             .context
             .respond(Method::LeaseGrant, request, async |caller, request| {
+                self.context.count_lease(&caller, &credentials).await?;
                 let granted = self
                     .context
                     .handle()

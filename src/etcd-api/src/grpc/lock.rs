@@ -20,6 +20,7 @@ use recipes::lock::Unlock;
 use server::methods::Method;
 use tonic::{Request, Status};
 
+use crate::grpc::claim_key::lease_in;
 use crate::grpc::recipe::{AS_LONG_AS_IT_TAKES, claimant, needs_recipe, prefix_of, status};
 use crate::grpc::service_context::{GrpcResult, ServiceContext};
 
@@ -49,6 +50,7 @@ impl Lock {
         let prefix = prefix_of(&name);
         // The name keeps the whole message in memory, with its unknown fields.
         drop(name);
+        self.context.write_rates(&caller).claim(&prefix)?;
         let session = claimant(&self.context, caller.clone(), &prefix, lease).await?;
         let request = ClaimRequest {
             wait: AS_LONG_AS_IT_TAKES,
@@ -78,16 +80,6 @@ impl Lock {
             }
         }
     }
-}
-
-/// The lease in the last part of a claim's key, in the form that etcd's clients write.
-fn lease_in(key: &[u8]) -> Option<LeaseId> {
-    let slash = key.iter().rposition(|byte| *byte == b'/')?;
-    let name = std::str::from_utf8(&key[slash + 1..]).ok()?;
-    let lease = i64::from_str_radix(name, 16)
-        .ok()
-        .filter(|lease| *lease > 0)?;
-    (format!("{lease:x}") == name).then_some(LeaseId::new(lease))
 }
 
 /// Deletes a key if it is attached to the lease in its name.
@@ -144,33 +136,5 @@ impl pb::lock_server::Lock for Lock {
                 })
             });
         result.await
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_key_of_a_claim_ends_in_its_lease() {
-        assert_eq!(
-            lease_in(b"lk/694da2079b008040"),
-            Some(LeaseId::new(0x694d_a207_9b00_8040))
-        );
-        assert_eq!(lease_in(b"a/b/7"), Some(LeaseId::new(7)));
-        for key in [
-            &b""[..],
-            b"7",
-            b"lk/",
-            b"lk/0",
-            b"lk/07",
-            b"lk/F",
-            b"lk/-1",
-            b"lk/+1",
-            b"lk/x",
-            b"lk/\xff",
-        ] {
-            assert_eq!(lease_in(key), None, "{key:?}");
-        }
     }
 }

@@ -6,6 +6,7 @@
 //! the text of grpc-go, which clients recognise.
 
 mod auth;
+mod claim_key;
 mod cluster;
 mod dispatch;
 mod downgrade;
@@ -25,6 +26,7 @@ mod stream_handler;
 mod unary;
 mod unserved;
 mod watch;
+mod write_rates;
 
 pub(crate) use dispatch::Services;
 pub(crate) use service_context::ServiceContext;

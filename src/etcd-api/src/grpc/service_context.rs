@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use admission::{Limit, Share};
+use admission::Share;
 use coordination::Coordinator;
 use http::HeaderName;
 use jwt::issuers::Refusal;
@@ -18,7 +18,7 @@ use server::large_messages::LargeMessages;
 use server::methods::Method;
 use server::{
     AccessTokens, ApiContext, Callers, ClientVersions, Credentials, Draining, Login, LoginFrom,
-    Logins, UserRates, WakeQueues,
+    Logins, PasswordRate, QuotaUsage, UserRates, WakeQueues,
 };
 use tokio::time::Instant;
 use tonic::codegen::BoxStream;
@@ -28,6 +28,7 @@ use tonic::{Code, Extensions, Request, Response, Status};
 use crate::grpc::leader::{RequiredLeader, StreamEnd};
 use crate::grpc::stream_handler::{StreamCall, StreamHandler, responses};
 use crate::grpc::unary::Unary;
+use crate::grpc::write_rates::WriteRates;
 
 /// Metadata of a client that requests an error at once if there is no leader, instead of waiting
 /// for one.
@@ -53,6 +54,8 @@ struct ServiceState {
     draining: Draining,
     message_bytes_max: usize,
     user_rates: UserRates,
+    password_rate: PasswordRate,
+    quota_usage: QuotaUsage,
     wake_queues: WakeQueues,
     access_tokens: AccessTokens,
     logins: Logins,
@@ -69,6 +72,8 @@ impl ServiceContext {
             draining: context.draining.clone(),
             message_bytes_max: context.options.message_bytes_max,
             user_rates: context.user_rates.clone(),
+            password_rate: PasswordRate::default(),
+            quota_usage: context.quota_usage.clone(),
             wake_queues: context.wake_queues.clone(),
             access_tokens: context.options.access_tokens.clone(),
             logins: Logins::default(),
@@ -93,6 +98,34 @@ impl ServiceContext {
 
     pub(crate) fn wake_queues(&self) -> &WakeQueues {
         &self.shared.wake_queues
+    }
+
+    pub(crate) fn password_rate(&self) -> &PasswordRate {
+        &self.shared.password_rate
+    }
+
+    pub(crate) fn write_rates<'a>(&'a self, caller: &'a Identity) -> WriteRates<'a> {
+        WriteRates::new(self.handle(), &self.shared.quota_usage, caller)
+    }
+
+    /// Counts a new lease towards the rate of its access token's namespace. A user has no
+    /// namespace.
+    ///
+    /// # Errors
+    ///
+    /// `too many requests`: return the status to the client.
+    pub(crate) async fn count_lease(
+        &self,
+        caller: &Identity,
+        credentials: &Credentials,
+    ) -> Result<(), Status> {
+        let tokens = &self.shared.access_tokens;
+        if caller.grant.is_some()
+            && let Some(Ok(token)) = credentials.token_grant(self.handle(), tokens).await
+        {
+            self.write_rates(caller).lease(&token.home)?;
+        }
+        Ok(())
     }
 
     /// The path for the large responses of a stream whose caller is not identified yet.
@@ -176,8 +209,8 @@ impl ServiceContext {
             .map_err(status)?
             .0;
         SharedOrigin::identify(extensions, &caller.user);
-        if !method.effect().is_exempt() && !self.shared.user_rates.try_acquire(&caller.client()) {
-            return Err(status(Limit::UserRate));
+        if !method.effect().is_exempt() {
+            self.shared.user_rates.admit(&caller)?;
         }
         let auth = self.handle().auth();
         let permitted = match method.callers() {

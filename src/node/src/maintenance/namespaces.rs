@@ -32,6 +32,16 @@ impl Namespaces<'_> {
             .quota_account(namespace.as_bytes())
     }
 
+    /// The names of the namespaces that have a quota in the local state.
+    #[must_use]
+    pub fn with_quota(self) -> Vec<String> {
+        let accounts = self.handle.context().reader.quota_accounts();
+        accounts
+            .iter()
+            .map(|(name, _)| String::from_utf8_lossy(name).into_owned())
+            .collect()
+    }
+
     /// The namespaces after `after`, at most `limit`: those that have keys at a revision (zero:
     /// now), or a quota. The duration does not depend on the number of their keys.
     ///

@@ -1,4 +1,4 @@
-// Access: the current user, all users with their permissions, and the tokens.
+// Access: the current user, all users with their permissions, tokens and quotas.
 import {
   auth,
   bind,
@@ -9,6 +9,7 @@ import {
   live,
   now,
   page,
+  showToast,
   signOut,
 } from "../app.js";
 import {
@@ -24,6 +25,7 @@ import {
   risky,
   tag,
 } from "../components.js";
+import { showQuotas } from "./quotas.js";
 import { showTokens } from "./tokens.js";
 
 export const title = "Access";
@@ -84,9 +86,10 @@ function permissions(role) {
 
 export function show() {
   const me = live("v1/me", 10000).value;
-  const isTokens = page.params.tab === "tokens";
-  const above = [me && authStatus(me), tabs(isTokens)];
-  if (isTokens) return showTokens(title, above);
+  const { tab } = page.params;
+  const above = [me && authStatus(me), tabs(tab)];
+  if (tab === "tokens") return showTokens(title, above);
+  if (tab === "quotas") return showQuotas(title, above);
   const source = read("user/list");
   /** @type {{ users?: string[] }} */
   const { users = [] } = source.value ?? {};
@@ -116,17 +119,29 @@ export function show() {
   ];
 }
 
-/** @param {boolean} isTokens */
-const tabs = (isTokens) =>
+/** @param {string} [current] */
+const tabs = (current) =>
   h(
     "nav.tabs",
     { "aria-label": "Parts" },
-    h("a", { href: href("access"), "aria-current": !isTokens }, "Users"),
-    h(
-      "a",
-      { href: href("access", [], { tab: "tokens" }), "aria-current": isTokens },
-      "Service tokens",
+    h("a", { href: href("access"), "aria-current": !current }, "Users"),
+    Object.entries({ tokens: "Service tokens", quotas: "Quotas" }).map(
+      ([tab, label]) =>
+        h(
+          "a",
+          {
+            href: href("access", [], { tab }),
+            "aria-current": tab === current,
+          },
+          label,
+        ),
     ),
+  );
+
+const warnOfToken = () =>
+  showToast(
+    "The cluster did not confirm the sign-out. Your token may stay valid until it expires.",
+    { isBad: true },
   );
 
 /** @param {Api["Me"]} me */
@@ -162,7 +177,7 @@ function authStatus({
       h("b", user ?? subject),
       ` (${(roles ?? scopes).join(", ")}) ${until}.`,
     ),
-    auth.token && button("Sign out", signOut),
+    auth.token && button("Sign out", () => signOut().catch(warnOfToken)),
   );
 }
 

@@ -5,7 +5,6 @@ pub(crate) mod audit;
 pub(crate) mod authentication;
 pub(crate) mod envelope;
 pub(crate) mod namespace_quota;
-pub(crate) mod quota_usage;
 pub(crate) mod rate_limit;
 pub(crate) mod required_scope;
 pub(crate) mod stack;

@@ -1,55 +1,21 @@
-//! Enforces the quotas of a namespace that limit requests: writes in a second, streams, and
-//! requests that wait. The store enforces the others.
+//! Counts requests towards the quotas of their namespace: writes per second, streams and waiters.
 //!
-//! ```text
-//! RateLimit-Policy: "writes";q=500;w=1, "waiters";q=100;qu="concurrent-requests"      draft-ietf-httpapi-ratelimit-headers
-//! RateLimit: "writes";a=312;w=1, "waiters";a=97
-//! ```
-//!
-//! Each member grants an equal share of a quota, rounded up, without a call to the other
-//! members. Keepalives and releases are never refused and never counted, because a throttled
-//! keepalive loses locks. While authentication is on, only the requests of callers with a right in
-//! the namespace count, so a stranger cannot use up a share. A refused write counts only for its
-//! subject.
+//! Keepalives and releases never count. While authentication is on, only callers with a right in
+//! the namespace count. A refused write counts only for its subject.
 
-use std::fmt::Write;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::Request;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use model::{Identity, KeyRange, Quota, Right, namespace_of};
-use server::{Effect, Holds, TokenGrant};
+use model::{Identity, KeyRange, Right, namespace_of};
+use server::{Allowance, Effect, TokenGrant};
 
 use crate::events::framing::keep_with_stream;
-use crate::middleware::quota_usage::{NamespaceUsage, Slot, take_slot};
 use crate::operation::{Facts, Operation, Target, namespace_in};
-use crate::problem::{Kind, Problem, ProblemExtensions};
+use crate::problem::{Kind, Problem};
 use crate::request::caller;
 use crate::state::Rest;
-
-const RATE_LIMIT: HeaderName = HeaderName::from_static("ratelimit");
-const RATE_LIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
-
-/// The policy for the writes of all subjects together.
-const WRITES: &str = "writes";
-
-/// Delay before the next try: writes are counted by the second, and the end of a stream or a wait
-/// cannot be predicted.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
-
-/// The state of a quota, for the headers of a response.
-struct QuotaState {
-    policy: &'static str,
-    limit: u64,
-    left: u64,
-    /// Parameters after the limit, and after the remainder.
-    units: [&'static str; 2],
-}
-
-const IN_A_SECOND: [&str; 2] = [";w=1", ";w=1"];
-const AT_A_TIME: [&str; 2] = [";qu=\"concurrent-requests\"", ""];
 
 /// Refuses requests beyond the namespace's share, and adds the remainder to responses.
 pub(crate) async fn enforce<F>(
@@ -64,13 +30,9 @@ where
     let Some(operation) = operation.filter(|operation| !operation.facts.effect.is_exempt()) else {
         return next(request).await;
     };
-    let quota = namespace_requested(operation, &request).and_then(|name| {
-        rest.handle()
-            .namespaces()
-            .quota_account(&name)
-            .map(|account| (name, account.quota))
-    });
-    let Some((namespace, quota)) = quota else {
+    let share = namespace_requested(operation, &request)
+        .and_then(|name| Some((rest.quota_usage.share(rest.handle(), &name)?, name)));
+    let Some((share, namespace)) = share else {
         return next(request).await;
     };
     let (parts, body) = request.into_parts();
@@ -83,31 +45,35 @@ where
     if !may_use(rest, &subject, &namespace, facts) {
         return next(request).await;
     }
-    let members = rest.handle().cluster().serving_count().max(1) as u64;
-    let quota = share_of(quota, members);
-    let mut states = Vec::new();
-    let usage = rest.quota_usage.get(&namespace);
-    let admitted = admit(&usage, &quota, facts, &subject.user, &mut states);
-    let is_counted = admitted.as_ref().err() != Some(&WRITES)
-        && states.iter().any(|state| state.policy == WRITES);
-    let mut response = match admitted {
-        // Only a stream keeps its slot after the response has begun.
-        Ok(slot) => {
+    let is_write = facts.effect == Effect::Write;
+    let mut allowances = Vec::new();
+    if is_write {
+        match share.admit_write(&subject.user) {
+            Ok(remaining) => allowances.extend(remaining.into_iter().flatten()),
+            Err(rate) => {
+                let problem = exceeded(&namespace, rate.allowance);
+                return problem.by_limit(rate.limit).into_response();
+            }
+        }
+    }
+    let mut response = match share.take_slot(facts.holds, facts.effect) {
+        Ok(taken) => {
             let response = next(request).await;
-            match slot {
-                Some(slot) => keep_with_stream(response, || slot),
+            match taken {
+                Some((slot, allowance)) => {
+                    allowances.push(allowance);
+                    // Only a stream keeps its slot after the response has begun.
+                    keep_with_stream(response, || slot)
+                }
                 None => response,
             }
         }
-        Err(policy) => exceeded(&namespace, policy, &states).into_response(),
+        Err(allowance) => exceeded(&namespace, allowance).into_response(),
     };
-    if let Some(limit) = quota
-        .writes_per_second
-        .filter(|_| is_counted && is_refusal(response.status()))
-    {
-        usage.writes.refund(limit);
+    if is_write && is_refusal(response.status()) {
+        share.refund_write();
     }
-    write_headers(&states, response.headers_mut());
+    Allowance::write_headers(&allowances, response.headers_mut());
     response
 }
 
@@ -142,77 +108,6 @@ fn may_use(rest: &Rest, subject: &Identity, namespace: &str, facts: Facts) -> bo
     })
 }
 
-/// The share of a quota that one of `members` members grants.
-fn share_of(quota: Quota, members: u64) -> Quota {
-    let share = |limit: Option<u64>| limit.map(|limit| limit.div_ceil(members));
-    Quota {
-        streams: share(quota.streams),
-        waiters: share(quota.waiters),
-        writes_per_second: share(quota.writes_per_second),
-        writes_per_second_per_subject: share(quota.writes_per_second_per_subject),
-        ..quota
-    }
-}
-
-/// Counts a request. Returns the slot that it takes, if any.
-///
-/// # Errors
-///
-/// A quota is used up, and the error is its name. The caller refuses the request.
-fn admit(
-    usage: &NamespaceUsage,
-    quota: &Quota,
-    facts: Facts,
-    subject: &str,
-    states: &mut Vec<QuotaState>,
-) -> Result<Option<Slot>, &'static str> {
-    let is_write = facts.effect == Effect::Write;
-    // The quota of the subject comes first, so that a greedy subject does not use up the quota of
-    // all.
-    for (policy, limit, writes, who) in [
-        (
-            "writes-of-subject",
-            quota.writes_per_second_per_subject,
-            &usage.writes_of_subjects,
-            subject,
-        ),
-        (WRITES, quota.writes_per_second, &usage.writes, ""),
-    ] {
-        let Some(limit) = limit.filter(|_| is_write) else {
-            continue;
-        };
-        let left = writes.count(limit, who);
-        states.push(QuotaState {
-            policy,
-            limit,
-            left: left.unwrap_or(0).into(),
-            units: IN_A_SECOND,
-        });
-        left.ok_or(policy)?;
-    }
-    let (policy, limit, slots) = match facts.holds {
-        Holds::Nothing => return Ok(None),
-        Holds::Stream => ("streams", quota.streams, &usage.streams),
-        Holds::Waiter => {
-            // Reads leave a quarter of the slots free, so that readers cannot stop all claims.
-            let limit = quota
-                .waiters
-                .map(|limit| if is_write { limit } else { limit - limit / 4 });
-            ("waiters", limit, &usage.waiters)
-        }
-    };
-    let Some(limit) = limit else { return Ok(None) };
-    let taken = take_slot(slots, limit);
-    let left = taken.as_ref().map_or(0, |(_, left)| *left);
-    states.push(QuotaState {
-        policy,
-        limit,
-        left,
-        units: AT_A_TIME,
-    });
-    taken.map(|(slot, _)| Some(slot)).ok_or(policy)
-}
-
 /// The namespace of a request, if it has one.
 fn namespace_requested(operation: &Operation, request: &Request) -> Option<String> {
     let target = operation.facts.target;
@@ -230,44 +125,13 @@ fn namespace_requested(operation: &Operation, request: &Request) -> Option<Strin
     Some(namespace_in(request.uri(), home)?.as_str().to_owned())
 }
 
-fn exceeded(namespace: &str, policy: &'static str, states: &[QuotaState]) -> Problem {
-    let limit = states.last().map_or(0, |state| state.limit);
+fn exceeded(namespace: &str, allowance: Allowance) -> Problem {
     let detail = format!(
-        "namespace {namespace:?} has used up its quota {policy:?}: this member grants {limit}; try \
-         again later, or ask an administrator for a higher quota"
+        "namespace {namespace:?} has used up its quota {:?}: this member grants {}; try again \
+         later, or ask an administrator for a higher quota",
+        allowance.policy, allowance.granted
     );
-    let extensions = ProblemExtensions {
-        violated_policies: Some(vec![policy]),
-        ..ProblemExtensions::default()
-    };
-    Problem::new(Kind::QuotaExceeded, detail)
-        .retry_after(RETRY_AFTER)
-        .with(extensions)
-}
-
-fn write_headers(states: &[QuotaState], headers: &mut HeaderMap) {
-    let mut policies = String::new();
-    let mut limits = String::new();
-    for QuotaState {
-        policy,
-        limit,
-        left,
-        units: [of_policy, of_limit],
-    } in states
-    {
-        let comma = if policies.is_empty() { "" } else { ", " };
-        let written = write!(policies, "{comma}\"{policy}\";q={limit}{of_policy}")
-            .and_then(|()| write!(limits, "{comma}\"{policy}\";a={left}{of_limit}"));
-        written.expect("a text takes what is written");
-    }
-    for (name, text) in [(RATE_LIMIT_POLICY, policies), (RATE_LIMIT, limits)] {
-        if !text.is_empty() {
-            headers.insert(
-                name,
-                HeaderValue::try_from(text).expect("names and numbers are a header value"),
-            );
-        }
-    }
+    Problem::new(Kind::QuotaExceeded, detail).used_up(allowance)
 }
 
 #[cfg(test)]

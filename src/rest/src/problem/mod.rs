@@ -18,6 +18,7 @@ use axum::response::{IntoResponse, Response};
 use model::{Rejection, Revision};
 use recipes::names::InvalidName;
 use serde::Serialize;
+use server::{Allowance, RateExceeded};
 use utoipa::ToSchema;
 
 use crate::problem::documents::{Holder, RequiredScope, Violation};
@@ -36,6 +37,8 @@ struct Content {
     kind: Kind,
     detail: String,
     retry_after: Option<Duration>,
+    /// The limit that is used up, for the `RateLimit` headers.
+    allowance: Option<Allowance>,
     revision: Option<Revision>,
     /// Whether `detail` names the cause of a refusal.
     names_cause: bool,
@@ -129,6 +132,7 @@ impl Problem {
             kind,
             detail,
             retry_after: None,
+            allowance: None,
             revision: None,
             names_cause: false,
             broken_guard: None,
@@ -160,6 +164,13 @@ impl Problem {
     pub(crate) fn retry_after(mut self, delay: Duration) -> Self {
         self.0.retry_after = Some(delay);
         self
+    }
+
+    /// Adds the rate or the quota that is used up, and the delay before the next try.
+    pub(crate) fn used_up(mut self, allowance: Allowance) -> Self {
+        self.0.allowance = Some(allowance);
+        self.0.extensions.violated_policies = Some(vec![allowance.policy]);
+        self.retry_after(Allowance::RETRY_AFTER)
     }
 
     /// Names the limit that caused this refusal, and reports it.
@@ -249,6 +260,14 @@ impl From<InvalidName> for Problem {
     }
 }
 
+impl From<RateExceeded> for Problem {
+    fn from(exceeded: RateExceeded) -> Self {
+        Self::new(Kind::TooManyRequests, "too many requests in a second")
+            .used_up(exceeded.allowance)
+            .by_limit(exceeded.limit)
+    }
+}
+
 impl From<Infallible> for Problem {
     fn from(never: Infallible) -> Self {
         match never {}
@@ -259,6 +278,7 @@ impl IntoResponse for Problem {
     /// A response whose body the envelope writes.
     fn into_response(self) -> Response {
         let mut response = self.kind().status().into_response();
+        Allowance::write_headers(self.0.allowance.as_slice(), response.headers_mut());
         response.extensions_mut().insert(self);
         response
     }

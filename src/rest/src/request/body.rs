@@ -15,10 +15,9 @@ use http_body::{Frame, SizeHint};
 use http_body_util::LengthLimitError;
 use model::Rejection;
 use serde::de::DeserializeOwned;
-use server::{ARRIVAL_DEADLINE, RequestMemoryExceeded, whole_body};
+use server::{ARRIVAL_DEADLINE, Allowance, RequestMemoryExceeded, whole_body};
 use tokio::time::Instant;
 
-use crate::middleware::rate_limit;
 use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller::identify;
 use crate::state::Rest;
@@ -104,10 +103,12 @@ pub(crate) async fn read(body: Body, bytes_max: usize, too_large: Kind) -> Resul
     {
         Ok(Ok(whole)) => Ok(whole),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(refusal()),
-        Ok(Err(error)) if RequestMemoryExceeded::is_cause_of(&*error) => Err(rate_limit::refusal(
-            node::Limit::ClientMemory,
-            &RequestMemoryExceeded.to_string(),
-        )),
+        Ok(Err(error)) if RequestMemoryExceeded::is_cause_of(&*error) => {
+            let problem = Problem::new(Kind::TooManyRequests, RequestMemoryExceeded.to_string());
+            Err(problem
+                .retry_after(Allowance::RETRY_AFTER)
+                .by_limit(node::Limit::ClientMemory))
+        }
         Ok(Err(error)) if is_late(&*error) => {
             Err(Problem::from_read_error(Rejection::InvalidAuthToken))
         }

@@ -11,7 +11,6 @@ use server::{Callers, Credentials, Effect, Holds, TokenGrant};
 use tokio::time::Instant;
 
 use crate::config::set::set_of;
-use crate::middleware::rate_limit;
 use crate::operation::{Operation, Target};
 use crate::problem::Problem;
 use crate::request::path::Params;
@@ -121,11 +120,8 @@ impl FromRequestParts<Rest> for Caller {
         let operation =
             Operation::from_extensions(&parts.extensions).expect("a handler has its operation");
         let is_urgent = operation.facts.effect.is_exempt();
-        if !is_urgent && !rest.user_rates.try_acquire(&identity.client()) {
-            return Err(rate_limit::refusal(
-                node::Limit::UserRate,
-                "too many requests of this user in a second",
-            ));
+        if !is_urgent {
+            rest.user_rates.admit(&identity)?;
         }
         permit_change(operation, parts, rest, &identity).await?;
         // One write can wake the event streams of all sessions, so these join too.

@@ -108,7 +108,7 @@ async fn headers_have_the_write_rate_without_keepalives() {
     );
     assert_eq!(
         first.header("ratelimit"),
-        r#""writes-of-subject";a=999;w=1, "writes";a=0;w=1"#
+        r#""writes-of-subject";r=999;t=1, "writes";r=0;t=1"#
     );
     // Two more requests at once. The rate allows one per second.
     let write = || client.put("/v1/counters/a", r#"{"value":1}"#);
@@ -141,7 +141,7 @@ async fn streams_and_waiters_are_counted_while_they_last() {
     let path = "/v1/elections/a/events";
     let mut first = client.events(Method::GET, path, &[]).await;
     first.expect("no-leader").await;
-    assert_eq!(first.headers["ratelimit"], r#""streams";a=0"#);
+    assert_eq!(first.headers["ratelimit"], r#""streams";r=0"#);
     assert_eq!(
         first.headers["ratelimit-policy"],
         r#""streams";q=1;qu="concurrent-requests""#

@@ -9,19 +9,24 @@
 //!
 //! Each user has a few permits in the first queue, so a user with many addresses cannot fill it
 //! with correct passwords.
+//!
+//! The queues refuse no guess. [`PasswordRate`] does that.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
-use node::{KeyedSemaphore, LoginPriority};
+use model::Rejection;
+use node::{Error, KeyedSemaphore, Limit, LoginPriority};
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use crate::connection::admission::network;
+use crate::rates::{Rate, RateExceeded};
 
 /// Maximum number of passwords of one address that are queued or being checked. One user has as
 /// many in the first queue.
@@ -30,6 +35,9 @@ const LOGINS_MAX: usize = 16;
 /// Number of logins of one user that may fail, or be in progress, before further ones count as
 /// guesses. People mistype.
 const FAILURES_OF_USER_MAX: u32 = 4;
+
+/// Number of wrong passwords in a row after which [`PasswordRate`] applies.
+const WRONG_PASSWORDS_MAX: u32 = 5;
 
 /// Time for which a failure counts.
 const REMEMBERED_FOR: Duration = Duration::from_secs(600);
@@ -89,6 +97,55 @@ pub struct Login {
     address: u64,
     both: u64,
     has_succeeded: bool,
+}
+
+/// Limits a pair of address and user to one login per second after several wrong passwords. The
+/// user's other addresses have no limit, so a guesser cannot lock an account.
+#[derive(Debug)]
+pub struct PasswordRate {
+    /// Wrong passwords since the last correct one, by pair.
+    wrong: Mutex<Failures>,
+    hasher: RandomState,
+    rate: Rate,
+}
+
+impl Default for PasswordRate {
+    fn default() -> Self {
+        Self {
+            wrong: Mutex::default(),
+            hasher: RandomState::new(),
+            rate: Rate::new(NonZeroU32::MIN),
+        }
+    }
+}
+
+impl PasswordRate {
+    /// Admits a login before its password is checked, so that a refusal reveals nothing.
+    ///
+    /// # Errors
+    ///
+    /// The pair has used up its rate. Refuse the login.
+    pub fn admit(&self, from: LoginFrom, user: &str) -> Result<(), RateExceeded> {
+        let pair = self.pair(from, user);
+        if self.wrong.lock().count(pair) < WRONG_PASSWORDS_MAX {
+            return Ok(());
+        }
+        self.rate.admit(pair, Limit::PasswordRate)
+    }
+
+    /// Records the result of a login. Failures of the cluster do not count.
+    pub fn record<T>(&self, from: LoginFrom, user: &str, result: &Result<T, Error>) {
+        let pair = self.pair(from, user);
+        match result {
+            Ok(_) => _ = self.wrong.lock().0.remove(&pair),
+            Err(Error::Rejected(Rejection::AuthFailed)) => self.wrong.lock().add(pair),
+            Err(_) => {}
+        }
+    }
+
+    fn pair(&self, LoginFrom(address): LoginFrom, user: &str) -> u64 {
+        self.hasher.hash_one((user, network(address)))
+    }
 }
 
 impl Default for Logins {
@@ -247,6 +304,23 @@ mod tests {
 
     fn from(address: &str) -> LoginFrom {
         LoginFrom(address.parse().expect("an address"))
+    }
+
+    #[test]
+    fn wrong_passwords_slow_only_their_pair_until_a_correct_one() {
+        let rate = PasswordRate::default();
+        let is_slowed = |address, user| (0..10).any(|_| rate.admit(from(address), user).is_err());
+        let record = |result: Result<(), Error>| rate.record(from("10.0.0.1"), "root", &result);
+        for _ in 0..WRONG_PASSWORDS_MAX {
+            record(Err(node::Unavailable::NoLeader.into()));
+            assert!(!is_slowed("10.0.0.1", "root"));
+            record(Err(Rejection::AuthFailed.into()));
+        }
+        assert!(is_slowed("10.0.0.1", "root"));
+        assert!(!is_slowed("10.0.0.2", "root"));
+        assert!(!is_slowed("10.0.0.1", "alice"));
+        record(Ok(()));
+        assert!(!is_slowed("10.0.0.1", "root"));
     }
 
     #[tokio::test]

@@ -12,6 +12,6 @@ mod token_grant;
 pub use access_tokens::AccessTokens;
 pub use client_info::{ClientCertificate, Secured};
 pub use credentials::Credentials;
-pub use logins::{Login, LoginFrom, Logins};
+pub use logins::{Login, LoginFrom, Logins, PasswordRate};
 pub use scope::{ScopeKind, allows_everything, service_scopes};
 pub use token_grant::TokenGrant;

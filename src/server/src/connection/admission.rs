@@ -20,16 +20,14 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
-use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
+use admission::Limit;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::connection::activity::Activity;
 use crate::connection::shares::{Connections, Shares, WARNINGS};
 use crate::methods::Method;
-
-/// Number of addresses in the rate limiter beyond which idle ones are dropped.
-const REMEMBERED_MAX: usize = 10_000;
+use crate::rates::{Rate, RateExceeded};
 
 /// One in this many slots is reserved for addresses without a connection, or for anonymous
 /// connections.
@@ -50,7 +48,7 @@ pub(crate) struct Admission {
 struct Addresses {
     open: Mutex<Open>,
     connections_max: usize,
-    rates: Option<DefaultKeyedRateLimiter<IpAddr>>,
+    rate: Option<Arc<Rate>>,
 }
 
 impl fmt::Debug for Addresses {
@@ -96,7 +94,7 @@ pub(crate) struct Admitted {
 /// The request rate of an address. It is in the extensions of its requests, if there is a limit.
 #[derive(Clone, Debug)]
 pub struct AddressRate {
-    addresses: Arc<Addresses>,
+    rate: Arc<Rate>,
     network: IpAddr,
 }
 
@@ -116,7 +114,7 @@ impl Admission {
                 ..Open::default()
             }),
             connections_max: per_address_max,
-            rates: rate.map(|rate| RateLimiter::keyed(Quota::per_second(rate))),
+            rate: rate.map(|rate| Arc::new(Rate::new(rate))),
         };
         Self {
             slots: Arc::new(Semaphore::new(connections_max)),
@@ -254,12 +252,8 @@ impl Open {
 impl Admitted {
     /// The request rate for this connection; `None` without a limit.
     pub(crate) fn address_rate(&self) -> Option<AddressRate> {
-        let rates = self.addresses.rates.as_ref()?;
-        if rates.len() > REMEMBERED_MAX {
-            rates.retain_recent();
-        }
         Some(AddressRate {
-            addresses: Arc::clone(&self.addresses),
+            rate: self.addresses.rate.clone()?,
             network: self.network,
         })
     }
@@ -272,24 +266,30 @@ impl Drop for Admitted {
 }
 
 impl AddressRate {
-    /// Counts a request. Returns whether it is within the rate.
-    pub fn try_acquire(&self) -> bool {
-        self.addresses
-            .rates
-            .as_ref()
-            .is_none_or(|rates| rates.check_key(&self.network).is_ok())
+    /// Counts a request.
+    ///
+    /// # Errors
+    ///
+    /// The address has used up its rate. Refuse the request.
+    pub fn admit(&self) -> Result<(), RateExceeded> {
+        self.rate.admit(self.network, Limit::AddressRate)
     }
 }
 
-/// Counts a gRPC call for the rate of its address, unless its method is exempt. Returns whether to
-/// refuse it. `called` is `None` for a method without a row in the table.
-pub fn exceeds_call_limit(called: Option<Method>, extensions: &http::Extensions) -> bool {
+/// Counts a gRPC call for the rate of its address, unless its method is exempt. `called` is `None`
+/// for a method without a row in the table.
+///
+/// # Errors
+///
+/// The address has used up its rate. Refuse the call.
+pub fn admit_call(
+    called: Option<Method>,
+    extensions: &http::Extensions,
+) -> Result<(), RateExceeded> {
     if called.is_some_and(|method| method.effect().is_exempt()) {
-        return false;
+        return Ok(());
     }
-    extensions
-        .get::<AddressRate>()
-        .is_some_and(|address_rate| !address_rate.try_acquire())
+    extensions.get().map_or(Ok(()), AddressRate::admit)
 }
 
 /// The address as limits count it.
@@ -693,7 +693,7 @@ mod tests {
             .expect("a free slot");
         let mut extensions = http::Extensions::new();
         extensions.insert(admitted.address_rate().expect("there is a bound"));
-        let refused = |method| exceeds_call_limit(Some(method), &extensions);
+        let refused = |method| admit_call(Some(method), &extensions).is_err();
         let range = Method::Range;
         assert_eq!(
             [refused(range), refused(range), refused(range)],
@@ -713,7 +713,7 @@ mod tests {
             ]
         );
         assert!(
-            !exceeds_call_limit(Some(range), &http::Extensions::new()),
+            admit_call(Some(range), &http::Extensions::new()).is_ok(),
             "without a limit there is no refusal"
         );
         let other = admission
@@ -724,7 +724,8 @@ mod tests {
             other
                 .address_rate()
                 .expect("there is a bound")
-                .try_acquire(),
+                .admit()
+                .is_ok(),
             "each address has its own limit"
         );
     }

@@ -14,6 +14,7 @@ mod limits;
 mod member;
 mod raft;
 mod requests;
+mod tenants;
 
 use std::sync::Arc;
 
@@ -35,9 +36,11 @@ use self::limits::LimitsCollector;
 use self::member::MemberCollector;
 use self::raft::RaftCollector;
 pub use self::requests::{OTHER as OTHER_ROUTE, OpenStream, RequestRecord, Requests, RouteMetrics};
+use self::tenants::TenantsCollector;
 use crate::calls::Calls;
 use crate::connection::account::Accounts;
 use crate::options::Options;
+use crate::rates::QuotaUsage;
 use crate::traffic::Traffic;
 
 /// The metrics that the APIs record.
@@ -81,6 +84,7 @@ impl Metrics {
         coordinator: Coordinator,
         apis: &ApiMetrics,
         accounts: Arc<Accounts>,
+        usage: QuotaUsage,
         options: &Options,
     ) -> Self {
         let handle = coordinator.handle().clone();
@@ -93,6 +97,11 @@ impl Metrics {
         metrics
             .registry
             .register_collector(Box::new(LimitsCollector(accounts)));
+        let tenants = TenantsCollector {
+            handle: handle.clone(),
+            usage,
+        };
+        metrics.registry.register_collector(Box::new(tenants));
         metrics.certificates = Certificates::register(&options.certificates, &mut metrics.registry);
         if let Some(audit) = &options.audit {
             metrics.registry.register(

@@ -1,7 +1,8 @@
 // Tests of the console with authentication. `turnOn` enables it.
 import assert from "node:assert/strict";
+import { fits } from "./browser.mjs";
 import { authorize, execute, fillInClaim } from "./docs.mjs";
-import { control, member, send, signIn } from "./members.mjs";
+import { control, member, send, signIn, until } from "./members.mjs";
 
 const dialog = (page) => page.getByRole("dialog");
 const details = (page) => page.getByRole("complementary", { name: "Details" });
@@ -132,6 +133,7 @@ export const checks = {
     await page.getByRole("link", { name: "Service tokens" }).click();
     await press(page, "Create a token…");
     await dialog(page).getByLabel("Service").fill("billing");
+    await dialog(page).getByLabel("Prefix").fill("shop/staging/");
     await press(dialog(page), "Create");
     const token = await dialog(page).locator("pre").textContent();
     const me = () =>
@@ -142,10 +144,65 @@ export const checks = {
     await page.getByRole("searchbox").fill(space.name);
     const row = page.locator(".row", { hasText: space.name });
     await row.getByRole("link").click();
+    for (const text of ["shop/staging/", "root"])
+      await details(page).getByText(text, { exact: true }).waitFor();
     await press(details(page), "Revoke…");
     await press(dialog(page), "Revoke");
     await row.waitFor({ state: "detached" });
     assert.equal((await me()).status, 401);
+  },
+
+  "a token that expires soon is marked": async (page, space) => {
+    // A real token would have to be a day old.
+    const token = {
+      name: "billing",
+      scopes: [],
+      expires_at: "2030-01-02T00:00:00Z",
+    };
+    const items = [
+      { ...token, id: "1", needs_rotation: true },
+      { ...token, id: "2", needs_rotation: false },
+    ];
+    await page.route("**/v1/tokens", (route) =>
+      route.fulfill({ json: { items } }),
+    );
+    await space.open(page, "access");
+    await enter(page, "right");
+    await page.getByRole("link", { name: "Service tokens" }).click();
+    await page.getByText("soon: 2030-01-02").waitFor();
+    await page.getByText(/^2030-01-02/).waitFor();
+  },
+
+  "signing out ends the token": async (page, space) => {
+    await space.open(page, "access");
+    await enter(page, "right");
+    await dialog(page).waitFor({ state: "detached" });
+    const authorization = await page.evaluate(() => sessionStorage.token);
+    const status = async () =>
+      (await fetch(`${member}/v1/me`, { headers: { authorization } })).status;
+    assert.equal(await status(), 200);
+    await page.getByRole("button", { name: "Sign out" }).click();
+    await until("the token ends", async () => (await status()) === 401);
+    await enter(page, "right");
+    await page.getByText("Signed in as").waitFor();
+  },
+
+  "quotas show their limits, usage and refusals": async (page, space) => {
+    await space.open(page, "access");
+    await enter(page, "right");
+    await page.getByRole("link", { name: "Quotas" }).click();
+    await page.getByText(`No quotas in ${space.name}`).waitFor();
+    await space.session("billing-7");
+    const quota = { sessions: 5, streams: 30, writes_per_second: 0 };
+    await send("PUT", `/v1/namespaces/${space.name}/quota`, quota);
+    await assert.rejects(space.session("billing-8"), /quota/);
+    const row = (hasText) => page.locator(".row", { hasText });
+    await row(/Sessions.*1 of 5/).waitFor();
+    await row("Writes per second").getByText("1 refused").waitFor();
+    await fits(page);
+    await row("Streams").getByRole("link").click();
+    await details(page).getByText("30", { exact: true }).waitFor();
+    await details(page).getByText("0 of 10").waitFor();
   },
 
   "a role is given and taken": async (page, space) => {

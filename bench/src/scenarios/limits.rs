@@ -1,0 +1,247 @@
+//! Rate limits: their cost together with the audit log, and their accuracy under a flood.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use http::Method;
+use proto::etcdserverpb::PutRequest;
+use proto::etcdserverpb::kv_client::KvClient;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+use tonic::Code;
+
+use super::lock::{self, LockApi, parse, unexpected};
+use super::plan::Plan;
+use crate::connection::{Connection, Rest};
+use crate::load::{Operation, drive, drive_at_rate};
+use crate::sample::{Failure, Metric, Sample};
+use crate::servers::Server;
+
+/// Concurrent clients.
+const CLIENTS: usize = 64;
+/// The audit log that `quorate init` configures.
+const AUDIT_LOG: &[&str] = &["--audit-log=stderr", "--audit-log-scope=admin"];
+/// Path of the tenant's quotas.
+const QUOTA: &str = "/v1/namespaces/default/quota";
+/// A rate that no load reaches, in writes a second.
+const HIGH_RATE: u32 = 10_000_000;
+/// The rate of the tenant that floods, and the factor by which it sends more.
+const LOW_RATE: u32 = 300;
+const FLOOD_FACTOR: u32 = 10;
+/// TTL of that tenant's sessions, and the interval between their keepalives.
+const TTL: &str = "3s";
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A scenario with a rate limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LimitedLoad {
+    /// Puts below the rate.
+    Put,
+    /// Locks below the rate.
+    Lock,
+    /// Puts at ten times the rate.
+    Flood,
+}
+
+impl LimitedLoad {
+    /// Returns the name of the scenario.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Put => "limits-put",
+            Self::Lock => "limits-lock",
+            Self::Flood => "limits-flood",
+        }
+    }
+
+    /// Returns the description in one line.
+    pub(super) fn about(self) -> &'static str {
+        match self {
+            Self::Put => "puts with a rate that is not reached and the audit log, against neither",
+            Self::Lock => {
+                "locks with a rate that is not reached and the audit log, against neither"
+            }
+            Self::Flood => "a tenant holds locks, and sends ten times its rate to all members",
+        }
+    }
+
+    /// Runs the scenario once.
+    pub(super) async fn run(self, server: &mut Server, plan: &Plan) -> Result<Sample, Failure> {
+        match self {
+            Self::Put => cost(server, async |server| puts(server, plan).await).await,
+            Self::Lock => {
+                let locks = async |server: &Server| lock::own(server, plan, LockApi::Native).await;
+                cost(server, locks).await
+            }
+            Self::Flood => flood(server, plan).await,
+        }
+    }
+}
+
+/// Measures a load with the rate and the audit log, and its throughput in % of that without them.
+/// Each variant is first once, so that the growth of the server affects both equally.
+async fn cost(
+    server: &mut Server,
+    load: impl AsyncFn(&Server) -> Result<Sample, Failure>,
+) -> Result<Sample, Failure> {
+    let mut samples = [Vec::new(), Vec::new()];
+    for is_limited in [false, true, true, false] {
+        let flags = if is_limited { AUDIT_LOG } else { &[] };
+        server.restart_with(flags).await?;
+        set_rate(server, is_limited.then_some(HIGH_RATE)).await?;
+        samples[usize::from(is_limited)].push(load(server).await?);
+    }
+    let [without, mut with] =
+        samples.map(|samples| Sample::median_of(&samples.iter().collect::<Vec<_>>()));
+    let kept = with.figures[&Metric::Throughput] / without.figures[&Metric::Throughput];
+    with.set(Metric::Kept, kept * 100.0);
+    Ok(with)
+}
+
+async fn puts(server: &Server, plan: &Plan) -> Result<Sample, Failure> {
+    let writers = writers(server, plan).await?;
+    let load = drive(writers, || server.usage(), plan.window).await?;
+    Ok(load.plain_sample())
+}
+
+/// Measures how far the admitted writes differ from the rate. Fails if the tenant loses a lock.
+async fn flood(server: &Server, plan: &Plan) -> Result<Sample, Failure> {
+    set_rate(server, Some(LOW_RATE)).await?;
+    let writers = writers(server, plan).await?;
+    let mut holders = Vec::new();
+    for member in 0..server.voters() {
+        holders.push(Holder::open(server, member).await?);
+    }
+    let admitted = Arc::new(AtomicU64::new(0));
+    // The warm-up uses up the burst.
+    let counts_from = Instant::now() + plan.window.warm_up;
+    let flooders = writers.into_iter().map(|writer| Flooder {
+        writer,
+        counts_from,
+        admitted: Arc::clone(&admitted),
+    });
+    let rate = LOW_RATE * FLOOD_FACTOR;
+    let load = drive_at_rate(flooders.collect(), || server.usage(), plan.window, rate);
+    let mut sample = tokio::select! {
+        load = load => load?.plain_sample(),
+        failure = keep_locks(holders) => return Err(failure),
+    };
+    let per_second = admitted.load(Ordering::Relaxed) as f64 / counts_from.elapsed().as_secs_f64();
+    let error = (per_second / f64::from(LOW_RATE) - 1.0).abs();
+    sample.set(Metric::RateError, error * 100.0);
+    sample.note = Some(format!(
+        "{per_second:.0} writes a second at a rate of {LOW_RATE}; no lock was lost"
+    ));
+    Ok(sample)
+}
+
+/// Keeps the locks until a request fails or a lock is lost. Returns the reason.
+async fn keep_locks(mut holders: Vec<Holder>) -> Failure {
+    loop {
+        for holder in &mut holders {
+            if let Err(failure) = holder.keep().await {
+                return failure;
+            }
+        }
+        sleep(KEEP_ALIVE_INTERVAL).await;
+    }
+}
+
+async fn set_rate(server: &Server, rate: Option<u32>) -> Result<(), Failure> {
+    let mut root = Rest::open(&server.root_endpoint_of(0)).await?;
+    let quota = rate.map(|rate| json!({"writes_per_second": rate}));
+    let method = rate.map_or(Method::DELETE, |_| Method::PUT);
+    send(&mut root, method, QUOTA, quota).await.map(drop)
+}
+
+/// Sends a request that must succeed, and returns the body of its response.
+pub(super) async fn send(
+    rest: &mut Rest,
+    method: Method,
+    path: &str,
+    document: Option<Value>,
+) -> Result<Bytes, Failure> {
+    let body = document.map_or_else(String::new, |document| document.to_string());
+    let response = rest.call(method, path, None, body.into()).await?;
+    if response.0.is_success() {
+        Ok(response.1)
+    } else {
+        Err(unexpected(path, &response))
+    }
+}
+
+async fn writers(server: &Server, plan: &Plan) -> Result<Vec<Writer>, Failure> {
+    let connections = plan.connect(server, CLIENTS).await?;
+    let writer = |client| Writer {
+        kv: connections.kv(client),
+        request: PutRequest {
+            key: format!("/default/kv/{client}").into(),
+            value: plan.keys.value(client),
+            ..PutRequest::default()
+        },
+    };
+    Ok((0..CLIENTS).map(writer).collect())
+}
+
+/// A client that puts its own key in the tenant's namespace.
+struct Writer {
+    kv: KvClient<Connection>,
+    request: PutRequest,
+}
+
+impl Operation for Writer {
+    async fn call(&mut self) -> Result<(), Failure> {
+        self.kv.put(self.request.clone()).await?;
+        Ok(())
+    }
+}
+
+/// A writer that does not back off after a refusal.
+struct Flooder {
+    writer: Writer,
+    counts_from: Instant,
+    admitted: Arc<AtomicU64>,
+}
+
+impl Operation for Flooder {
+    async fn call(&mut self) -> Result<(), Failure> {
+        let counts = Instant::now() >= self.counts_from;
+        match self.writer.kv.put(self.writer.request.clone()).await {
+            Ok(_) => _ = self.admitted.fetch_add(counts.into(), Ordering::Relaxed),
+            Err(status) if status.code() == Code::ResourceExhausted => {}
+            Err(status) => return Err(status.into()),
+        }
+        Ok(())
+    }
+}
+
+/// A session that holds its own lock through one member.
+struct Holder {
+    rest: Rest,
+    /// The id of the session, and the name of the lock.
+    id: String,
+}
+
+impl Holder {
+    async fn open(server: &Server, member: usize) -> Result<Self, Failure> {
+        let mut rest = Rest::open(&server.endpoint_of(member)).await?;
+        let request = Some(json!({"ttl": TTL}));
+        let session = send(&mut rest, Method::POST, lock::SESSIONS, request).await?;
+        let id = parse::<lock::Session>(&session)?.id;
+        let claim = format!("/v1/locks/{id}/claims/{id}");
+        send(&mut rest, Method::PUT, &claim, None).await?;
+        Ok(Self { rest, id })
+    }
+
+    async fn keep(&mut self) -> Result<(), Failure> {
+        let Self { rest, id } = self;
+        let keepalive = format!("/v1/sessions/{id}/keepalive");
+        send(rest, Method::POST, &keepalive, None).await?;
+        let state = send(rest, Method::GET, &format!("/v1/locks/{id}"), None).await?;
+        if parse::<Value>(&state)?["holder"].is_null() {
+            return Err(Failure::broken("the tenant has lost a lock"));
+        }
+        Ok(())
+    }
+}

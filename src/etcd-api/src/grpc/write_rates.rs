@@ -1,0 +1,102 @@
+//! Counts writes towards the rates of their namespaces.
+//!
+//! A write counts once for each namespace in which it may change a key. A key does not count if the
+//! caller lacks the right to it, so a stranger cannot use up a rate.
+
+use bytes::Bytes;
+use model::{Identity, KeyRange, Op, Right, TxnRequest, namespace_of};
+use node::Handle;
+use recipes::names::Namespace;
+use server::{QuotaUsage, RateExceeded};
+
+use crate::grpc::claim_key::lease_in;
+
+/// The rates that apply to one call. Each method fails if a rate is used up.
+pub(crate) struct WriteRates<'a> {
+    handle: &'a Handle,
+    usage: &'a QuotaUsage,
+    caller: &'a Identity,
+    /// The namespaces for which a transaction has counted already.
+    counted: Vec<&'a [u8]>,
+}
+
+impl<'a> WriteRates<'a> {
+    pub(crate) const fn new(
+        handle: &'a Handle,
+        usage: &'a QuotaUsage,
+        caller: &'a Identity,
+    ) -> Self {
+        Self {
+            handle,
+            usage,
+            caller,
+            counted: Vec::new(),
+        }
+    }
+
+    pub(crate) fn put(&mut self, key: &'a Bytes) -> Result<(), RateExceeded> {
+        self.key(Right::Write, key)
+    }
+
+    /// Counts a claim or a proclamation, by its key or its prefix.
+    pub(crate) fn claim(&mut self, key: &'a Bytes) -> Result<(), RateExceeded> {
+        self.key(Right::Participate, key)
+    }
+
+    /// Counts a deletion for its first key, unless it is a release: etcd's clients unlock and
+    /// resign by deleting a key that is named after their lease.
+    pub(crate) fn delete(&mut self, range: &'a KeyRange) -> Result<(), RateExceeded> {
+        if let KeyRange::Single(key) = range
+            && lease_in(key).is_some_and(|lease| self.handle.leases().info(lease).is_some())
+        {
+            return Ok(());
+        }
+        self.key(Right::Write, range.start())
+    }
+
+    /// Counts the writes of both branches, because the log decides later which one runs.
+    pub(crate) fn txn(&mut self, txn: &'a TxnRequest) -> Result<(), RateExceeded> {
+        let mut ops = txn.success.iter().chain(&txn.failure);
+        ops.try_for_each(|op| match op {
+            Op::Range(_) => Ok(()),
+            Op::Put(put) => self.put(&put.key),
+            Op::Delete(delete) => self.delete(&delete.range),
+            Op::Txn(nested) => self.txn(nested),
+        })
+    }
+
+    /// Counts a new lease like a new session in `home`.
+    pub(crate) fn lease(&self, home: &Namespace) -> Result<(), RateExceeded> {
+        let sessions = || KeyRange::prefix(home.session_records());
+        self.count(home.as_str(), Right::Participate, sessions)
+            .map(drop)
+    }
+
+    fn key(&mut self, right: Right, key: &'a Bytes) -> Result<(), RateExceeded> {
+        if let Some((namespace, _)) = namespace_of(key)
+            && !self.counted.contains(&namespace)
+            && let Ok(name) = str::from_utf8(namespace)
+            && self.count(name, right, || KeyRange::Single(key.clone()))?
+        {
+            self.counted.push(namespace);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the write has counted.
+    fn count(
+        &self,
+        namespace: &str,
+        right: Right,
+        keys: impl FnOnce() -> KeyRange,
+    ) -> Result<bool, RateExceeded> {
+        let auth = self.handle.auth();
+        if let Some(share) = self.usage.share(self.handle, namespace)
+            && auth.permit_some(self.caller, right, &keys()).is_ok()
+        {
+            share.admit_write(&self.caller.user)?;
+            return Ok(true);
+        }
+        Ok(false)
+    }
+}

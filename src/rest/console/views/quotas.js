@@ -1,0 +1,86 @@
+// The tab of Access for the quotas of the namespace: limits, usage and refusals.
+import { code, live, page } from "../app.js";
+import {
+  bytes,
+  capitalised,
+  count,
+  definitions,
+  h,
+  listing,
+  matches,
+  named,
+  panel,
+  tag,
+} from "../components.js";
+
+/** @typedef {Api["QuotaLimit"] & { limit: number }} Row */
+
+/** @param {Row} row */
+const labelOf = ({ name }) => capitalised(name.replaceAll("_", " "));
+
+/**
+ * @param {Row} row
+ * @param {number} number
+ */
+const amount = ({ name }, number) =>
+  name === "bytes" ? bytes(number) : count(number);
+
+/** @param {Row} row */
+const usageOf = (row) =>
+  row.used === undefined
+    ? `${amount(row, row.granted)} each`
+    : `${amount(row, row.used)} of ${amount(row, row.granted)}`;
+
+/** @param {Row} row */
+const refusalsOf = ({ refused }) =>
+  refused > 0 && tag(`${count(refused)} refused`, "warn");
+
+/** @type {Column<Row>[]} */
+const columns = [
+  named("Quota", 2, labelOf, usageOf),
+  { head: "Limit", width: 1, from: 640, cell: (row) => amount(row, row.limit) },
+  { head: "Used at this member", width: 2, from: 640, cell: usageOf },
+  { head: "Refusals", width: 1, cell: refusalsOf },
+];
+
+/**
+ * @param {string} title
+ * @param {Child} above
+ */
+export function showQuotas(title, above) {
+  const source = live(`v1/namespaces/${encodeURIComponent(page.ns)}`);
+  /** @type {{ quota?: Record<string, number>, limits?: Api["QuotaLimit"][] }} */
+  const { quota, limits = [] } = source.value ?? {};
+  const rows = limits.map((row) => ({ ...row, limit: quota[row.name] }));
+  const chosen = rows.find(({ name }) => name === page.parts[0]);
+  return [
+    listing({
+      title,
+      id: "Quotas",
+      source,
+      rows: rows.filter((row) => matches(labelOf(row))),
+      columns,
+      filter: "Name",
+      empty: [
+        h("h2", `No quotas in ${page.ns}`),
+        code(`quorate quota set ${page.ns} --writes-per-second 500`),
+      ],
+      above,
+    }),
+    chosen && details(chosen),
+  ];
+}
+
+/** @param {Row} row */
+const details = (row) =>
+  panel(
+    h("h2", labelOf(row)),
+    definitions({
+      "Limit of the cluster": amount(row, row.limit),
+      "Used at this member": usageOf(row),
+      "Refused since its start": row.refused,
+    }),
+    code(
+      `quorate quota set ${page.ns} --${row.name.replaceAll("_", "-")} ${row.limit}`,
+    ),
+  );

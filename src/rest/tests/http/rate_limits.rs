@@ -1,0 +1,246 @@
+//! Rate limits over REST and the gateway, which calls the gRPC services.
+//!
+//! A rate of zero refuses exactly the requests that count, whatever the speed of the test.
+
+use std::num::NonZeroU32;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use http::Method;
+use model::{Identity, Quota, SetQuota};
+use node::NewServiceToken;
+use serde_json::{Value, json};
+use server::{Options, service_scopes};
+use testkit::Poller;
+
+use crate::operations::text_of;
+use crate::support::{RestMember, TestResponse, secured};
+use crate::tenants::User;
+
+/// A member with authentication, and a service of the namespace `pay`.
+async fn start() -> (RestMember, User) {
+    let member = secured(None).await;
+    let request = NewServiceToken {
+        name: "billing".to_owned(),
+        namespace: Some("pay".to_owned()),
+        prefix: None,
+        scopes: service_scopes(None).expect("the default scopes"),
+        lifetime: None,
+    };
+    let (_, token) = member
+        .handle()
+        .auth()
+        .create_service_token(Identity::cluster(), request)
+        .await
+        .expect("the cluster may");
+    let service = User::with(&member, token);
+    (member, service)
+}
+
+async fn set_rate(member: &RestMember, rate: u64) {
+    let change = SetQuota {
+        namespace: "pay".into(),
+        quota: Some(Quota {
+            writes_per_second: Some(rate),
+            ..Quota::default()
+        }),
+    };
+    let handle = member.handle();
+    let changed = handle.namespaces().set_quota(Identity::cluster(), change);
+    changed.await.expect("the cluster may");
+}
+
+async fn gateway(user: &User, path: &str, body: &Value) -> TestResponse {
+    user.call(Method::POST, &format!("/v3/{path}"), &body.to_string())
+        .await
+}
+
+fn key(name: &str) -> Value {
+    json!({"key": STANDARD.encode(name)})
+}
+
+async fn log_in(member: &RestMember, name: &str, password: &str) -> TestResponse {
+    let body = json!({"name": name, "password": password}).to_string();
+    member
+        .client
+        .send_request(Method::POST, "/v3/auth/authenticate", &[], body)
+        .await
+}
+
+async fn first_refusal(send: impl AsyncFn() -> TestResponse) -> TestResponse {
+    for _ in 0..40 {
+        let response = send().await;
+        if response.status == 429 {
+            return response;
+        }
+    }
+    panic!("40 requests got no 429");
+}
+
+#[track_caller]
+fn assert_refused(response: &TestResponse, policy: &str, rate: u64) {
+    response.expect(429);
+    assert_eq!(response.header("retry-after"), "1");
+    assert_eq!(response.header("ratelimit"), format!("{policy:?};r=0;t=1"));
+    assert_eq!(
+        response.header("ratelimit-policy"),
+        format!("{policy:?};q={rate};w=1")
+    );
+}
+
+#[tokio::test]
+async fn the_writes_of_all_apis_count_for_the_namespace() {
+    let (member, service) = start().await;
+    set_rate(&member, 0).await;
+    let own = key("/pay/kv/a");
+    let nested = json!({"failure": [{"request_txn": {"success": [{"request_put": own}]}}]});
+    let named = |name: &str| json!({"name": STANDARD.encode(name)});
+    for (path, body) in [
+        ("kv/put", own.clone()),
+        ("kv/deleterange", own.clone()),
+        ("kv/txn", nested),
+        ("lease/grant", json!({"TTL": 60})),
+        ("lock/lock", named("/pay/locks/a")),
+        ("election/campaign", named("/pay/elections/a")),
+        (
+            "election/proclaim",
+            json!({"leader": key("/pay/elections/a/1")}),
+        ),
+    ] {
+        let refused = gateway(&service, path, &body).await;
+        assert_refused(&refused, "writes", 0);
+        assert_eq!(refused.json()["message"], "etcdserver: too many requests");
+    }
+    let refused = service.call(Method::PUT, "/v1/kv//pay/kv/a", "1").await;
+    assert_refused(&refused, "writes", 0);
+
+    let stranger = User::create(&member, "alice").await;
+    gateway(&stranger, "kv/put", &own).await.expect(403);
+    gateway(&stranger, "kv/put", &key("/alice/a"))
+        .await
+        .expect(200);
+
+    let shown = service.call(Method::GET, "/v1/namespaces/pay", "").await;
+    assert_eq!(
+        shown.expect(200)["limits"],
+        json!([{"name": "writes_per_second", "granted": 0, "used": 0, "refused": 8}])
+    );
+    assert!(
+        metrics(&member)
+            .await
+            .contains("quorate_limit_refusals_total{limit=\"namespace-rate\"} 8\n")
+    );
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_transaction_counts_once() {
+    let (member, service) = start().await;
+    set_rate(&member, 1).await;
+    let puts = ["/pay/kv/a", "/pay/kv/b"].map(|name| json!({"request_put": key(name)}));
+    let txn = json!({"success": puts});
+    let send = async || gateway(&service, "kv/txn", &txn).await;
+    send().await.expect(200);
+    assert_refused(&first_refusal(send).await, "writes", 1);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn reads_keepalives_and_releases_of_etcds_clients_are_free() {
+    let (member, service) = start().await;
+    let send = async |path: &str, body: &Value| gateway(&service, path, body).await.expect(200);
+    let id = text_of(&send("lease/grant", &json!({"TTL": 600})).await["ID"]);
+    let claim = |name: &str| json!({"name": STANDARD.encode(name), "lease": id});
+    let held = send("lock/lock", &claim("/pay/locks/a")).await;
+    let elected = send("election/campaign", &claim("/pay/elections/a")).await;
+    let lease: i64 = id.parse().expect("a number");
+    let mutex = key(&format!("/pay/kv/mutex/{lease:x}"));
+    set_rate(&member, 0).await;
+    for (path, body) in [
+        ("kv/range", mutex.clone()),
+        ("kv/txn", json!({"success": [{"request_range": mutex}]})),
+        (
+            "kv/txn",
+            json!({"success": [{"request_delete_range": mutex}]}),
+        ),
+        ("kv/deleterange", mutex),
+        ("lease/keepalive", json!({"ID": id})),
+        ("lock/unlock", json!({"key": held["key"]})),
+        ("election/resign", json!({"leader": elected["leader"]})),
+        ("lease/revoke", json!({"ID": id})),
+    ] {
+        send(path, &body).await;
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn the_rates_of_addresses_and_users_have_the_same_headers() {
+    let rate = NonZeroU32::new(1);
+    for (policy, requests_per_second, requests_per_second_per_user) in
+        [("address-rate", rate, None), ("user-rate", None, rate)]
+    {
+        let member = RestMember::start_with(Options {
+            requests_per_second,
+            requests_per_second_per_user,
+            ..Options::default()
+        })
+        .await;
+        member.handle().auth().ensure_root("root").await;
+        let root = User::create(&member, "root").await;
+        let over_rest = async || root.call(Method::GET, "/v1/locks/a", "").await;
+        assert_refused(&first_refusal(over_rest).await, policy, 1);
+        let over_gateway = async || gateway(&root, "kv/range", &key("a")).await;
+        assert_refused(&first_refusal(over_gateway).await, policy, 1);
+        member.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn wrong_passwords_are_slowed_and_lock_no_account() {
+    let member = secured(None).await;
+    // An unknown name gets the same responses.
+    for name in ["unknown", "svc"] {
+        let guess = async || log_in(&member, name, "wrong").await;
+        assert_refused(&first_refusal(guess).await, "password-rate", 1);
+    }
+    log_in(&member, "alice", "alice").await.expect(200);
+    let poller = Poller::start();
+    while log_in(&member, "svc", "svc").await.status != 200 {
+        poller.wait("the correct password has to pass").await;
+    }
+    for _ in 0..10 {
+        log_in(&member, "svc", "svc").await.expect(200);
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn the_metrics_show_the_fullest_namespace_without_its_name() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    for (namespace, keys) in [("tenant-a", 9), ("tenant-b", 2), ("tenant-c", 5)] {
+        let path = format!("/v1/namespaces/{namespace}/quota");
+        client
+            .put(&path, &json!({"keys": keys}).to_string())
+            .await
+            .expect(200);
+        client
+            .put(&format!("/v1/kv//{namespace}/a"), "1")
+            .await
+            .expect(201);
+    }
+    let page = metrics(&member).await;
+    assert!(page.contains("quorate_quota_granted{quota=\"keys\"} 2\n"));
+    assert!(page.contains("quorate_quota_used{quota=\"keys\"} 1\n"));
+    assert!(!page.contains("tenant-"));
+    member.stop().await;
+}
+
+pub(crate) async fn metrics(member: &RestMember) -> String {
+    let page = member
+        .client
+        .send_request(Method::GET, "/metrics", &[], "")
+        .await;
+    String::from_utf8_lossy(&page.body).into_owned()
+}

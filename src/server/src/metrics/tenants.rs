@@ -1,0 +1,74 @@
+//! Metrics of the quotas of namespaces, and of service tokens. They name no namespace and no
+//! service, because anyone may read them.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use node::Handle;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::DescriptorEncoder;
+use prometheus_client::metrics::MetricType;
+
+use super::encode::{family, gauge, gauge_sample, signed};
+use crate::rates::QuotaUsage;
+
+#[derive(Debug)]
+pub(super) struct TenantsCollector {
+    pub(super) handle: Handle,
+    pub(super) usage: QuotaUsage,
+}
+
+impl TenantsCollector {
+    /// For each quota, the usage and the limit of the namespace that uses the largest part of it.
+    fn fullest(&self) -> BTreeMap<&'static str, (u64, u64)> {
+        let part = |(used, granted): (u64, u64)| used as f64 / granted.max(1) as f64;
+        let mut fullest = BTreeMap::new();
+        for namespace in self.handle.namespaces().with_quota() {
+            for report in self.usage.report(&self.handle, &namespace) {
+                let Some(used) = report.used else { continue };
+                let candidate = (used, report.granted);
+                let known = fullest.entry(report.name).or_insert(candidate);
+                if part(candidate) > part(*known) {
+                    *known = candidate;
+                }
+            }
+        }
+        fullest
+    }
+}
+
+impl Collector for TenantsCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
+        let fullest = self.fullest();
+        family(
+            &mut encoder,
+            (
+                "quorate_quota_granted",
+                "What this member grants to the namespace that is closest to a quota.",
+                MetricType::Gauge,
+            ),
+            fullest
+                .iter()
+                .map(|(name, (_, granted))| ([("quota", *name)], *granted)),
+            gauge_sample,
+        )?;
+        family(
+            &mut encoder,
+            (
+                "quorate_quota_used",
+                "What the namespace that is closest to a quota uses at this member.",
+                MetricType::Gauge,
+            ),
+            fullest
+                .iter()
+                .map(|(name, (used, _))| ([("quota", *name)], *used)),
+            gauge_sample,
+        )?;
+        gauge(
+            &mut encoder,
+            "quorate_service_tokens_expiring",
+            "Long-lived service tokens that expire within 14 days, or have expired.",
+            signed(self.handle.auth().tokens_to_rotate().len()),
+        )
+    }
+}

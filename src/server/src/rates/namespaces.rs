@@ -1,0 +1,333 @@
+//! The quotas of a namespace that limit requests: writes per second, streams, and requests that
+//! wait. The store enforces the others.
+//!
+//! Each member grants an equal share of a quota, rounded up, without a call to the other members.
+//! An API counts only callers with a right in the namespace, so a stranger cannot use up a share.
+
+use std::collections::HashMap;
+use std::num::NonZeroU32;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use admission::Limit;
+use model::Quota;
+use node::Handle;
+use parking_lot::Mutex;
+
+use super::allowance::{Allowance, RateExceeded};
+use super::rate::Rate;
+use crate::operation::{Effect, Holds};
+
+/// Usage of all namespaces at this member. Cheap to clone; all clones share the counts.
+#[derive(Clone, Debug, Default)]
+pub struct QuotaUsage(Arc<Mutex<HashMap<String, Arc<Usage>>>>);
+
+/// This member's share of the quotas of one namespace.
+#[derive(Debug)]
+pub struct NamespaceShare {
+    quota: Quota,
+    usage: Arc<Usage>,
+    /// The time of the request, in seconds since 1970.
+    second: u64,
+}
+
+/// The slot of a stream or a waiter. Dropping it frees it.
+#[derive(Debug)]
+pub struct QuotaSlot(Arc<Slots>);
+
+/// One quota of a namespace, as this member sees it.
+#[derive(Clone, Copy, Debug)]
+pub struct QuotaReport {
+    /// The name of its field in [`Quota`].
+    pub name: &'static str,
+    /// The limit that this member enforces: its share, or a whole quota of the store.
+    pub granted: u64,
+    /// The usage; of a rate, that of the last full second. `None` for the rate of each subject.
+    pub used: Option<u64>,
+    /// Refusals since this member started. `None` for a quota of the store.
+    pub refused: Option<u64>,
+}
+
+#[derive(Debug, Default)]
+struct Usage {
+    streams: Arc<Slots>,
+    waiters: Arc<Slots>,
+    writes: Mutex<Writes>,
+    writes_of_subjects: Mutex<Writes>,
+}
+
+#[derive(Debug, Default)]
+struct Slots {
+    taken: AtomicU64,
+    refused: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct Writes {
+    rate: Option<Rate>,
+    /// Refunded writes. They are used when the rate has none left.
+    spare: u64,
+    admitted: PerSecond,
+    refused: u64,
+}
+
+/// The counts of one second, and of the second before it.
+#[derive(Debug, Default)]
+struct PerSecond {
+    second: u64,
+    current: u64,
+    previous: u64,
+}
+
+impl QuotaUsage {
+    /// The share of a namespace for one request; `None` if the namespace has no quota.
+    #[must_use]
+    pub fn share(&self, handle: &Handle, namespace: &str) -> Option<NamespaceShare> {
+        let quota = handle.namespaces().quota_account(namespace)?.quota;
+        Some(NamespaceShare {
+            quota: share_of(quota, handle.cluster().serving_count().max(1) as u64),
+            usage: self.usage(handle, namespace),
+            second: handle.wall_clock_ms() / 1000,
+        })
+    }
+
+    /// The quotas that are set for a namespace, with their usage and their refusals.
+    #[must_use]
+    pub fn report(&self, handle: &Handle, namespace: &str) -> Vec<QuotaReport> {
+        let account = handle.namespaces().quota_account(namespace);
+        let Some((account, share)) = account.zip(self.share(handle, namespace)) else {
+            return Vec::new();
+        };
+        let NamespaceShare {
+            quota,
+            usage,
+            second,
+        } = share;
+        let row = |name, granted: Option<u64>, used, refused| {
+            granted.map(|granted| QuotaReport {
+                name,
+                granted,
+                used,
+                refused,
+            })
+        };
+        let slots = |name, granted, slots: &Slots| {
+            let read = |count: &AtomicU64| Some(count.load(Ordering::Relaxed));
+            row(name, granted, read(&slots.taken), read(&slots.refused))
+        };
+        let refused_of_subjects = usage.writes_of_subjects.lock().refused;
+        let writes = usage.writes.lock();
+        let rows = [
+            row("keys", quota.keys, Some(account.usage.keys), None),
+            row("bytes", quota.bytes, Some(account.usage.bytes), None),
+            row(
+                "sessions",
+                quota.sessions,
+                Some(account.usage.sessions),
+                None,
+            ),
+            slots("streams", quota.streams, &usage.streams),
+            slots("waiters", quota.waiters, &usage.waiters),
+            row(
+                "writes_per_second",
+                quota.writes_per_second,
+                Some(writes.admitted.before(second)),
+                Some(writes.refused),
+            ),
+            row(
+                "writes_per_second_per_subject",
+                quota.writes_per_second_per_subject,
+                None,
+                Some(refused_of_subjects),
+            ),
+        ];
+        rows.into_iter().flatten().collect()
+    }
+
+    fn usage(&self, handle: &Handle, namespace: &str) -> Arc<Usage> {
+        let mut all = self.0.lock();
+        if let Some(usage) = all.get(namespace) {
+            return Arc::clone(usage);
+        }
+        // The map grows only for namespaces that still have a quota.
+        if all.len() == all.capacity() {
+            all.retain(|name, _| handle.namespaces().quota_account(name).is_some());
+        }
+        Arc::clone(all.entry(namespace.to_owned()).or_default())
+    }
+}
+
+/// The share of a quota that one of `members` members grants.
+fn share_of(quota: Quota, members: u64) -> Quota {
+    let share = |limit: Option<u64>| limit.map(|limit| limit.div_ceil(members));
+    Quota {
+        streams: share(quota.streams),
+        waiters: share(quota.waiters),
+        writes_per_second: share(quota.writes_per_second),
+        writes_per_second_per_subject: share(quota.writes_per_second_per_subject),
+        ..quota
+    }
+}
+
+impl NamespaceShare {
+    /// Counts a write of `subject`. Returns the remainders of the subject and of the namespace, if
+    /// these have a rate.
+    ///
+    /// # Errors
+    ///
+    /// A rate is used up. Refuse the write.
+    pub fn admit_write(&self, subject: &str) -> Result<[Option<Allowance>; 2], RateExceeded> {
+        let admit = |policy, granted: Option<u64>, writes: &Mutex<Writes>, key: &str| {
+            let Some(granted) = granted else {
+                return Ok(None);
+            };
+            let remaining = writes.lock().count(granted, key, self.second);
+            let allowance = Allowance::per_second(policy, granted, remaining.unwrap_or(0).into());
+            remaining.map(|_| Some(allowance)).ok_or(RateExceeded {
+                limit: Limit::NamespaceRate,
+                allowance,
+            })
+        };
+        let Self { quota, usage, .. } = self;
+        // The subject comes first, so that a greedy one does not use up the rate of all.
+        Ok([
+            admit(
+                "writes-of-subject",
+                quota.writes_per_second_per_subject,
+                &usage.writes_of_subjects,
+                subject,
+            )?,
+            admit("writes", quota.writes_per_second, &usage.writes, "")?,
+        ])
+    }
+
+    /// Returns an admitted write to the namespace, but not to its subject. The namespace keeps the
+    /// refunds of one second at most.
+    pub fn refund_write(&self) {
+        if let Some(granted) = self.quota.writes_per_second {
+            let mut writes = self.usage.writes.lock();
+            writes.spare = granted.min(writes.spare + 1);
+        }
+    }
+
+    /// Takes the slot for what a request holds. `None`: no quota applies.
+    ///
+    /// # Errors
+    ///
+    /// All slots of this quota are taken. Refuse the request.
+    pub fn take_slot(
+        &self,
+        holds: Holds,
+        effect: Effect,
+    ) -> Result<Option<(QuotaSlot, Allowance)>, Allowance> {
+        let Self { quota, usage, .. } = self;
+        let (policy, granted, slots) = match holds {
+            Holds::Nothing => return Ok(None),
+            Holds::Stream => ("streams", quota.streams, &usage.streams),
+            Holds::Waiter if effect == Effect::Write => ("waiters", quota.waiters, &usage.waiters),
+            Holds::Waiter => {
+                // Reads leave a quarter of the slots free, so that readers cannot stop all claims.
+                let granted = quota.waiters.map(|all| all - all / 4);
+                ("waiters", granted, &usage.waiters)
+            }
+        };
+        let Some(granted) = granted else {
+            return Ok(None);
+        };
+        let taken = slots.taken.fetch_add(1, Ordering::Relaxed) + 1;
+        let slot = QuotaSlot(Arc::clone(slots));
+        let allowance = Allowance::at_a_time(policy, granted, granted.saturating_sub(taken));
+        if taken > granted {
+            slots.refused.fetch_add(1, Ordering::Relaxed);
+            return Err(allowance);
+        }
+        Ok(Some((slot, allowance)))
+    }
+}
+
+impl Drop for QuotaSlot {
+    fn drop(&mut self) {
+        self.0.taken.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Writes {
+    /// Counts a write of `key`. Returns the remainder, or `None` for a refusal.
+    fn count(&mut self, granted: u64, key: &str, second: u64) -> Option<u32> {
+        let per_second = NonZeroU32::new(u32::try_from(granted).unwrap_or(u32::MAX));
+        if self.rate.as_ref().map(Rate::per_second) != per_second {
+            self.rate = per_second.map(Rate::new);
+            self.spare = 0;
+        }
+        let mut remaining = self.rate.as_ref().and_then(|rate| rate.try_acquire(key));
+        if remaining.is_none() && self.spare > 0 {
+            self.spare -= 1;
+            remaining = Some(0);
+        }
+        match remaining {
+            Some(_) => self.admitted.add(second),
+            None => self.refused += 1,
+        }
+        remaining
+    }
+}
+
+impl PerSecond {
+    fn add(&mut self, second: u64) {
+        // A request of the previous second can arrive late. It counts for the current one.
+        if second != self.second && second + 1 != self.second {
+            *self = Self {
+                second,
+                current: 0,
+                previous: self.before(second),
+            };
+        }
+        self.current += 1;
+    }
+
+    /// The count of the second before `second`.
+    const fn before(&self, second: u64) -> u64 {
+        match second.checked_sub(self.second) {
+            Some(0) => self.previous,
+            Some(1) => self.current,
+            _ => 0,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_subject_has_its_own_count() {
+        let mut writes = Writes::default();
+        let mut count = |granted, subject| writes.count(granted, subject, 7);
+        assert_eq!([count(1, "a"), count(1, "a")], [Some(0), None]);
+        assert_eq!(count(1, "b"), Some(0));
+        assert_eq!(count(4, "a"), Some(3), "another quota resets the counts");
+        assert_eq!(count(0, "a"), None);
+        assert!(count(u64::MAX, "a").is_some());
+        assert_eq!((writes.admitted.before(8), writes.refused), (4, 2));
+    }
+
+    #[test]
+    fn the_usage_of_a_rate_is_that_of_the_last_full_second() {
+        let mut counts = PerSecond::default();
+        for second in [7, 7, 7, 8, 7] {
+            counts.add(second);
+        }
+        assert_eq!([8, 9, 10].map(|second| counts.before(second)), [3, 2, 0]);
+    }
+
+    #[test]
+    fn members_share_the_quotas_of_requests_but_not_those_of_the_store() {
+        let quota = Quota {
+            keys: Some(10),
+            writes_per_second: Some(10),
+            ..Quota::default()
+        };
+        let share = share_of(quota, 3);
+        assert_eq!((share.keys, share.writes_per_second), (Some(10), Some(4)));
+    }
+}
