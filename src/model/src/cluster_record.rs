@@ -1,5 +1,7 @@
 //! Notes that a cluster keeps about its members and its past.
 
+use bytes::Bytes;
+
 use crate::{ClusterId, LogId, MemberId, Revision, wire};
 
 /// A change of these notes.
@@ -19,6 +21,8 @@ pub enum ClusterRecord {
     /// The revision rises to at least this one, above those of a cluster that has yielded. The
     /// skipped revisions have no changes.
     RevisionFloor(Revision),
+    /// The key that seals stream tickets. Only the first such record has an effect.
+    TicketKey(Bytes),
 }
 
 /// A recovery: a new cluster takes over the data of another one, from a member or from a backup.
@@ -54,6 +58,7 @@ wire! { ClusterRecord:
     2 succession => Succession(succession),
     3 cluster => Confirmation(cluster),
     4 revision => RevisionFloor(revision),
+    5 key => TicketKey(key),
 }
 
 wire!(Succession {

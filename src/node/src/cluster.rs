@@ -49,6 +49,12 @@ impl Cluster<'_> {
         self.handle.context().consensus.is_learner()
     }
 
+    /// Whether this member is a read replica: it serves all requests, and has no vote.
+    #[must_use]
+    pub fn is_replica(self) -> bool {
+        self.handle.context().consensus.is_replica()
+    }
+
     /// Number of members that serve all requests: all but the learners.
     #[must_use]
     pub fn serving_count(self) -> usize {

@@ -4,7 +4,8 @@
 //! Its other methods are in `sub_handles`, by subject.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use admission::{MemoryAccount, MemoryReservation, Tenant};
 use bytes::Bytes;
@@ -17,6 +18,7 @@ use model::{
 use recipes::lock::Guard;
 use recipes::{InUse, Invalid, Recipe};
 use state::{Outcome, ReadError, Reader};
+use tokio::sync::watch as latest;
 use watch::{HubHandle, ReaderId, WatchStream};
 
 use crate::auth::authentication::{Authentication, ReadPermission};
@@ -99,7 +101,7 @@ pub(crate) struct Inner {
     pub(crate) authentication: Authentication,
     pub(crate) hub: HubHandle,
     pub(crate) health: HealthCache,
-    pub(crate) is_stale_replica: AtomicBool,
+    pub(crate) is_stale: latest::Sender<bool>,
     pub(crate) keeper: KeeperHandle,
     /// One permit for each folder of stored responses. The task that has it trims the folder.
     pub(crate) response_trims: KeyedSemaphore,
@@ -309,7 +311,7 @@ impl Handle {
 
     /// Time for which a stage of the storage has had work without progress.
     #[must_use]
-    pub fn storage_wait(&self, stage: consensus::Stage) -> std::time::Duration {
+    pub fn storage_wait(&self, stage: consensus::Stage) -> Duration {
         self.context().consensus.waited(stage)
     }
 
@@ -638,11 +640,15 @@ impl Handle {
     /// # Errors
     ///
     /// [`Unavailable`] when no quorum confirms it in time.
-    pub async fn confirm_reads(&self) -> Result<(), Unavailable> {
+    pub fn confirm_reads(&self) -> impl Future<Output = Result<(), Unavailable>> {
+        self.confirm_reads_within(self.inner.config.request_timeout())
+    }
+
+    pub(crate) async fn confirm_reads_within(&self, timeout: Duration) -> Result<(), Unavailable> {
         let phase = self
             .slow_requests()
             .begin(Cause::ReadIndex, || "linearizable read".to_owned());
-        let deadline = phase.begun() + self.inner.config.request_timeout();
+        let deadline = phase.begun() + timeout;
         self.context()
             .consensus
             .read_index(deadline)

@@ -27,7 +27,7 @@
 //! | disk space, store quota, store health | raise and clear alarms | |
 //! | data directory | stops the member if the directory is deleted | |
 //! | peer checks | compare revisions, hashes and clocks with other members | |
-//! | replica staleness | whether the last linearizable read of a read replica failed | |
+//! | staleness | whether this member has been unable to confirm a read | |
 //! | announcement | this member's name, URLs and version, until the membership has them | |
 //! | cluster version clock | how long all members have supported the next version | |
 //! | recovery records | proposes the entries that follow a recovery | |
@@ -60,9 +60,9 @@ mod permission_watch;
 pub mod privileged;
 mod proposer;
 mod range_stream;
-mod replica;
 mod request_size;
 mod slow_requests;
+mod staleness;
 mod sub_handles;
 mod tasks;
 #[cfg(any(test, feature = "testing"))]
@@ -111,6 +111,7 @@ pub use metrics::{BackupHealth, Metrics};
 pub use peer_checks::clocks::CLOCK_OFFSET_MS_MAX;
 pub use permission_watch::PermissionWatch;
 pub use range_stream::{RangeEnd, RangePart, RangeStream};
+pub use staleness::{Consistency, Freshness};
 pub use state::price::DEFAULT_WORK_MAX;
 pub use state::{DataSize, LeaseInfo, Outcome, QuotaAccount, RevisionBump};
 pub use sub_handles::{AccessControl, Cluster, Leases, Maintenance, Namespaces};

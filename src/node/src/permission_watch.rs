@@ -45,12 +45,6 @@ impl AccessControl<'_> {
 }
 
 impl PermissionWatch {
-    /// The member.
-    #[must_use]
-    pub const fn handle(&self) -> &Handle {
-        &self.handle
-    }
-
     /// The client.
     #[must_use]
     pub const fn identity(&self) -> &Identity {

@@ -44,8 +44,8 @@ const METHODS: HeaderValue = HeaderValue::from_static("POST, GET, OPTIONS, PUT, 
 
 /// Response headers for pages of other sites: all that the REST API sends.
 const EXPOSED: HeaderValue = HeaderValue::from_static(
-    "etag, location, revision, request-id, retry-after, config-version, ratelimit, \
-     ratelimit-policy, www-authenticate",
+    "etag, location, revision, request-id, retry-after, config-version, config-rollout, \
+     ratelimit, ratelimit-policy, www-authenticate, quorate-stale",
 );
 
 /// Time in seconds for which a browser may cache these rules.

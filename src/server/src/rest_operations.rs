@@ -19,6 +19,11 @@ pub struct RestOperation {
     pub holds: Holds,
 }
 
+/// Marks a request of an event source whose memory account is full. The API renders the refusal,
+/// because an event source does not retry after a 429.
+#[derive(Clone, Copy, Debug)]
+pub struct NoMemory;
+
 /// Finds the operation of a request by the same rules as axum's router.
 #[derive(Debug)]
 pub struct RestOperations(matchit::Router<Vec<RestOperation>>);

@@ -52,6 +52,7 @@ mod restarts;
 mod service_tokens;
 mod slowness;
 mod snapshots;
+mod staleness;
 mod tools;
 #[cfg(feature = "next-release")]
 mod upgrades;

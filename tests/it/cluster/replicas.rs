@@ -137,7 +137,7 @@ async fn a_replica_that_is_cut_off_ends_its_streams_and_is_not_ready() {
 
     cluster.network.heal();
     cluster
-        .wait_for_log(1, "this replica is up to date again")
+        .wait_for_log(1, "this member is no longer stale")
         .await;
     wait_until_ready(&cluster, 1).await;
 }
@@ -163,9 +163,7 @@ async fn is_ready(cluster: &Cluster, number: usize) -> bool {
 /// Opens the event stream of a lock at the first replica.
 async fn follow_lock(cluster: &Cluster) -> Option<Lines<BufReader<TcpStream>>> {
     let host = cluster.members[1].client_url.trim_start_matches("http://");
-    let head = format!(
-        "GET /v1/locks/l/events HTTP/1.1\r\nHost: {host}\r\nAccept: text/event-stream\r\n\r\n"
-    );
+    let head = format!("GET /v1/locks/l/events HTTP/1.1\r\nHost: {host}\r\n\r\n");
     let mut stream = TcpStream::connect(host).await.ok()?;
     stream.write_all(head.as_bytes()).await.ok()?;
     let mut lines = BufReader::new(stream).lines();

@@ -60,6 +60,12 @@ impl Handle {
         self.applied.roster.is_replica(self.config.member.get())
     }
 
+    /// Whether this member is the only voter of the committed membership.
+    #[must_use]
+    pub fn is_sole_voter(&self) -> bool {
+        self.applied.roster.is_sole_voter(self.config.member.get())
+    }
+
     /// Number of members that serve all requests: all but the learners.
     #[must_use]
     pub fn serving_count(&self) -> usize {

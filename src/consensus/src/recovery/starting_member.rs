@@ -90,7 +90,9 @@ impl StartingMember {
                     }
                 }
                 ClusterRecord::RevisionFloor(floor) => revision = revision.max(floor),
-                ClusterRecord::Removal { .. } | ClusterRecord::Succession(_) => {}
+                ClusterRecord::Removal { .. }
+                | ClusterRecord::Succession(_)
+                | ClusterRecord::TicketKey(_) => {}
             }
         }
         // Each other entry adds at most one revision.

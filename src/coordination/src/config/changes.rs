@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use configuration::selection::Selection;
 use model::{Identity, Revision};
+use node::{Consistency, Freshness};
 use tokio::sync::watch as latest;
 use tokio::time::Instant;
 
@@ -27,6 +28,8 @@ pub struct Changes {
     seen: Revision,
     /// The number of the client's release at that revision.
     pub(super) version: Option<u64>,
+    /// Whether that is the release of an active rollout.
+    is_rolling_out: bool,
 }
 
 /// A change of the label or the rollout.
@@ -119,6 +122,7 @@ impl Changes {
         let set = &selection.set;
         let (seen, pointers) = pointers(coordinator, caller, set, at).await?;
         let version = pointers.version(selection);
+        let is_rolling_out = pointers.is_rolling_out(version);
         let feeds = &coordinator.shared.configs.feeds;
         let (feed, sender) = feeds.join(caller.tenant(), set.prefix(), seen);
         if let Some(sender) = sender {
@@ -130,6 +134,7 @@ impl Changes {
             selection: selection.clone(),
             seen,
             version,
+            is_rolling_out,
         })
     }
 
@@ -145,6 +150,7 @@ impl Changes {
         let can_differ = coalesced || version != self.version;
         self.seen = revision;
         self.version = version;
+        self.is_rolling_out = pointers.is_rolling_out(version);
         Ok(Some(Change {
             revision,
             coalesced,
@@ -154,7 +160,8 @@ impl Changes {
 }
 
 /// Waits until a client gets another release than at revision `seen`, for at most `timeout`.
-/// Returns the release that it gets then. A compaction can end the wait early.
+/// Returns the release that it gets then. A compaction can end the wait early. `seen` must come
+/// from a current read.
 ///
 /// # Errors
 ///
@@ -172,7 +179,14 @@ pub async fn wait_for_change(
 ) -> Result<Lookup, Error> {
     let deadline = Instant::now() + timeout;
     // The reads are on the heap, because a waiting request holds the whole future.
-    let read_again = || Box::pin(lookup(coordinator, caller, selection));
+    let read_again = || {
+        Box::pin(lookup(
+            coordinator,
+            caller,
+            selection,
+            Consistency::Linearizable,
+        ))
+    };
     let resumed = Box::pin(Changes::resume(coordinator, caller, selection, seen));
     let Some(mut changes) = resumed.await? else {
         return read_again().await;
@@ -195,5 +209,7 @@ pub async fn wait_for_change(
     Ok(Lookup {
         id,
         revision: changes.seen,
+        freshness: Freshness::Current,
+        is_rolling_out: changes.is_rolling_out,
     })
 }

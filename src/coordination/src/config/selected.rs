@@ -7,13 +7,13 @@ use configuration::release::Release;
 use configuration::selection::{Pointers, Selection};
 use configuration::set::ConfigSet;
 use model::{Identity, KeyRange, RangeRequest, Revision};
+use node::{Consistency, Freshness, Unavailable};
 use recipes::config::part;
 
 use crate::config::cache::Key;
 use crate::config::error::Error;
 use crate::config::held_release::{HeldRelease, ReleaseId};
 use crate::config::release::{identify, load, locate};
-use crate::config::store::confirm_reads;
 use crate::coordinator::Coordinator;
 
 /// The release that a client gets at a revision.
@@ -23,19 +23,26 @@ pub struct Lookup {
     pub id: ReleaseId,
     /// The store revision.
     pub revision: Revision,
+    /// Whether a leader has confirmed that revision.
+    pub freshness: Freshness,
+    /// Whether the release is that of an active rollout.
+    pub is_rolling_out: bool,
 }
 
-/// Finds the release that a client gets now. The read is linearizable.
+/// Finds the release that a client gets now.
 ///
 /// # Errors
 ///
-/// [`Error::Read`] if the member cannot read for the caller.
+/// [`Error::Read`] if the member cannot read for the caller. A stale read that finds no release
+/// fails too, because the release may exist.
 pub async fn lookup(
     coordinator: &Coordinator,
     caller: &Identity,
     selection: &Selection,
+    consistency: Consistency,
 ) -> Result<Lookup, Error> {
-    confirm_reads(coordinator).await?;
+    let prepared = coordinator.handle.prepare_reads(consistency).await;
+    let freshness = prepared.map_err(|error| Error::Read(error.into()))?;
     let (revision, pointers) =
         pointers(coordinator, caller, &selection.set, Revision::ZERO).await?;
     let id = identify(
@@ -45,7 +52,15 @@ pub async fn lookup(
         pointers.version(selection),
     )
     .await?;
-    Ok(Lookup { id, revision })
+    if freshness == Freshness::Stale && id.made_at.is_none() {
+        return Err(Error::Read(Unavailable::NoLeader.into()));
+    }
+    Ok(Lookup {
+        id,
+        revision,
+        freshness,
+        is_rolling_out: pointers.is_rolling_out(id.version),
+    })
 }
 
 /// Reads the label and the rollout from this member at revision `at`, and returns that revision.

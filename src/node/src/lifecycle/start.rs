@@ -36,7 +36,7 @@ use crate::maintenance::{self, store_health};
 use crate::metrics::Metrics;
 use crate::peer_checks;
 use crate::proposer::Proposer;
-use crate::replica::watch_staleness;
+use crate::staleness::watch_staleness;
 use crate::tasks::Tasks;
 use crate::writes::response_leases;
 use crate::writes::writer::Writer;
@@ -280,7 +280,7 @@ impl Node {
             "store health",
             store_health::run(handle.context().clone(), had_failed, is_exiting, report),
         );
-        tasks.spawn("replica staleness", watch_staleness(handle.clone()));
+        tasks.spawn("staleness", watch_staleness(handle.clone()));
         let diverged = peer_checks::spawn(&handle, &mut tasks);
         maintenance::spawn(&handle, disks, &mut tasks);
         serve(started.peer);
@@ -321,7 +321,7 @@ fn spawn_services(
         authentication,
         hub,
         health: HealthCache::default(),
-        is_stale_replica: false.into(),
+        is_stale: latest::Sender::new(false),
         keeper,
         response_trims: KeyedSemaphore::new(1),
         lifetime_calls: KeyedSemaphore::new(crate::leases::LIFETIME_CALLS_MAX),

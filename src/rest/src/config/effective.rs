@@ -9,10 +9,12 @@ use configuration::set::ConfigSet;
 use coordination::config;
 use coordination::config::{Lookup, ReleaseId};
 use model::{Identity, KeyRange, RangeRequest, Revision};
+use node::Consistency;
 use recipes::config::part;
 use server::ResponsePermit;
 
 use crate::config::document::{ConfigDocument, document_json};
+use crate::config::freshness::{ConsistencyParams, marked, require_current};
 use crate::config::item::{SecretsParams, ViewParams};
 use crate::config::selection::SelectionParams;
 use crate::config::set::{SetParams, SetPath, set_url};
@@ -28,6 +30,9 @@ const TAGS_BYTES_MAX: usize = 4096;
 
 /// The number of the release.
 const CONFIG_VERSION: HeaderName = HeaderName::from_static("config-version");
+
+/// Marks the release of an active rollout.
+const CONFIG_ROLLOUT: HeaderName = HeaderName::from_static("config-rollout");
 
 /// The ETag of a release. It has the cursor of its publication, because another release can get the
 /// same number after a restore, or after the deletion of a set.
@@ -49,11 +54,14 @@ fn is_known(headers: &HeaderMap, tag: &str) -> Result<bool, Problem> {
     Ok(text.trim() == "*" || text.contains(tag))
 }
 
-/// Shows the configuration of an application in an environment: the items of one release.
+/// Shows the configuration of an application in an environment. It has the items of one release.
 ///
 /// With `wait` and `If-None-Match`, the request waits for a change, and the response is 304 if none
 /// comes. Before the first release, `wait` alone waits for that release, and the response is 404 if
 /// none comes.
+///
+/// Without a quorum, the member responds with the last release that it knows. It responds 503 if it
+/// knows none, if `If-None-Match` names another one, and to a request that waits for a change.
 #[utoipa::path(
     get,
     path = "/configs/{app}/{env}",
@@ -61,13 +69,15 @@ fn is_known(headers: &HeaderMap, tag: &str) -> Result<bool, Problem> {
     tag = "configuration",
     params(
         SetParams,
-        SelectionParams, ViewParams, SecretsParams, WaitParams,
+        SelectionParams, ViewParams, SecretsParams, WaitParams, ConsistencyParams,
         ("If-None-Match" = Option<String>, Header, description = "The ETag of the client's copy"),
     ),
     responses(
         (status = 200, description = "The configuration", body = ConfigDocument, headers(
             ("ETag" = String, description = "Identifies the release"),
             ("Config-Version" = i64, description = "The number of the release"),
+            ("Config-Rollout" = bool, description = "Present while the release is rolled out"),
+            ("Quorate-Stale" = bool, description = "Present if no leader has confirmed the read"),
         )),
         (status = 304, description = "The configuration has not changed"),
         (status = 404, description = "`config-not-found`: nothing was released there"),
@@ -77,20 +87,28 @@ pub(crate) async fn show(
     State(rest): State<Rest>,
     caller: Caller,
     SetPath(set): SetPath,
-    Query((selection, view, secrets, wait)): Query<(
+    Query((selection, view, secrets, wait, requested)): Query<(
         SelectionParams,
         ViewParams,
         SecretsParams,
         WaitParams,
+        ConsistencyParams,
     )>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let selection = selection.into_selection(set)?;
     let set = &selection.set;
-    let view = (view.view(), secrets.reveals(&caller, set)?);
+    let view = (view.view(), secrets.reveals(&rest, &caller, set).await?);
     let wait = wait.duration()?;
     let coordinator = &rest.coordinator;
-    let mut found = config::lookup(coordinator, &caller, &selection).await?;
+    let has_copy = headers.contains_key(IF_NONE_MATCH);
+    let consistency = if has_copy && !wait.is_zero() {
+        Consistency::Linearizable
+    } else {
+        Consistency::StaleAllowed
+    };
+    let mut found = config::lookup(coordinator, &caller, &selection, consistency).await?;
+    requested.check(found.freshness)?;
     if !wait.is_zero() && (found.id.version.is_none() || is_known(&headers, &tag(&rest, found.id))?)
     {
         let changed =
@@ -103,11 +121,20 @@ pub(crate) async fn show(
             .await?
             .map_err(Problem::from_read_error)??;
     }
-    let Lookup { id, revision } = found;
+    let Lookup {
+        id,
+        revision,
+        freshness,
+        ..
+    } = found;
     let tag = tag(&rest, id);
     let mut response = if is_known(&headers, &tag)? {
         StatusCode::NOT_MODIFIED.into_response()
     } else {
+        if has_copy {
+            // The client's copy may be newer.
+            require_current(freshness)?;
+        }
         let release = config::hold(coordinator, &caller, set, id).await?;
         if release.get().is_none() {
             return Err(missing(&rest, &caller, set, id.version)
@@ -124,20 +151,25 @@ pub(crate) async fn show(
         )
             .into_response()
     };
-    let headers = response.headers_mut();
-    headers.insert(REVISION, revision.get().into());
+    let caching = if view.1 { "no-store" } else { "no-cache" };
+    describe(response.headers_mut(), found, tag, caching);
+    Ok(marked(freshness, response))
+}
+
+/// Adds the headers that identify a release.
+fn describe(headers: &mut HeaderMap, found: Lookup, tag: String, caching: &'static str) {
+    headers.insert(REVISION, found.revision.get().into());
     headers.insert(
         ETAG,
         HeaderValue::try_from(tag).expect("numbers are header values"),
     );
-    headers.insert(
-        CACHE_CONTROL,
-        HeaderValue::from_static(if view.1 { "no-store" } else { "no-cache" }),
-    );
-    if let Some(version) = id.version {
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static(caching));
+    if let Some(version) = found.id.version {
         headers.insert(CONFIG_VERSION, version.into());
     }
-    Ok(response)
+    if found.is_rolling_out {
+        headers.insert(CONFIG_ROLLOUT, HeaderValue::from_static("true"));
+    }
 }
 
 /// Explains why there is no configuration, and names the next step.

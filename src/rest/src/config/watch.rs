@@ -6,6 +6,8 @@
 //! - A cursor names a revision. The stream reads the configuration at that revision from the store,
 //!   and sends what has changed since. If the store no longer has that revision, a `reset` sends
 //!   the whole configuration.
+//! - Without a quorum, a client without a cursor gets a stale snapshot and `goaway`. A client with
+//!   a cursor may have a newer copy, so it gets no data.
 //! - A slow client does not hold up the stream. Changes that pile up become one event, marked
 //!   `coalesced`.
 //! - Streams with the same releases and options share one event: see [`Follower`].
@@ -21,21 +23,25 @@ use axum::response::Response;
 use bytes::Bytes;
 use configuration::Error;
 use configuration::selection::Selection;
-use coordination::config::{Change, Follower, HeldRelease};
+use coordination::config::{self, Change, Follower, HeldRelease};
 use model::Revision;
+use node::{Consistency, Freshness};
 use recipes::config::followed_range;
 use serde::Serialize;
 use serde_json::json;
 use utoipa::ToSchema;
 
 use crate::config::document::{ConfigDocument, document_json};
-use crate::config::item::{ItemDocument, SecretsParams, View, ViewParams, shown};
+use crate::config::freshness::{marked, require_current};
+use crate::config::item::{
+    self, ItemDocument, SecretsParams, View, ViewParams, permit_secrets, shown,
+};
 use crate::config::selection::SelectionParams;
 use crate::config::set::{LIVE, SetParams, SetPath};
 use crate::config::stream::{NextStep, next_step};
 use crate::events::framing::{Frame, Framing, Heartbeat, Source, respond};
 use crate::events::resume::{CursorParams, CursorReset, ResetReason, StreamStart};
-use crate::problem::Problem;
+use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
 use crate::request::query::Query;
 use crate::request::request_id::RequestId;
@@ -43,6 +49,17 @@ use crate::state::Rest;
 
 /// Maximum number of changes in an event.
 const CHANGES_MAX: usize = 500;
+
+/// The whole configuration, sent to a client without a cursor.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct ConfigSnapshot {
+    /// Whether no leader has confirmed it, so that a newer release may exist. `goaway` follows.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) stale: bool,
+    /// The configuration.
+    #[serde(flatten)]
+    pub(crate) config: ConfigDocument,
+}
 
 /// The whole configuration, sent when a cursor cannot be used.
 #[derive(Debug, Serialize, ToSchema)]
@@ -113,14 +130,17 @@ pub(crate) enum ItemChange {
     },
 }
 
-/// Follows a configuration: sends a snapshot, and then one event for each release that reaches the
-/// client.
+/// Follows a configuration. It sends a snapshot, and then one event for each release that reaches
+/// the client.
 ///
 /// Events: `snapshot` (the configuration, if the request has no cursor), `release` (the changes of
 /// a revision), `progress` (nothing changed up to here), `reset` (the cursor cannot be used; has
-/// the whole configuration and the reason), `goaway` (the server stops; connect again). A change of
+/// the whole configuration and the reason), `goaway` (connect again, to any member). A change of
 /// many items comes in several events named `part` without an id. The event with the id completes
 /// them. The id is a cursor: send the last one in `Last-Event-ID` or `cursor` to resume the stream.
+///
+/// Without a quorum, a request without a cursor gets the last release that the member knows, as a
+/// `snapshot` with `stale: true`, and then `goaway`.
 #[utoipa::path(
     get,
     path = "/configs/{app}/{env}/events",
@@ -150,7 +170,7 @@ pub(crate) async fn watch(
 ) -> Result<Response, Problem> {
     let selection = selection.into_selection(set)?;
     let view = view.view();
-    let reveals = secrets.reveals(&caller, &selection.set)?;
+    let reveals = secrets.reveals(&rest, &caller, &selection.set).await?;
     let since = StreamStart::from_request(&headers, cursor);
     if view == View::Values {
         return Err(Problem::invalid(
@@ -158,7 +178,17 @@ pub(crate) async fn watch(
         ));
     }
     let framing = Framing::accepted(&headers).unwrap_or(Framing::EventStream);
+    let consistency = match since {
+        StreamStart::Now => Consistency::StaleAllowed,
+        StreamStart::Cursor(_) | StreamStart::Unknown(_) => Consistency::Linearizable,
+    };
+    // This is all that a stream ever asks of the leader.
+    let freshness = rest
+        .unless_stopping(rest.handle().prepare_reads(consistency))
+        .await?
+        .map_err(Problem::from_read_error)?;
     let options = WatchOptions {
+        freshness,
         framing,
         caller,
         selection,
@@ -169,7 +199,7 @@ pub(crate) async fn watch(
     let stream = rest
         .unless_stopping(Box::pin(ConfigStream::open(rest.clone(), options, since)))
         .await??;
-    Ok(respond(framing, stream))
+    Ok(marked(freshness, respond(framing, stream)))
 }
 
 /// Options of the stream.
@@ -180,6 +210,7 @@ struct WatchOptions {
     /// Whether secrets are shown in the clear.
     reveals: bool,
     framing: Framing,
+    freshness: Freshness,
     request_id: String,
 }
 
@@ -232,14 +263,24 @@ impl WatchOptions {
         let Self {
             caller, selection, ..
         } = self;
-        let mut follower =
-            Follower::start(&rest.coordinator, caller, selection, &self.variant()).await?;
+        let started = Follower::start(&rest.coordinator, caller, selection, &self.variant()).await;
+        let lacks_release = match &started {
+            Ok(follower) => follower.release().get().is_none(),
+            Err(error) => matches!(error, config::Error::NoRelease { .. }),
+        };
+        if lacks_release {
+            require_current(self.freshness)?;
+        }
+        let mut follower = started?;
         let revision = follower.changes.seen();
         let view = (self.view, self.reveals);
         let document =
             document_json(rest, caller, selection, view, follower.release(), revision).await?;
         let to = rest.cursor(revision).to_string();
         let (name, data) = match reset {
+            None if self.freshness == Freshness::Stale => {
+                ("snapshot", [r#"{"stale":true,"#, &document[1..]].concat())
+            }
             None => ("snapshot", document),
             Some(CursorReset { reason, from }) => {
                 // Joins the two objects to a `ConfigReset`.
@@ -303,15 +344,17 @@ impl WatchOptions {
         let mut changes = Vec::new();
         for key in keys {
             let show = |item| shown(vault, &self.selection.set, key, item);
+            // The operator may have removed the key of an old secret. The client must get past it.
+            let show_old = |item| show(item).unwrap_or_else(|_| item::document(item));
             match (before.get(key), after.get(key)) {
                 (old, Some(new)) if old != Some(new) => changes.push(ItemChange::Put {
                     key: key.clone(),
                     item: show(new)?,
-                    prev: old.map(show).transpose()?,
+                    prev: old.map(show_old),
                 }),
                 (Some(old), None) => changes.push(ItemChange::Delete {
                     key: key.clone(),
-                    prev: show(old)?,
+                    prev: show_old(old),
                 }),
                 (_, _) => {}
             }
@@ -323,15 +366,13 @@ impl WatchOptions {
 impl ConfigStream {
     /// Opens the stream. All refusals happen here, while the response can still have a status.
     async fn open(rest: Rest, options: WatchOptions, since: StreamStart) -> Result<Self, Problem> {
-        // This is all that a stream ever asks of the leader.
-        rest.handle()
-            .confirm_reads()
-            .await
-            .map_err(Problem::from_read_error)?;
         let follower = options.follow(&rest, since).await?;
         let followed = followed_range(&options.selection.set.prefix());
-        let heartbeat = Heartbeat::new(rest.draining.clone(), options.caller.expires_at())
-            .while_readable(rest.handle(), &options.caller, followed);
+        let heartbeat = rest.heartbeat(options.caller.expires_at()).while_readable(
+            rest.handle(),
+            &options.caller,
+            followed,
+        );
         Ok(Self {
             rest,
             options,
@@ -343,6 +384,14 @@ impl ConfigStream {
 
     /// Prepares the event for a change, if the change reaches this client.
     async fn announce(&mut self, change: Change) -> Result<(), Problem> {
+        if self.options.reveals {
+            permit_secrets(
+                &self.rest,
+                &self.options.caller,
+                &self.options.selection.set,
+            )
+            .await?;
+        }
         let Self {
             rest,
             options,
@@ -382,6 +431,10 @@ impl Source for ConfigStream {
             }
             if self.is_over {
                 return None;
+            }
+            if self.options.freshness == Freshness::Stale {
+                self.is_over = true;
+                return Some(Frame::goaway(Kind::NoQuorum));
             }
             let step = next_step(&self.rest, &mut self.follower.changes, &mut self.heartbeat).await;
             self.follower.drop_event();

@@ -5,6 +5,9 @@
 //! application/x-ndjson     {"event":"change","id":"7.18423","data":{…}}\n       \n
 //! ```
 //!
+//! A quiet stream is a current stream: each stream waits through its [`Heartbeat`], which ends it
+//! with `goaway` when the member is stale.
+//!
 //! Streams have no buffer: a frame is made when the connection can take it. So a slow client delays
 //! only itself, and occupies the memory of one frame.
 //!
@@ -15,17 +18,19 @@
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, VARY};
-use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use axum::http::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, VARY};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use model::{Identity, KeyRange, Rejection, Right, Rights};
 use node::{Handle, PermissionWatch};
 use serde::Serialize;
 use server::{Draining, ResponsePermit, end_of};
+use tokio::sync::watch as latest;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 use utoipa::ToSchema;
 
+use crate::problem::{Kind, Problem};
 use crate::request::conditions::accepts;
 use crate::request::duration::ApiDuration;
 
@@ -41,7 +46,7 @@ const BEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// Time in milliseconds after which a client reconnects.
 const RETRY_MS: u32 = 2000;
 
-/// Range of the random reconnect delay when the member stops, in milliseconds. It keeps the clients
+/// Range of the random reconnect delay after a `goaway`, in milliseconds. It keeps the clients
 /// from arriving at the other members all at once.
 const SPREAD_MS: u64 = 3000;
 
@@ -58,9 +63,8 @@ pub(crate) enum Frame {
     },
     /// An event in the format of its stream. Many streams can send the same bytes.
     Encoded(Bytes),
-    /// The stream ends because the member stops. Has the delay before reconnecting, in
-    /// milliseconds.
-    Goaway(u64),
+    /// The stream ends because of a temporary problem. Has the delay before reconnecting.
+    Goaway(Kind, Duration),
     /// A heartbeat.
     Ping,
 }
@@ -76,12 +80,17 @@ impl Frame {
         }
     }
 
+    /// The last frame of a stream that the member cannot serve for now.
+    pub(crate) fn goaway(kind: Kind) -> Self {
+        Self::Goaway(kind, jitter())
+    }
+
     /// Memory of its data in bytes.
     pub(crate) fn memory(&self) -> usize {
         match self {
             Self::Event { data, .. } => data.capacity(),
             Self::Encoded(bytes) => bytes.len(),
-            Self::Goaway(_) | Self::Ping => 0,
+            Self::Goaway(..) | Self::Ping => 0,
         }
     }
 
@@ -93,15 +102,18 @@ impl Frame {
                 name,
                 data,
             },
-            Self::Encoded(_) | Self::Goaway(_) | Self::Ping => self,
+            Self::Encoded(_) | Self::Goaway(..) | Self::Ping => self,
         }
     }
 }
 
-/// The stream ends because the member stops, or is a stale read replica. Connect again, to this or
-/// another member.
+/// The stream ends because the member cannot serve it for now. Connect again, to this or another
+/// member.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Goaway {
+    /// The code of the problem, such as `no-quorum`, `not-ready` or `too-many-requests`.
+    #[schema(examples("no-quorum"))]
+    code: &'static str,
     /// The reason in words.
     reason: &'static str,
     /// Delay before reconnecting. It keeps clients from reconnecting all at once. An event source
@@ -110,13 +122,13 @@ pub(crate) struct Goaway {
 }
 
 impl Goaway {
-    fn event(retry_after_ms: u64) -> Frame {
-        let retry_after = Duration::from_millis(retry_after_ms).into();
+    fn event(kind: Kind, delay: Duration) -> Frame {
         Frame::event(
             "goaway",
             &Self {
-                reason: "the member is stopping or stale",
-                retry_after,
+                code: kind.slug(),
+                reason: kind.title(),
+                retry_after: delay.into(),
             },
         )
     }
@@ -174,13 +186,15 @@ impl Framing {
             (_, Frame::Encoded(bytes)) => bytes.clone(),
             (Self::EventStream, Frame::Ping) => Bytes::from_static(b": ping\n\n"),
             (Self::NdJson, Frame::Ping) => Bytes::from_static(b"\n"),
-            (Self::EventStream, Frame::Goaway(delay)) => [
-                format!("retry: {delay}\n").as_bytes(),
-                &self.encode(&Goaway::event(*delay)),
+            (Self::EventStream, Frame::Goaway(kind, delay)) => [
+                format!("retry: {}\n", delay.as_millis()).as_bytes(),
+                &self.encode(&Goaway::event(*kind, *delay)),
             ]
             .concat()
             .into(),
-            (Self::NdJson, Frame::Goaway(delay)) => self.encode(&Goaway::event(*delay)),
+            (Self::NdJson, Frame::Goaway(kind, delay)) => {
+                self.encode(&Goaway::event(*kind, *delay))
+            }
             (Self::EventStream, Frame::Event { id, name, data }) => {
                 let id = id
                     .as_ref()
@@ -237,6 +251,29 @@ pub(crate) fn respond(framing: Framing, source: impl Source) -> Response {
         .into_response()
 }
 
+/// Turns a response with a temporary problem into a stream of one `goaway`. A standard event source
+/// stops for good after any status but 200. A quota keeps its status, because it may never free up.
+pub(crate) fn refuse_with_goaway(response: &mut Response) {
+    let Some(problem) = response.extensions().get::<Problem>() else {
+        return;
+    };
+    let kind = problem.kind();
+    if kind == Kind::QuotaExceeded || !kind.is_retryable(problem.delay().is_some()) {
+        return;
+    }
+    let delay = problem.delay().unwrap_or_default() + jitter();
+    response.extensions_mut().remove::<Problem>();
+    *response.status_mut() = StatusCode::OK;
+    *response.body_mut() = Framing::EventStream
+        .encode(&Frame::Goaway(kind, delay))
+        .into();
+    let headers = response.headers_mut();
+    headers.remove(CONTENT_LENGTH);
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(EVENT_STREAM));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    headers.insert(RETRY_AFTER, delay.as_secs().max(1).into());
+}
+
 /// Whether a response is a stream.
 pub(crate) fn is_stream(response: &Response) -> bool {
     let content_type = response
@@ -270,21 +307,19 @@ pub(crate) enum Awaited<T> {
     Ready(T),
     /// Nothing came within the heartbeat interval.
     Idle,
-    /// The stream ends after a [closing event](Heartbeat::closing_event): the member stops, or the
-    /// client has lost access.
+    /// The stream ends after a [closing event](Heartbeat::closing_event): the member stops or is
+    /// stale, or the client has lost access.
     End,
 }
 
 /// Heartbeats and end of a stream.
 pub(crate) struct Heartbeat {
     draining: Draining,
+    is_stale: latest::Receiver<bool>,
     /// Expiry of the access token that opened the stream.
     expires_at: Option<Instant>,
     /// The client's permissions, a range, and the rights that the client needs there.
     permission: Option<(PermissionWatch, KeyRange, PermissionCheck)>,
-    /// Whether the stream ends at a stale replica. That of a session does not: after `goaway`, the
-    /// death of its client would start no disconnect grace.
-    needs_current_data: bool,
     beats: Interval,
 }
 
@@ -292,13 +327,17 @@ pub(crate) struct Heartbeat {
 type PermissionCheck = fn(&Rights, &KeyRange) -> Result<(), Rejection>;
 
 impl Heartbeat {
-    /// The heartbeat of a stream that ends when the member stops, or at `expires_at`.
-    pub(crate) fn new(draining: Draining, expires_at: Option<Instant>) -> Self {
+    /// The heartbeat of a stream that ends when the member stops or is stale, or at `expires_at`.
+    pub(crate) fn new(
+        draining: Draining,
+        is_stale: latest::Receiver<bool>,
+        expires_at: Option<Instant>,
+    ) -> Self {
         Self {
             draining,
+            is_stale,
             expires_at,
             permission: None,
-            needs_current_data: false,
             beats: beats(BEAT_INTERVAL),
         }
     }
@@ -308,15 +347,13 @@ impl Heartbeat {
         self.beats = beats(interval.min(BEAT_INTERVAL));
     }
 
-    /// Also ends the stream when the client loses the right to read `range`, or when this member is
-    /// a stale replica.
+    /// Also ends the stream when the client loses the right to read `range`.
     pub(crate) fn while_readable(
-        mut self,
+        self,
         handle: &Handle,
         identity: &Identity,
         range: KeyRange,
     ) -> Self {
-        self.needs_current_data = true;
         self.while_permitted(handle, identity, range, |rights, range| {
             rights.may(Right::Read, range)
         })
@@ -336,13 +373,6 @@ impl Heartbeat {
         }
     }
 
-    fn is_stale(&self) -> bool {
-        let Some((permission, ..)) = &self.permission else {
-            return false;
-        };
-        self.needs_current_data && permission.handle().cluster().is_stale_replica()
-    }
-
     fn is_denied(&mut self) -> bool {
         let Some((permission, range, needed)) = &mut self.permission else {
             return false;
@@ -355,6 +385,7 @@ impl Heartbeat {
         let beat = tokio::select! {
             biased;
             () = self.draining.begun() => Awaited::End,
+            () = stale(&mut self.is_stale) => Awaited::End,
             () = end_of(self.expires_at) => Awaited::End,
             () = denied(&mut self.permission) => Awaited::End,
             came = something => {
@@ -363,11 +394,7 @@ impl Heartbeat {
             }
             _ = self.beats.tick() => Awaited::Idle,
         };
-        if self.is_denied() || self.is_stale() {
-            Awaited::End
-        } else {
-            beat
-        }
+        if self.is_denied() { Awaited::End } else { beat }
     }
 
     /// The last event of the stream, with the reason of its end.
@@ -388,8 +415,24 @@ impl Heartbeat {
                 },
             );
         }
-        let [random, _] = node::secret();
-        Frame::Goaway(random % SPREAD_MS)
+        Frame::goaway(if *self.is_stale.borrow() {
+            Kind::NoQuorum
+        } else {
+            Kind::NotReady
+        })
+    }
+}
+
+fn jitter() -> Duration {
+    let [random, _] = node::secret();
+    Duration::from_millis(random % SPREAD_MS)
+}
+
+/// Returns when the member is stale.
+async fn stale(is_stale: &mut latest::Receiver<bool>) {
+    if is_stale.wait_for(|is_stale| *is_stale).await.is_err() {
+        // The member has stopped, which ends the stream in another way.
+        std::future::pending::<()>().await;
     }
 }
 
@@ -414,6 +457,10 @@ fn beats(every: Duration) -> Interval {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn never_stale() -> latest::Receiver<bool> {
+        latest::channel(false).1
+    }
 
     fn change() -> Frame {
         Frame::event("change", &serde_json::json!({"text": "a\nb\u{2028}"})).resumable(&"7.18423")
@@ -450,26 +497,27 @@ mod tests {
     #[tokio::test]
     async fn clients_get_different_reconnect_delays() {
         let (_stop, stopping) = tokio::sync::watch::channel(true);
-        let mut heartbeat = Heartbeat::new(Draining::new(stopping), None);
-        let delays: std::collections::BTreeSet<u64> = (0..100)
+        let mut heartbeat = Heartbeat::new(Draining::new(stopping), never_stale(), None);
+        let delays: std::collections::BTreeSet<Duration> = (0..100)
             .map(|_| match heartbeat.closing_event() {
-                Frame::Goaway(delay) => delay,
+                Frame::Goaway(Kind::NotReady, delay) => delay,
                 other => unreachable!("{other:?} is no goaway"),
             })
             .collect();
         assert!(
-            delays.len() > 50 && delays.iter().all(|delay| *delay < SPREAD_MS),
+            delays.len() > 50 && delays.iter().all(|delay| delay.as_secs() < 3),
             "{delays:?}"
         );
-        let text = Framing::EventStream.encode(&Frame::Goaway(7));
-        let data = "{\"reason\":\"the member is stopping or stale\",\"retry_after\":\"0.007s\"}";
+        let goaway = Frame::Goaway(Kind::NoQuorum, Duration::from_millis(7));
+        let text = Framing::EventStream.encode(&goaway);
+        let data = r#"{"code":"no-quorum","reason":"No leader","retry_after":"0.007s"}"#;
         assert_eq!(text, format!("retry: 7\nevent: goaway\ndata: {data}\n\n"));
     }
 
     #[tokio::test]
     async fn the_end_of_a_stream_has_priority() {
         let (stop, stopping) = tokio::sync::watch::channel(false);
-        let mut heartbeat = Heartbeat::new(Draining::new(stopping), None);
+        let mut heartbeat = Heartbeat::new(Draining::new(stopping), never_stale(), None);
         assert!(matches!(
             heartbeat.wait_for(std::future::ready(7)).await,
             Awaited::Ready(7)
@@ -481,12 +529,30 @@ mod tests {
         ));
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_stale_member_ends_a_stream_before_its_next_heartbeat() {
+        let (_stop, stopping) = latest::channel(false);
+        let (staleness, is_stale) = latest::channel(false);
+        let mut heartbeat = Heartbeat::new(Draining::new(stopping), is_stale, None);
+        let start = Instant::now();
+        let cut_off = async {
+            staleness.send_replace(true);
+            std::future::pending::<()>().await;
+        };
+        assert!(matches!(heartbeat.wait_for(cut_off).await, Awaited::End));
+        assert_eq!(start.elapsed(), Duration::ZERO);
+        assert!(matches!(
+            heartbeat.closing_event(),
+            Frame::Goaway(Kind::NoQuorum, _)
+        ));
+    }
+
     /// Claims outlive the access token; a stream does not.
     #[tokio::test(start_paused = true)]
     async fn a_stream_ends_with_the_access_token() {
         let (_stop, stopping) = tokio::sync::watch::channel(false);
         let end = Instant::now() + BEAT_INTERVAL / 2;
-        let mut heartbeat = Heartbeat::new(Draining::new(stopping), Some(end));
+        let mut heartbeat = Heartbeat::new(Draining::new(stopping), never_stale(), Some(end));
         assert!(matches!(
             heartbeat.wait_for(std::future::pending::<()>()).await,
             Awaited::End
@@ -503,7 +569,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_quiet_stream_sends_heartbeats() {
         let (_stop, stopping) = tokio::sync::watch::channel(false);
-        let mut heartbeat = Heartbeat::new(Draining::new(stopping), None);
+        let mut heartbeat = Heartbeat::new(Draining::new(stopping), never_stale(), None);
         assert!(matches!(
             heartbeat.wait_for(std::future::pending::<()>()).await,
             Awaited::Idle

@@ -98,11 +98,9 @@ impl<T: ResourceEvents> ResourceStream<T> {
                 follower
             }
         };
-        let heartbeat = Heartbeat::new(rest.draining.clone(), caller.expires_at()).while_readable(
-            rest.handle(),
-            caller,
-            range_read,
-        );
+        let heartbeat =
+            rest.heartbeat(caller.expires_at())
+                .while_readable(rest.handle(), caller, range_read);
         let memory = rest
             .coordinator
             .count_kept(caller, &prefix, ready.iter().map(Frame::memory).sum())

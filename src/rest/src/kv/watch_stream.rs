@@ -91,7 +91,7 @@ impl KeyStream {
             .auth()
             .permit_read(&options.caller, &options.range)
             .map_err(Problem::from_read_error)?;
-        let heartbeat = Heartbeat::new(rest.draining.clone(), options.caller.expires_at());
+        let heartbeat = rest.heartbeat(options.caller.expires_at());
         let heartbeat =
             heartbeat.while_readable(rest.handle(), &options.caller, options.range.clone());
         let sent = Revision::ZERO;

@@ -124,8 +124,8 @@ pub(crate) struct ListParams {
     kind: Option<ListKind>,
 }
 
-/// Follows the locks, the elections or the sessions of the namespace: sends the list, and then its
-/// changes.
+/// Follows the locks, the elections or the sessions of the namespace. It sends the list, and then
+/// its changes.
 ///
 /// Events: `snapshot` (the list; a long one begins with events named `part`), `change` (`items`
 /// that are new or changed, and the names of removed ones in `gone`; a few events a second at
@@ -348,7 +348,7 @@ impl ListStream {
             );
             return Err(Problem::new(Kind::SnapshotTooLarge, detail).seen_at(revision));
         }
-        let heartbeat = Heartbeat::new(rest.draining.clone(), list.caller.expires_at());
+        let heartbeat = rest.heartbeat(list.caller.expires_at());
         let mut heartbeat = heartbeat.while_readable(rest.handle(), &list.caller, range);
         heartbeat.limit_heartbeat_interval(PROGRESS_INTERVAL);
         let since = since.check(rest.epoch(), rest.handle().revision());

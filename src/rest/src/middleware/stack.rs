@@ -13,11 +13,12 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, any, get};
 use coordination::recording_waits;
 use futures::future::BoxFuture;
-use server::{Holds, OTHER_ROUTE, RefusedPage, RouteMetrics};
+use node::Limit;
+use server::{Holds, NoMemory, OTHER_ROUTE, RefusedPage, RouteMetrics};
 
-use crate::events::framing::keep_with_stream;
+use crate::events::framing::{Framing, keep_with_stream, refuse_with_goaway};
 use crate::lock::if_lock;
-use crate::middleware::{audit, authentication, envelope, namespace_quota, rate_limit};
+use crate::middleware::{audit, authentication, envelope, namespace_quota, rate_limit, tickets};
 use crate::operation::{BASE, KEY_SEGMENT, Operation, Target};
 use crate::problem::{Kind, Problem};
 use crate::routes::{HandlerFn, Route};
@@ -156,8 +157,20 @@ async fn through_layers(endpoint: &Endpoint, mut request: Request) -> Response {
 
     let handler = move |request| endpoint.responder.call(request, rest);
     let guard = move |request| if_lock::refuse_unchecked(request, handler);
-    let quota = move |request| namespace_quota::enforce(rest, operation, request, guard);
-    let mut response = match admit(rest, operation, &mut request) {
+    let quota = move |request: Request| {
+        audit::record_namespace(operation, &request);
+        namespace_quota::enforce(rest, operation, request, guard)
+    };
+    let opens_stream = operation.is_some_and(|operation| {
+        operation.facts.holds == Holds::Stream && operation.method == request.method()
+    });
+    let is_event_source =
+        opens_stream && Framing::accepted(request.headers()) == Some(Framing::EventStream);
+    let mut admitted = admit(operation, &request);
+    if opens_stream && admitted.is_ok() {
+        admitted = tickets::redeem(rest.handle(), &mut request).await;
+    }
+    let mut response = match admitted {
         Ok(()) => authentication::authenticate(rest, request, quota).await,
         Err(problem) => problem.into_response(),
     };
@@ -171,23 +184,24 @@ async fn through_layers(endpoint: &Endpoint, mut request: Request) -> Response {
         record.record_response(response.status(), problem);
         response = keep_with_stream(response, || record.open_stream());
     }
+    // The audit log and the metrics have got the problem itself.
+    if is_event_source {
+        refuse_with_goaway(&mut response);
+    }
     envelope::complete(rest, id, &mut response);
     response
 }
 
-/// The checks before authentication: the origin of a page, the rate of the address, and a ticket.
-fn admit(rest: &Rest, operation: Option<&Operation>, request: &mut Request) -> Result<(), Problem> {
+/// The checks before authentication: the origin of a page, memory, and the rate of the address.
+fn admit(operation: Option<&Operation>, request: &Request) -> Result<(), Problem> {
     if let Some(RefusedPage(reason)) = request.extensions().get::<RefusedPage>() {
         return Err(Problem::new(Kind::OriginNotAllowed, *reason));
     }
+    if request.extensions().get::<NoMemory>().is_some() {
+        return Err(Problem::from_read_error(Limit::ClientMemory));
+    }
     if !operation.is_some_and(|operation| operation.facts.effect.is_exempt()) {
         rate_limit::enforce(request)?;
-    }
-    // HEAD must not use up a ticket.
-    if operation.is_some_and(|operation| {
-        operation.facts.holds == Holds::Stream && operation.method == request.method()
-    }) {
-        rest.tickets.redeem(request)?;
     }
     Ok(())
 }

@@ -1,10 +1,9 @@
 //! Tickets for streams. A browser's `EventSource` cannot send headers, and a token must not be in a
 //! URL, because logs and histories keep URLs (RFC 6750, 2.3). A ticket replaces the token in the
-//! URL: for one stream, once, within half a minute.
+//! URL of one stream.
 //!
 //! A layer replaces a ticket by the token of the request that asked for the ticket, so no other
-//! code handles tickets. A ticket is valid only at the member that issued it. Behind a balancer
-//! without sticky sessions, follow streams with `fetch`, which can send the token.
+//! code handles tickets.
 
 use axum::extract::State;
 use axum::http::header::AUTHORIZATION;
@@ -12,9 +11,11 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use server::Holds;
+use tokio::time::Instant;
 use utoipa::ToSchema;
 
-use crate::middleware::tickets::LIFETIME;
+use crate::config::item::SecretsParams;
+use crate::middleware::tickets::{self, LIFETIME};
 use crate::operation::Target;
 use crate::problem::Problem;
 use crate::request::body::Json;
@@ -50,20 +51,20 @@ pub(crate) struct TicketRequest {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "url": "/v1/watch?prefix=app/&ticket=bZ0kqVfH3Q6m2rS9xT1uYw8aLc4eNg7i",
-    "expires_in": "30s"
+    "expires_in": "43200s"
 }))]
 pub(crate) struct IssuedTicket {
-    /// URL for an event source, valid at this member.
+    /// URL for an event source, valid at each member.
     url: String,
-    /// Time until the ticket expires.
+    /// Time until the ticket expires. It ends earlier if its token does.
     expires_in: ApiDuration,
 }
 
-/// Issues a URL that opens one stream once, within 30 seconds, at this member. It is for a
-/// browser's `EventSource`, which cannot send a token.
+/// Issues a URL that opens one stream without a token.
 ///
-/// An event source that lost its connection requests the same URL again, and gets an error. Then
-/// ask for another ticket, with the id of the last event as `cursor`.
+/// It is for a browser's `EventSource`, which sends no headers. The URL works at each member,
+/// any number of times, for 12 hours or until the caller's token ends. Do not add parameters to it.
+/// Each holder of the URL can read the stream.
 #[utoipa::path(
     post,
     path = "/stream-tickets",
@@ -95,24 +96,21 @@ pub(crate) async fn issue(
             "stream must be the path of a stream, such as /v1/watch?prefix=app/",
         ));
     }
-    // A copy: the header would keep the memory of the whole request.
-    let authorization = headers
-        .get(AUTHORIZATION)
-        .and_then(|token| HeaderValue::from_bytes(token.as_bytes()).ok());
-    let ticket = rest.tickets.issue(
-        (caller.tenant(), &caller.client()),
-        stream.clone(),
-        authorization,
-    )?;
-    let joint = if stream.contains('?') { '&' } else { '?' };
-    let url = format!("{stream}{joint}ticket={ticket}");
+    if stream.parse().is_ok_and(|uri| SecretsParams::is_reveal_in(&uri)) {
+        return Err(Problem::invalid("a ticket cannot reveal secrets, because logs and histories keep URLs"));
+    }
+    let authorization = headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);
+    let url = tickets::issue(rest.handle(), &stream, authorization.unwrap_or_default()).await?;
+    let token_lifetime = caller.expires_at().map_or(LIFETIME, |end| {
+        end.saturating_duration_since(Instant::now())
+    });
     Ok(reply(
         StatusCode::CREATED,
         rest.handle().revision(),
         [],
         &IssuedTicket {
             url,
-            expires_in: LIFETIME.into(),
+            expires_in: LIFETIME.min(token_lifetime).into(),
         },
     ))
 }

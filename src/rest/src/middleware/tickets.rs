@@ -1,6 +1,13 @@
-//! Valid tickets of this member, each for one stream.
+//! A stream ticket is the client's token, sealed with the cluster's key for one URL.
+//!
+//! ```text
+//! ticket = base64url(nonce:12 ChaCha20-Poly1305(expires_at_ms:u64 authorization))
+//! ```
+//!
+//! The URL is the associated data. Each use checks the token again, so a ticket ends with its
+//! token, and no member keeps a record. A signed identity would let each reader of a backup forge
+//! tickets.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
 use axum::extract::Request;
@@ -8,224 +15,129 @@ use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderValue, Uri};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use parking_lot::Mutex;
+use node::{Handle, Unavailable};
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::rand::{SecureRandom, SystemRandom};
-use tokio::time::Instant;
 
 use crate::problem::{Kind, Problem};
 
-/// Lifetime of a ticket.
-pub(crate) const LIFETIME: Duration = Duration::from_secs(30);
+/// Longest lifetime of a ticket.
+pub(crate) const LIFETIME: Duration = Duration::from_millis(LIFETIME_MS);
 
-/// Maximum number of valid tickets. One user may have half of them. At the limit, a new ticket
-/// replaces the oldest of the tenant with the most tickets.
-const OUT_MAX: usize = 10_000;
+const LIFETIME_MS: u64 = 12 * 60 * 60 * 1000;
 
-/// Valid tickets.
-#[derive(Debug, Default)]
-pub(crate) struct Tickets(Mutex<HashMap<String, Ticket>>);
-
-#[derive(Debug)]
-struct Ticket {
-    /// The tenant of the client that got the ticket.
-    tenant: String,
-    user: String,
-    stream: String,
-    /// Token of the request that asked for the ticket.
-    authorization: Option<HeaderValue>,
-    until: Instant,
+/// Returns the URL `stream` with a ticket for the header `authorization`, which may be empty.
+pub(crate) async fn issue(
+    handle: &Handle,
+    stream: &str,
+    authorization: &[u8],
+) -> Result<String, Problem> {
+    let key = handle.auth().ensure_ticket_key().await;
+    let key = key.map_err(Problem::from_read_error)?;
+    let ticket = seal(&key, stream, authorization, handle.wall_clock_ms())
+        .ok_or_else(|| Problem::new(Kind::Internal, "the member cannot seal a ticket"))?;
+    let separator = if stream.contains('?') { '&' } else { '?' };
+    Ok(format!("{stream}{separator}ticket={ticket}"))
 }
 
-impl Tickets {
-    pub(crate) fn issue(
-        &self,
-        (tenant, user): (&str, &str),
-        stream: String,
-        authorization: Option<HeaderValue>,
-    ) -> Result<String, Problem> {
-        let mut random = [0; 24];
-        let filled = SystemRandom::new().fill(&mut random);
-        filled.map_err(|_| Problem::new(Kind::Internal, "the system has no random numbers"))?;
-        let name = URL_SAFE_NO_PAD.encode(random);
-        let now = Instant::now();
-        let mut out = self.0.lock();
-        out.retain(|_, ticket| ticket.until > now);
-        let of_user = out.values().filter(|ticket| ticket.user == user).count();
-        if of_user >= OUT_MAX / 2 {
-            return Err(
-                Problem::new(Kind::TooManyRequests, "too many unused tickets")
-                    .retry_after(LIFETIME),
-            );
-        }
-        if out.len() >= OUT_MAX
-            && let Some(oldest) = oldest_of_largest_tenant(&out)
-        {
-            out.remove(&oldest);
-        }
-        out.insert(
-            name.clone(),
-            Ticket {
-                tenant: tenant.to_owned(),
-                user: user.to_owned(),
-                stream,
-                authorization,
-                until: now + LIFETIME,
-            },
-        );
-        Ok(name)
+/// Replaces the ticket in a request for a stream by its token.
+///
+/// # Errors
+///
+/// The ticket is invalid, or this member lacks the key and has no leader.
+pub(crate) async fn redeem(handle: &Handle, request: &mut Request) -> Result<(), Problem> {
+    let Some((stream, ticket)) = split(request.uri()) else {
+        return Ok(());
+    };
+    let auth = handle.auth();
+    // Another member may have created the key a moment ago.
+    if auth.ticket_key().is_none() && !auth.catch_up().await {
+        return Err(Problem::from_read_error(Unavailable::NoLeader));
     }
-
-    /// Replaces the ticket in a request for a stream by its token. The ticket is then used up, even
-    /// if the request fails.
-    ///
-    /// # Errors
-    ///
-    /// The ticket is invalid or for another stream.
-    pub(crate) fn redeem(&self, request: &mut Request) -> Result<(), Problem> {
-        let Some((stream, name)) = ticketed(request.uri()) else {
-            return Ok(());
-        };
-        let ticket = self
-            .0
-            .lock()
-            .remove(name)
-            .filter(|ticket| ticket.until > Instant::now() && ticket.stream == stream);
-        let detail =
-            "the ticket was used, has expired, is for another stream, or is from another member";
-        let ticket = ticket.ok_or_else(|| Problem::new(Kind::Unauthenticated, detail))?;
-        *request.uri_mut() = ticket
-            .stream
-            .parse()
-            .map_err(|_| Problem::invalid("the URL of the stream is invalid"))?;
-        let headers = request.headers_mut();
-        headers.remove(AUTHORIZATION);
-        headers.extend(
-            ticket
-                .authorization
-                .map(|authorization| (AUTHORIZATION, authorization)),
-        );
-        Ok(())
+    let detail = "the ticket is invalid, has expired, or is for another stream";
+    let authorization = auth
+        .ticket_key()
+        .and_then(|key| open(&key, stream, ticket, handle.wall_clock_ms()))
+        .ok_or_else(|| Problem::new(Kind::Unauthenticated, detail))?;
+    *request.uri_mut() = stream
+        .parse()
+        .map_err(|_| Problem::invalid("the URL of the stream is invalid"))?;
+    if authorization.is_empty() {
+        request.headers_mut().remove(AUTHORIZATION);
+    } else {
+        request.headers_mut().insert(AUTHORIZATION, authorization);
     }
-}
-
-/// The name of the ticket that a new one replaces.
-fn oldest_of_largest_tenant(tickets: &HashMap<String, Ticket>) -> Option<String> {
-    let mut tenants: HashMap<&str, (usize, (Instant, &String))> = HashMap::new();
-    for (name, ticket) in tickets {
-        let (count, oldest) = tenants
-            .entry(&ticket.tenant)
-            .or_insert((0, (ticket.until, name)));
-        (*count, *oldest) = (*count + 1, (ticket.until, name).min(*oldest));
-    }
-    tenants
-        .into_values()
-        .max_by_key(|(count, _)| *count)
-        .map(|(_, (_, name))| name.clone())
+    Ok(())
 }
 
 /// The URL of the stream, and the ticket at its end.
-fn ticketed(uri: &Uri) -> Option<(&str, &str)> {
+fn split(uri: &Uri) -> Option<(&str, &str)> {
     // Most requests have no query, and need no search.
     uri.query()?;
-    let (stream, name) = uri.path_and_query()?.as_str().rsplit_once("ticket=")?;
-    Some((stream.strip_suffix(['?', '&'])?, name))
+    let (stream, ticket) = uri.path_and_query()?.as_str().rsplit_once("ticket=")?;
+    Some((stream.strip_suffix(['?', '&'])?, ticket))
+}
+
+fn seal(key: &[u8], stream: &str, authorization: &[u8], now_ms: u64) -> Option<String> {
+    let mut random = [0; NONCE_LEN];
+    SystemRandom::new().fill(&mut random).ok()?;
+    let expiry = now_ms.saturating_add(LIFETIME_MS).to_be_bytes();
+    let mut content = [expiry.as_slice(), authorization].concat();
+    let nonce = Nonce::assume_unique_for_key(random);
+    cipher(key)?
+        .seal_in_place_append_tag(nonce, Aad::from(stream), &mut content)
+        .ok()?;
+    Some(URL_SAFE_NO_PAD.encode([random.as_slice(), &content].concat()))
+}
+
+/// The header in a ticket, if the ticket is valid for `stream` at `now_ms`.
+fn open(key: &[u8], stream: &str, ticket: &str, now_ms: u64) -> Option<HeaderValue> {
+    let mut bytes = URL_SAFE_NO_PAD.decode(ticket).ok()?;
+    let (random, sealed) = bytes.split_first_chunk_mut()?;
+    let nonce = Nonce::assume_unique_for_key(*random);
+    let content = cipher(key)?
+        .open_in_place(nonce, Aad::from(stream), sealed)
+        .ok()?;
+    let (expiry, authorization) = content.split_first_chunk()?;
+    if u64::from_be_bytes(*expiry) <= now_ms {
+        return None;
+    }
+    HeaderValue::from_bytes(authorization).ok()
+}
+
+fn cipher(key: &[u8]) -> Option<LessSafeKey> {
+    let key = UnboundKey::new(&CHACHA20_POLY1305, key).ok()?;
+    Some(LessSafeKey::new(key))
 }
 
 #[cfg(test)]
 mod tests {
-    use axum::body::Body;
-
     use super::*;
 
-    const TOKEN: HeaderValue = HeaderValue::from_static("Bearer t");
+    const KEY: &[u8] = &[7; 32];
+    const STREAM: &str = "/v1/watch?prefix=ab";
+    const TOKEN: &str = "Bearer secret";
 
-    /// URL and token of a request after this layer.
-    fn redeemed(tickets: &Tickets, uri: &str) -> Result<(String, Option<HeaderValue>), Kind> {
-        let mut request = Request::builder().uri(uri).body(Body::empty()).unwrap();
-        tickets
-            .redeem(&mut request)
-            .map_err(|problem| problem.kind())?;
-        Ok((
-            request.uri().to_string(),
-            request.headers().get(AUTHORIZATION).cloned(),
-        ))
+    #[test]
+    fn a_ticket_is_for_one_stream_of_one_cluster_for_twelve_hours() {
+        let ticket = seal(KEY, STREAM, TOKEN.as_bytes(), 1).unwrap();
+        assert_eq!(open(KEY, STREAM, &ticket, 43_200_000).unwrap(), TOKEN);
+        assert_eq!(open(KEY, STREAM, &ticket, 43_200_001), None);
+        assert_eq!(open(KEY, "/v1/watch?prefix=a", &ticket, 1), None);
+        assert_eq!(open(&[8; 32], STREAM, &ticket, 1), None);
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_ticket_opens_its_stream_once_and_soon() {
-        let tickets = Tickets::default();
-        let issue = |stream: &str| {
-            tickets
-                .issue(("alice", "alice"), stream.to_owned(), Some(TOKEN))
-                .unwrap()
-        };
-        let redeem = |uri: &str| redeemed(&tickets, uri);
-        let refused = Err(Kind::Unauthenticated);
-
-        let watch = format!("/v1/watch?prefix=a&ticket={}", issue("/v1/watch?prefix=a"));
-        assert_eq!(
-            redeem(&watch),
-            Ok(("/v1/watch?prefix=a".to_owned(), Some(TOKEN)))
-        );
-        assert_eq!(redeem(&watch), refused, "once");
-        assert_eq!(
-            redeem(&format!(
-                "/v1/watch?prefix=b&ticket={}",
-                issue("/v1/watch?prefix=a")
-            )),
-            refused
-        );
-        let events = format!(
-            "/v1/elections/a/events?ticket={}",
-            issue("/v1/elections/a/events")
-        );
-        assert_eq!(
-            redeem(&events),
-            Ok(("/v1/elections/a/events".to_owned(), Some(TOKEN)))
-        );
-
-        let late = issue("/v1/watch?prefix=a");
-        tokio::time::advance(LIFETIME).await;
-        assert_eq!(
-            redeem(&format!("/v1/watch?prefix=a&ticket={late}")),
-            refused
-        );
-        assert_eq!(
-            redeem("/v1/watch?prefix=a"),
-            Ok(("/v1/watch?prefix=a".to_owned(), None))
-        );
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn tickets_are_bounded_and_other_users_still_get_one() {
-        let tickets = Tickets::default();
-        let issue = |user: &str| {
-            tickets.issue(
-                (user.split('#').next().unwrap(), user),
-                "/v1/watch".to_owned(),
-                None,
-            )
-        };
-        assert!(issue("carol").is_ok());
-        tokio::time::advance(LIFETIME / 4).await;
-        assert!((0..OUT_MAX / 2).all(|_| issue("alice").is_ok()));
-        assert_eq!(issue("alice").unwrap_err().kind(), Kind::TooManyRequests);
-        tokio::time::advance(LIFETIME / 4).await;
-        assert!((0..OUT_MAX / 2 + 10).all(|subject| issue(&format!("shop#{subject}")).is_ok()));
-        let of = |tenant: &str| {
-            tickets
-                .0
-                .lock()
-                .values()
-                .filter(|ticket| ticket.tenant == tenant)
-                .count()
-        };
-        assert_eq!((of("carol"), of("alice") + of("shop")), (1, OUT_MAX - 1));
-        assert!(
-            of("alice").abs_diff(of("shop")) <= 1,
-            "the largest tenants lose tickets"
-        );
-        tokio::time::advance(LIFETIME).await;
-        assert!(issue("alice").is_ok());
+    #[test]
+    fn a_ticket_hides_its_token_and_cannot_be_changed() {
+        let ticket = seal(KEY, STREAM, TOKEN.as_bytes(), 1).unwrap();
+        let bytes = URL_SAFE_NO_PAD.decode(ticket).unwrap();
+        assert!(!String::from_utf8_lossy(&bytes).contains("secret"));
+        for at in 0..bytes.len() {
+            let mut changed = bytes.clone();
+            changed[at] ^= 1;
+            for forged in [&changed[..], &bytes[..at]] {
+                assert_eq!(open(KEY, STREAM, &URL_SAFE_NO_PAD.encode(forged), 1), None);
+            }
+        }
     }
 }

@@ -112,7 +112,7 @@ pub(crate) async fn follow(
         .await
         .map_err(Problem::from_read_error)?
         .ok_or_else(|| not_found(id))?;
-    let heartbeat = Heartbeat::new(rest.draining.clone(), caller.expires_at());
+    let heartbeat = rest.heartbeat(caller.expires_at());
     let heartbeat = if caller.owns(&snapshot.lease.owner) {
         heartbeat.while_permitted(rest.handle(), &caller, own, |rights, record| {
             rights.may_participate(record.start())

@@ -191,7 +191,7 @@ async fn drafts_and_aborted_rollouts_cause_no_events() {
         .call(http::Method::PUT, &format!("{SET}/draft/a"), &[], "draft")
         .await
         .expect(200);
-    let rollout = json!({"steps": [{"percent": 100}]});
+    let rollout = json!({"steps": [{"percent": 100, "min_acks": 1}]});
     let kept = json!({"changes": {"a": "2"}, "rollout": rollout}).to_string();
     client
         .post(&format!("{SET}/releases"), &kept)
@@ -219,8 +219,10 @@ async fn a_client_gets_a_release_with_its_step_of_the_rollout() {
     let mut second = watch(client, "client=web-2", &[]).await;
     first.expect("snapshot").await;
     second.expect("snapshot").await;
-    let steps =
-        json!([{"selector": {"zone": "a"}, "min_acks": 1}, {"percent": 100, "min_acks": 2}]);
+    let steps = json!([
+        {"selector": {"zone": "a"}, "min_acks": 1, "bake": "0s"},
+        {"percent": 100, "min_acks": 2, "bake": "0s"}
+    ]);
     let request = json!({"changes": {"a": "2"}, "rollout": {"steps": steps}}).to_string();
     client
         .post(&format!("{SET}/releases"), &request)
@@ -251,7 +253,8 @@ async fn the_end_of_a_rollout_does_not_send_its_clients_back() {
     let member = RestMember::start().await;
     let client = member.client;
     publish(client, json!({"a": "1"})).await;
-    let request = json!({"changes": {"a": "2"}, "rollout": {"steps": [{"percent": 100}]}});
+    let request =
+        json!({"changes": {"a": "2"}, "rollout": {"steps": [{"percent": 100, "min_acks": 1}]}});
     client
         .post(&format!("{SET}/releases"), &request.to_string())
         .await
@@ -345,6 +348,7 @@ async fn a_stopping_member_sends_goaway_with_a_delay() {
     events.expect("snapshot").await;
     member.begin_shutdown();
     let goaway = events.expect("goaway").await;
+    assert_eq!(goaway.data["code"], "not-ready");
     assert!(
         seconds(&goaway.data["retry_after"]) <= 3.0,
         "{}",

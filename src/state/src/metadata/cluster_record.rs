@@ -13,6 +13,9 @@ const REMOVED: &[u8] = b"removed/";
 /// cluster's id follows.
 const SUCCEEDED: &[u8] = b"succeeded/";
 
+/// Name of the metadata entry with the key of stream tickets.
+const TICKET_KEY: &[u8] = b"ticket-key";
+
 /// The member of this name that an operator has removed.
 pub(crate) fn removed(metadata: &Metadata, name: &str) -> Option<MemberId> {
     MemberId::decode(metadata.get(&entry_name(REMOVED, name.as_bytes()))?.clone()).ok()
@@ -53,6 +56,17 @@ pub(crate) fn confirm(table: &mut MetadataTable, former: ClusterId) -> Result<()
         record_succession(table, &succession);
     }
     Ok(())
+}
+
+pub(crate) fn ticket_key(metadata: &Metadata) -> Option<Bytes> {
+    metadata.get(TICKET_KEY).cloned()
+}
+
+/// Keeps the first key, because tickets may exist for it.
+pub(crate) fn record_ticket_key(table: &mut MetadataTable, key: &[u8]) {
+    if ticket_key(table.metadata()).is_none() {
+        table.set(Bytes::from_static(TICKET_KEY), Bytes::copy_from_slice(key));
+    }
 }
 
 fn entry_name(prefix: &[u8], rest: &[u8]) -> Bytes {

@@ -546,6 +546,12 @@ impl Reader {
         cluster_record::removed(&self.metadata(), name)
     }
 
+    /// The key that seals stream tickets, if the cluster has one.
+    #[must_use]
+    pub fn ticket_key(&self) -> Option<Bytes> {
+        cluster_record::ticket_key(&self.metadata())
+    }
+
     /// The clusters that this one has succeeded.
     ///
     /// # Errors

@@ -227,6 +227,17 @@ fn the_cluster_keeps_notes_of_removals_and_successions() {
 }
 
 #[test]
+fn the_first_ticket_key_stays() {
+    let mut harness = Harness::in_memory();
+    for key in ["first", "second"] {
+        harness.ok(Command::Cluster(ClusterRecord::TicketKey(key.into())));
+    }
+    harness.flush();
+    harness.crash();
+    assert_eq!(harness.reader().ticket_key().unwrap(), "first");
+}
+
+#[test]
 fn alarms_outlive_a_crash_with_and_without_a_flush() {
     for mut harness in Harness::both() {
         harness.ok(raise(full()));

@@ -11,6 +11,7 @@ use axum::response::Response;
 use configuration::selection::Selection;
 use configuration::set::ConfigSet;
 use coordination::config::Changes;
+use node::Consistency;
 use recipes::config::followed_range;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -109,7 +110,7 @@ impl FlagStream {
         since: StreamStart,
     ) -> Result<Self, Problem> {
         rest.handle()
-            .confirm_reads()
+            .prepare_reads(Consistency::Linearizable)
             .await
             .map_err(Problem::from_read_error)?;
         let since = since.check(rest.epoch(), rest.handle().revision());
@@ -126,7 +127,7 @@ impl FlagStream {
             None => Changes::start(&rest.coordinator, &caller, &selection).await?,
         };
         let followed = followed_range(&selection.set.prefix());
-        let heartbeat = Heartbeat::new(rest.draining.clone(), caller.expires_at());
+        let heartbeat = rest.heartbeat(caller.expires_at());
         let heartbeat = heartbeat.while_readable(rest.handle(), &caller, followed);
         Ok(Self {
             rest,

@@ -1,8 +1,8 @@
 //! The OpenFeature Remote Evaluation Protocol: every OpenFeature SDK with a provider for it reads
 //! flags here.
 //!
-//! The base URL names the set: `…/v1/configs/{app}/{env}`. Flags are items of the client's
-//! configuration. Its `targetingKey` is the client name in rollouts. See `configuration::flags` for
+//! The base URL names the set: `…/v1/configs/{app}/{env}`. Flags are items of the live
+//! release, because a rollout selects clients, never users. See `configuration::flags` for
 //! the format of flags, and `events.rs` for the stream of changes.
 
 use axum::extract::State;
@@ -12,22 +12,20 @@ use axum::response::{IntoResponse, Response};
 use configuration::flags::{Context, EvaluationError, Reason};
 use configuration::item::check_parsed_bytes;
 use configuration::release::Release;
-use configuration::rollout::Client;
 use configuration::selection::Selection;
 use configuration::set::ConfigSet;
 use coordination::config;
-use coordination::config::HeldRelease;
-use model::Revision;
+use coordination::config::{HeldRelease, Lookup};
+use node::Consistency;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::config::flags::events::EventStream;
+use crate::config::freshness::{ConsistencyParams, marked};
 use crate::config::set::{ItemPath, SetParams, SetPath};
-use crate::events::cursor::Cursor;
 use crate::problem::{Kind, Problem, ProblemDocument};
 use crate::request::body::Json;
-use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::query::Query;
 use crate::request::reply::json_response;
@@ -53,7 +51,7 @@ pub(crate) struct CacheParams {
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[schema(example = json!({"context": {"targetingKey": "web-1", "zone": "a"}}))]
 pub(crate) struct EvaluationRequest {
-    /// `targetingKey` and other attributes. Those that are texts also count as the client's labels.
+    /// `targetingKey` and other attributes.
     #[serde(default)]
     #[schema(value_type = serde_json::Map<String, Value>)]
     pub(crate) context: Map<String, Value>,
@@ -154,19 +152,6 @@ impl EvaluationRequest {
             Some(_) => Err(Problem::invalid("targetingKey must be a string")),
         }
     }
-
-    /// The client of the context, as rollouts see it.
-    fn client(&self) -> Option<Client> {
-        let name = self.context.get("targetingKey")?.as_str()?.to_owned();
-        let texts = self
-            .context
-            .iter()
-            .filter(|(name, _)| *name != "targetingKey");
-        let labels = texts
-            .filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned())))
-            .collect();
-        Some(Client { name, labels })
-    }
 }
 
 fn evaluate(
@@ -211,20 +196,19 @@ fn is_cached(headers: &HeaderMap, tag: &str) -> bool {
         .any(|known| known.trim().trim_start_matches("W/") == tag)
 }
 
-/// The configuration of the client, and its revision.
+/// The live release, which may be stale.
 async fn configuration(
     rest: &Rest,
     caller: &Caller,
     set: ConfigSet,
-    request: &EvaluationRequest,
-) -> Result<(Revision, HeldRelease), Problem> {
-    let selection = Selection {
-        client: request.client(),
-        ..Selection::live(set)
-    };
-    let found = config::lookup(&rest.coordinator, caller, &selection).await?;
-    let release = config::hold(&rest.coordinator, caller, &selection.set, found.id).await?;
-    Ok((found.revision, release))
+    requested: &ConsistencyParams,
+) -> Result<(Lookup, HeldRelease), Problem> {
+    let coordinator = &rest.coordinator;
+    let selection = Selection::live(set);
+    let found = config::lookup(coordinator, caller, &selection, Consistency::StaleAllowed).await?;
+    requested.check(found.freshness)?;
+    let release = config::hold(coordinator, caller, &selection.set, found.id).await?;
+    Ok((found, release))
 }
 
 /// Evaluates a flag (OpenFeature Remote Evaluation Protocol).
@@ -234,7 +218,7 @@ async fn configuration(
     operation_id = "evaluateFlag",
     tag = "configuration",
     params(
-        SetParams,
+        SetParams, ConsistencyParams,
         ("key" = String, Path, description = "The flag", example = "new-checkout"),
     ),
     request_body = EvaluationRequest,
@@ -253,7 +237,9 @@ async fn configuration(
 )]
 pub(crate) async fn evaluate_one(
     State(rest): State<Rest>,
-    Call(caller, ItemPath { set, key }): Call<ItemPath>,
+    caller: Caller,
+    ItemPath { set, key }: ItemPath,
+    Query(requested): Query<ConsistencyParams>,
     body: Result<Json<EvaluationRequest>, Problem>,
 ) -> Result<Response, Problem> {
     let request = match body.and_then(EvaluationRequest::checked) {
@@ -267,7 +253,7 @@ pub(crate) async fn evaluate_one(
         }
         request => request?,
     };
-    let (_, held) = configuration(&rest, &caller, set, &request).await?;
+    let (found, held) = configuration(&rest, &caller, set, &requested).await?;
     let item = held
         .get()
         .and_then(|release| release.content().items.get(&key));
@@ -275,9 +261,10 @@ pub(crate) async fn evaluate_one(
         let missing = NotEvaluated {
             key,
             error_code: "FLAG_NOT_FOUND",
-            error_details: "there is no such flag in the configuration of this client".to_owned(),
+            error_details: "there is no such flag in the live release".to_owned(),
         };
-        return Ok((StatusCode::NOT_FOUND, json_response(&missing)).into_response());
+        let response = (StatusCode::NOT_FOUND, json_response(&missing)).into_response();
+        return Ok(marked(found.freshness, response));
     };
     let response = || match evaluate(
         &key,
@@ -287,10 +274,8 @@ pub(crate) async fn evaluate_one(
         Ok(evaluated) => json_response(&evaluated),
         Err(error) => (StatusCode::BAD_REQUEST, json_response(&error)).into_response(),
     };
-    Ok(rest
-        .coordinator
-        .render(&caller, item.value.len(), response)
-        .await)
+    let response = rest.coordinator.render(&caller, item.value.len(), response);
+    Ok(marked(found.freshness, response.await))
 }
 
 /// Evaluates all flags (OpenFeature Remote Evaluation Protocol).
@@ -301,7 +286,7 @@ pub(crate) async fn evaluate_one(
     tag = "configuration",
     params(
         SetParams,
-        CacheParams,
+        CacheParams, ConsistencyParams,
         ("If-None-Match" = Option<String>, Header, description = "The ETag of the client's copy"),
     ),
     request_body = EvaluationRequest,
@@ -319,7 +304,7 @@ pub(crate) async fn evaluate_all(
     State(rest): State<Rest>,
     caller: Caller,
     SetPath(set): SetPath,
-    _cache: Query<CacheParams>,
+    Query((_cache, requested)): Query<(CacheParams, ConsistencyParams)>,
     headers: HeaderMap,
     body: Result<Json<EvaluationRequest>, Problem>,
 ) -> Result<Response, Problem> {
@@ -333,7 +318,7 @@ pub(crate) async fn evaluate_all(
         }
         request => request?,
     };
-    let (revision, held) = configuration(&rest, &caller, set.clone(), &request).await?;
+    let (found, held) = configuration(&rest, &caller, set.clone(), &requested).await?;
     check_parsed_bytes(held.get().map_or(0, Release::parsed_bytes))?;
     let bytes = held.get().map_or(0, Release::flags_size);
     let response = || {
@@ -355,10 +340,7 @@ pub(crate) async fn evaluate_all(
         if is_cached(&headers, &tag) {
             return (tag, StatusCode::NOT_MODIFIED.into_response());
         }
-        let since = Cursor {
-            epoch: rest.epoch(),
-            revision,
-        };
+        let since = rest.cursor(found.revision);
         (
             tag,
             json_response(&BulkEvaluation {
@@ -374,5 +356,5 @@ pub(crate) async fn evaluate_all(
         HeaderValue::try_from(tag).expect("hexadecimal digits are a header value"),
     );
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-    Ok(response)
+    Ok(marked(found.freshness, response))
 }

@@ -1,0 +1,88 @@
+//! A standard `EventSource` stops for good after any status but 200. So it gets `goaway` for a
+//! temporary problem.
+
+use std::num::NonZeroU32;
+
+use admission::Purpose;
+use http::Method;
+use server::Options;
+use testkit::Poller;
+
+use crate::support::{RestMember, TestResponse};
+
+const ACCEPT: &[(&str, &str)] = &[("accept", "text/event-stream")];
+const STREAM: &str = "/v1/configs/shop/prod/events";
+
+#[track_caller]
+fn assert_too_many_requests(response: &TestResponse) {
+    assert_eq!(response.status, 200);
+    assert_eq!(response.header("content-type"), "text/event-stream");
+    assert_ne!(response.header("retry-after"), "");
+    let body = String::from_utf8_lossy(&response.body);
+    let (retry, event) = body.split_once('\n').expect("two lines");
+    let delay = retry.strip_prefix("retry: ").expect("a delay");
+    assert!(delay.parse::<u32>().expect("a number") >= 500, "{body}");
+    assert!(event.starts_with("event: goaway\ndata: {\"code\":\"too-many-requests\""));
+    assert_eq!(event.matches("\n\n").count(), 1, "{body}");
+}
+
+#[tokio::test]
+async fn only_the_stream_of_an_event_source_gets_goaway_for_a_rate_limit() {
+    let member = RestMember::start_with(Options {
+        requests_per_second: NonZeroU32::new(1),
+        ..Options::default()
+    })
+    .await;
+    // The limit belongs to the address while it has a connection.
+    let connection = member.client.connect().await;
+    let refusal = async |path: &str, headers: &[(&str, &str)]| {
+        let invalid = format!("{path}?unknown=1");
+        let poller = Poller::start();
+        loop {
+            let response = member.client.call(Method::GET, &invalid, headers, "").await;
+            if response.status != 400 {
+                return response;
+            }
+            poller.wait("the limit refuses a request").await;
+        }
+    };
+    assert_too_many_requests(&refusal(STREAM, ACCEPT).await);
+    let lines = [("accept", "application/x-ndjson")];
+    for (path, headers) in [(STREAM, &lines[..]), (STREAM, &[]), ("/v1/locks", ACCEPT)] {
+        let response = refusal(path, headers).await;
+        response.problem(429, "too-many-requests");
+    }
+    drop(connection);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_member_without_memory_sends_goaway() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let memory = member.handle().memory().clone();
+    let full = memory.count(Purpose::Streams, memory.bytes_max(Purpose::Streams) + 1);
+    let plain = client.send_request(Method::GET, STREAM, &[], "").await;
+    assert_eq!(plain.status, 429);
+    assert_too_many_requests(&client.call(Method::GET, STREAM, ACCEPT, "").await);
+    drop(full);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_lasting_problem_keeps_its_status() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let quota = client.put("/v1/namespaces/a/quota", r#"{"streams":0}"#);
+    quota.await.expect(200);
+    for (path, status, code) in [
+        ("/v1/watch?unknown=1", 400, "invalid-request"),
+        ("/v1/watch?prefix=a&ticket=b", 401, "unauthenticated"),
+        ("/v1/configs/a/b/events?version=1", 404, "config-not-found"),
+        ("/v1/ns/a/locks/l/events", 429, "quota-exceeded"),
+    ] {
+        let response = client.call(Method::GET, path, ACCEPT, "").await;
+        response.problem(status, code);
+    }
+    member.stop().await;
+}
