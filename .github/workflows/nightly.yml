@@ -24,8 +24,10 @@ jobs:
           - macos
           - upgrade
           - round-trip
+          - keycloak
           - scenarios
           - restarts
+          - fleet
           - kills
           - overload
           - soak

@@ -33,6 +33,17 @@ def pytest_addoption(parser):
         help="a program of guides.json; repeatable",
     )
     parser.addoption(
+        "--follower",
+        action="append",
+        default=[],
+        help="a program of followers.json, for the fleet; repeatable",
+    )
+    parser.addoption(
+        "--cut-each",
+        action="store_true",
+        help="cuts each member of the fleet off in turn, so that each follower moves",
+    )
+    parser.addoption(
         "--rounds", type=int, default=1, help="how often each replica restarts"
     )
 
@@ -42,8 +53,10 @@ def pytest_sessionstart(session):
     if hasattr(config, "workerinput"):
         return  # The main process has built all.
     options = config.option
-    if not (options.sdk or options.service or options.guide):
-        raise pytest.UsageError("choose what to test with --sdk, --service or --guide")
+    if not (options.sdk or options.service or options.guide or options.follower):
+        raise pytest.UsageError(
+            "choose what to test with --sdk, --service, --guide or --follower"
+        )
     work = tempfile.mkdtemp(prefix="quorate-sdk-")
     os.environ["QUORATE_SDK_WORK"] = work
     config.add_cleanup(lambda: shutil.rmtree(work))
@@ -53,6 +66,8 @@ def pytest_sessionstart(session):
         Program("services", name).build()
     for name in options.guide:
         Program("guides", name).build()
+    for name in options.follower:
+        Program("followers", name).build()
 
 
 def pytest_generate_tests(metafunc):

@@ -21,15 +21,33 @@ http {{
     fastcgi_temp_path temporary;
     scgi_temp_path temporary;
     uwsgi_temp_path temporary;
+    {servers}
+}}
+"""
 
+_LOAD_BALANCER = """
     upstream backends {{ {servers} }}
     server {{
         listen 127.0.0.1:{port};
         proxy_set_header Host $http_host;
         location / {{ proxy_pass http://backends; }}
     }}
-}}
 """
+
+
+def configuration(servers):
+    """Returns an nginx.conf that has `servers` in its block `http`."""
+    user = f"{pwd.getpwuid(os.getuid()).pw_name} {grp.getgrgid(os.getgid()).gr_name}"
+    return _CONFIGURATION.format(user=user, servers=servers)
+
+
+def start(directory, servers):
+    """Starts nginx with such a file, in a new directory."""
+    directory.mkdir()
+    file = directory / "nginx.conf"
+    file.write_text(configuration(servers))
+    command = ["nginx", "-p", directory, "-c", file, "-e", "stderr"]
+    return Process(command, directory / "error.log")
 
 
 class Nginx:
@@ -38,14 +56,8 @@ class Nginx:
     def __init__(self, directory, backends):
         port = reserve_port()
         servers = " ".join(f"server 127.0.0.1:{each.port};" for each in backends)
-        directory.mkdir()
-        file = directory / "nginx.conf"
-        user = (
-            f"{pwd.getpwuid(os.getuid()).pw_name} {grp.getgrgid(os.getgid()).gr_name}"
-        )
-        file.write_text(_CONFIGURATION.format(user=user, port=port, servers=servers))
-        command = ["nginx", "-p", directory, "-c", file, "-e", "stderr"]
-        self._process = Process(command, directory / "error.log")
+        balancer = _LOAD_BALANCER.format(port=port, servers=servers)
+        self._process = start(directory, balancer)
         self.access_log = directory / "access.log"
         self.url = f"http://127.0.0.1:{port}"
 
