@@ -27,6 +27,7 @@ type Client struct {
 	work         activity // what the drain waits for
 	openSessions activity
 	withdrawals  sync.Map // Its keys are the discarded sessions, until their deletion.
+	followers    sync.Map // Its values are the ReportFailure methods of the open settings.
 
 	mu       sync.Mutex // also guards the mutable fields of sessions and claims
 	sessions []*session // those that calls share
@@ -80,8 +81,13 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	return err
 }
 
-// Close is [Client.Shutdown] without the drain.
+// Close is [Client.Shutdown] without the drain. If it is deferred and the program panics, it
+// reports the releases of all configurations as failed. The panic continues.
 func (c *Client) Close() {
+	if value := recover(); value != nil {
+		defer panic(value)
+		c.reportPanic(value)
+	}
 	c.endLife(ErrClosed)
 	ctx, cancel := context.WithTimeout(c.cleanup, closeTimeout)
 	defer cancel()

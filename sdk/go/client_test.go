@@ -259,7 +259,7 @@ func TestRolloutSelectsClientsByLabel(t *testing.T) {
 	ctx := t.Context()
 	q := quoratetest.Start(t).Client()
 	canary := map[string]string{"tier": "canary"}
-	plan := quorate.RolloutPlan{Steps: []quorate.RolloutStep{{Selector: canary, MinAcks: 1, Bake: time.Hour}, {Percent: 100}}}
+	plan := quorate.RolloutPlan{Steps: []quorate.RolloutStep{{Selector: canary, MinAcks: 1, Bake: time.Hour}, {Percent: 100, MaxFailurePercent: 5, Timeout: time.Hour}}}
 	must(q.Publish(ctx, "shop/prod", map[string]any{"size": 1}))
 	must(q.Publish(ctx, "shop/prod", map[string]any{"size": 2}, quorate.Rollout(plan), quorate.ReleaseMessage("more")))
 	type shop struct{ Size int }

@@ -3,6 +3,7 @@ package quorate
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strings"
 	"sync/atomic"
 )
@@ -13,6 +14,12 @@ type Settings[T any] interface {
 	Values() T
 	// Version returns the number of the release.
 	Version() int64
+	// IsStale reports whether a newer release may exist: no member with a quorum is connected.
+	IsStale() bool
+	// ReportFailure reports the release as failed, and waits up to 3 s for a member. Call it before
+	// a close that an error causes: a rollout takes a plain close for a deployment. In a panic, a
+	// deferred Close of the settings or of the client does so itself.
+	ReportFailure(err error)
 	// Close stops following the configuration. The values stay.
 	Close()
 }
@@ -31,7 +38,8 @@ func Secrets() ConfigOption { return func(o *configOptions) { o.hasSecrets = tru
 
 // Cache keeps the last accepted release, without secrets, in a file that processes can share.
 // [Config] starts from it if no member responds within 3 s, or if the program refuses the
-// live release. A fault of the file is only logged.
+// live release. A fault of the file is only logged. With a token, the client needs an explicit
+// namespace.
 func Cache(file string) ConfigOption { return func(o *configOptions) { o.cacheFile = file } }
 
 // ClientLabels describe this client, so that a step of a rollout can select it.
@@ -45,7 +53,9 @@ func ClientLabels(labels map[string]string) ConfigOption {
 //
 // A field matches the item with the same letters and digits, ignoring case: PoolSize reads
 // "pool.size". A json tag names another item. Only pointers and fields with omitempty or omitzero
-// are optional. A missing item, a wrong type and a hidden secret are an [ErrConfig].
+// are optional. Dotted keys and nested objects both fill nested structs. "8080" is a number too, and
+// "30s" a [time.Duration]. A missing item, two items for one field, a wrong type and a hidden secret
+// are an [ErrConfig].
 //
 // Each release goes to apply, which may be nil. After an error, the settings stay as they are.
 // The client reports the result to the members, so a failure can stop a rollout.
@@ -55,16 +65,23 @@ func Config[T any](ctx context.Context, c *Client, name string, apply func(T) er
 		return nil, err
 	}
 	o := applyOptions(configOptions{}, options)
-	s := &settings[T]{apply: apply, wantsSecrets: o.hasSecrets}
-	f := newFollower(c, path, o, s.accept)
-	if err := f.start(ctx); err != nil {
-		return nil, err
+	// In an outage, nobody could say which namespace the token has.
+	if o.cacheFile != "" && c.options.token != nil && c.options.namespace == "" {
+		return nil, invalid("with a token, a cache needs the namespace: set the option or QUORATE_NAMESPACE")
 	}
 	// Handlers still get releases during a drain.
 	following, stop := context.WithCancel(c.life)
-	s.stop = stop
-	go f.follow(following)
-	go f.reporter.run(following)
+	s := &settings[T]{apply: apply, wantsSecrets: o.hasSecrets, stop: stop}
+	s.follower = newFollower(c, path, o, s.accept)
+	go s.follower.reporter.run(following)
+	if err := s.follower.start(ctx); err != nil {
+		// A rollout must learn that its release keeps a service from starting.
+		s.follower.reporter.flush(ctx)
+		stop()
+		return nil, err
+	}
+	c.followers.Store(s.follower, s.ReportFailure)
+	go s.follower.follow(following)
 	return s, nil
 }
 
@@ -80,6 +97,7 @@ type settings[T any] struct {
 	apply        func(T) error
 	wantsSecrets bool
 	current      atomic.Pointer[versioned[T]]
+	follower     *follower
 	stop         context.CancelFunc
 }
 
@@ -90,11 +108,32 @@ type versioned[T any] struct {
 
 func (s *settings[T]) Values() T      { return s.current.Load().values }
 func (s *settings[T]) Version() int64 { return s.current.Load().version }
-func (s *settings[T]) Close()         { s.stop() }
+func (s *settings[T]) IsStale() bool  { return !s.follower.isCurrent.Load() }
+
+func (s *settings[T]) ReportFailure(err error) {
+	s.follower.reporter.set(s.Version(), err)
+	s.follower.reporter.flush(s.follower.client.life)
+}
+
+func (s *settings[T]) Close() {
+	if value := recover(); value != nil {
+		defer panic(value)
+		s.follower.client.reportPanic(value)
+	}
+	s.follower.client.followers.Delete(s.follower)
+	s.stop()
+}
+
+// reportPanic tells the rollouts of all followed configurations that the program has crashed.
+func (c *Client) reportPanic(value any) {
+	for _, report := range c.followers.Range {
+		report.(func(error))(fmt.Errorf("panic: %v", value))
+	}
+}
 
 func (s *settings[T]) accept(r release) error {
 	next := &versioned[T]{version: r.Version}
-	if err := (binder{r, s.wantsSecrets}).bind(&next.values); err != nil {
+	if err := r.bind(&next.values, s.wantsSecrets); err != nil {
 		return err
 	}
 	if s.apply != nil {

@@ -13,7 +13,7 @@ import (
 // A configCache keeps a release in a file. It logs its faults, and never returns them.
 type configCache struct {
 	file   string // empty without a cache
-	source string // identifies the namespace and the configuration
+	source string // identifies the cluster, the namespace and the configuration
 	logger *slog.Logger
 }
 
@@ -33,7 +33,7 @@ func (c configCache) load() *release {
 		err = json.Unmarshal(content, &document)
 	}
 	if err == nil && (document.Source != c.source || document.Values == nil) {
-		err = errors.New("it is not of this configuration")
+		err = errors.New("it is of other endpoints or another configuration")
 	}
 	if err != nil {
 		c.logger.Warn("quorate: cache ignored", "file", c.file, "reason", err)
@@ -46,7 +46,7 @@ func (c configCache) store(r release) {
 	if c.file == "" {
 		return
 	}
-	public := release{Version: r.Version, Values: maps.Clone(r.Values), Secrets: r.Secrets}
+	public := release{Version: r.Version, Revision: r.Revision, Values: maps.Clone(r.Values), Secrets: r.Secrets}
 	for name := range r.Values {
 		if r.Items[name].Secret {
 			delete(public.Values, name)
@@ -69,7 +69,9 @@ func (c configCache) replace(document cacheDocument) error {
 		return err
 	}
 	defer os.Remove(temporary.Name())
-	if err := errors.Join(json.NewEncoder(temporary).Encode(document), temporary.Close()); err != nil {
+	encoder := json.NewEncoder(temporary)
+	encoder.SetEscapeHTML(false) // The values must still equal those of a member.
+	if err := errors.Join(encoder.Encode(document), temporary.Close()); err != nil {
 		return err
 	}
 	return os.Rename(temporary.Name(), c.file)

@@ -1,39 +1,36 @@
 package quorate
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"net/http"
 	"net/url"
+	"slices"
 	"strings"
-	"time"
+	"sync/atomic"
 )
 
-// cachedStartTimeout is how long a start waits for a member if the cache could serve it.
-const cachedStartTimeout = minCallTime
-
-type release struct {
-	Version int64                            `json:"version"`
-	Values  map[string]json.RawMessage       `json:"values"`
-	Secrets []string                         `json:"secrets"` // those that Values lacks
-	Items   map[string]struct{ Secret bool } `json:"items,omitempty"`
-}
-
 // A follower passes each release of a configuration to the program.
+//
+// Each connection begins with a snapshot instead of a cursor. So a client that was away never gets
+// a release that has been rolled back meanwhile.
 type follower struct {
 	configOptions
-	client   *Client
-	path     string
-	accept   func(release) error
-	report   func(error)
-	cache    configCache
-	reporter *statusReporter
-	etag     string
+	client    *Client
+	path      string
+	accept    func(release) error
+	report    func(error)
+	cache     configCache
+	reporter  *statusReporter
+	delays    backoff
+	newest    release // also if the program has refused it
+	isCurrent atomic.Bool
 }
 
 func newFollower(c *Client, path string, o configOptions, accept func(release) error) *follower {
-	source := absolutePath(c.options.namespace, path)
+	urls := slices.Sorted(slices.Values(c.transport.endpoints.urls))
+	source := strings.Join(urls, ",") + " " + absolutePath(c.options.namespace, path)
 	return &follower{
 		configOptions: o,
 		client:        c,
@@ -42,66 +39,136 @@ func newFollower(c *Client, path string, o configOptions, accept func(release) e
 		report:        c.observer.reporter(path),
 		cache:         configCache{o.cacheFile, source, c.observer.logger},
 		reporter:      newStatusReporter(c, path, o.clientLabels),
+		delays:        backoff{limit: maxBackgroundBackoff},
 	}
 }
 
-// start applies the live release, or else the cached one.
+// start applies the current release, or else the cached one, or else a member's stale one.
 func (f *follower) start(ctx context.Context) error {
 	ctx, cancel := f.client.callContext(ctx)
 	defer cancel()
-	cached := f.cache.load()
-	if cached == nil {
-		return f.update(ctx, 0)
-	}
-	brief, cancel := context.WithTimeoutCause(ctx, cachedStartTimeout, ErrUnavailable)
+	brief, cancel := context.WithTimeoutCause(ctx, min(minCallTime, f.client.options.timeout/2), ErrUnavailable)
 	defer cancel()
-	err := f.update(brief, 0)
-	isRefused := err != nil && f.etag != ""
+	err := f.fetch(brief, request{method: "GET", path: f.target("") + "&consistency=linearizable"})
+	isRefused := err != nil && f.newest.Version != 0
 	if !isRefused && !errors.Is(err, ErrUnavailable) {
 		return err
 	}
-	cacheErr := f.accept(*cached)
-	if cacheErr == nil {
-		f.client.observer.logger.Warn("quorate: started from the cache", "file", f.cacheFile, "reason", err)
-		return nil
+	var cacheErr error
+	if cached := f.cache.load(); cached != nil {
+		if cacheErr = f.accept(*cached); cacheErr == nil {
+			f.client.observer.logger.Warn("quorate: started from the cache", "file", f.cacheFile, "reason", err)
+			if !isRefused {
+				f.newest = *cached
+				f.reporter.set(cached.Version, nil)
+			}
+			return nil
+		}
 	}
-	// A useless cache must not shorten the deadline.
 	if !isRefused {
-		if err = f.update(ctx, 0); err == nil {
+		if err = f.fetch(ctx, request{method: "GET", path: f.target(""), logsInLocally: true}); err == nil {
 			return nil
 		}
 	}
 	return errors.Join(err, cacheErr)
 }
 
-func (f *follower) follow(ctx context.Context) {
-	repeat(ctx, f.report, func() error {
-		ctx, cancel := context.WithTimeoutCause(ctx, maxPoll+f.client.options.timeout, ErrUnavailable)
-		defer cancel()
-		return f.update(ctx, maxPoll)
-	})
-}
-
-// update applies the next release, if one comes within wait.
-func (f *follower) update(ctx context.Context, wait time.Duration) error {
-	response, err := f.client.transport.do(ctx, f.request(wait))
-	if err != nil || response.Status == http.StatusNotModified {
+func (f *follower) fetch(ctx context.Context, r request) error {
+	response, err := f.client.transport.do(ctx, r)
+	if err != nil {
 		return err
 	}
-	var next release
+	next := release{IsStale: response.Header.Get("Quorate-Stale") != ""}
 	if err := response.Decode(&next); err != nil {
 		return err
 	}
-	f.etag = response.Header.Get("ETag")
-	err = f.accept(next)
+	return f.offer(ctx, next)
+}
+
+func (f *follower) follow(ctx context.Context) {
+	for ctx.Err() == nil {
+		if err := f.readStream(ctx); err != nil && !errors.As(err, new(*transientError)) {
+			f.report(err)
+		}
+		f.isCurrent.Store(false)
+		sleep(ctx, f.delays.next(), nil)
+		f.client.transport.reconnects.wait(ctx, func() bool { return false })
+	}
+}
+
+// readStream reads one connection, until the client changes its name or its endpoint.
+func (f *follower) readStream(ctx context.Context) error {
+	route := f.client.transport.endpoints.current.Load()
+	connection, cancel := bind(ctx, route.streams)
+	defer cancel()
+	name := *f.reporter.listedName.Load()
+	var next release
+	var eventErr error
+	source := stream{route: route, path: f.target("/events"), silence: streamSilence}
+	err := f.client.transport.read(connection, source, func(event Event) bool {
+		if name != *f.reporter.listedName.Load() {
+			return false
+		}
+		eventErr = f.handle(ctx, event, &next)
+		return eventErr == nil
+	})
+	return cmp.Or(err, eventErr)
+}
+
+// handle applies an event to the stream's release. An error ends the connection.
+func (f *follower) handle(ctx context.Context, event Event, next *release) (err error) {
+	switch event.Name {
+	case "snapshot", "reset":
+		*next = release{}
+		err = json.Unmarshal(event.Data, next)
+	case "part", "release":
+		*next, err = next.updated(event.Data)
+	case "problem":
+		problem := &Problem{}
+		return cmp.Or[error](json.Unmarshal(event.Data, problem), problem)
+	default:
+		return nil
+	}
+	if err != nil || event.Name == "part" {
+		return err
+	}
+	if !next.IsStale {
+		f.delays.reset()
+	}
+	if refusal := f.offer(ctx, *next); refusal != nil {
+		f.report(refusal)
+	}
+	return nil
+}
+
+// offer passes a release to the program, if it is news.
+func (f *follower) offer(ctx context.Context, next release) error {
+	before := f.newest
+	if next.IsStale && next.Revision <= before.Revision {
+		return nil
+	}
+	f.newest = next
+	defer f.isCurrent.Store(!next.IsStale)
+	// Without a version, the configuration has no release. The program keeps its values.
+	if next.Version == 0 || next.isSameAs(before) {
+		return nil
+	}
+	if next.IsStale {
+		f.client.observer.logger.Warn("quorate: no quorum: the release may be stale", "path", f.path)
+	} else {
+		// If this release kills the process, the rollout must know whom it has lost.
+		f.reporter.flush(ctx)
+	}
+	err := f.accept(next)
 	f.reporter.set(next.Version, err)
-	if err == nil {
+	// Another process may have stored a newer release than a stale one.
+	if err == nil && !next.IsStale {
 		f.cache.store(next)
 	}
 	return err
 }
 
-func (f *follower) request(wait time.Duration) request {
+func (f *follower) target(suffix string) string {
 	query := url.Values{}
 	query.Set("client", *f.reporter.listedName.Load())
 	var labels []string
@@ -115,12 +182,5 @@ func (f *follower) request(wait time.Duration) request {
 		query.Set("secrets", "reveal")
 		query.Set("view", "full") // It tells the cache which items are secret.
 	}
-	if wait > 0 {
-		query.Set("wait", formatDuration(wait))
-	}
-	r := request{method: "GET", path: f.path + "?" + query.Encode(), poll: wait}
-	if f.etag != "" {
-		r.header = http.Header{"If-None-Match": {f.etag}}
-	}
-	return r
+	return f.path + suffix + "?" + query.Encode()
 }

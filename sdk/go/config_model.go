@@ -6,110 +6,160 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"reflect"
-	"slices"
 	"strings"
-	"unicode"
+	"time"
 )
 
-var errHiddenSecret = errors.New("a secret needs the option Secrets, and is never in the cache")
-
-// A binder reads a release into the program's type. Unlike encoding/json, it never leaves a
-// required field at zero.
-type binder struct {
-	release
-	wantsSecrets bool
-}
-
-func (b binder) bind(pointer any) error {
-	encoded, err := json.Marshal(b.Values)
-	if err == nil {
-		err = b.bindValue(reflect.ValueOf(pointer).Elem(), encoded)
-	}
-	if err != nil {
+// bind reads the release into the program's type. Unlike encoding/json, it never leaves a required
+// field at zero.
+func (r release) bind(pointer any, wantsSecrets bool) error {
+	if err := r.bindRoot(reflect.ValueOf(pointer).Elem(), wantsSecrets); err != nil {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	return nil
 }
 
-func (b binder) bindValue(target reflect.Value, encoded []byte) error {
-	switch target.Addr().Interface().(type) {
-	case json.Unmarshaler, encoding.TextUnmarshaler:
-	default:
-		switch target.Kind() {
-		case reflect.Pointer:
-			target.Set(reflect.New(target.Type().Elem()))
-			return b.bindValue(target.Elem(), encoded)
-		case reflect.Struct:
-			return b.bindStruct(target, encoded)
-		}
+func (r release) bindRoot(target reflect.Value, wantsSecrets bool) error {
+	target = allocated(target)
+	if target.Kind() == reflect.Struct && !hasDecoder(target) {
+		return r.root().bindStruct(target)
 	}
-	if b.wantsSecrets && len(b.Secrets) > 0 {
-		return fmt.Errorf("%s: %w", strings.Join(b.Secrets, ", "), errHiddenSecret)
+	if wantsSecrets && len(r.Secrets) > 0 {
+		return fmt.Errorf("%s: %w", strings.Join(r.Secrets, ", "), errHiddenSecret)
 	}
-	err := json.Unmarshal(encoded, target.Addr().Interface())
-	return b.redact(err, slices.Collect(maps.Keys(b.Values))...)
-}
-
-// redact replaces an error about these items if one is a secret. A decoder may quote the value,
-// and the client logs the error and reports it to the members.
-func (b binder) redact(err error, items ...string) error {
-	if err != nil && slices.ContainsFunc(items, func(name string) bool { return b.Items[name].Secret }) {
-		return errors.New("invalid value (the details could show a secret)")
-	}
-	return err
-}
-
-func (b binder) bindStruct(target reflect.Value, encoded []byte) error {
-	var items map[string]json.RawMessage
-	if err := json.Unmarshal(encoded, &items); err != nil {
+	// A map keeps the dotted keys.
+	encoded, err := json.Marshal(r.Values)
+	if err != nil {
 		return err
 	}
+	return r.root().redact(node{{value: encoded}}.bind(target))
+}
+
+func (n node) bind(target reflect.Value) error {
+	value, err := n.plain()
+	if err != nil {
+		return err
+	}
+	if string(value) == "null" {
+		if target.Kind() == reflect.Pointer || target.Kind() == reflect.Interface {
+			return nil
+		}
+		return errors.New("the value is null")
+	}
+	target = allocated(target)
+	switch kind := target.Kind(); {
+	case hasDecoder(target):
+	case value == nil && kind == reflect.Struct:
+		return n.bindStruct(target)
+	case value == nil && kind == reflect.Map:
+		return n.bindMap(target)
+	case value == nil:
+	case value[0] == '[' && (kind == reflect.Slice || kind == reflect.Array):
+		return n.bindList(target, value)
+	default:
+		return n.redact(bindScalar(target, value))
+	}
+	encoded, err := n.MarshalJSON()
+	if err != nil {
+		return err
+	}
+	return n.redact(json.Unmarshal(encoded, target.Addr().Interface()))
+}
+
+func (n node) bindStruct(target reflect.Value) error {
 	for i := range target.NumField() {
 		field := target.Type().Field(i)
-		tag := field.Tag.Get("json")
-		var err error
-		if field.Anonymous && tag == "" && field.Type.Kind() == reflect.Struct {
-			err = b.bindStruct(target.Field(i), encoded)
-		} else if field.IsExported() && tag != "-" {
-			err = b.bindField(target.Field(i), field, items)
-		}
-		if err != nil {
+		if err := n.bindField(target.Field(i), field); err != nil {
 			return fmt.Errorf("field %s: %w", field.Name, err)
 		}
 	}
 	return nil
 }
 
-func (b binder) bindField(target reflect.Value, field reflect.StructField, items map[string]json.RawMessage) error {
+func (n node) bindField(target reflect.Value, field reflect.StructField) error {
 	tagged, flags, _ := strings.Cut(field.Tag.Get("json"), ",")
-	names := append(slices.Sorted(maps.Keys(items)), b.Secrets...)
-	if tagged != "" && slices.Contains(names, tagged) {
-		names = []string{tagged}
+	if field.Anonymous && tagged == "" && allocated(target).Kind() == reflect.Struct {
+		return n.bindStruct(allocated(target))
 	}
-	wanted := normalize(cmp.Or(tagged, field.Name))
-	names = slices.DeleteFunc(names, func(name string) bool { return normalize(name) != wanted })
-	switch {
-	case len(names) > 1:
-		return fmt.Errorf("the items %q all match", names)
-	case len(names) == 1 && slices.Contains(b.Secrets, names[0]):
-		return fmt.Errorf("%s: %w", names[0], errHiddenSecret)
-	case len(names) == 1 && string(items[names[0]]) != "null":
-		err := binder{}.bindValue(target, items[names[0]]) // Only whole items are secret.
-		return b.redact(err, names[0])
-	case target.Kind() == reflect.Pointer || strings.Contains(flags, "omit"):
+	if !field.IsExported() || tagged == "-" {
 		return nil
-	default:
-		return errors.New("the release has no such item")
 	}
+	if found := n.field(cmp.Or(tagged, field.Name)); found != nil {
+		return found.bind(target)
+	}
+	if target.Kind() == reflect.Pointer || strings.Contains(flags, "omit") {
+		return nil
+	}
+	return errors.New("the release has no such item")
 }
 
-func normalize(name string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsLetter(r) || unicode.IsDigit(r) {
-			return unicode.ToLower(r)
+func (n node) bindMap(target reflect.Value) error {
+	target.Set(reflect.MakeMap(target.Type()))
+	for name, member := range n.members() {
+		quoted, err := json.Marshal(name)
+		key := reflect.New(target.Type().Key()).Elem()
+		value := reflect.New(target.Type().Elem()).Elem()
+		if err := cmp.Or(err, node{member[0].part(quoted)}.bind(key), member.bind(value)); err != nil {
+			return err
 		}
-		return -1
-	}, name)
+		target.SetMapIndex(key, value)
+	}
+	return nil
+}
+
+func (n node) bindList(target reflect.Value, encoded []byte) error {
+	var values []json.RawMessage
+	if err := json.Unmarshal(encoded, &values); err != nil {
+		return err
+	}
+	if target.Kind() == reflect.Slice {
+		target.Set(reflect.MakeSlice(target.Type(), len(values), len(values)))
+	}
+	if target.Len() != len(values) {
+		return fmt.Errorf("expected %d elements", target.Len())
+	}
+	for i, value := range values {
+		if err := (node{n[0].part(value)}).bind(target.Index(i)); err != nil {
+			return fmt.Errorf("element %d: %w", i, err)
+		}
+	}
+	return nil
+}
+
+// bindScalar also reads durations, numbers and booleans from text.
+func bindScalar(target reflect.Value, encoded []byte) error {
+	var text string
+	isText := json.Unmarshal(encoded, &text) == nil
+	if target.Type() == reflect.TypeFor[time.Duration]() {
+		duration, err := time.ParseDuration(text)
+		if err != nil {
+			return errors.New(`expected a duration, such as "30s"`)
+		}
+		target.SetInt(int64(duration))
+		return nil
+	}
+	isUnquoted := target.CanInt() || target.CanUint() || target.CanFloat() || target.Kind() == reflect.Bool
+	if isText && isUnquoted && strings.TrimSpace(text) != "null" {
+		encoded = []byte(text)
+	}
+	return json.Unmarshal(encoded, target.Addr().Interface())
+}
+
+// allocated returns a new value behind a pointer, and any other target itself.
+func allocated(target reflect.Value) reflect.Value {
+	for target.Kind() == reflect.Pointer && target.CanSet() {
+		target.Set(reflect.New(target.Type().Elem()))
+		target = target.Elem()
+	}
+	return target
+}
+
+func hasDecoder(target reflect.Value) bool {
+	switch target.Addr().Interface().(type) {
+	case json.Unmarshaler, encoding.TextUnmarshaler:
+		return true
+	default:
+		return false
+	}
 }

@@ -25,12 +25,12 @@ func TestModelLeavesNoRequiredFieldAtZero(t *testing.T) {
 		`{"values": {"pool.size": 4, "database": {}}}`:          "MaxIdle",
 		`{"values": {"pool.size": 4}, "secrets": ["greeting"]}`: "greeting",
 	} {
-		var b binder
-		if err := json.Unmarshal([]byte(document), &b.release); err != nil {
+		var r release
+		if err := json.Unmarshal([]byte(document), &r); err != nil {
 			t.Fatal(err)
 		}
 		var got shop
-		err := b.bind(&got)
+		err := r.bind(&got, false)
 		if want == "" && (err != nil || got.PoolSize != 4) {
 			t.Errorf("%s: got %v, %v", document, got, err)
 		}
@@ -41,13 +41,13 @@ func TestModelLeavesNoRequiredFieldAtZero(t *testing.T) {
 }
 
 func TestModelErrorShowsNoSecret(t *testing.T) {
-	var b binder
+	var r release
 	document := `{"values": {"host": "hunter2"}, "items": {"host": {"secret": true}}}`
-	if err := json.Unmarshal([]byte(document), &b.release); err != nil {
+	if err := json.Unmarshal([]byte(document), &r); err != nil {
 		t.Fatal(err)
 	}
 	for _, model := range []any{&struct{ Host net.IP }{}, &map[string]net.IP{}} {
-		if err := b.bind(model); err == nil || strings.Contains(err.Error(), "hunter2") {
+		if err := r.bind(model, false); err == nil || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%T: got %v", model, err)
 		}
 	}

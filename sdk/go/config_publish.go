@@ -3,6 +3,7 @@ package quorate
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"time"
 )
 
@@ -23,20 +24,34 @@ type RolloutPlan struct {
 
 // A RolloutStep adds a percentage of the clients, or those with certain [ClientLabels].
 type RolloutStep struct {
-	Percent     int               `json:"percent,omitempty"`
-	Selector    map[string]string `json:"selector,omitempty"`
-	MinAcks     int               `json:"min_acks,omitempty"` // 0 means nine in ten
-	MaxFailures int               `json:"max_failures,omitempty"`
-	Bake        time.Duration     `json:"-"` // how long MinAcks must hold
+	Percent           int               `json:"percent,omitempty"`
+	Selector          map[string]string `json:"selector,omitempty"`
+	MinAcks           int               `json:"min_acks,omitempty"` // 0 means nine in ten
+	MaxFailures       int               `json:"-"`
+	MaxFailurePercent int               `json:"-"` // replaces MaxFailures unless it is 0
+	Bake              time.Duration     `json:"-"` // how long MinAcks must hold; 0 means 30 s
+	Timeout           time.Duration     `json:"-"` // for the step, beyond Bake; 0 means 10 minutes
 }
 
 // MarshalJSON writes the form of the REST API.
 func (s RolloutStep) MarshalJSON() ([]byte, error) {
 	type fields RolloutStep
-	return json.Marshal(struct {
+	step := struct {
 		fields
-		Bake string `json:"bake"`
-	}{fields(s), formatDuration(s.Bake)})
+		MaxFailures any    `json:"max_failures"`
+		Bake        string `json:"bake,omitempty"`
+		Timeout     string `json:"timeout,omitempty"`
+	}{fields: fields(s), MaxFailures: s.MaxFailures}
+	if s.MaxFailurePercent != 0 {
+		step.MaxFailures = fmt.Sprintf("%d%%", s.MaxFailurePercent)
+	}
+	if s.Bake != 0 {
+		step.Bake = formatDuration(s.Bake)
+	}
+	if s.Timeout != 0 {
+		step.Timeout = formatDuration(s.Timeout)
+	}
+	return json.Marshal(step)
 }
 
 // ReleaseMessage describes the release for people.

@@ -4,25 +4,35 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"sync"
 	"sync/atomic"
 	"time"
 )
 
-const ownNameRetryInterval = time.Second
+const nameRetryInterval = time.Second
 
 // A statusReporter keeps the client in a configuration's list, with its last release and result.
 //
-// Another session can have the client's name: that of another process on this host, or of this
-// service before a restart. The client then reports as NAME-2, and tries its own name for one TTL.
+// Another session can have the client's name. If that is this service before a restart, it ends
+// within a TTL. So only a conflict that outlasts two TTLs makes the client take NAME-2.
 type statusReporter struct {
 	client     *Client
 	path       string
 	labels     map[string]string
-	status     atomic.Pointer[object]
+	status     atomic.Pointer[statusReport]
 	changed    chan struct{}
 	listedName atomic.Pointer[string]
+}
 
-	standIn *session // owns the entry of the other name, which only its end removes
+type statusReport struct {
+	body    object
+	settled <-chan struct{} // closes when a member has stored or refused it
+	settle  func()
+}
+
+func newStatusReport(body object) *statusReport {
+	settled := make(chan struct{})
+	return &statusReport{body, settled, sync.OnceFunc(func() { close(settled) })}
 }
 
 func newStatusReporter(c *Client, path string, labels map[string]string) *statusReporter {
@@ -40,8 +50,15 @@ func (r *statusReporter) set(version int64, outcome error) {
 		status["status"] = "failed"
 		status["error"] = fmt.Sprintf("%.1000s", outcome)
 	}
-	r.status.Store(&status)
+	r.status.Store(newStatusReport(status))
 	notify(r.changed)
+}
+
+// flush waits briefly until a member has responded to the newest status.
+func (r *statusReporter) flush(ctx context.Context) {
+	if status := r.status.Load(); status != nil {
+		sleep(ctx, minCallTime, status.settled)
+	}
 }
 
 func (r *statusReporter) run(ctx context.Context) {
@@ -54,61 +71,50 @@ func (r *statusReporter) run(ctx context.Context) {
 func (r *statusReporter) runInSession(ctx context.Context) error {
 	s := r.client.useSession()
 	defer s.unuse()
-	defer r.dropStandIn()
-	ownNameUntil := time.Now().Add(r.client.options.ttl + 2*ownNameRetryInterval)
 	for {
-		var retry <-chan time.Time
-		owner := s
-		err := r.send(ctx, s, r.client.options.name)
-		if problemIn(err).Code == "client-conflict" {
-			err = r.sendAsStandIn(ctx)
-			owner = r.standIn
-			if time.Now().Before(ownNameUntil) {
-				retry = time.After(ownNameRetryInterval)
-			}
-		} else {
-			r.dropStandIn()
-		}
-		if err != nil {
+		if err := r.sendUnderFreeName(ctx, s); err != nil {
 			return err
 		}
 		select {
 		case <-r.changed:
-		case <-retry:
-		case <-owner.ctx.Done():
-			return context.Cause(owner.ctx)
+		case <-s.ctx.Done():
+			// The report has ended with the session.
+			status := r.status.Load()
+			r.status.CompareAndSwap(status, newStatusReport(status.body))
+			return context.Cause(s.ctx)
 		case <-ctx.Done():
 			return nil
 		}
 	}
 }
 
-func (r *statusReporter) sendAsStandIn(ctx context.Context) error {
-	if r.standIn != nil {
-		return r.send(ctx, r.standIn, *r.listedName.Load())
-	}
-	r.standIn = r.client.newSession()
-	for number := 2; ; number++ {
-		err := r.send(ctx, r.standIn, fmt.Sprintf("%s-%d", r.client.options.name, number))
-		if problemIn(err).Code != "client-conflict" {
+func (r *statusReporter) sendUnderFreeName(ctx context.Context, s *session) error {
+	limit := time.Now().Add(2 * r.client.options.ttl)
+	name := *r.listedName.Load()
+	number := 1
+	for {
+		if err := r.send(ctx, s, name); problemIn(err).Code != "client-conflict" {
 			return err
+		}
+		if time.Now().Before(limit) {
+			sleep(ctx, nameRetryInterval, nil)
+		} else {
+			number++
+			name = fmt.Sprintf("%s-%d", r.client.options.name, number)
 		}
 	}
 }
 
-func (r *statusReporter) dropStandIn() {
-	if r.standIn != nil {
-		r.standIn.end(errUnused)
-		r.standIn = nil
-	}
-}
-
 func (r *statusReporter) send(ctx context.Context, s *session, name string) error {
-	body := maps.Clone(*r.status.Load())
+	status := r.status.Load()
+	body := maps.Clone(status.body)
 	body["session"] = s.id
 	_, err := s.do(ctx, request{method: "PUT", path: r.path + "/clients/" + escape(name), body: body})
 	if err == nil {
 		r.listedName.Store(&name)
+	}
+	if err == nil || problemIn(err).Status != 0 {
+		status.settle()
 	}
 	return err
 }

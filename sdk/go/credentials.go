@@ -2,7 +2,9 @@ package quorate
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"net/http"
 	"strings"
 	"sync/atomic"
 )
@@ -12,6 +14,7 @@ const loginPath = "/v3/auth/authenticate"
 // credentials keep the access token until a member refuses it.
 type credentials struct {
 	source   func(context.Context) (string, error) // nil without credentials
+	login    object                                // nil without a password
 	token    atomic.Pointer[string]
 	renewing permits // one, so that a burst of requests logs in once
 }
@@ -42,9 +45,27 @@ func (c *credentials) forget(refused *string) {
 	c.token.CompareAndSwap(refused, nil)
 }
 
-func (t *transport) logIn(ctx context.Context, user, password string) (string, error) {
-	body := object{"name": user, "password": password}
+func (t *transport) logIn(ctx context.Context) (string, error) {
 	var login struct{ Token string }
-	err := t.fetch(ctx, request{method: "POST", path: loginPath, body: body, isUrgent: true}, &login)
+	err := t.fetch(ctx, request{method: "POST", path: loginPath, body: t.credentials.login, isUrgent: true}, &login)
 	return login.Token, err
+}
+
+// tokenFor returns the token for an attempt. That of a local login only reads, and only at its
+// member. So no other request gets it.
+func (t *transport) tokenFor(ctx context.Context, route *route, r request) (*string, error) {
+	if !r.logsInLocally || t.credentials.login == nil {
+		return t.credentials.get(ctx)
+	}
+	body, err := json.Marshal(t.credentials.login)
+	if err != nil {
+		return nil, err
+	}
+	header := http.Header{"Content-Type": {"application/json"}, "Grpc-Metadata-Quorate-Local-Login": {"true"}}
+	response, err := t.exchange(ctx, route, request{method: "POST", path: loginPath, header: header}, body)
+	if err != nil {
+		return nil, err
+	}
+	var login struct{ Token string }
+	return &login.Token, response.Decode(&login)
 }

@@ -102,7 +102,16 @@ func (s *session) isInSetLocked(lock resource) bool {
 }
 
 func (s *session) reconcileWhenDue() error {
-	sleep(s.ctx, reconcileInterval-reconcileDelay, s.reconcileSoon)
+	select {
+	case <-s.reconcileSoon:
+	case <-s.ctx.Done():
+	case <-time.After(reconcileInterval - reconcileDelay):
+		var isIdle bool
+		s.locked(func() { isIdle = len(s.claims) == 0 && !s.hasWorked })
+		if isIdle {
+			return nil
+		}
+	}
 	sleep(s.ctx, reconcileDelay, nil)
 	return s.reconcile(s.ctx)
 }

@@ -1,48 +1,73 @@
-"""Dataclasses and pydantic models as settings."""
+"""pydantic models as settings. The shared scenarios cover dataclasses."""
 
-from dataclasses import dataclass, field
+import json
+from dataclasses import dataclass
+from datetime import timedelta
+from pathlib import Path
 from typing import Any
 
 import pytest
-from pydantic import BaseModel
+from pydantic import BaseModel, SecretStr
 
-from quorate_client import ConfigError, Quorate
+from quorate_client import ConfigError
+from quorate_client._core.binding import bind
+from quorate_client._core.release import Release
+
+CASES = json.loads((Path(__file__).parents[2] / "tests/bindings.json").read_text())
 
 
-@dataclass
-class Plain:
-    pool_size: int
+class Tls(BaseModel):
+    ca_file: str = "default.pem"
+
+
+class Server(BaseModel):
+    host: str
+    max_conns: int = 1
+    tls: Tls = Tls()
+
+
+class Table(BaseModel, strict=True):
+    pool_size: int | None = None
     ratio: float | None = None
-    hosts: list[str] = field(default_factory=list)
+    debug: bool = False
+    timeout: timedelta | None = None
+    db: Server = Server(host="localhost")
+    ups: list[Server] = []
+    zones: dict[str, Server] = {}
+    ports: list[int] = []
 
 
-class Validated(BaseModel):
-    pool_size: int
-    ratio: float | None = None
-    hosts: list[str] = []
+@pytest.mark.parametrize("case", CASES, ids=lambda case: case["name"])
+def test_the_shared_table(case: dict[str, Any]) -> None:
+    release = Release(1, case["items"])
+    if "error" in case:
+        with pytest.raises(ConfigError, match=case["error"]):
+            bind(Table, release)
+        return
+    fields = bind(Table, release).model_dump(exclude_unset=True)
+    if "timeout" in fields:
+        fields["timeout"] /= timedelta(milliseconds=1)
+    assert fields == case["fields"]
 
 
-pytestmark = pytest.mark.parametrize("model", [Plain, Validated])
+def test_pydantic_converts_its_own_types_and_shows_no_value() -> None:
+    class Login(BaseModel):
+        password: SecretStr
+        port: int = 0
 
-
-def test_items_fill_fields(q: Quorate, model: Any) -> None:
-    q.publish("shop/prod", {"pool.size": 40, "ratio": 1, "unknown": True})
-    assert q.config("shop/prod", model=model).current == model(pool_size=40, ratio=1.0)
-
-
-@pytest.mark.parametrize(
-    ("values", "name"),
-    [
-        ({"ratio": 1}, "pool_size"),
-        ({"pool.size": "hunter2"}, "pool_size"),
-        ({"pool.size": 1, "poolSize": 2}, "pool_size"),
-        ({"pool.size": 1, "hosts": [1]}, "hosts"),
-    ],
-)
-def test_an_error_names_the_field_but_not_the_value(
-    q: Quorate, model: Any, values: dict[str, Any], name: str
-) -> None:
-    q.publish("shop/prod", values)
-    with pytest.raises(ConfigError, match=name) as raised:
-        q.config("shop/prod", model=model)
+    login = bind(Login, Release(1, {"password": "hunter2"}))
+    assert login.password.get_secret_value() == "hunter2"
+    with pytest.raises(ConfigError, match="port") as raised:
+        bind(Login, Release(1, {"password": "", "port": "hunter2"}))
     assert "hunter2" not in str(raised.value)
+
+
+def test_a_dataclass_has_tuples_sets_and_paths() -> None:
+    @dataclass
+    class Plain:
+        address: tuple[str, int]
+        tags: set[str]
+        home: Path
+
+    release = Release(1, {"address": ["a", 1], "tags": ["x"], "home": "/srv"})
+    assert bind(Plain, release) == Plain(("a", 1), {"x"}, Path("/srv"))

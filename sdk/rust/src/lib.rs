@@ -24,7 +24,7 @@ mod worker;
 pub use barrier::latch::Latch;
 pub use barrier::{Barrier, CyclicBarrier, DoubleBarrier, Party};
 pub use client::{Builder, Quorate};
-pub use config::{Follow, Publish, Settings};
+pub use config::{Follow, Item, Publish, Release, Settings};
 pub use counter::Counter;
 pub use dial::{BoxError, Tls, Token};
 pub use election::{Election, Term};

@@ -1,7 +1,7 @@
 """Copies the code of the guides' programs into the pages: python3 snippets.py
 
 The lines between the comments `guide: NAME` and `end` belong to docs/NAME.md. They end
-its section "With an SDK".
+its section "With an SDK". Each README has a whole program, in its section "A service".
 """
 
 import re
@@ -18,6 +18,15 @@ PROGRAMS = [
     ("Java", "java", "java/tests/src/test/java/quorate/guides/Guides.java"),
     ("Rust", "rust", "rust/examples/guides.rs"),
 ]
+# The service of each SDK's README.
+FOLLOWERS = {
+    "python": "tests/follower.py",
+    "typescript": "tests/follower.mjs",
+    "go": "internal/follower/main.go",
+    "java": "tests/src/test/java/quorate/guides/Follower.java",
+    "rust": "examples/follower.rs",
+}
+_SERVICE = re.compile(r"(\n## A service\n.*?```\S+\n).*?(?=```)", re.DOTALL)
 _SNIPPET = re.compile(r"(#|//) guide: (\S+)\n(.*?)\s*\1 end\n", re.DOTALL)
 _SECTION = re.compile(
     r"(\n## With an SDK\n.*?)\*\*Python\*\*.*?(?=\n## |\Z)", re.DOTALL
@@ -44,6 +53,18 @@ def updated(page):
     return _SECTION.sub(lambda section: section[1] + blocks, page.read_text())
 
 
+def updated_readme(language):
+    """Returns the text of an SDK's README with the current service."""
+    code = (SDK / language / FOLLOWERS[language]).read_text()
+    code = code.replace("../dist/index.js", "quorate")
+    readme = (SDK / language / "README.md").read_text()
+    readme, count = _SERVICE.subn(lambda section: section[1] + code, readme)
+    assert count == 1
+    return readme
+
+
 if __name__ == "__main__":
     for path in pages():
         path.write_text(updated(path))
+    for name in FOLLOWERS:
+        (SDK / name / "README.md").write_text(updated_readme(name))

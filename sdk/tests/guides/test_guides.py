@@ -1,6 +1,6 @@
 """Runs the code of the guides with each SDK, and compares it with the pages."""
 
-from snippets import PROGRAMS, pages, snippets, updated
+from snippets import FOLLOWERS, PROGRAMS, SDK, pages, snippets, updated, updated_readme
 
 from harness.processes import Program
 from harness.waiting import eventually
@@ -16,6 +16,8 @@ def test_the_pages_show_the_code_that_runs():
         assert set(snippets(program)) == pages()
     for page in pages():
         assert page.read_text() == updated(page), "run sdk/tests/guides/snippets.py"
+    for name in FOLLOWERS:
+        assert (SDK / name / "README.md").read_text() == updated_readme(name)
 
 
 def test_the_code_does_what_the_pages_say(guide, cluster, api, tmp_path):

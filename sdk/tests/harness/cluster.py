@@ -84,6 +84,10 @@ class Cluster:
             member.start(self._flags)
         eventually(lambda: all(map(self._is_healthy, self.members)), "healthy members")
 
+    def start_alone(self, member):
+        """Starts one member, and does not wait for a quorum."""
+        member.start(self._flags)
+
     def running(self):
         return [member for member in self.members if member.is_running]
 

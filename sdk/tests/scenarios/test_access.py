@@ -10,8 +10,13 @@ from harness.driver import data
 
 
 @pytest.fixture
-def cluster(tmp_path):
-    with closing(Cluster(tmp_path, size=1, scheme="https")) as cluster:
+def size():
+    return 1
+
+
+@pytest.fixture
+def cluster(tmp_path, size):
+    with closing(Cluster(tmp_path, size=size, scheme="https")) as cluster:
         cluster.start()
         yield cluster
 
@@ -59,6 +64,22 @@ def test_tokens_passwords_and_read_only_users(connect, api, cluster, tmp_path):
     config.expect("applied", values={"size": 1})
     api.publish({"size": 2})
     config.expect("applied", values={"size": 2})
+
+
+@pytest.mark.parametrize("size", [2])
+def test_a_password_starts_a_service_without_a_quorum(programs, connect, api, cluster):
+    add_user(api, "root", "READWRITE", "")
+    api.attempt("POST", "/v3/auth/enable", {})
+    api.token = log_in(cluster, "root")
+    api.publish({"size": 1})
+    api.expect("configs/shop/prod", {"version": 1})
+    cluster.members[1].kill()
+    login = {"ca": cluster.ca, "user": "root", "password": "secret"}
+    configs = [connect(each.name, program=each, **login).config() for each in programs]
+    for config in configs:
+        config.expect("ready", version=1, stale=True)
+    cluster.start()
+    api.expect("configs/shop/prod/clients", {"items.count": len(programs)})
 
 
 def test_wrong_ca_fails_before_the_deadline(connect, tmp_path):

@@ -33,12 +33,14 @@ def test_refused_release_leaves_the_old_values(connect, api):
     config.skip_to("applied", values={"size": 1, "refuse": False})
 
 
-def test_clients_of_one_name_are_both_listed(connect, api):
+def test_clients_of_one_name_are_both_listed(connect, api, proxy):
     api.publish({"size": 1})
     connect("web").config().expect("ready")
     api.expect(CLIENTS, {"items.count": 1})
-    connect("web", ttl=5).config().expect("ready")
+    connect("web", proxy, ttl=5).config().expect("ready")
     api.expect(CLIENTS, {"items.count": 2})
+    api.publish({"size": 2})
+    proxy.await_success("/events.*client=web-2")
 
 
 def test_restarted_service_keeps_its_name(connect, api):

@@ -1,5 +1,7 @@
 """The cache of a configuration only helps. Each SDK has its own file format."""
 
+from functools import partial
+
 import pytest
 
 from harness.processes import reserve_port
@@ -18,10 +20,16 @@ def cache(tmp_path):
 
 
 @pytest.fixture
-def offline(connect):
-    """Opens clients that reach no member."""
-    endpoints = [f"http://127.0.0.1:{reserve_port()}"]
-    return lambda **options: connect(endpoints=endpoints, **{"timeout": 1} | options)
+def connect(connect, proxy):
+    """A cache belongs to its endpoints, so all clients use one proxy."""
+    return partial(connect, via=proxy)
+
+
+@pytest.fixture
+def offline(connect, proxy):
+    """Opens clients that get no release from a member."""
+    proxy.outage(Action.DROP_REQUEST, "client=offline")
+    return partial(connect, "offline", timeout=1)
 
 
 def fill(cache, client, **fields):
@@ -36,7 +44,7 @@ def test_start_needs_no_member_and_catches_up(connect, api, proxy, cache):
     assert cache.stat().st_mode & 0o777 == 0o600
     api.publish({"size": 2})
     outage = proxy.outage(Action.HANG)
-    config = connect("b", via=proxy, timeout=600).config(cache=str(cache))
+    config = connect("b", timeout=600).config(cache=str(cache))
     config.expect("ready", within=10, version=1, values={"size": 1})
     outage.end()
     proxy.disconnect()
@@ -83,6 +91,16 @@ def test_cache_of_another_configuration_is_ignored(connect, offline, api, cache)
     fill(cache, connect())
     offline().config(set="shop/test", cache=str(cache)).fails("Unavailable")
     offline(namespace="other").config(cache=str(cache)).fails("Unavailable")
+
+
+def test_cache_of_another_cluster_or_token_is_not_used(program, connect, api, cache):
+    api.publish({"size": 1})
+    fill(cache, connect(program=program))
+    endpoints = [f"http://127.0.0.1:{reserve_port()}"]
+    elsewhere = connect(program=program, endpoints=endpoints, timeout=1)
+    elsewhere.config(cache=str(cache)).fails("Unavailable")
+    unnamed = connect(program=program, namespace=None, token_file="unread")
+    assert "namespace" in unnamed.config(cache=str(cache)).fails("Invalid")["message"]
 
 
 def test_secrets_stay_out(connect, offline, api, cache):

@@ -16,29 +16,23 @@ TRIES = 5
 
 
 def test_slow_member_beats_the_cache(each_sdk, api, tmp_path):
-    api.publish({"size": 1})
-
-    def cache(client):
-        return tmp_path / client.driver.sdk
-
-    def fill(client, _proxy):
-        client.config(cache=str(cache(client))).expect("ready")
-        eventually(cache(client).exists, "the cache file")
-        client.close()
-
-    def start(client, proxy):
+    def scenario(client, proxy):
+        name = f"shop/{client.driver.sdk}"
+        cache = tmp_path / client.driver.sdk
+        api.publish({"size": 1}, name)
+        # Without a stream, only the start can bring a release.
+        proxy.outage(Action.HANG, "GET .*configs/.*/events")
+        client.config(set=name, cache=str(cache)).expect("ready")
+        eventually(cache.exists, "the cache file")
+        api.publish({"size": 2}, name)
         proxy.outage(Action.SLOW, "GET .*configs", seconds=DISTANT_SECONDS)
 
-        def first_version(number):
-            copy = cache(client).with_suffix(f".{number}")
-            copy.write_bytes(cache(client).read_bytes())
-            return client.config(cache=str(copy)).expect("ready")["version"]
+        def first_version():
+            return client.config(set=name, cache=str(cache)).expect("ready")["version"]
 
-        assert any(first_version(number) == 2 for number in range(TRIES))
+        assert any(first_version() == 2 for _ in range(TRIES))
 
-    each_sdk(fill)
-    api.publish({"size": 2})
-    each_sdk(start)
+    each_sdk(scenario)
 
 
 def test_slow_release_causes_no_failover(each_sdk):

@@ -1,15 +1,30 @@
 // Live configuration.
 
-import { Cache, type Release } from "./core/cache.js";
+import { isDeepStrictEqual } from "node:util";
+import { Cache } from "./core/cache.js";
 import type { Context } from "./core/context.js";
 import { segment, withQuery } from "./core/endpoints.js";
+import { hiddenSecret } from "./core/node.js";
+import {
+    type ConfigDocument,
+    type Release,
+    releaseOf,
+    updated,
+} from "./core/release.js";
 import { Reporter } from "./core/report.js";
-import { Request } from "./core/request.js";
+import { AttemptFailed, Request } from "./core/request.js";
 import { Service } from "./core/service.js";
-import { type Limit, POLL_MS, SHORTEST_CALL_MS, within } from "./core/time.js";
-import { checkOptionNames, formatDuration, messageOf } from "./core/values.js";
-import { ConfigError, Unavailable } from "./errors.js";
-import { bind, hiddenSecret, type Model, type Values } from "./model.js";
+import { SILENCE_MS } from "./core/stream.js";
+import {
+    Backoff,
+    type Limit,
+    SHORTEST_CALL_MS,
+    sleep,
+    within,
+} from "./core/time.js";
+import { checkOptionNames, messageOf } from "./core/values.js";
+import { ConfigError, Problem, Unavailable } from "./errors.js";
+import { bind, type Model, type Values } from "./model.js";
 import type { CallOptions } from "./options.js";
 
 /** The newest release that the program has accepted. It changes by itself. */
@@ -18,6 +33,13 @@ export interface Settings<T> {
     readonly current: T;
     /** The number of the release. */
     readonly version: number;
+    /** Whether a newer release may exist: no member with a quorum is connected. */
+    readonly isStale: boolean;
+    /**
+     * Reports the release as failed, and waits up to 3 s for a member. Call it before
+     * a close that an error causes: a rollout takes a plain close for a deployment.
+     */
+    reportFailure(error: unknown): Promise<void>;
 }
 
 /** Options of a configuration. `signal` ends only its first read. */
@@ -33,7 +55,8 @@ export interface ConfigOptions<M extends Model> extends CallOptions {
     secrets?: boolean;
     /**
      * A file for the last good release, without secrets. A start uses it if no
-     * member responds within 3 s, or if the live release is refused.
+     * member responds within 3 s, or if the live release is refused. With a token,
+     * the client needs an explicit namespace.
      */
     cache?: string;
     /** What the selectors of a rollout see of this client. */
@@ -57,16 +80,19 @@ const CONFIG_OPTIONS = [
     "signal",
 ] as const;
 
-interface ConfigDocument extends Partial<Release> {
-    items?: Record<string, { secret?: boolean }>;
-}
-
-/** @internal Applies each release of a configuration. */
+/**
+ * @internal Applies each release of a configuration.
+ *
+ * Each connection begins with a snapshot instead of a cursor. So a client that was
+ * away never gets a release that has been rolled back meanwhile.
+ */
 export class Follower<M extends Model> extends Service {
     readonly #reporter: Reporter;
     readonly #cache?: Cache;
-    readonly #state = { current: {} as Values<M>, version: 0 };
-    #etag?: string;
+    readonly #state = { current: {} as Values<M>, version: 0, isStale: true };
+    readonly #backoff = new Backoff();
+    /** The newest copy, also if the program has refused it. */
+    #newest = releaseOf({});
 
     constructor(
         context: Context,
@@ -79,16 +105,23 @@ export class Follower<M extends Model> extends Service {
         checkOptionNames(options, CONFIG_OPTIONS);
         const { cache, clientLabels } = options;
         this.#reporter = new Reporter(context, this.path, clientLabels);
-        const source = `${context.options.base}/${this.path}`;
-        if (cache) this.#cache = new Cache(cache, source, context.diagnostics);
+        if (cache) this.#cache = new Cache(context, cache, this.path);
     }
 
     async loadAndStart(): Promise<Settings<Values<M>>> {
-        const cached = await this.#cache?.load();
-        const release = await this.#fetchOrApply(cached);
-        if (release) await this.#acceptFirst(release, cached);
+        const reporter = this.#reporter;
+        const reporting = reporter.start();
+        try {
+            const cached = await this.#cache?.load();
+            const release = await this.#fetchOrApply(cached);
+            if (release) await this.#offerFirst(release, cached);
+        } catch (error) {
+            // A rollout must learn that its release keeps a service from starting.
+            await reporter.flush();
+            await reporting.stop();
+            throw error;
+        }
         this.start();
-        this.#reporter.start();
         const state = this.#state;
         return {
             get current() {
@@ -97,55 +130,98 @@ export class Follower<M extends Model> extends Service {
             get version() {
                 return state.version;
             },
+            get isStale() {
+                return state.isStale;
+            },
+            reportFailure(error) {
+                reporter.failed(state.version, error);
+                return reporter.flush();
+            },
         };
     }
 
     protected async step(): Promise<void> {
-        const limit = within(
-            this.context.options.timeoutMs + POLL_MS,
-            this.signal,
-        );
-        const release = await this.#fetch(limit, POLL_MS);
-        if (!release) return;
-        await this.#accept(release).catch((error) =>
-            this.#refuse(release, error),
-        );
+        try {
+            await this.#readStream();
+        } catch (error) {
+            if (!(error instanceof AttemptFailed)) throw error;
+        } finally {
+            this.#state.isStale = true;
+        }
+        await sleep(this.#backoff.next(), this.signal);
+        await this.context.transport.reconnects.wait(() => false, this.signal);
     }
 
-    /** Returns the live release, or nothing if it had to apply the cached one. */
+    /** Reads one connection, until the client changes its name. */
+    async #readStream(): Promise<void> {
+        const { name } = this.#reporter;
+        const request = new Request("GET", this.#target("/events"), {
+            pollMs: SILENCE_MS,
+        });
+        const lines = this.context.transport.stream<ConfigDocument & Problem>(
+            request,
+            this.signal,
+        );
+        let release = releaseOf({});
+        for await (const line of lines) {
+            if (name !== this.#reporter.name) return;
+            if (!line) continue;
+            const { event, data } = line;
+            if (event === "problem")
+                throw new Problem(data.detail, data.code, data.status);
+            if (event === "snapshot" || event === "reset")
+                release = releaseOf(data);
+            else if (event === "part" || event === "release")
+                release = updated(release, data);
+            else continue;
+            if (!release.stale) this.#backoff.reset();
+            if (event === "part") continue;
+            await this.#offer(release).catch((error) =>
+                this.#logRefusal(release, error),
+            );
+        }
+    }
+
+    /** Returns the current release, or else applies the cached one, or else returns a stale one. */
     async #fetchOrApply(cached?: Release): Promise<Release | undefined> {
-        const limit = this.context.limit(this.options);
-        if (!cached) return this.#fetch(limit);
+        const limit = this.context.limit({ signal: this.options.signal });
         try {
             const briefMs = Math.min(
                 SHORTEST_CALL_MS,
-                this.context.options.timeoutMs,
+                this.context.options.timeoutMs / 2,
             );
-            return await this.#fetch(within(briefMs, limit.signal));
+            const current = new Request(
+                "GET",
+                this.#target("", "linearizable"),
+            );
+            return await this.#fetch(current, within(briefMs, limit.signal));
         } catch (error) {
             if (!(error instanceof Unavailable)) throw error;
         }
-        const refusal = await this.#tryCached(cached);
-        if (!refusal) return undefined;
+        const refusal = cached && (await this.#tryCached(cached));
+        if (cached && !refusal) {
+            this.#newest = cached;
+            this.#reporter.applied(cached.version);
+            return undefined;
+        }
+        const request = new Request("GET", this.#target(""));
+        request.logsInLocally = true;
         try {
-            return await this.#fetch(limit);
+            return await this.#fetch(request, limit);
         } catch (error) {
-            if (!(error instanceof Unavailable)) throw error;
+            if (!refusal || !(error instanceof Unavailable)) throw error;
             throw new ConfigError(`${refusal}; ${error.message}`, {
                 cause: error,
             });
         }
     }
 
-    async #acceptFirst(release: Release, cached?: Release): Promise<void> {
+    async #offerFirst(release: Release, cached?: Release): Promise<void> {
         try {
-            await this.#accept(release);
+            await this.#offer(release);
         } catch (error) {
-            if (cached && !(await this.#tryCached(cached)))
-                return this.#refuse(release, error);
-            this.#reporter.failed(release.version, error);
-            await this.#reporter.reportOnce();
-            throw error;
+            if (!cached || (await this.#tryCached(cached))) throw error;
+            this.#logRefusal(release, error);
         }
     }
 
@@ -162,38 +238,58 @@ export class Follower<M extends Model> extends Service {
         return undefined;
     }
 
-    async #fetch(limit: Limit, pollMs?: number): Promise<Release | undefined> {
+    async #fetch(request: Request, limit: Limit): Promise<Release> {
+        const response = await this.context.send(request, limit);
+        const stale = "quorate-stale" in response.headers;
+        return releaseOf({ ...response.json<ConfigDocument>(), stale });
+    }
+
+    #target(suffix: string, consistency?: string): string {
         const labels = Object.entries(this.options.clientLabels ?? {});
-        const path = withQuery(this.path, {
+        return withQuery(this.path + suffix, {
             // Only the full view tells which of the revealed values are secrets.
             ...(this.options.secrets && { secrets: "reveal", view: "full" }),
             client: this.#reporter.name,
             client_labels:
                 labels.map((pair) => pair.join(":")).join(",") || undefined,
-            wait: formatDuration(pollMs),
+            consistency,
         });
-        const headers = { "if-none-match": this.#etag };
-        const request = new Request("GET", path, { headers, pollMs });
-        const response = await this.context.send(request, limit);
-        if (response.status === 304) return undefined;
-        const {
-            version,
-            values = {},
-            secrets = [],
-            items = {},
-        } = response.json<ConfigDocument>();
-        const revealed = Object.keys(items).filter((key) => items[key]?.secret);
-        this.#etag = response.headers.etag;
-        return {
-            version: version ?? 0,
-            values,
-            secrets: [...secrets, ...revealed],
-        };
+    }
+
+    /** Passes a release to the program, if it is news. Throws its refusal. */
+    async #offer(release: Release): Promise<void> {
+        const before = this.#newest;
+        if (release.stale && release.revision <= before.revision) return;
+        this.#newest = release;
+        const isKnown =
+            before.version === release.version &&
+            isDeepStrictEqual(before.values, release.values);
+        try {
+            // Without a version, there is no release. The program keeps its values.
+            if (release.version && !isKnown) await this.#accept(release);
+        } finally {
+            this.#state.isStale = release.stale ?? false;
+        }
     }
 
     async #accept(release: Release): Promise<void> {
-        await this.#apply(release);
-        await this.#cache?.store(release);
+        if (release.stale) {
+            this.context.diagnostics.warn(
+                `${this.path}: no quorum: the release may be stale`,
+            );
+        } else {
+            // If this release kills the process, the rollout must know whom it has lost.
+            await this.#reporter.flush();
+        }
+        try {
+            await this.#apply(release);
+        } catch (error) {
+            this.#reporter.failed(release.version, error);
+            throw error;
+        }
+        this.#reporter.applied(release.version);
+        // Another process may have stored a newer release than a stale one.
+        if (!release.stale) await this.#cache?.store(release);
     }
 
     async #apply(release: Release): Promise<void> {
@@ -206,7 +302,6 @@ export class Follower<M extends Model> extends Service {
         await apply?.(current);
         this.#state.current = current;
         this.#state.version = release.version;
-        this.#reporter.applied(release.version);
     }
 
     /** A hidden secret throws when it is read, so it cannot pass as undefined. */
@@ -224,8 +319,7 @@ export class Follower<M extends Model> extends Service {
         return values;
     }
 
-    #refuse({ version }: Release, error: unknown): void {
-        this.#reporter.failed(version, error);
+    #logRefusal({ version }: Release, error: unknown): void {
         this.report(error, `${this.path}: refused release ${version}`);
     }
 }

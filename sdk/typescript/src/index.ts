@@ -28,6 +28,7 @@ export type {
     Semaphore,
 } from "./lock.js";
 export { Message } from "./message.js";
+export { toMilliseconds } from "./model.js";
 export type { FieldTypes, Model, Schema, Values } from "./model.js";
 export type { Queue, SendOptions } from "./queue.js";
 export type { RawResponse, RequestOptions, StreamEvent } from "./raw.js";

@@ -1,6 +1,7 @@
 // Reads a release into typed fields.
 
-import type { Release } from "./core/cache.js";
+import { Node } from "./core/node.js";
+import type { Release } from "./core/release.js";
 import { ConfigError } from "./errors.js";
 
 /** The names of simple types in a {@link Model}. */
@@ -9,6 +10,8 @@ export interface FieldTypes {
     number: number;
     integer: number;
     boolean: boolean;
+    /** Text such as `"30s"`, as milliseconds. */
+    duration: number;
 }
 
 /** A validator that follows Standard Schema, such as those of Zod. */
@@ -20,78 +23,149 @@ export interface Schema<T = unknown> {
 }
 
 /**
- * The fields of a configuration. The item `pool.size` fills `poolSize`.
+ * The fields of a configuration, or an object schema of Zod 4. The item
+ * `pool.size` fills `poolSize`, or `size` in a nested `pool`. Inside a union, and
+ * inside the schema of another library, names must match exactly.
  * @example
  * { poolSize: "integer", hosts: z.array(z.string()).default([]) }
  */
-export type Model = Record<string, keyof FieldTypes | Schema>;
+export type Model = Schema<object> | Record<string, keyof FieldTypes | Schema>;
 
 /** The values of a release: the fields of a model, or else all items by key. */
-export type Values<M extends Model = Model> = {
-    readonly [Field in keyof M]: M[Field] extends keyof FieldTypes
-        ? FieldTypes[M[Field]]
-        : M[Field] extends Schema<infer T>
-          ? T
-          : unknown;
-};
+export type Values<M extends Model = Model> = Model extends M
+    ? Readonly<Record<string, unknown>>
+    : M extends Schema<infer T>
+      ? Readonly<T>
+      : {
+            readonly [Field in keyof M]: M[Field] extends keyof FieldTypes
+                ? FieldTypes[M[Field]]
+                : M[Field] extends Schema<infer T>
+                  ? T
+                  : unknown;
+        };
 
 interface Validation {
     value?: unknown;
-    issues?: { message: string }[];
+    issues?: { message: string; path?: unknown[] }[];
+}
+
+/** What Zod 4 tells libraries about a schema. */
+interface Definition {
+    type?: string;
+    shape?: Record<string, Schema>;
+    element?: Schema;
+    items?: Schema[];
+    valueType?: Schema;
+    innerType?: Schema;
+    in?: Schema;
+    getter?: () => Schema;
+}
+
+type FieldType = keyof FieldTypes | Schema;
+
+const UNIT_MS: Record<string, number> = {
+    ms: 1,
+    s: 1000,
+    m: 60_000,
+    h: 3_600_000,
+};
+const DURATION_PART = /(\d+(?:\.\d+)?)(ms|s|m|h)/gy;
+const NUMBER = /^-?(0|[1-9]\d*)(\.\d+)?(e[+-]?\d+)?$/i;
+
+/**
+ * Reads a duration such as `"1m30s"`. Returns NaN for all else.
+ * @example
+ * z.preprocess(toMilliseconds, z.number())
+ */
+export function toMilliseconds(text: unknown): number {
+    if (!text || typeof text !== "string" || text.replace(DURATION_PART, ""))
+        return NaN;
+    let total = 0;
+    for (const [, amount, unit] of text.matchAll(DURATION_PART)) {
+        total += Number(amount) * UNIT_MS[unit!]!;
+    }
+    return total;
 }
 
 /** @internal */
-export async function bind(model: Model, release: Release): Promise<Values> {
-    const keys = [
-        ...new Set([...Object.keys(release.values), ...release.secrets]),
-    ];
+export async function bind(model: Model, release: Release): Promise<unknown> {
+    const root = Node.root(release);
+    if ("~standard" in model) {
+        const { value, issues } = await validate(root, model as Schema);
+        if (issues)
+            throw refusal(root, issues[0]!.path ?? [], issues[0]!.message);
+        return value;
+    }
     const values: Record<string, unknown> = {};
     for (const [field, type] of Object.entries(model)) {
-        const [key, other] = keys.filter(
-            (key) => normalize(key) === normalize(field),
-        );
-        if (other)
-            throw new ConfigError(`${field} matches ${key} and ${other}`);
-        if (key && !Object.hasOwn(release.values, key)) throw hiddenSecret(key);
-        const { value, issues } = await validate(
-            key && release.values[key],
-            type,
-        );
-        if (issues && !key)
-            throw new ConfigError(`the release has no item for ${field}`);
-        if (issues) {
-            // A validator may quote the value, and errors are reported to the server.
-            const isSecret = key && release.secrets.includes(key);
-            throw new ConfigError(
-                `${field}: ${isSecret ? "invalid" : issues[0]?.message}`,
+        const { value, issues } = await validate(root.field(field), type);
+        if (issues)
+            throw refusal(
+                root,
+                [field, ...(issues[0]!.path ?? [])],
+                issues[0]!.message,
             );
-        }
         values[field] = value;
     }
     return values;
 }
 
-/** @internal */
-export function hiddenSecret(key: string): ConfigError {
-    return new ConfigError(
-        `${key} is a secret: it needs "secrets: true", and is never in the cache`,
-    );
+function refusal(root: Node, path: unknown[], message: string): ConfigError {
+    const names = path.map((step) => String(Object(step).key ?? step));
+    const node = names[0] ? root.field(names[0]) : root;
+    if (!node)
+        return new ConfigError(`the release has no item for ${names[0]}`);
+    // A validator may quote the value, and errors are reported to the server.
+    if (node.hasSecret()) return new ConfigError(`${node.name} is invalid`);
+    return new ConfigError(`${[root.name, ...names].join(".")}: ${message}`);
 }
 
 async function validate(
-    value: unknown,
-    type: Model[string],
+    node: Node | undefined,
+    type: FieldType,
 ): Promise<Validation> {
+    const value = node && inputFor(node, type);
     if (typeof type !== "string") {
         return (await type["~standard"].validate(value)) as Validation;
     }
-    const fits =
-        type === "integer"
-            ? Number.isSafeInteger(value)
-            : typeof value === type;
+    const fits = {
+        string: typeof value === "string",
+        boolean: typeof value === "boolean",
+        number: Number.isFinite(value),
+        duration: Number.isFinite(value),
+        integer: Number.isSafeInteger(value),
+    }[type];
     return fits ? { value } : { issues: [{ message: `expected ${type}` }] };
 }
 
-function normalize(name: string): string {
-    return name.replace(/[^\p{L}\p{N}]/gu, "").toLowerCase();
+/** Gives the items the names and the types that a validator expects. */
+function inputFor(node: Node, expected?: FieldType): unknown {
+    const definition: Definition =
+        typeof expected === "string"
+            ? { type: expected }
+            : (Object(expected)._zod?.def ?? {});
+    const { type, shape, element, items, valueType } = definition;
+    const inner =
+        definition.innerType ?? definition.in ?? definition.getter?.();
+    if (inner) return inputFor(node, inner);
+    if (node.isObject()) {
+        if (!shape)
+            return node.mapMembers((member) => inputFor(member, valueType));
+        const fields = Object.entries(shape).flatMap(([name, schema]) => {
+            const field = node.field(name);
+            return field ? [[name, inputFor(field, schema)]] : [];
+        });
+        return Object.fromEntries(fields);
+    }
+    const value = node.value();
+    if (Array.isArray(value)) {
+        return value.map((each, index) =>
+            inputFor(node.element(each), element ?? items?.[index]),
+        );
+    }
+    if (type === "duration") return toMilliseconds(value);
+    if (type === "boolean" && (value === "true" || value === "false"))
+        return value === "true";
+    const isNumeric = type === "number" || type === "integer";
+    return isNumeric && NUMBER.test(String(value)) ? Number(value) : value;
 }

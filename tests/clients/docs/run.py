@@ -287,8 +287,8 @@ def scenes(page):
     """Yields the scenes of a page. The first one has a single member."""
     scene, begun = Scene(page, ("member", None)), None
     for section, first, language, lines in blocks((ROOT / page).read_text()):
-        if section == "With an SDK":
-            continue  # sdk/tests/guides runs this code.
+        if section in ("With an SDK", "A service"):
+            continue  # sdk/tests runs this code.
         if (page, section) in SETTINGS and begun != section:
             if scene.blocks:
                 yield scene

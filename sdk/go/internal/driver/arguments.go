@@ -135,7 +135,7 @@ func followConfig[T any](c *call, show func(T) fields) error {
 		return err
 	}
 	c.emitSettings = func(kind string) {
-		c.emit(kind, fields{"version": settings.Version(), "values": show(settings.Values())})
+		c.emit(kind, fields{"stale": settings.IsStale(), "version": settings.Version(), "values": show(settings.Values())})
 	}
 	c.emitSettings("ready")
 	return nil

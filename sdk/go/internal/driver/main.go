@@ -27,9 +27,9 @@ type command struct {
 	Queue, Cron, Set, Cache                    string
 	Key, Prefix, Fence                         string
 	Limit, Permits, Parties, Count, Workers    int
-	Reentrant, Secrets, Model                  bool
+	Reentrant, Secrets                         bool
 	By                                         int64
-	Body                                       any
+	Body, Model                                any
 	Data                                       []byte
 	Meta, Values                               map[string]any
 	TTL, Timeout, Delay                        seconds
@@ -120,10 +120,22 @@ func (c *call) resume(do string) error {
 		close(c.gate)
 	case "stop":
 		return c.reply(c.worker.Stop(c.ctx), "stopped", nil)
+	case "crash":
+		c.crash()
 	case "settings":
 		c.emitSettings("settings")
 	}
 	return nil
+}
+
+func (c *call) crash() {
+	defer func() {
+		if recover() == "crashed" {
+			c.emit("closed", nil)
+		}
+	}()
+	defer c.q.Close()
+	panic("crashed")
 }
 
 // reply writes an event unless err is set, and returns err.

@@ -2,23 +2,25 @@
 
 import os
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any, Generic, TypeVar
 
-from ._core.binding import bind, check_model, hidden_secret
-from ._core.cache import Cache, Release
-from ._core.context import Context
+from ._core.binding import bind, check_model
+from ._core.cache import Cache
+from ._core.context import STREAM_SILENCE_SECONDS, Context
 from ._core.diagnostics import log
 from ._core.endpoints import segment, with_query
+from ._core.node import hidden_secret
+from ._core.release import Release
 from ._core.report import Reporter
-from ._core.retry import POLL_SECONDS, SHORTEST_CALL_SECONDS
-from ._core.runtime import clock
+from ._core.retry import SHORTEST_CALL_SECONDS, Backoff
+from ._core.runtime import clock, sleep
 from ._core.service import Service
-from ._core.transport import Request
-from ._core.values import fields, format_duration
-from .errors import ConfigError, QuorateError, Unavailable
+from ._core.transport import AttemptFailed, Request
+from ._core.values import fields
+from .errors import ConfigError, Problem, Unavailable
 
 T = TypeVar("T")
 
@@ -32,7 +34,8 @@ class Settings(Mapping[str, Any], Generic[T]):
 
     def __init__(self, current: T, version: int = 0) -> None:
         values = dict(current) if isinstance(current, Mapping) else {}
-        self._state = (current, Release(version, values, []))
+        self._state = (current, Release(version, values))
+        self._is_stale = False
 
     @property
     def current(self) -> T:
@@ -43,6 +46,11 @@ class Settings(Mapping[str, Any], Generic[T]):
     def version(self) -> int:
         """The number of the release."""
         return self._state[1].version
+
+    @property
+    def is_stale(self) -> bool:
+        """Whether a newer release may exist: no member with a quorum is connected."""
+        return self._is_stale
 
     def __getitem__(self, key: str) -> Any:
         release = self._state[1]
@@ -76,7 +84,11 @@ class _Subscription:
 
 
 class _Follower(Service):
-    """Applies each release of a configuration."""
+    """Applies each release of a configuration.
+
+    Each connection begins with a snapshot instead of a cursor. So a client that was
+    away never gets a release that has been rolled back meanwhile.
+    """
 
     def __init__(self, context: Context, subscription: _Subscription) -> None:
         self._path = _path_of(subscription.name)
@@ -86,45 +98,51 @@ class _Follower(Service):
         if subscription.model:
             check_model(subscription.model)
         self._subscription = subscription
-        source = f"{context.options.base}/{self._path}"
-        self._cache = Cache(subscription.cache, source) if subscription.cache else None
+        self._cache = (
+            Cache(subscription.cache, context.options, self._path)
+            if subscription.cache
+            else None
+        )
         self._reporter = Reporter(context, self._path, subscription.client_labels)
         self._settings = Settings[Any](None)
-        self._etag: str | None = None
-        self._fetched_version = 0
+        self._settings._is_stale = True
+        # The newest copy, also if the program has refused it.
+        self._newest = Release()
+        self._backoff = Backoff()
 
     async def load_and_start(self) -> Settings[Any]:
+        self._reporter.start()
         try:
             await self._load()
-        except Exception:
+        except BaseException:
             await self._report_failed_start()
             raise
         self.start()
-        self._reporter.start()
         return self._settings
 
     async def step(self) -> None:
-        release = await self._fetch(
-            self.context.deadline() + POLL_SECONDS, POLL_SECONDS
-        )
-        if release:
-            try:
-                await self._accept(release)
-            except Exception as error:
-                self._report_refusal(release, error)
+        try:
+            with suppress(AttemptFailed):
+                await self._read_stream()
+        finally:
+            self._settings._is_stale = True
+        await sleep(self.context.runtime, self._backoff.next())
+        await self.context.transport.reconnects.wait(lambda: False)
+
+    async def report_failure(self, error: BaseException) -> None:
+        self.stop_intake()
+        self._reporter.record(self._settings.version, error)
+        await self._reporter.flush()
 
     def resume_after_fork(self) -> None:
-        result = self._reporter.result
-        self._reporter = Reporter(
-            self.context, self._path, self._subscription.client_labels
-        )
-        self._reporter.result = result
-        if result["version"] != self._fetched_version:
-            self._etag = None  # The fork came while the parent applied a release.
+        self._reporter = self._reporter.for_child()
+        if self._reporter.result["version"] != self._newest.version:
+            self._newest.version = 0  # The fork came while the parent applied it.
         self.start()
         self._reporter.start()
 
     async def _load(self) -> None:
+        """Applies the current release, or else the cached one, or else a stale one."""
         cached = (
             await self.context.runtime.offload(self._cache.load)
             if self._cache
@@ -133,31 +151,35 @@ class _Follower(Service):
         release = await self._fetch_or_apply(cached)
         if not release:
             return
-        try:
-            await self._accept(release)
-        except Exception as error:
-            if not cached or await self._try_apply(cached):
-                self._reporter.record(release.version, error)
-                raise
-            self._report_refusal(release, error)
+        if refusal := await self._offer(release):
+            if not cached or await self._start_from(cached):
+                raise refusal
+            self._log_refusal(refusal)
 
     async def _fetch_or_apply(self, cached: Release | None) -> Release | None:
-        """Returns the live release, or None if the cached one had to be applied."""
+        """Returns a member's release, or None if the cached one had to be applied."""
         deadline = self.context.deadline()
-        if not cached:
-            return await self._fetch(deadline)
+        brief = min(SHORTEST_CALL_SECONDS, self.context.options.timeout / 2)
         with suppress(Unavailable):
-            return await self._fetch(min(clock() + SHORTEST_CALL_SECONDS, deadline))
-        if not (refusal := await self._try_apply(cached)):
+            current = Request("GET", self._target(consistency="linearizable"))
+            return await self._fetch(current, clock() + brief)
+        refusal = None
+        if cached and not (refusal := await self._start_from(cached)):
+            self._newest = cached
+            self._reporter.record(cached.version)
             return None
+        request = Request("GET", self._target())
+        request.logs_in_locally = True
         try:
-            return await self._fetch(deadline)
+            return await self._fetch(request, deadline)
         except Unavailable as error:
+            if not refusal:
+                raise
             raise ConfigError(
                 f"cannot start from the cache: {refusal}; {error}"
             ) from error
 
-    async def _try_apply(self, cached: Release) -> Exception | None:
+    async def _start_from(self, cached: Release) -> Exception | None:
         try:
             await self._apply(cached)
         except Exception as error:
@@ -165,51 +187,89 @@ class _Follower(Service):
         log.warning(
             "%s: starting with release %d from the cache", self._path, cached.version
         )
-        self._reporter.record(cached.version)
         return None
 
-    async def _fetch(self, deadline: float, poll: float = 0) -> Release | None:
+    async def _fetch(self, request: Request, deadline: float) -> Release:
+        response = await self.context.send(request, deadline)
+        release = Release.of(response.json())
+        release.is_stale = "quorate-stale" in response.headers
+        return release
+
+    async def _read_stream(self) -> None:
+        """Reads one connection, until the client changes its name."""
+        name = self._reporter.name
+        request = Request("GET", self._target("/events"), poll=STREAM_SILENCE_SECONDS)
+        release = Release()
+        async with aclosing(self.context.transport.stream(request)) as lines:
+            async for line in lines:
+                if name != self._reporter.name:
+                    return
+                if not line:
+                    continue
+                data = line.data
+                if line.event == "problem":
+                    raise Problem(data["detail"], data["code"], data["status"], data)
+                if line.event in ("snapshot", "reset"):
+                    release = Release.of(data)
+                elif line.event in ("part", "release"):
+                    release.update(data)
+                else:
+                    continue
+                if not release.is_stale:
+                    self._backoff.reset()
+                if line.event != "part" and (refusal := await self._offer(release)):
+                    self._log_refusal(refusal)
+
+    def _target(self, suffix: str = "", **parameters: str) -> str:
         subscription = self._subscription
         labels = ",".join(
             f"{name}:{value}" for name, value in subscription.client_labels.items()
         )
-        # Only the full view tells which of the revealed values are secrets.
-        view = {"secrets": "reveal", "view": "full"} if subscription.secrets else {}
-        path = with_query(
-            self._path,
+        if subscription.secrets:
+            # Only the full view tells which of the revealed values are secrets.
+            parameters |= {"secrets": "reveal", "view": "full"}
+        return with_query(
+            self._path + suffix,
             client=self._reporter.name,
             client_labels=labels or None,
-            wait=format_duration(poll or None),
-            **view,
-        )
-        headers = {"if-none-match": self._etag} if self._etag else None
-        response = await self.context.send(
-            Request("GET", path, None, headers, poll=poll), deadline
-        )
-        if response.status == 304:
-            return None
-        document = response.json()
-        revealed = [
-            key for key, item in document.get("items", {}).items() if item.get("secret")
-        ]
-        self._etag = response.headers["etag"]
-        self._fetched_version = document.get("version") or 0
-        return Release(
-            self._fetched_version,
-            document["values"],
-            sorted({*document.get("secrets", ()), *revealed}),
+            **parameters,
         )
 
-    async def _accept(self, release: Release) -> None:
-        await self._apply(release)
+    async def _offer(self, release: Release) -> Exception | None:
+        """Passes a release to the program, if it is news. Returns its refusal."""
+        before = self._newest
+        if release.is_stale and release.revision <= before.revision:
+            return None
+        self._newest = release.copy()
+        is_known = (before.version, before.values) == (release.version, release.values)
+        refusal = None
+        # Without a version, there is no release. The program keeps its values.
+        if release.version and not is_known:
+            refusal = await self._accept(release.copy())
+        self._settings._is_stale = release.is_stale
+        return refusal
+
+    async def _accept(self, release: Release) -> Exception | None:
+        if release.is_stale:
+            log.warning("%s: no quorum: the release may be stale", self._path)
+        else:
+            # If this release kills the process, the rollout must know whom it has lost.
+            await self._reporter.flush()
+        try:
+            await self._apply(release)
+        except Exception as error:
+            self._reporter.record(release.version, error)
+            return error
         self._reporter.record(release.version)
-        if self._cache:
+        # Another process may have stored a newer release than a stale one.
+        if self._cache and not release.is_stale:
             await self.context.runtime.offload(self._cache.store, release)
+        return None
 
     async def _apply(self, release: Release) -> None:
         subscription = self._subscription
         if subscription.model:
-            current = bind(subscription.model, release.values, release.hidden)
+            current = bind(subscription.model, release)
         elif subscription.secrets and release.hidden:
             raise hidden_secret(", ".join(release.hidden))
         else:
@@ -218,19 +278,15 @@ class _Follower(Service):
             await self.context.runtime.call(subscription.apply, current)
         self._settings._state = (current, release)
 
-    def _report_refusal(self, release: Release, error: Exception) -> None:
-        self._reporter.record(release.version, error)
-        self.context.hooks.report(
-            f"{self._path}: refused release {release.version}", error
-        )
+    def _log_refusal(self, error: Exception) -> None:
+        subject = f"{self._path}: refused release {self._newest.version}"
+        self.context.hooks.report(subject, error)
 
     async def _report_failed_start(self) -> None:
         try:
-            if self._reporter.result:
-                with suppress(QuorateError):
-                    await self._reporter.send(clock() + SHORTEST_CALL_SECONDS)
+            await self._reporter.flush()
         finally:
-            await self._reporter.finish()
+            self._reporter.stop_intake()
 
 
 async def _publish(

@@ -8,13 +8,14 @@ use parking_lot::Mutex;
 use quorate_client::{
     Acquire, BoxError, Change, Error, Grant, Held, Holder, Message, Quorate, Result, Updates,
 };
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::command::{Command, data};
+use crate::models::{Model, Table};
 
 /// The locks and terms, by the ids of their commands.
 pub(crate) type Grants = Arc<Mutex<HashMap<String, Grant>>>;
@@ -23,12 +24,6 @@ pub(crate) struct Call {
     /// The verbs of later commands with the same id.
     pub(crate) follow_ups: mpsc::Receiver<String>,
     pub(crate) grants: Grants,
-}
-
-#[derive(Deserialize, Serialize)]
-struct Model {
-    #[serde(rename(serialize = "pool.size"))]
-    pool_size: i64,
 }
 
 impl Call {
@@ -83,6 +78,7 @@ impl Call {
             }
             "work" | "every" => self.work(q, c).await?,
             "config" if c.0["model"] == true => self.config::<Model>(q, c).await?,
+            "config" if c.0["model"] == "table" => self.config::<Table>(q, c).await?,
             "config" => self.config::<Value>(q, c).await?,
             "run_election" => {
                 let c = c.clone();
@@ -231,10 +227,22 @@ impl Call {
             call = call.cache(file);
         }
         let settings = call.secrets(c.0["secrets"] == true).await?;
-        let current = || json!({ "version": settings.version(), "values": *settings.values() });
+        let current = || {
+            json!({
+                "stale": settings.is_stale(),
+                "version": settings.version(),
+                "values": *settings.values(),
+            })
+        };
         c.emit("ready", current());
-        while self.follow_ups.recv().await.is_some() {
-            c.emit("settings", current());
+        while let Some(verb) = self.follow_ups.recv().await {
+            if verb == "crash" {
+                settings.report_failure("crashed").await;
+                q.close().await;
+                c.say("closed");
+            } else {
+                c.emit("settings", current());
+            }
         }
         Ok(())
     }

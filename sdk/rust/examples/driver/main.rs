@@ -2,6 +2,7 @@
 
 mod calls;
 mod command;
+mod models;
 
 use std::collections::HashMap;
 

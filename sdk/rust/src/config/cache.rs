@@ -9,12 +9,14 @@ use tempfile::NamedTempFile;
 use tokio::task::spawn_blocking;
 
 use super::release::Release;
+use crate::error::{Error, Result};
+use crate::protocol::options::Options;
 
 #[derive(Clone)]
 pub(super) struct Cache {
-    pub(super) file: PathBuf,
-    /// Identifies the namespace and the configuration.
-    pub(super) source: String,
+    file: PathBuf,
+    /// Identifies the cluster, the namespace and the configuration.
+    source: String,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -25,6 +27,24 @@ struct Document {
 }
 
 impl Cache {
+    pub(super) fn new(file: PathBuf, options: &Options, path: &str) -> Result<Self> {
+        // In an outage, nobody could say which namespace the token has.
+        if options.token.is_some() && options.namespace.is_none() {
+            return Err(Error::invalid(
+                "with a token, a cache needs the namespace: set the option or QUORATE_NAMESPACE",
+            ));
+        }
+        let lists = options.endpoints.iter();
+        let mut endpoints: Vec<_> = lists
+            .flat_map(|list| list.split(','))
+            .map(str::trim)
+            .collect();
+        endpoints.sort_unstable();
+        let namespace = options.namespace.as_deref().unwrap_or_default();
+        let source = format!("{} {namespace}/{path}", endpoints.join(","));
+        Ok(Self { file, source })
+    }
+
     pub(super) async fn load(self) -> Option<Release> {
         let load = move || match self.read() {
             Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -48,7 +68,9 @@ impl Cache {
     fn read(&self) -> io::Result<Release> {
         let document: Document = serde_json::from_slice(&fs::read(&self.file)?)?;
         if document.source != self.source {
-            return Err(io::Error::other("it is of another configuration"));
+            return Err(io::Error::other(
+                "it is of other endpoints or another configuration",
+            ));
         }
         Ok(document.release)
     }

@@ -1,36 +1,44 @@
 //! Live configuration.
 
+mod binder;
 mod cache;
 mod follower;
+mod node;
 mod publish;
 mod release;
 mod status;
 
+use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use dial::BoxError;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
-use tokio_util::sync::DropGuard;
 
-use self::follower::{Follower, Selection};
+use self::binder::bind;
+use self::follower::{Follower, Following, Selection};
 pub use self::publish::Publish;
-use self::release::Release;
+pub use self::release::{Item, Release};
 use crate::client::Quorate;
 use crate::error::Result;
 
-type Apply<T> = Box<dyn FnMut(&T) -> Result<(), BoxError> + Send>;
+type Apply<T> = Box<dyn FnMut(&T, &Release) -> Result<(), BoxError> + Send>;
 
 impl Quorate {
     /// Reads a configuration such as `shop/prod` into a struct or a map, and follows it. Without a
     /// release, the code is `config-not-found`.
     ///
     /// A field matches the item with the same letters and digits, ignoring case: `pool_size` reads
-    /// `pool.size`. A missing item, a wrong type and a hidden secret are an
-    /// [`Error::Config`](crate::Error::Config).
+    /// `pool.size`. Dotted keys and nested objects both fill nested structs. `"8080"` is a number
+    /// too, and `"30s"` a `Duration`. A missing item, two items for one field, a wrong type and a
+    /// hidden secret are an [`Error::Config`](crate::Error::Config).
+    ///
+    /// serde does not tell the fields of a struct with `flatten`, or those of an enum's variant. So
+    /// they match only their exact names. Give them no defaults.
     pub fn config<T>(&self, name: &str) -> Follow<T> {
         Follow {
             client: self.clone(),
@@ -38,7 +46,7 @@ impl Quorate {
                 name: name.to_owned(),
                 ..Selection::default()
             },
-            apply: Box::new(|_| Ok(())),
+            apply: Box::new(|_, _| Ok(())),
         }
     }
 }
@@ -54,8 +62,34 @@ pub struct Follow<T> {
 impl<T> Follow<T> {
     /// Passes each release to a function, which must not block. After its error, the settings stay
     /// as they are. The client reports the result, so a failure can stop a rollout.
-    pub fn apply(mut self, apply: impl FnMut(&T) -> Result<(), BoxError> + Send + 'static) -> Self {
-        self.apply = Box::new(apply);
+    pub fn apply(
+        mut self,
+        mut apply: impl FnMut(&T) -> Result<(), BoxError> + Send + 'static,
+    ) -> Self {
+        self.apply = Box::new(move |values, _| apply(values));
+        self
+    }
+
+    /// Replaces [`Self::apply`] with a function that gets the items and their metadata.
+    pub fn apply_release(
+        mut self,
+        mut apply: impl FnMut(&Release) -> Result<(), BoxError> + Send + 'static,
+    ) -> Self {
+        self.selection.has_metadata = true;
+        self.apply = Box::new(move |_, release| apply(release));
+        self
+    }
+
+    /// Sets whether the client takes part in rollouts. The default is true. Otherwise it opens no
+    /// session, and gets the live release.
+    pub fn reports(mut self, reports: bool) -> Self {
+        self.selection.is_unlisted = !reports;
+        self
+    }
+
+    /// Waits without a limit for a release that the program accepts, also through an outage.
+    pub fn wait_for_release(mut self) -> Self {
+        self.selection.waits_for_release = true;
         self
     }
 
@@ -67,7 +101,8 @@ impl<T> Follow<T> {
 
     /// Keeps the last accepted release, without secrets, in a file that processes can share. The
     /// call starts from it if no member responds within 3 s, or if the program refuses the
-    /// live release. The client only logs a fault of the file.
+    /// live release. The client only logs a fault of the file. With an access token, the client
+    /// needs an explicit namespace.
     pub fn cache(mut self, file: impl Into<PathBuf>) -> Self {
         self.selection.cache = Some(file.into());
         self
@@ -100,8 +135,8 @@ impl<T: DeserializeOwned + Send + Sync + 'static> IntoFuture for Follow<T> {
         let accepted = current.clone();
         let has_secrets = selection.has_secrets;
         let accept = move |release: &Release| {
-            let values = release.bind(has_secrets)?;
-            catch_unwind(AssertUnwindSafe(|| apply(&values)))
+            let values = bind(release, has_secrets)?;
+            catch_unwind(AssertUnwindSafe(|| apply(&values, release)))
                 .unwrap_or_else(|_| Err("apply panicked".into()))
                 .map_err(|error| error.to_string())?;
             *accepted.lock() = Some((release.version, Arc::new(values)));
@@ -111,7 +146,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> IntoFuture for Follow<T> {
             let following = Follower::spawn(client.context, selection, Box::new(accept)).await?;
             Ok(Settings {
                 current,
-                _following: Arc::new(following),
+                following: Arc::new(following),
             })
         })
     }
@@ -123,7 +158,7 @@ type Versioned<T> = (u64, Arc<T>);
 #[must_use = "the drop of the last clone stops following the configuration"]
 pub struct Settings<T> {
     current: Arc<Mutex<Option<Versioned<T>>>>,
-    _following: Arc<DropGuard>,
+    following: Arc<Following>,
 }
 
 impl<T> Settings<T> {
@@ -135,6 +170,20 @@ impl<T> Settings<T> {
     /// Returns the number of the release.
     pub fn version(&self) -> u64 {
         self.current().0
+    }
+
+    /// Returns whether a newer release may exist, because no member with a quorum serves the client.
+    pub fn is_stale(&self) -> bool {
+        self.following.is_stale.load(Ordering::Relaxed)
+    }
+
+    /// Reports the release as failed, and waits up to 3 seconds for a member. Call it before a
+    /// close that an error causes: a rollout takes a plain close for a deployment.
+    pub async fn report_failure(&self, error: impl Display) {
+        if let Some(reporter) = &self.following.reporter {
+            reporter.set(self.version(), &Err(error.to_string()));
+            reporter.flush().await;
+        }
     }
 
     fn current(&self) -> Versioned<T> {
@@ -149,7 +198,7 @@ impl<T> Clone for Settings<T> {
     fn clone(&self) -> Self {
         Self {
             current: self.current.clone(),
-            _following: self._following.clone(),
+            following: self.following.clone(),
         }
     }
 }

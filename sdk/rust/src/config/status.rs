@@ -1,124 +1,177 @@
 //! Keeps the client in a configuration's list, with its last release and result.
 //!
-//! Another session can have the client's name: that of another process on this host, or of this
-//! service before a restart. The client then reports as `NAME-2`, and tries its own name for two
-//! TTLs.
+//! Another session can have the client's name. If that is this service before a restart, it ends
+//! within a TTL. So the client takes `NAME-2` only after two TTLs, or for an urgent report.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use http::Method;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use tokio::sync::Notify;
-use tokio::time::sleep;
+use tokio::sync::{Notify, watch};
+use tokio::time::timeout;
 
 use crate::error::{Error, Result};
 use crate::protocol::context::Context;
 use crate::protocol::encoding::escape;
 use crate::protocol::request::Request;
-use crate::protocol::session::{Session, SessionUse};
-use crate::protocol::time::{Backoff, Limit};
+use crate::protocol::session::Session;
+use crate::protocol::time::{Backoff, CALL_TIME_MIN, Limit};
 
-const OWN_NAME_RETRY: Duration = Duration::from_secs(1);
+const NAME_RETRY: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Default, PartialEq)]
+struct Status {
+    body: Value,
+    /// A rollout must get it, even under another name.
+    is_urgent: bool,
+}
 
 pub(super) struct Reporter {
     context: Arc<Context>,
     path: String,
     labels: BTreeMap<String, String>,
-    status: Mutex<Value>,
+    status: Mutex<Status>,
     changed: Notify,
+    /// The last status that a member has stored or refused in the present session.
+    settled: watch::Sender<Status>,
+    has_conflict: AtomicBool,
     listed_name: Mutex<String>,
 }
 
 impl Reporter {
-    pub(super) fn new(
-        context: Arc<Context>,
-        path: String,
-        labels: BTreeMap<String, String>,
-    ) -> Self {
+    pub(super) fn new(context: Arc<Context>, path: &str, labels: BTreeMap<String, String>) -> Self {
         Self {
             listed_name: Mutex::new(context.options().name.clone()),
             context,
-            path: path + "/clients",
+            path: format!("{path}/clients"),
             labels,
             status: Mutex::default(),
             changed: Notify::new(),
+            settled: watch::Sender::default(),
+            has_conflict: AtomicBool::new(false),
         }
     }
 
-    pub(super) fn listed_name(&self) -> String {
+    fn listed_name(&self) -> String {
         self.listed_name.lock().clone()
     }
 
+    /// Adds the parameters by which a rollout selects this client.
+    pub(super) fn identify(&self, request: Request) -> Request {
+        let labels: Vec<_> = self
+            .labels
+            .iter()
+            .map(|(name, value)| format!("{name}:{value}"))
+            .collect();
+        request
+            .query("client", &self.listed_name())
+            .query("client_labels", &labels.join(","))
+    }
+
     pub(super) fn set(&self, version: u64, outcome: &Result<(), String>) {
-        let mut status = json!({ "version": version, "status": "applied", "labels": self.labels });
+        let mut body = json!({ "version": version, "status": "applied" });
         if let Err(error) = outcome {
-            status["status"] = "failed".into();
-            status["error"] = format!("{error:.1000}").into();
+            body["status"] = "failed".into();
+            body["error"] = format!("{error:.1000}").into();
         }
-        *self.status.lock() = status;
+        self.replace(body, outcome.is_err());
+    }
+
+    /// Gets the client listed before it applies a release, so that a rollout sees it die.
+    pub(super) async fn announce(&self, version: u64, may_be_rollout: bool) {
+        self.flush().await;
+        let is_first = self.status.lock().body.is_null();
+        let has_conflict = self.has_conflict.load(Ordering::Relaxed);
+        if may_be_rollout && (is_first || has_conflict) {
+            // A start keeps its name, so that a crash loop is one failure.
+            self.replace(
+                json!({ "version": version, "status": "applying" }),
+                !is_first,
+            );
+            self.flush().await;
+        }
+    }
+
+    fn replace(&self, body: Value, is_urgent: bool) {
+        *self.status.lock() = Status { body, is_urgent };
         self.changed.notify_one();
+    }
+
+    /// Waits briefly until a member has responded to the newest status.
+    pub(super) async fn flush(&self) {
+        let mut settled = self.settled.subscribe();
+        let is_newest = |status: &Status| *status == *self.status.lock();
+        let _ = timeout(CALL_TIME_MIN, settled.wait_for(is_newest)).await;
     }
 
     pub(super) async fn run(self: Arc<Self>) {
         self.changed.notified().await;
         let mut backoff = Backoff::background();
         loop {
-            match self.run_in_session(&mut backoff).await {
-                Err(Error::Closed) => return,
-                Err(error) => self.context.report(&self.path, &error),
-            }
+            let Err(error) = self.run_in_session(&mut backoff).await;
+            let settled = match error {
+                Error::Closed => return,
+                Error::Problem(_) => self.status.lock().clone(),
+                _ => Status::default(),
+            };
+            self.settled.send_replace(settled);
+            self.context.report(&self.path, &error);
             backoff.wait().await;
         }
     }
 
     /// Reports each change, until a session ends or a member refuses.
     async fn run_in_session(&self, backoff: &mut Backoff) -> Result<Infallible> {
-        let options = self.context.options();
         let session = self.context.shared_session();
-        let own_name_limit = Limit::after(options.ttl.saturating_mul(2));
-        // Owns the entry of the other name, which only its end removes.
-        let mut stand_in: Option<SessionUse> = None;
         loop {
-            if self.send(&session, &options.name).await? {
-                stand_in = None;
-            } else if let Some(stand_in) = &stand_in {
-                self.send(stand_in, &self.listed_name()).await?;
-            } else {
-                stand_in = Some(self.open_stand_in().await?);
-            }
+            self.deliver(&session).await?;
             backoff.reset();
             tokio::select! {
                 () = self.changed.notified() => {}
-                () = sleep(OWN_NAME_RETRY), if stand_in.is_some() && !own_name_limit.is_over() => {}
-                cause = stand_in.as_ref().unwrap_or(&session).ending.wait() => return Err(cause),
+                cause = session.ending.wait() => return Err(cause),
             }
         }
     }
 
-    async fn open_stand_in(&self) -> Result<SessionUse> {
-        let session = self.context.dedicated_session();
-        let name = &self.context.options().name;
-        let mut number = 2;
-        while !self.send(&session, &format!("{name}-{number}")).await? {
-            number += 1;
+    /// Stores the newest status under a name that no other session has.
+    async fn deliver(&self, session: &Session) -> Result<()> {
+        let options = self.context.options();
+        let limit = Limit::after(options.ttl.saturating_mul(2));
+        let mut name = self.listed_name();
+        let mut number = 1;
+        loop {
+            let status = self.status.lock().clone();
+            let is_stored = self.send(session, &name, status.body.clone()).await?;
+            self.has_conflict.store(!is_stored, Ordering::Relaxed);
+            if is_stored {
+                *self.listed_name.lock() = name;
+                self.settled.send_replace(status);
+                return Ok(());
+            }
+            if status.is_urgent || number > 1 || limit.is_over() {
+                number += 1;
+                name = format!("{}-{number}", options.name);
+            } else {
+                self.settled.send_replace(status);
+                let _ = timeout(NAME_RETRY, self.changed.notified()).await;
+            }
         }
-        Ok(session)
     }
 
     /// Returns false if another session has the name.
-    async fn send(&self, session: &Session, name: &str) -> Result<bool> {
-        let mut body = self.status.lock().clone();
+    async fn send(&self, session: &Session, name: &str, mut body: Value) -> Result<bool> {
         body["session"] = session.id.as_str().into();
+        body["labels"] = json!(self.labels);
         let request = Request::new(Method::PUT, format!("{}/{}", self.path, escape(name)));
         match session.send(request.json(&body)).await {
-            Err(error) if error.code() == Some("client-conflict") => return Ok(false),
-            response => response?,
-        };
-        *self.listed_name.lock() = name.to_owned();
-        Ok(true)
+            Ok(_) => Ok(true),
+            Err(error) if error.code() == Some("client-conflict") => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 }

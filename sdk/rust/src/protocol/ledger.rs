@@ -30,6 +30,11 @@ impl Ledger {
         !self.claims.contains_key(resource) && !self.retired.contains(resource)
     }
 
+    /// Whether the session has no claim, and has never asked for a message.
+    pub(super) fn is_idle(&self) -> bool {
+        self.claims.is_empty() && self.takes.is_empty()
+    }
+
     pub(super) fn has_waiters(&self) -> bool {
         self.claims.values().any(|claim| claim.token().is_none())
     }

@@ -100,7 +100,10 @@ impl Session {
 
     pub(super) async fn reconcile_when_due(self: &Arc<Self>) -> Infallible {
         loop {
-            let _ = timeout(INTERVAL - DELAY, self.reconcile_soon.notified()).await;
+            let trigger = timeout(INTERVAL - DELAY, self.reconcile_soon.notified()).await;
+            if trigger.is_err() && self.ledger.lock().is_idle() {
+                continue;
+            }
             sleep(DELAY).await;
             if let Err(error) = self.reconcile().await {
                 self.report(&error);

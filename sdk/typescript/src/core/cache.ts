@@ -3,36 +3,42 @@
 import { randomUUID } from "node:crypto";
 import { mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
-import type { Diagnostics } from "./diagnostics.js";
+import type { Context } from "./context.js";
+import type { Release } from "./release.js";
 import { messageOf } from "./values.js";
 
-/** `secrets` names all secret items. `values` has only the revealed ones. */
-export interface Release {
-    version: number;
-    values: Record<string, unknown>;
-    secrets: string[];
-}
-
 export class Cache {
+    private readonly source: string;
+
     constructor(
+        private readonly context: Context,
         private readonly path: string,
-        private readonly source: string,
-        private readonly diagnostics: Diagnostics,
-    ) {}
+        config: string,
+    ) {
+        const { urls, base, token } = context.options;
+        // In an outage, nobody could say which namespace the token has.
+        if (token && base === "/v1") {
+            throw new TypeError(
+                "with a token, a cache needs the namespace: set the option or QUORATE_NAMESPACE",
+            );
+        }
+        this.source = `${urls.map(String).sort().join()} ${base}/${config}`;
+    }
 
     async load(): Promise<Release | undefined> {
         try {
-            const { source, version, values, secrets } = JSON.parse(
+            const { source, version, values, secrets, revision } = JSON.parse(
                 await readFile(this.path, "utf8"),
             );
             const hasValues =
                 values && typeof values === "object" && !Array.isArray(values);
             const isRelease =
                 Number.isInteger(version) &&
+                Number.isInteger(revision) &&
                 hasValues &&
                 Array.isArray(secrets);
             if (isRelease && source === this.source)
-                return { version, values, secrets };
+                return { version, values, secrets, revision };
             throw new Error(`it is not a release of ${this.source}`);
         } catch (error) {
             if (Object(error).code !== "ENOENT") this.#warn("read", error);
@@ -40,7 +46,12 @@ export class Cache {
         }
     }
 
-    async store({ version, values, secrets }: Release): Promise<void> {
+    async store({
+        version,
+        values,
+        secrets,
+        revision,
+    }: Release): Promise<void> {
         const plain = Object.entries(values).filter(
             ([key]) => !secrets.includes(key),
         );
@@ -49,6 +60,7 @@ export class Cache {
             version,
             values: Object.fromEntries(plain),
             secrets,
+            revision,
         };
         await this.#replace(JSON.stringify(document)).catch((error) =>
             this.#warn("write", error),
@@ -68,7 +80,7 @@ export class Cache {
     }
 
     #warn(action: string, error: unknown): void {
-        this.diagnostics.warn(
+        this.context.diagnostics.warn(
             `cannot ${action} the cache ${this.path}: ${messageOf(error)}`,
         );
     }

@@ -42,6 +42,8 @@ export class Reconciler {
     readonly #releasedTokens: number[] = [];
     readonly #takes = new Map<Promise<void>, string>();
     #due = clock() + INTERVAL_MS;
+    #hasTaken = false;
+    #isTriggered = false;
 
     constructor(private readonly session: Session) {}
 
@@ -71,6 +73,7 @@ export class Reconciler {
     /** Marks a take as in flight: an unknown delivery may be its result. */
     async track(queue: string, take: Promise<void>): Promise<void> {
         this.#takes.set(take, queue);
+        this.#hasTaken = true;
         try {
             await take;
         } catch (error) {
@@ -82,11 +85,19 @@ export class Reconciler {
     }
 
     runSoon(): void {
+        this.#isTriggered = true;
         this.#due = Math.min(this.#due, clock() + SOON_MS);
     }
 
     startIfDue(): void {
         if (clock() < this.#due) return;
+        const uses = [...this.session.uses.values()];
+        const hasClaims = uses.some((use) => use.token || use.awaitsGrant());
+        if (!hasClaims && !this.#hasTaken && !this.#isTriggered) {
+            this.#due = clock() + INTERVAL_MS;
+            return;
+        }
+        this.#isTriggered = false;
         this.#due = Infinity;
         this.session.context.diagnostics.spawn(async () => {
             await this.session.retry(this.session.path, () => this.run());

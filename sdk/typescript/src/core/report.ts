@@ -1,11 +1,12 @@
 // Tells the server which release a client runs. Rollouts depend on that.
 
+import { Problem } from "../errors.js";
 import type { Context } from "./context.js";
 import { segment } from "./endpoints.js";
 import { Request } from "./request.js";
 import { Service } from "./service.js";
-import { Use } from "./session.js";
-import { clock, type Limit, SHORTEST_CALL_MS, within } from "./time.js";
+import { type Session, Use } from "./session.js";
+import { clock, SHORTEST_CALL_MS, sleep, within } from "./time.js";
 import { hasCode, messageOf } from "./values.js";
 
 const NAME_RETRY_MS = 1000;
@@ -19,18 +20,16 @@ interface Result {
 /**
  * Reports the newest result, and again in each new session.
  *
- * Another session may have the client's name: a sibling process, or this service
- * before its restart. So the reporter takes a numbered name at once, and tries
- * its own until a dead session must have ended. The numbered name has a
- * dedicated session, because only the end of a session removes a report.
+ * Another session may have the client's name. If that is this service before a
+ * restart, it ends within a TTL. So only a conflict that outlasts two TTLs makes
+ * the reporter take a numbered name.
  */
 export class Reporter extends Service {
     name = this.context.options.name;
-    readonly #own = new Use(this.context);
-    readonly #numbered = new Use(this.context, this.path, "dedicated");
+    readonly #use = new Use(this.context);
     #result?: Result;
-    #number = 2;
-    #retryOwnUntil = Infinity;
+    /** The last result that a member has stored or refused in this session. */
+    #settled?: Result;
 
     constructor(
         context: Context,
@@ -52,75 +51,78 @@ export class Reporter extends Service {
         });
     }
 
-    /** Tries briefly to report why the service does not start. */
-    async reportOnce(): Promise<void> {
-        await this.#send(within(SHORTEST_CALL_MS)).catch((error) =>
-            this.report(error),
+    /** Waits briefly until a member has responded to the newest result. */
+    async flush(): Promise<void> {
+        await this.#use.changed.waitFor(
+            () => this.#settled === this.#result || this.signal.aborted,
+            within(SHORTEST_CALL_MS, this.signal),
         );
-        await this.finish();
     }
 
     protected async step(): Promise<void> {
-        const result = this.#result;
-        const use = await this.#send(this.context.limit(this));
-        const triesOwn =
-            use === this.#numbered && clock() < this.#retryOwnUntil;
-        if (use === this.#numbered && !triesOwn) this.#own.detach();
-        await use.changed.waitFor(
-            () => this.#result !== result || use.session?.ended.isSet,
-            within(triesOwn ? NAME_RETRY_MS : Infinity, this.signal),
-        );
+        const { changed } = this.#use;
+        const untilStopped = within(Infinity, this.signal);
+        await changed.waitFor(() => this.#result, untilStopped);
+        try {
+            const session = await this.#use.attach(
+                this.context.limit({ signal: this.signal }),
+            );
+            if (!(await this.#put(session, this.name)))
+                await this.#resolveConflict(session);
+            await changed.waitFor(
+                () => this.#settled !== this.#result || session.ended.isSet,
+                untilStopped,
+            );
+            this.#settled = undefined;
+        } catch (error) {
+            if (error instanceof Problem) this.#settle(this.#result);
+            throw error;
+        }
     }
 
     protected override async finish(): Promise<void> {
-        this.#own.detach();
-        this.#numbered.detach();
+        this.#use.detach();
     }
 
     #record(result: Result): void {
         this.#result = result;
-        this.#own.changed.notify();
-        this.#numbered.changed.notify();
+        this.#use.changed.notify();
     }
 
-    /** Reports once, and returns the use whose session has the report. */
-    async #send(limit: Limit): Promise<Use> {
+    #settle(result?: Result): void {
+        this.#settled = result;
+        this.#use.changed.notify();
+    }
+
+    async #resolveConflict(session: Session): Promise<void> {
         const { name, ttlMs } = this.context.options;
-        if (
-            clock() < this.#retryOwnUntil &&
-            (await this.#put(this.#own, name, limit))
-        ) {
-            this.#numbered.detach();
-            this.#retryOwnUntil = Infinity;
-            return this.#own;
+        const limit = clock() + 2 * ttlMs;
+        while (clock() < limit) {
+            await sleep(NAME_RETRY_MS, this.signal);
+            if (await this.#put(session, this.name)) return;
         }
-        this.#retryOwnUntil = Math.min(
-            this.#retryOwnUntil,
-            clock() + 2 * ttlMs,
-        );
-        while (
-            !(await this.#put(this.#numbered, `${name}-${this.#number}`, limit))
-        ) {
-            this.#number++;
-        }
-        return this.#numbered;
+        let number = 2;
+        while (!(await this.#put(session, `${name}-${number}`))) number++;
     }
 
-    async #put(use: Use, name: string, limit: Limit): Promise<boolean> {
-        const session = await use.attach(limit);
-        const path = `${this.path}/${segment(name)}`;
-        const body = {
-            session: session.id,
-            labels: this.labels,
-            ...this.#result,
-        };
+    /** Returns false if another session has the name. */
+    async #put(session: Session, name: string): Promise<boolean> {
+        const result = this.#result;
+        const request = new Request("PUT", `${this.path}/${segment(name)}`, {
+            body: { session: session.id, labels: this.labels, ...result },
+        });
         try {
-            await session.send(new Request("PUT", path, { body }), limit);
+            await session.send(
+                request,
+                this.context.limit({ signal: this.signal }),
+            );
         } catch (error) {
-            if (hasCode(error, "client-conflict")) return false;
-            throw error;
+            if (!hasCode(error, "client-conflict")) throw error;
+            this.#settle(result);
+            return false;
         }
         this.name = name;
+        this.#settle(result);
         return true;
     }
 }

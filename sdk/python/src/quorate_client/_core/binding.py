@@ -5,13 +5,30 @@ to the server.
 """
 
 import dataclasses
+import json
+import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from datetime import timedelta
 from enum import Enum
-from types import UnionType
-from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
+from pathlib import Path
+from types import NoneType, UnionType
+from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_type_hints
 
 from ..errors import ConfigError
+from .node import Node
+from .release import Release
+
+UNIT_SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600}
+DURATION_PART = r"(\d+(?:\.\d+)?)(ms|s|m|h)"
+COLLECTIONS = (list, set, frozenset, tuple, Sequence)
+
+
+class WrongType(ConfigError):
+    """This module cannot convert the value. pydantic may still be able to."""
+
+    def __init__(self, node: Node, expected: Any) -> None:
+        super().__init__(f"{node.name} cannot be read as {expected}")
 
 
 def check_model(model: object) -> None:
@@ -19,39 +36,65 @@ def check_model(model: object) -> None:
         raise TypeError(f"{model!r} is neither a dataclass nor a pydantic model")
 
 
-def hidden_secret(key: str) -> ConfigError:
-    return ConfigError(
-        f"{key} is a secret: it needs secrets=True, and is never in the cache"
-    )
+def bind(model: Any, release: Release) -> Any:
+    return convert(Node.root(model.__name__, release), model)
 
 
-def bind(model: Any, values: Mapping[str, Any], hidden: Sequence[str] = ()) -> Any:
-    if not dataclasses.is_dataclass(model):
-        return bind_pydantic(model, values, hidden)
-    assert isinstance(model, type)
+def convert(node: Node, expected: Any) -> Any:
+    origin = get_origin(expected) or expected
+    arguments = get_args(expected)
+    if expected in (Any, object):
+        return node.value()
+    if origin is Annotated:
+        return convert(node, arguments[0])
+    if origin in (Union, UnionType):
+        return to_union(node, arguments)
+    if not node.is_object():
+        if origin in COLLECTIONS and isinstance(node.value(), list):
+            return to_collection(node, origin, arguments)
+        return to_scalar(node, expected)
+    if dataclasses.is_dataclass(expected):
+        return to_dataclass(node, expected)
+    if getattr(expected, "__pydantic_root_model__", None) is False:
+        return to_pydantic(node, expected)
+    if origin in (dict, Mapping):
+        kind = arguments[1] if arguments else Any
+        return {key: convert(member, kind) for key, member in node.members().items()}
+    raise WrongType(node, expected)
+
+
+def to_dataclass(node: Node, model: Any) -> Any:
     types = get_type_hints(model)
     arguments = {}
     for field in dataclasses.fields(model):
         if not field.init:
             continue
-        name = f"{model.__name__}.{field.name}"
-        if key := find_key(field.name, values, hidden):
-            arguments[field.name] = convert(values[key], types[field.name], name)
+        if found := node.field(field.name):
+            try:
+                arguments[field.name] = convert(found, types[field.name])
+            except WrongType as error:
+                raise ConfigError(str(error)) from None
         elif field.default is field.default_factory is dataclasses.MISSING:
-            raise ConfigError(f"the release has no item for {name}")
+            raise ConfigError(f"the release has no item for {node.name}.{field.name}")
     return model(**arguments)
 
 
-def bind_pydantic(model: Any, values: Mapping[str, Any], hidden: Sequence[str]) -> Any:
+def to_pydantic(node: Node, model: Any) -> Any:
     from pydantic import ValidationError
 
     arguments = {}
     for name, field in model.model_fields.items():
-        alias = (
-            field.validation_alias if isinstance(field.validation_alias, str) else name
-        )
-        if key := find_key(alias, values, hidden):
-            arguments[alias] = values[key]
+        alias = field.validation_alias or name
+        for choice in getattr(alias, "choices", [alias]):
+            if not isinstance(choice, str):
+                raise TypeError(
+                    f"{node.name}.{name} needs an alias with dots, not an AliasPath"
+                )
+            if found := node.field(choice):
+                try:
+                    arguments[choice] = convert(found, field.annotation)
+                except WrongType:
+                    arguments[choice] = found.value()
     try:
         return model.model_validate(arguments)
     except ValidationError as error:
@@ -59,46 +102,53 @@ def bind_pydantic(model: Any, values: Mapping[str, Any], hidden: Sequence[str]) 
             f"{'.'.join(map(str, fault['loc']))}: {fault['msg']}"
             for fault in error.errors()
         )
-        raise ConfigError(f"{model.__name__}: {'; '.join(faults)}") from None
+        raise ConfigError(f"{node.name}: {'; '.join(faults)}") from None
 
 
-def find_key(
-    field: str, values: Mapping[str, Any], hidden: Sequence[str]
-) -> str | None:
-    wanted = normalize(field)
-    keys = [key for key in (*values, *hidden) if normalize(key) == wanted]
-    if len(keys) > 1:
-        raise ConfigError(f"the field {field} matches several items: {', '.join(keys)}")
-    if keys and keys[0] in hidden:
-        raise hidden_secret(keys[0])
-    return keys[0] if keys else None
+def to_union(node: Node, options: tuple[Any, ...]) -> Any:
+    if not node.is_object() and type(node.value()) in options:
+        return node.value()
+    errors = []
+    for option in options:
+        if option is not NoneType:
+            try:
+                return convert(node, option)
+            except ConfigError as error:
+                errors.append(error)
+    # The error from inside a model says the most.
+    raise min(errors, key=lambda error: isinstance(error, WrongType))
 
 
-def normalize(name: str) -> str:
-    return "".join(filter(str.isalnum, name)).lower()
+def to_collection(node: Node, origin: Any, arguments: tuple[Any, ...]) -> Any:
+    elements = node.elements()
+    kinds = (arguments[:1] or (Any,)) * len(elements)
+    if origin is tuple and arguments and ... not in arguments:
+        kinds = arguments
+    if len(kinds) != len(elements):
+        raise WrongType(node, arguments)
+    values = list(map(convert, elements, kinds))
+    return values if origin is Sequence else origin(values)
 
 
-def convert(value: Any, expected: Any, name: str) -> Any:
-    """Checks a JSON value against a type hint."""
-    origin = get_origin(expected) or expected
-    arguments = get_args(expected)
-    if expected in (Any, object, type(value)) or (
-        origin is Literal and value in arguments
-    ):
-        return value
-    if expected is float and type(value) is int:
-        return float(value)
-    if origin in (Union, UnionType):
-        for option in arguments:
-            with suppress(ConfigError):
-                return convert(value, option, name)
-    elif origin in (list, Sequence) and isinstance(value, list) and arguments:
-        return [convert(item, arguments[0], name) for item in value]
-    elif origin in (dict, Mapping) and isinstance(value, dict) and arguments:
-        return {key: convert(item, arguments[1], name) for key, item in value.items()}
-    elif dataclasses.is_dataclass(expected) and isinstance(value, dict):
-        return bind(expected, value)
-    elif isinstance(origin, type) and issubclass(origin, Enum):
-        with suppress(ValueError):
-            return origin(value)
-    raise ConfigError(f"{name} must be {expected}, but the item is {type(value)}")
+def to_scalar(node: Node, expected: Any) -> Any:
+    value = node.value()
+    with suppress(ValueError, OverflowError):
+        if expected in (int, float, bool) and isinstance(value, str):
+            value = json.loads(value)
+        if expected is type(value):
+            return value
+        if get_origin(expected) is Literal and value in get_args(expected):
+            return value
+        if expected is timedelta and isinstance(value, str):
+            return to_duration(value)
+        is_enum = isinstance(expected, type(Enum))
+        if is_enum or (expected, type(value)) in ((float, int), (Path, str)):
+            return expected(value)
+    raise WrongType(node, expected)
+
+
+def to_duration(text: str) -> timedelta:
+    if not re.fullmatch(f"({DURATION_PART})+", text):
+        raise ValueError("not a duration")
+    parts = re.findall(DURATION_PART, text)
+    return timedelta(seconds=sum(float(n) * UNIT_SECONDS[unit] for n, unit in parts))

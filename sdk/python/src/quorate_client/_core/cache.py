@@ -3,30 +3,26 @@
 import json
 import os
 import tempfile
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 from .diagnostics import log
-
-
-@dataclass(frozen=True)
-class Release:
-    """`secrets` names all secret items. `values` has only those that were revealed."""
-
-    version: int
-    values: dict[str, Any]
-    secrets: list[str]
-
-    @property
-    def hidden(self) -> list[str]:
-        return [key for key in self.secrets if key not in self.values]
+from .options import Options
+from .release import Release
 
 
 class Cache:
-    def __init__(self, path: str | os.PathLike[str], source: str) -> None:
+    def __init__(
+        self, path: str | os.PathLike[str], options: Options, config: str
+    ) -> None:
+        # In an outage, nobody could say which namespace the token has.
+        if options.token and options.base == "/v1":
+            raise ValueError(
+                "with a token, a cache needs the namespace: "
+                "set the option or QUORATE_NAMESPACE"
+            )
+        urls = ",".join(sorted(endpoint.url for endpoint in options.endpoints))
         self._path = Path(path).absolute()
-        self._source = source
+        self._source = f"{urls} {options.base}/{config}"
 
     def load(self) -> Release | None:
         try:
@@ -36,8 +32,9 @@ class Cache:
                     "version": int(version),
                     "values": dict(values),
                     "secrets": list(secrets),
+                    "revision": int(revision),
                 }:
-                    return Release(version, values, [str(key) for key in secrets])
+                    return Release(version, values, set(map(str, secrets)), revision)
             raise ValueError(f"it is not a release of {self._source}")
         except FileNotFoundError:
             return None
@@ -55,7 +52,8 @@ class Cache:
             "source": self._source,
             "version": release.version,
             "values": values,
-            "secrets": release.secrets,
+            "secrets": sorted(release.secrets),
+            "revision": release.revision,
         }
         try:
             self._replace(json.dumps(document))

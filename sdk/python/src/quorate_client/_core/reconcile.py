@@ -42,6 +42,8 @@ class Reconciler:
         self._context = session.context
         self._takes: dict[Event, str] = {}
         self._due = clock() + INTERVAL_SECONDS
+        self._has_taken = False
+        self._is_triggered = False
         self._task: Task | None = None
 
     def on_event(self, event: str, data: dict[str, Any]) -> None:
@@ -61,6 +63,7 @@ class Reconciler:
         """Marks a take as in flight: an unknown delivery may be its result."""
         done = Event(self._context.runtime)
         self._takes[done] = queue
+        self._has_taken = True
         try:
             yield
         except BaseException:
@@ -71,11 +74,17 @@ class Reconciler:
             done.set()
 
     def run_soon(self) -> None:
+        self._is_triggered = True
         self._due = min(self._due, clock() + SOON_SECONDS)
 
     def start_if_due(self) -> None:
         if clock() >= self._due and (not self._task or self._task.done.is_set):
             self._due = clock() + INTERVAL_SECONDS
+            uses = self._session.uses.values()
+            has_claims = any(use.token or use.awaits_grant() for use in uses)
+            if not (has_claims or self._has_taken or self._is_triggered):
+                return
+            self._is_triggered = False
             self._task = self._context.runtime.spawn(
                 self._context.retry(self._session.path, self.run)
             )

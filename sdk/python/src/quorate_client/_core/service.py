@@ -32,6 +32,10 @@ class Service(ABC):
         """Runs after the last step. A drain waits for it."""
         return
 
+    async def report_failure(self, error: BaseException) -> None:
+        """Runs before a close that an exception of the program causes."""
+        return
+
     def abandon(self) -> None:
         """Gives up the handlers that outlast a drain."""
         return

@@ -9,7 +9,7 @@ import java.util.Map;
  * @param secrets whether to read secrets. Default: false
  * @param cache a file for the last accepted release, without its secrets. It serves if no member
  *     responds within 3 s of the start, or if the program refuses the live release. Processes can
- *     share it. Default: null
+ *     share it. With a token, the client needs an explicit namespace. Default: null
  * @param clientLabels labels by which rollouts select this client. Default: none
  */
 public record ConfigOptions(boolean secrets, Path cache, Map<String, String> clientLabels) {

@@ -32,27 +32,31 @@ public record Rollout(List<Step> steps, OnFailure onFailure) {
    * @param selector labels that a client must have, or null
    * @param minAcks how many clients must have applied the release; null for nine in ten
    * @param maxFailures how many clients may fail
-   * @param bake the time until the next step, or null
+   * @param maxFailurePercent replaces {@code maxFailures} unless it is null
+   * @param bake how long those clients must live before the next step; null for 30 s
+   * @param timeout the time beyond the bake after which the step fails; null for 10 minutes
    */
   public record Step(
       Integer percent,
       Map<String, String> selector,
       Integer minAcks,
       int maxFailures,
-      Duration bake) {
+      Integer maxFailurePercent,
+      Duration bake,
+      Duration timeout) {
     /** Returns a step for a share of the clients. */
     public static Step ofPercent(int percent) {
-      return new Step(percent, null, null, 0, null);
+      return new Step(percent, null, null, 0, null, null, null);
     }
 
     /** Returns a step for the clients that have all these labels. */
     public static Step ofLabels(Map<String, String> selector) {
-      return new Step(null, selector, null, 0, null);
+      return new Step(null, selector, null, 0, null, null, null);
     }
 
     /** Returns a copy that waits so long before the next step. */
     public Step withBake(Duration bake) {
-      return new Step(percent, selector, minAcks, maxFailures, bake);
+      return new Step(percent, selector, minAcks, maxFailures, maxFailurePercent, bake, timeout);
     }
   }
 }

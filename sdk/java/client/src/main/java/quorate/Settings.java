@@ -8,6 +8,15 @@ public interface Settings<T> extends AutoCloseable {
   /** Returns the version of that release. */
   long version();
 
+  /** Returns whether a newer release may exist: no member with a quorum is connected. */
+  boolean isStale();
+
+  /**
+   * Reports the release as failed, and waits up to 3 s for a member. Call it before a close that an
+   * exception causes: a rollout takes a plain close for a deployment.
+   */
+  void reportFailure(Throwable error);
+
   /** Stops following releases. The values stay. */
   @Override
   void close();

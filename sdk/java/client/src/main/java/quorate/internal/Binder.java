@@ -5,18 +5,23 @@ import java.lang.reflect.Constructor;
 import java.lang.reflect.ParameterizedType;
 import java.lang.reflect.RecordComponent;
 import java.lang.reflect.Type;
+import java.math.BigDecimal;
+import java.net.URI;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.time.format.DateTimeParseException;
-import java.util.Collection;
 import java.util.Collections;
 import java.util.LinkedHashMap;
+import java.util.LinkedHashSet;
 import java.util.List;
-import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
+import java.util.function.Function;
+import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
 import quorate.ConfigException;
 
 /**
@@ -24,39 +29,38 @@ import quorate.ConfigException;
  * errors show no values, which may be secret.
  */
 final class Binder {
-  private static final Pattern PUNCTUATION = Pattern.compile("[^\\p{L}\\p{N}]");
+  private static final Pattern DURATION_PART = Pattern.compile("(\\d+(?:\\.\\d+)?)(ms|s|m|h)");
+  private static final Map<String, Double> UNIT_NANOS =
+      Map.of("ms", 1e6, "s", 1e9, "m", 60e9, "h", 3600e9);
+
+  /** These read a JSON value, and also its text. Null means that it does not fit. */
+  private static final Map<Class<?>, Function<String, ?>> LITERAL_PARSERS =
+      Map.of(
+          Boolean.class, Map.of("true", true, "false", false)::get,
+          Byte.class, Byte::valueOf,
+          Short.class, Short::valueOf,
+          Integer.class, Integer::valueOf,
+          Long.class, Long::valueOf,
+          Float.class, text -> new BigDecimal(text).floatValue(),
+          Double.class, text -> new BigDecimal(text).doubleValue(),
+          BigDecimal.class, BigDecimal::new);
+
+  private static final Map<Class<?>, Function<String, ?>> TEXT_PARSERS =
+      Map.of(Duration.class, Binder::toDuration, URI.class, URI::create, Path.class, Path::of);
 
   private Binder() {}
 
   static <T> T bind(Release release, Class<T> model) {
-    return toRecord(release.values(), release.hiddenSecrets(), model, model.getSimpleName());
+    return toRecord(ConfigNode.root(model.getSimpleName(), release), model);
   }
 
-  private static <T> T toRecord(Map<?, ?> items, Set<String> hidden, Class<T> model, String path) {
+  private static <T> T toRecord(ConfigNode node, Class<T> model) {
     RecordComponent[] components = model.getRecordComponents();
     Class<?>[] types = new Class<?>[components.length];
     Object[] arguments = new Object[components.length];
     for (int i = 0; i < components.length; i++) {
-      String name = components[i].getName();
-      String field = path + "." + name;
-      List<?> secrets = matches(hidden, name);
-      if (!secrets.isEmpty()) {
-        throw invalid(
-            field,
-            "needs the secret "
-                + secrets.get(0)
-                + ", which only a member gives, with the option secrets");
-      }
-      List<?> keys = matches(items.keySet(), name);
-      if (keys.size() > 1) {
-        throw invalid(field, "matches several items: " + keys);
-      }
       types[i] = components[i].getType();
-      arguments[i] =
-          convert(
-              keys.isEmpty() ? null : items.get(keys.get(0)),
-              components[i].getGenericType(),
-              field);
+      arguments[i] = convert(node.field(components[i].getName()), components[i].getGenericType());
     }
     try {
       Constructor<T> constructor = model.getDeclaredConstructor(types);
@@ -64,45 +68,59 @@ final class Binder {
       return constructor.newInstance(arguments);
     } catch (ReflectiveOperationException e) {
       Throwable cause = Objects.requireNonNullElse(e.getCause(), e);
-      throw new ConfigException(path + " refuses the values: " + cause, cause);
+      throw new ConfigException(node.name() + " refuses the values: " + cause, cause);
     }
   }
 
-  private static Object convert(Object value, Type type, String field) {
+  private static Object convert(ConfigNode node, Type type) {
+    boolean isMissing = !node.isObject() && node.plain() == null;
     if (type instanceof ParameterizedType generic && generic.getRawType() == Optional.class) {
-      return Optional.ofNullable(value)
-          .map(present -> convert(present, generic.getActualTypeArguments()[0], field));
+      return isMissing
+          ? Optional.empty()
+          : Optional.of(convert(node, generic.getActualTypeArguments()[0]));
     }
-    if (value == null) {
-      throw invalid(field, "is missing in the release");
+    if (type == Object.class && !node.entries().isEmpty()) {
+      return node.isObject() ? toMap(node, String.class, Object.class) : node.plain();
+    }
+    if (isMissing) {
+      throw node.invalid("is missing in the release");
     }
     if (type instanceof ParameterizedType generic) {
-      return toCollection(value, generic, field);
+      return toCollection(node, generic);
     }
-    if (type instanceof Class<?> model && model.isRecord() && value instanceof Map<?, ?> items) {
-      return toRecord(items, Set.of(), model, field);
+    if (type instanceof Class<?> model && model.isRecord() && node.isObject()) {
+      return toRecord(node, model);
     }
-    if (type instanceof Class<?> scalar) {
-      return toScalar(value, scalar).orElseThrow(() -> wrongType(field, type));
+    if (type instanceof Class<?> scalar && !node.isObject()) {
+      return toScalar(node.plain(), scalar).orElseThrow(() -> wrongType(node, type));
     }
-    throw wrongType(field, type);
+    throw wrongType(node, type);
   }
 
-  private static Object toCollection(Object value, ParameterizedType type, String field) {
+  private static Object toCollection(ConfigNode node, ParameterizedType type) {
+    Type raw = type.getRawType();
     Type[] parameters = type.getActualTypeArguments();
-    if (type.getRawType() == List.class && value instanceof List<?> list) {
-      return list.stream().map(element -> convert(element, parameters[0], field + "[]")).toList();
+    if (raw == Map.class && node.isObject()) {
+      return toMap(node, parameters[0], parameters[1]);
     }
-    if (type.getRawType() == Map.class && value instanceof Map<?, ?> map) {
-      Map<Object, Object> converted = new LinkedHashMap<>();
-      map.forEach(
-          (key, element) ->
-              converted.put(
-                  convert(key, parameters[0], field),
-                  convert(element, parameters[1], field + "[]")));
-      return Collections.unmodifiableMap(converted);
+    if ((raw == List.class || raw == Set.class)
+        && !node.isObject()
+        && node.plain() instanceof List<?> list) {
+      List<Object> elements =
+          list.stream().map(each -> convert(node.element(each), parameters[0])).toList();
+      return raw == List.class
+          ? elements
+          : Collections.unmodifiableSet(new LinkedHashSet<>(elements));
     }
-    throw wrongType(field, type);
+    throw wrongType(node, type);
+  }
+
+  private static Map<Object, Object> toMap(ConfigNode node, Type keys, Type values) {
+    Map<Object, Object> map = new LinkedHashMap<>();
+    node.members()
+        .forEach(
+            (key, member) -> map.put(convert(node.element(key), keys), convert(member, values)));
+    return Collections.unmodifiableMap(map);
   }
 
   private static Optional<?> toScalar(Object value, Class<?> type) {
@@ -110,41 +128,38 @@ final class Binder {
     if (boxed.isInstance(value)) {
       return Optional.of(value);
     }
-    if (boxed == Integer.class && value instanceof Long number && number == number.intValue()) {
-      return Optional.of(number.intValue());
-    }
-    if (boxed == Double.class && value instanceof Long number) {
-      return Optional.of(number.doubleValue());
-    }
     if (type.isEnum() && value instanceof String text) {
-      return matches(List.of(type.getEnumConstants()), text).stream().findFirst();
+      String wanted = ConfigNode.letters(text);
+      return Stream.of(type.getEnumConstants())
+          .filter(each -> ConfigNode.letters(each.toString()).equals(wanted))
+          .findFirst();
     }
-    if (type == Duration.class && value instanceof String text) {
-      try {
-        return Optional.of(Duration.parse(text));
-      } catch (DateTimeParseException e) {
-        return Optional.empty();
-      }
+    Function<String, ?> parser = LITERAL_PARSERS.get(boxed);
+    if (parser == null && value instanceof String) {
+      parser = TEXT_PARSERS.get(type);
     }
-    return Optional.empty();
+    try {
+      return Optional.ofNullable(parser == null ? null : parser.apply(value.toString()));
+    } catch (IllegalArgumentException | DateTimeParseException e) {
+      return Optional.empty();
+    }
   }
 
-  private static List<?> matches(Collection<?> candidates, String name) {
-    String wanted = normalize(name);
-    return candidates.stream()
-        .filter(candidate -> normalize(candidate.toString()).equals(wanted))
-        .toList();
+  private static Duration toDuration(String text) {
+    Matcher parts = DURATION_PART.matcher(text);
+    if (text.isEmpty() || !parts.replaceAll("").isEmpty()) {
+      return Duration.parse(text);
+    }
+    double nanos =
+        parts
+            .reset()
+            .results()
+            .mapToDouble(part -> Double.parseDouble(part.group(1)) * UNIT_NANOS.get(part.group(2)))
+            .sum();
+    return Duration.ofNanos(Math.round(nanos));
   }
 
-  private static String normalize(String name) {
-    return PUNCTUATION.matcher(name).replaceAll("").toLowerCase(Locale.ROOT);
-  }
-
-  private static ConfigException wrongType(String field, Type type) {
-    return invalid(field, "cannot be read as " + type.getTypeName());
-  }
-
-  private static ConfigException invalid(String field, String reason) {
-    return new ConfigException(field + " " + reason, null);
+  private static ConfigException wrongType(ConfigNode node, Type type) {
+    return node.invalid("cannot be read as " + type.getTypeName());
   }
 }

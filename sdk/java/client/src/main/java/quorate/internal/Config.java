@@ -17,13 +17,13 @@ record Config(String path) {
     return new Config("configs/" + Resource.encode(parts[0]) + "/" + Resource.encode(parts[1]));
   }
 
-  Request read(ConfigOptions options, String client) {
+  Request read(String suffix, ConfigOptions options, String client) {
     String labels =
         options.clientLabels().entrySet().stream()
             .map(label -> label.getKey() + ":" + label.getValue())
             .collect(Collectors.joining(","));
     Request request =
-        new Request("GET", path).query("client", client).query("client_labels", labels);
+        new Request("GET", path + suffix).query("client", client).query("client_labels", labels);
     // Only the full view says which of the values are secret.
     return options.secrets() ? request.query("secrets", "reveal").query("view", "full") : request;
   }
@@ -49,7 +49,10 @@ record Config(String path) {
         .put("percent", step.percent())
         .put("selector", step.selector())
         .put("min_acks", step.minAcks())
-        .put("max_failures", step.maxFailures())
+        .put(
+            "max_failures",
+            step.maxFailurePercent() == null ? step.maxFailures() : step.maxFailurePercent() + "%")
+        .put("timeout", Clock.format(step.timeout()))
         .put("bake", Clock.format(step.bake()))
         .toMap();
   }

@@ -14,10 +14,20 @@ import org.slf4j.LoggerFactory;
 /**
  * A file with the last accepted release, without its secrets. Its faults are only logged.
  *
- * @param source identifies the namespace and the configuration
+ * @param source identifies the cluster, the namespace and the configuration
  */
 record ConfigCache(Path file, String source) {
   private static final Logger LOG = LoggerFactory.getLogger(ConfigCache.class);
+
+  static ConfigCache of(Path file, Transport transport, Config configuration) {
+    Endpoints endpoints = transport.endpoints;
+    // In an outage, nobody could say which namespace the token has.
+    Arguments.require(
+        endpoints.hasNamespace() || !transport.credentials.isToken(),
+        "with a token, a cache needs the namespace: set the option or QUORATE_NAMESPACE");
+    return new ConfigCache(
+        file, endpoints.sorted() + " " + endpoints.resolve(configuration.path()));
+  }
 
   Optional<Release> read() {
     try {
@@ -41,6 +51,7 @@ record ConfigCache(Path file, String source) {
         new Json()
             .put("source", source)
             .put("version", release.version())
+            .put("revision", release.revision())
             .put("values", values)
             .put("secrets", release.secrets());
     try {

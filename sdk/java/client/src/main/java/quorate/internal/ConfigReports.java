@@ -2,32 +2,35 @@ package quorate.internal;
 
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Consumer;
 import quorate.ProblemException;
 
-/** Tells the cluster what became of the newest release, once in each session. */
+/**
+ * Tells the cluster what became of the newest release, once in each session.
+ *
+ * <p>Another session can have the client's name. If that is this service before a restart, it ends
+ * within a TTL. So only a conflict that outlasts two TTLs makes the client take {@code name-2}.
+ */
 final class ConfigReports implements Runnable {
-  private record Report(long version, String status, String error) {}
+  /** The error is null after a success. A member's response completes {@code settled}. */
+  private record Report(long version, String error, CompletableFuture<Void> settled) {
+    Report(long version, String error) {
+      this(version, error, new CompletableFuture<>());
+    }
+  }
 
-  private static final long OWN_NAME_RETRY_MS = 1000;
+  private static final long NAME_RETRY_MS = 1000;
 
   private final Core core;
   private final Config configuration;
   private final Map<String, String> labels;
   private final Signal stop;
-  private volatile Report newest;
+  private final AtomicReference<Report> newest = new AtomicReference<>();
   private volatile CompletableFuture<Void> changed = new CompletableFuture<>();
   private volatile String name;
   private Session session;
   private Runnable removeListener = () -> {};
-
-  /** Reports as {@code name-2} while the name is taken. Only its end removes that entry. */
-  private Session standIn;
-
-  private int standInNumber;
-
-  /** Until then, the name may still belong to this program's previous session. */
-  private long ownNameRetryEnd;
 
   ConfigReports(Core core, Config configuration, Map<String, String> labels, Signal stop) {
     this.core = core;
@@ -43,12 +46,12 @@ final class ConfigReports implements Runnable {
   }
 
   void applied(long version) {
-    newest = new Report(version, "applied", null);
+    newest.set(new Report(version, null));
     changed.complete(null);
   }
 
   void failed(long version, String error) {
-    newest = new Report(version, "failed", "%.1000s".formatted(error));
+    newest.set(new Report(version, "%.1000s".formatted(error)));
     changed.complete(null);
   }
 
@@ -58,14 +61,11 @@ final class ConfigReports implements Runnable {
     leave();
   }
 
-  /** Tries briefly to send the newest report, in place of {@link #run}. */
+  /** Waits briefly until a member has responded to the newest report. */
   void flush() {
-    try {
-      send(Call.within(Call.BRIEF_MS, stop));
-    } catch (RuntimeException e) {
-      reporter().accept(e);
-    } finally {
-      leave();
+    Report report = newest.get();
+    if (report != null && !stop.isFired()) {
+      Call.awaitCleanup(report.settled, Clock.now() + Call.BRIEF_MS);
     }
   }
 
@@ -75,75 +75,67 @@ final class ConfigReports implements Runnable {
     try {
       send(call);
     } catch (ProblemException e) {
+      newest.get().settled.complete(null);
       if (e.status() != 403 || e.code().isEmpty()) {
         throw e;
       }
       // A client may have the right to read only. It tries again with the next release.
       reporter().accept(e);
     }
-    boolean wantsOwnName = standIn != null && Clock.now() < ownNameRetryEnd;
-    call.await(changed, wantsOwnName ? Clock.now() + OWN_NAME_RETRY_MS : Clock.NEVER);
+    call.await(changed, Clock.NEVER);
   }
 
   private void send(Call call) {
-    if (newest == null) {
+    if (newest.get() == null) {
       return;
     }
     if (session == null || !session.isAlive()) {
       session = core.sessions.use(this, call);
-      removeListener = session.ended.listen(() -> changed.complete(null));
-      ownNameRetryEnd = Clock.after(core.options.ttl()) + OWN_NAME_RETRY_MS;
+      removeListener = session.ended.listen(this::onSessionEnd);
     }
-    boolean triesOwnName = standIn == null || Clock.now() < ownNameRetryEnd;
-    if (triesOwnName && trySend(session, core.options.name(), call)) {
-      endStandIn();
-    } else {
-      sendAsStandIn(call);
+    long limit = Clock.after(core.options.ttl().multipliedBy(2));
+    String candidate = name;
+    int number = 1;
+    while (!trySend(candidate, call)) {
+      if (Clock.now() < limit) {
+        call.sleep(NAME_RETRY_MS);
+      } else {
+        number++;
+        candidate = core.options.name() + "-" + number;
+      }
     }
+    name = candidate;
   }
 
-  private void sendAsStandIn(Call call) {
-    if (standIn == null || !standIn.isAlive()) {
-      standIn = core.sessions.openPrivate(call);
-      standIn.ended.listen(() -> changed.complete(null));
-      standInNumber = 2;
-    }
-    while (!trySend(standIn, core.options.name() + "-" + standInNumber, call)) {
-      standInNumber++;
-    }
-  }
-
-  private void endStandIn() {
-    if (standIn != null) {
-      standIn.end("the stand-in name is not needed");
-      standIn = null;
-    }
+  private void onSessionEnd() {
+    newest.updateAndGet(report -> new Report(report.version, report.error));
+    changed.complete(null);
   }
 
   /** Returns false if another session has this name. */
-  private boolean trySend(Session owner, String client, Call call) {
-    Report report = newest;
+  private boolean trySend(String client, Call call) {
+    Report report = newest.get();
     Json body =
         new Json()
-            .put("session", owner.id)
+            .put("session", session.id)
             .put("labels", labels)
             .put("version", report.version)
-            .put("status", report.status)
+            .put("status", report.error == null ? "applied" : "failed")
             .put("error", report.error);
     try {
-      owner.send(configuration.report(client, body), call);
-      name = client;
+      session.send(configuration.report(client, body), call);
       return true;
     } catch (ProblemException e) {
       if (!e.code().equals("client-conflict")) {
         throw e;
       }
       return false;
+    } finally {
+      report.settled.complete(null);
     }
   }
 
   private void leave() {
-    endStandIn();
     removeListener.run();
     if (session != null) {
       session.leave(this);

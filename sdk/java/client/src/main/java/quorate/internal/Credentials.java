@@ -16,6 +16,21 @@ final class Credentials {
     String fetch(Transport transport, Call call);
   }
 
+  private record Login(String user, String password) implements Source {
+    @Override
+    public String fetch(Transport transport, Call call) {
+      return transport.send(request(), call).document().text("token");
+    }
+
+    Request request() {
+      return new Request("POST", LOGIN_PATH)
+          .kind(Request.Kind.URGENT)
+          .body(Map.of("name", user, "password", password));
+    }
+  }
+
+  private static final Source NONE = (transport, call) -> null;
+
   private final Source source;
   private final ReentrantLock fetching = new ReentrantLock();
   private volatile String token;
@@ -38,18 +53,26 @@ final class Credentials {
     Arguments.require(
         token == null || !token.isBlank(),
         "QUORATE_TOKEN is empty: set it to an access token, or unset it");
-    return (transport, call) -> token;
+    return token == null ? NONE : (transport, call) -> token;
   }
 
   static Source login(String user, String password) {
-    Map<String, String> body = Map.of("name", user, "password", password);
-    return (transport, call) -> {
-      Request request = new Request("POST", LOGIN_PATH).kind(Request.Kind.URGENT).body(body);
-      return transport.send(request, call).document().text("token");
-    };
+    return new Login(user, Objects.requireNonNull(password));
   }
 
-  String token(Transport transport, Call call) {
+  boolean isToken() {
+    return source != NONE && !(source instanceof Login);
+  }
+
+  String token(Transport transport, Request request, Call call, long timeoutMs)
+      throws Transport.AttemptException {
+    if (request.logsInLocally && source instanceof Login login) {
+      // Such a token only reads, and only at this member. So no other request gets it.
+      Request local = login.request().header("Grpc-Metadata-Quorate-Local-Login", "true");
+      Exchange response = transport.attemptOnce(local, call, timeoutMs);
+      request.endpoint = response.endpoint;
+      return response.document().text("token");
+    }
     if (isStale) {
       fetch(transport, call);
     }

@@ -1,5 +1,6 @@
 package quorate.internal;
 
+import java.io.IOException;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.function.Consumer;
@@ -9,11 +10,16 @@ import org.slf4j.LoggerFactory;
 import quorate.ConfigException;
 import quorate.ConfigOptions;
 import quorate.Handler;
-import quorate.QuorateException;
+import quorate.ProblemException;
 import quorate.Settings;
 import quorate.UnavailableException;
 
-/** Follows a configuration: it binds, applies, caches and reports each release. */
+/**
+ * Follows a configuration: it binds, applies, caches and reports each release.
+ *
+ * <p>Each connection begins with a snapshot instead of a cursor. So a client that was away never
+ * gets a release that has been rolled back meanwhile.
+ */
 final class DefaultSettings<T> implements Settings<T> {
   private record Bound<T>(Release release, T values) {}
 
@@ -27,8 +33,13 @@ final class DefaultSettings<T> implements Settings<T> {
   private final Optional<ConfigCache> cache;
   private final Signal stop;
   private final ConfigReports reports;
+  private final Consumer<Throwable> reporter;
+  private final Backoff backoff = new Backoff(EventStream.BACKOFF_MAX_MS);
   private volatile Bound<T> current;
-  private String etag;
+  private volatile boolean isStale = true;
+
+  /** The newest copy, also if the program has refused it. */
+  private Release newest = Release.NONE;
 
   DefaultSettings(
       Core core,
@@ -41,14 +52,17 @@ final class DefaultSettings<T> implements Settings<T> {
     this.binder = binder;
     this.apply = Objects.requireNonNull(apply);
     this.options = options;
-    String source = core.transport.endpoints.resolve(configuration.path());
-    cache = Optional.ofNullable(options.cache()).map(file -> new ConfigCache(file, source));
+    reporter = core.background.reporter("Following " + configuration.path());
+    cache =
+        Optional.ofNullable(options.cache())
+            .map(file -> ConfigCache.of(file, core.transport, configuration));
     stop = core.newIntake();
     reports = new ConfigReports(core, configuration, options.clientLabels(), stop);
   }
 
   /** Applies the first release, and then follows in the background. */
   Settings<T> start() {
+    core.background.execute(reports);
     try {
       load();
     } catch (RuntimeException e) {
@@ -57,9 +71,7 @@ final class DefaultSettings<T> implements Settings<T> {
       close();
       throw e;
     }
-    core.background.execute(reports);
-    Consumer<Throwable> reporter = core.background.reporter("Following " + configuration.path());
-    core.background.execute(() -> core.background.repeat(stop, reporter, this::poll));
+    core.background.execute(() -> core.background.repeat(stop, reporter, this::follow));
     return this;
   }
 
@@ -74,76 +86,176 @@ final class DefaultSettings<T> implements Settings<T> {
   }
 
   @Override
+  public boolean isStale() {
+    return isStale;
+  }
+
+  @Override
+  public void reportFailure(Throwable error) {
+    reports.failed(version(), error.toString());
+    reports.flush();
+  }
+
+  @Override
   public void close() {
     stop.fire();
   }
 
+  /** Applies the current release, or else the cached one, or else a member's stale one. */
   private void load() {
     Call call = core.call(stop);
-    Optional<Release> cached = cache.flatMap(ConfigCache::read);
-    if (cached.isEmpty()) {
-      fetch(request(), call);
-      return;
-    }
+    Call brief = Call.within(Math.min(Call.BRIEF_MS, call.remainingMs() / 2), stop);
     try {
-      fetch(request(), Call.within(Math.min(Call.BRIEF_MS, call.remainingMs()), stop));
+      fetch(request("").query("consistency", "linearizable"), brief);
     } catch (UnavailableException | ConfigException liveFailure) {
+      ConfigException cacheFailure = null;
       try {
-        use(cached.get());
-        LOG.warn("{} starts from its cache: {}", configuration.path(), liveFailure.getMessage());
-      } catch (ConfigException cacheFailure) {
-        if (liveFailure instanceof ConfigException) {
-          throw liveFailure;
-        }
-        loadDespite(cacheFailure, call);
+        cache.flatMap(ConfigCache::read).ifPresent(this::use);
+      } catch (ConfigException e) {
+        cacheFailure = e;
+      }
+      if (current != null) {
+        onCachedStart(liveFailure);
+      } else if (liveFailure instanceof ConfigException) {
+        throw liveFailure;
+      } else {
+        loadFromAnyMember(cacheFailure, call);
       }
     }
   }
 
-  /** Gives the members their whole timeout, since a useless cache must not stop a start. */
-  private void loadDespite(ConfigException cacheFailure, Call call) {
+  private void onCachedStart(RuntimeException reason) {
+    LOG.warn("{} starts from its cache: {}", configuration.path(), reason.getMessage());
+    // The report of a refused release stays.
+    if (reason instanceof UnavailableException) {
+      newest = current.release;
+      reports.applied(version());
+    }
+  }
+
+  private void loadFromAnyMember(ConfigException cacheFailure, Call call) {
+    Request request = request("");
+    request.logsInLocally = true;
     try {
-      fetch(request(), call);
+      fetch(request, call);
     } catch (UnavailableException e) {
+      if (cacheFailure == null) {
+        throw e;
+      }
       throw new ConfigException(
           "no member responds, and the cache does not help: " + cacheFailure.getMessage(), e);
     }
   }
 
-  private void poll() {
-    Call call = core.poll(stop);
-    fetch(request().longPoll(call), call);
-  }
-
-  private Request request() {
-    return configuration.read(options, reports.name()).header("If-None-Match", etag);
+  private Request request(String suffix) {
+    return configuration.read(suffix, options, reports.name());
   }
 
   private void fetch(Request request, Call call) {
     Exchange response = core.transport.send(request, call);
     call.check();
-    if (response.status() == 304) {
+    offer(
+        Release.of(response.document().put("stale", response.header("Quorate-Stale").isPresent())));
+  }
+
+  private void follow() {
+    Call call = Call.until(stop);
+    long retryAfterMs = 0;
+    try {
+      readStream(call);
+    } catch (Transport.AttemptException e) {
+      retryAfterMs = e.retryAfterMs;
+    } finally {
+      isStale = true;
+    }
+    call.sleep(Math.max(retryAfterMs, backoff.nextMs()));
+    core.transport.reconnects.await(call, () -> false);
+  }
+
+  /** Reads one connection, until the client changes its name. */
+  private void readStream(Call call) throws Transport.AttemptException {
+    String name = reports.name();
+    Request request =
+        request("/events").header("Accept", Exchange.STREAM_TYPE).kind(Request.Kind.WAITING);
+    Exchange stream = core.transport.attempt(request, call, EventStream.SILENCE_MAX_MS);
+    try {
+      Release release = Release.NONE;
+      String line;
+      while ((line = stream.readLine()) != null && name.equals(reports.name())) {
+        call.check();
+        Json event = Json.parse(line);
+        Json data = event.object("data");
+        switch (event.text("event")) {
+          case "snapshot", "reset" -> release = receive(Release.of(data));
+          case "part" -> release = release.updated(data);
+          case "release" -> release = receive(release.updated(data));
+          case "goaway" -> core.transport.onGoaway(stream);
+          case "problem" ->
+              throw new ProblemException(
+                  (int) data.number("status"), data.text("code"), data.text("detail"));
+          default -> {}
+        }
+      }
+    } catch (IOException e) {
+      call.check();
+      throw core.transport.connectionFailure(stream, e);
+    } finally {
+      stream.close();
+    }
+  }
+
+  /** Offers a release of the stream, and returns it. A refusal does not end the stream. */
+  private Release receive(Release release) {
+    if (!release.isStale()) {
+      backoff.reset();
+    }
+    try {
+      offer(release);
+    } catch (ConfigException e) {
+      reporter.accept(e);
+    }
+    return release;
+  }
+
+  /** Passes a release to the program, if it is news. */
+  private void offer(Release release) {
+    if (release.isStale() && release.revision() <= newest.revision()) {
       return;
     }
-    Release release = Release.of(response.document());
-    etag =
-        response
-            .header("ETag")
-            .orElseThrow(() -> new QuorateException("a proxy has removed the ETag", null));
+    boolean isKnown =
+        release.version() == newest.version() && release.values().equals(newest.values());
+    newest = release;
+    try {
+      // Without a version, the configuration has no release. The program keeps its values.
+      if (!isKnown && release.version() != 0) {
+        accept(release);
+      }
+    } finally {
+      isStale = release.isStale();
+    }
+  }
+
+  private void accept(Release release) {
+    if (release.isStale()) {
+      LOG.warn("{} has no quorum: the release may be stale", configuration.path());
+    } else {
+      // If this release kills the process, the rollout must know whom it has lost.
+      reports.flush();
+    }
     try {
       use(release);
     } catch (ConfigException e) {
       reports.failed(release.version(), e.getMessage());
       throw e;
     }
-    cache.ifPresent(file -> file.write(release));
     reports.applied(release.version());
+    // Another process may have stored a newer release than a stale one.
+    if (!release.isStale()) {
+      cache.ifPresent(file -> file.write(release));
+    }
   }
 
   private void use(Release release) {
-    if (current != null && current.release.equals(release)) {
-      return;
-    }
     T values = binder.apply(release);
     try {
       apply.handle(values);

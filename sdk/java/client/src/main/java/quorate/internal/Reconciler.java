@@ -23,6 +23,8 @@ final class Reconciler {
   private final Session session;
   private final Map<CompletableFuture<Void>, Resource> takes = new ConcurrentHashMap<>();
   private final AtomicLong due = new AtomicLong(Clock.now() + INTERVAL_MS);
+  private volatile boolean hasTaken;
+  private volatile boolean isTriggered;
   private CompletableFuture<Void> running = CompletableFuture.completedFuture(null);
 
   Reconciler(Core core, Session session) {
@@ -33,12 +35,14 @@ final class Reconciler {
   /** Notes a take in flight. The worker completes the future when its delivery is known. */
   CompletableFuture<Void> beginTake(Resource queue) {
     CompletableFuture<Void> take = new CompletableFuture<>();
+    hasTaken = true;
     takes.put(take, queue);
     take.thenRun(() -> takes.remove(take));
     return take;
   }
 
   void runSoon() {
+    isTriggered = true;
     due.accumulateAndGet(Clock.now() + SOON_MS, Math::min);
   }
 
@@ -46,7 +50,10 @@ final class Reconciler {
   void runIfDue() {
     if (running.isDone() && Clock.now() >= due.get()) {
       due.set(Clock.now() + INTERVAL_MS);
-      running = start();
+      if (isTriggered || hasTaken || !session.claims().isEmpty()) {
+        isTriggered = false;
+        running = start();
+      }
     }
   }
 

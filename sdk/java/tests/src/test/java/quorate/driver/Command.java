@@ -4,6 +4,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import com.google.gson.Gson;
 import com.google.gson.GsonBuilder;
+import com.google.gson.JsonSerializer;
 import com.google.gson.ToNumberPolicy;
 import java.time.Duration;
 import java.util.Base64;
@@ -15,9 +16,15 @@ import quorate.ProblemException;
 
 /** A line of the driver's input, and the events that respond to it. */
 record Command(Map<String, Object> fields) {
+  private static final JsonSerializer<Optional<?>> CONTENT =
+      (optional, type, json) -> json.serialize(optional.orElse(null));
+  private static final JsonSerializer<Duration> MILLIS =
+      (duration, type, json) -> json.serialize(duration.toMillis());
   private static final Gson GSON =
       new GsonBuilder()
           .serializeNulls()
+          .registerTypeAdapter(Optional.class, CONTENT)
+          .registerTypeAdapter(Duration.class, MILLIS)
           .setObjectToNumberStrategy(ToNumberPolicy.LONG_OR_DOUBLE)
           .create();
 

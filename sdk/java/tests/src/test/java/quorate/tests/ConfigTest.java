@@ -4,11 +4,14 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.math.BigDecimal;
+import java.net.URI;
 import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
 import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
 import quorate.ConfigException;
@@ -45,13 +48,24 @@ class ConfigTest extends MemberFixture {
   }
 
   @Test
+  void commonTypesOfTheJdkAreRead() {
+    record Types(float ratio, Set<String> tags, BigDecimal price, URI home) {}
+    client.publish(
+        "shop/prod",
+        Map.of("ratio", 0.5, "tags", List.of("a"), "price", "1.10", "home", "http://a/"));
+    assertEquals(
+        new Types(0.5f, Set.of("a"), new BigDecimal("1.10"), URI.create("http://a/")),
+        client.config("shop/prod", Types.class).values());
+  }
+
+  @Test
   void noValueIsGuessed() {
     List<Map<String, ?>> pools =
         List.of(
             Map.of(),
             Map.of("pool.size", 1.5),
             Map.of("pool.size", 1L << 32),
-            Map.of("pool.size", "40"),
+            Map.of("pool.size", "forty"),
             Map.of("pool.size", 1, "pool-size", 2));
     for (Map<String, ?> pool : pools) {
       client.publish("shop/prod", Map.of("pools", List.of(pool)));
@@ -68,7 +82,10 @@ class ConfigTest extends MemberFixture {
         client.config(
             "shop/prod", Pool.class, pool -> {}, ConfigOptions.DEFAULT.withClientLabels(canary));
     var rollout =
-        Rollout.of(Rollout.Step.ofLabels(canary).withBake(LONG), Rollout.Step.ofPercent(100));
+        Rollout.of(
+            Rollout.Step.ofLabels(canary).withBake(LONG),
+            new Rollout.Step(100, null, null, 0, 5, null, LONG));
+    eventually(() -> read("configs/shop/prod/clients", "counts").toString().contains("applied"));
     client.publish("shop/prod", Collections.singletonMap("pool.size", null), "no pool", rollout);
     eventually(() -> read("configs/shop/prod/rollout", "state").toString().startsWith("rolled"));
     assertEquals(new Pool(40), settings.values());

@@ -1,0 +1,141 @@
+package quorate
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+)
+
+var errHiddenSecret = errors.New("a secret needs the option Secrets, and is never in the cache")
+
+// A node is all that a release has for one field. A dotted key and a nested object mean the same.
+type node []nodeEntry
+
+type nodeEntry struct {
+	item     string
+	path     string          // the rest of a dotted key; empty for the field's own value
+	value    json.RawMessage // nil for a hidden secret
+	isSecret bool
+}
+
+func (r release) root() (n node) {
+	for key, value := range r.Values {
+		n = append(n, nodeEntry{key, key, value, r.Items[key].Secret})
+	}
+	for _, key := range r.Secrets {
+		n = append(n, nodeEntry{item: key, path: key})
+	}
+	return n
+}
+
+// plain returns the value, or nil for an object.
+func (n node) plain() (json.RawMessage, error) {
+	for _, entry := range n {
+		switch {
+		case entry.path != "" || entry.isObject():
+		case entry.value == nil:
+			return nil, fmt.Errorf("%s: %w", entry.item, errHiddenSecret)
+		case len(n) > 1:
+			var items []string
+			for _, other := range n {
+				items = append(items, other.item)
+			}
+			return nil, fmt.Errorf("the items %q all match", items)
+		default:
+			return entry.value, nil
+		}
+	}
+	return nil, nil
+}
+
+// MarshalJSON joins the entries to one value.
+func (n node) MarshalJSON() ([]byte, error) {
+	if value, err := n.plain(); value != nil || err != nil {
+		return value, err
+	}
+	return json.Marshal(n.members())
+}
+
+func (n node) members() map[string]node {
+	members := map[string]node{}
+	for _, entry := range n {
+		for key, child := range entry.children {
+			members[key] = append(members[key], child)
+		}
+	}
+	return members
+}
+
+func (n node) field(name string) (found node) {
+	wanted := normalize(name)
+	for _, entry := range n {
+		found = append(found, entry.find(wanted)...)
+	}
+	// Beside a plain "log", the item "log.level" belongs to another field.
+	isPlain := func(e nodeEntry) bool { return e.path == "" && !e.isObject() && string(e.value) != "null" }
+	if slices.ContainsFunc(found, isPlain) {
+		return slices.DeleteFunc(found, func(e nodeEntry) bool { return e.path != "" })
+	}
+	return found
+}
+
+// redact hides what a decoder says about a secret. The client logs errors, and reports them.
+func (n node) redact(err error) error {
+	if err != nil && slices.ContainsFunc(n, func(e nodeEntry) bool { return e.isSecret }) {
+		return errors.New("invalid value (the details could show a secret)")
+	}
+	return err
+}
+
+func (e nodeEntry) find(wanted string) (found node) {
+	for key, child := range e.children {
+		rest, isPrefix := strings.CutPrefix(wanted, normalize(key))
+		switch {
+		case e.path == "":
+			child.path = key
+			found = append(found, child.find(wanted)...)
+		case rest == "":
+			found = append(found, child)
+		case isPrefix && rest != wanted:
+			found = append(found, child.find(rest)...)
+		}
+	}
+	return found
+}
+
+// children yields the next segment of the key, or else the members of the value.
+func (e nodeEntry) children(yield func(string, nodeEntry) bool) {
+	if e.path != "" {
+		segment, rest, _ := strings.Cut(e.path, ".")
+		e.path = rest
+		yield(segment, e)
+		return
+	}
+	var members map[string]json.RawMessage
+	if json.Unmarshal(e.value, &members) != nil {
+		return
+	}
+	for key, value := range members {
+		if !yield(key, e.part(value)) {
+			return
+		}
+	}
+}
+
+func (e nodeEntry) part(value json.RawMessage) nodeEntry {
+	return nodeEntry{item: e.item, value: value, isSecret: e.isSecret}
+}
+
+func (e nodeEntry) isObject() bool { return len(e.value) > 0 && e.value[0] == '{' }
+
+func normalize(name string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsLetter(r) || unicode.IsDigit(r) {
+			return unicode.ToLower(r)
+		}
+		return -1
+	}, name)
+}

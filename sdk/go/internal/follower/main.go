@@ -1,0 +1,41 @@
+// A service that follows its configuration.
+package main
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	quorate "quorate/sdk/go"
+)
+
+type Shop struct{ PoolSize int }
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	q, err := quorate.New(quorate.WithName(os.Getenv("INSTANCE")))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer q.Close()
+
+	labels := quorate.ClientLabels(map[string]string{"tier": os.Getenv("TIER")})
+	settings, err := quorate.Config[Shop](ctx, q, "shop/prod", nil, labels)
+	if err != nil {
+		log.Fatal(err)
+	}
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(time.Second):
+			jobs := 1000 / settings.Values().PoolSize
+			fmt.Printf("release %d: %d jobs for each worker\n", settings.Version(), jobs)
+		}
+	}
+}

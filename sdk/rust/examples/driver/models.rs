@@ -1,0 +1,42 @@
+//! The types into which the driver reads a configuration.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize, Serializer};
+
+#[derive(Deserialize, Serialize)]
+pub(crate) struct Model {
+    #[serde(rename(serialize = "pool.size"))]
+    pool_size: i64,
+}
+
+/// The model of `sdk/tests/bindings.json`.
+#[derive(Deserialize, Serialize)]
+pub(crate) struct Table {
+    pool_size: Option<i32>,
+    ratio: Option<f64>,
+    debug: Option<bool>,
+    #[serde(default, serialize_with = "milliseconds")]
+    timeout: Option<Duration>,
+    db: Option<Server>,
+    ups: Option<Vec<Server>>,
+    zones: Option<BTreeMap<String, Server>>,
+    ports: Option<Vec<i32>>,
+}
+
+#[derive(Deserialize, Serialize)]
+struct Server {
+    host: String,
+    max_conns: Option<i32>,
+    tls: Option<Tls>,
+}
+
+#[derive(Deserialize, Serialize)]
+struct Tls {
+    ca_file: Option<String>,
+}
+
+fn milliseconds<S: Serializer>(time: &Option<Duration>, serializer: S) -> Result<S::Ok, S::Error> {
+    time.map(|time| time.as_millis()).serialize(serializer)
+}

@@ -1,0 +1,214 @@
+//! Reads a release into the program's type, with serde.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::de::value::{MapAccessDeserializer, SeqDeserializer, StrDeserializer};
+use serde::de::{
+    DeserializeOwned, DeserializeSeed, Error as _, IntoDeserializer, MapAccess, Visitor,
+};
+use serde::{Deserializer, forward_to_deserialize_any};
+use serde_json::{Value, json};
+
+use super::node::{Mismatch, Node, letters};
+use super::release::Release;
+
+type Bound<T> = Result<T, Mismatch>;
+
+/// Stands for the key of a map in errors. The key could be a part of a secret.
+const MAP_ENTRY: &str = "an entry";
+
+pub(super) fn bind<T: DeserializeOwned>(
+    release: &Release,
+    wants_secrets: bool,
+) -> Result<T, String> {
+    let root = Root {
+        release,
+        wants_secrets,
+    };
+    T::deserialize(root).map_err(|error| Node::root(release).redact(error))
+}
+
+/// The whole release. As a map, it keeps its dotted keys.
+struct Root<'de> {
+    release: &'de Release,
+    wants_secrets: bool,
+}
+
+impl<'de> Deserializer<'de> for Root<'de> {
+    type Error = Mismatch;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Bound<V::Value> {
+        if self.wants_secrets && !self.release.secrets.is_empty() {
+            return Err(Mismatch::hidden(&self.release.secrets.join(", ")));
+        }
+        let keys = self.release.values.keys();
+        let items = keys.map(|key| (key.as_str(), Node::item(self.release, key)));
+        visitor.visit_map(Members::new(items.collect(), None))
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Bound<V::Value> {
+        Node::root(self.release).deserialize_struct(name, fields, visitor)
+    }
+
+    forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf option unit
+        unit_struct newtype_struct seq tuple tuple_struct map enum identifier ignored_any
+    }
+}
+
+/// Defines methods that also accept a number or a boolean as text.
+macro_rules! also_from_text {
+    ($($method:ident)*) => {$(
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Bound<V::Value> {
+            let text = self.single()?.and_then(Value::as_str);
+            match text.and_then(|text| text.parse::<Value>().ok()) {
+                Some(value) => value.$method(visitor).map_err(Mismatch::custom),
+                None => self.deserialize_any(visitor),
+            }
+        }
+    )*};
+}
+
+impl<'de> Deserializer<'de> for Node<'de> {
+    type Error = Mismatch;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Bound<V::Value> {
+        match self.single()? {
+            None | Some(Value::Object(_)) => {
+                visitor.visit_map(Members::new(self.members()?, Some(MAP_ENTRY)))
+            }
+            Some(Value::Array(values)) => {
+                let elements = values.iter().map(|value| self.element(value));
+                SeqDeserializer::<_, Mismatch>::new(elements).deserialize_any(visitor)
+            }
+            Some(value) => value.deserialize_any(visitor).map_err(Mismatch::custom),
+        }
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Bound<V::Value> {
+        if let ("Duration", ["secs", "nanos"], Some(value)) = (name, fields, self.single()?) {
+            let duration = humantime::parse_duration(value.as_str().unwrap_or_default())
+                .map_err(|_| Mismatch::new("expected a duration, such as \"30s\""))?;
+            let parts = json!([duration.as_secs(), duration.subsec_nanos()]);
+            return parts.deserialize_any(visitor).map_err(Mismatch::custom);
+        }
+        // Refuses all but objects.
+        self.members()?;
+        // An alias can have the same letters as its field.
+        let names: BTreeMap<_, _> = fields.iter().map(|name| (letters(name), *name)).collect();
+        let found = names
+            .into_iter()
+            .filter_map(|(wanted, name)| Some((name, self.field(&wanted)?)));
+        visitor.visit_map(Members::new(found.collect(), None))
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Bound<V::Value> {
+        match self.single()? {
+            Some(Value::Null) => visitor.visit_none(),
+            _ => visitor.visit_some(self),
+        }
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _name: &'static str,
+        visitor: V,
+    ) -> Bound<V::Value> {
+        visitor.visit_newtype_struct(self)
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _name: &'static str,
+        _variants: &'static [&'static str],
+        visitor: V,
+    ) -> Bound<V::Value> {
+        if let Some(Value::String(variant)) = self.single()? {
+            return visitor.visit_enum(StrDeserializer::<Mismatch>::new(variant));
+        }
+        let members = self.members()?;
+        if members.len() != 1 {
+            return Err(Mismatch::new("expected exactly one variant"));
+        }
+        visitor.visit_enum(MapAccessDeserializer::new(Members::new(members, None)))
+    }
+
+    also_from_text! {
+        deserialize_bool deserialize_f32 deserialize_f64
+        deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128
+        deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128
+    }
+
+    forward_to_deserialize_any! {
+        char str string bytes byte_buf unit unit_struct seq tuple tuple_struct map identifier
+        ignored_any
+    }
+}
+
+impl<'de> IntoDeserializer<'de, Mismatch> for Node<'de> {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
+}
+
+/// The fields of a struct, or the entries of a map. Unlike serde's errors, its own name the field.
+struct Members<'de> {
+    remaining: BTreeMap<&'de str, Node<'de>>,
+    /// Replaces the keys in errors.
+    label: Option<&'de str>,
+}
+
+impl<'de> Members<'de> {
+    fn new(remaining: BTreeMap<&'de str, Node<'de>>, label: Option<&'de str>) -> Self {
+        Self { remaining, label }
+    }
+}
+
+impl<'de> MapAccess<'de> for Members<'de> {
+    type Error = Mismatch;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Bound<Option<K::Value>> {
+        let Some(&key) = self.remaining.keys().next() else {
+            return Ok(None);
+        };
+        let object = json!({ key: null });
+        object
+            .deserialize_map(FirstKey(seed))
+            .map_err(Mismatch::custom)
+    }
+
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Bound<V::Value> {
+        let (key, node) = self.remaining.pop_first().unwrap_or_default();
+        let label = self.label.unwrap_or(key);
+        seed.deserialize(node.clone())
+            .map_err(|error| Mismatch::new(format!("{label}: {}", node.redact(error))))
+    }
+}
+
+/// Lets `serde_json` read a key, because it also converts keys to numbers.
+struct FirstKey<K>(K);
+
+impl<'de, K: DeserializeSeed<'de>> Visitor<'de> for FirstKey<K> {
+    type Value = Option<K::Value>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+        map.next_key_seed(self.0)
+    }
+}

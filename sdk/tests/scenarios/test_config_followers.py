@@ -1,0 +1,162 @@
+"""A follower is quiet, survives an outage, and lets a rollout see its health."""
+
+import time
+
+from harness.api import fetch
+from harness.proxy import Action
+from harness.waiting import eventually
+
+STREAM = "GET .*/configs/.*/events"
+REPORT = "PUT .*/clients/"
+# Longer than the interval of a reconcile, and than that of a stream's heartbeat.
+IDLE_SECONDS = 12
+TRIES = 5
+
+
+def follow(client, api, **fields):
+    """Follows a new configuration. Returns its name, and the call."""
+    name = f"shop/{client.driver.sdk}"
+    api.publish({"size": 1}, name)
+    config = client.config(set=name, **fields)
+    config.expect("applied")
+    config.expect("ready", version=1)
+    return name, config
+
+
+def await_settings(config, **fields):
+    def has_fields():
+        return fields.items() <= config.do("settings").expect("settings").items()
+
+    eventually(has_fields, f"settings with {fields}")
+
+
+def await_snapshots(proxy, member):
+    """Waits for several, because a failover can abort a stream before its snapshot."""
+
+    def count():
+        streams = proxy.matching(STREAM)
+        return sum(each.member is member and each.status == 200 for each in streams)
+
+    eventually(lambda: count() >= 3, f"snapshots of {member.name}")
+
+
+def test_an_idle_follower_sends_only_keepalives(each_sdk, api):
+    def scenario(client, proxy):
+        name, config = follow(client, api)
+        api.expect(f"configs/{name}/clients", {"items.count": 1})
+        proxy.await_success(STREAM)
+
+        def is_idle():
+            since = len(proxy.requests)
+            time.sleep(IDLE_SECONDS)
+            lines = [request.line for request in proxy.requests[since:]]
+            return lines and all(line.endswith("/keepalive") for line in lines)
+
+        # A stall can cause a failover, but periodic requests spoil each attempt.
+        assert any(is_idle() for _ in range(TRIES)), proxy.requests[-5:]
+        api.publish({"size": 2}, name)
+        config.expect("applied", values={"size": 2})
+
+    each_sdk(scenario, ttl=30)
+
+
+def test_events_add_up_to_whole_releases(each_sdk, api, tmp_path):
+    def scenario(client, proxy):
+        cache = tmp_path / client.driver.sdk
+        name, config = follow(client, api, secrets=True, cache=str(cache))
+        proxy.await_success(STREAM)
+        values = {f"k{number}": number for number in range(600)}
+        api.publish(values | {"size": None}, name)
+        config.expect("applied", values=values)
+        api.request("PUT", f"configs/{name}/draft/password?secret=true", "hunter2")
+        api.request("POST", f"configs/{name}/releases", {})
+        config.expect("applied", values=values | {"password": "hunter2"})
+        eventually(lambda: "password" in cache.read_text(), "the release in the cache")
+        assert "hunter2" not in cache.read_text()
+
+    each_sdk(scenario)
+
+
+def test_a_start_needs_no_session_but_the_next_release_waits(each_sdk, api):
+    def scenario(client, proxy):
+        outage = proxy.outage(Action.HANG, "PUT .*/sessions/")
+        name, config = follow(client, api)
+        published = time.time()
+        api.publish({"size": 2}, name)
+        assert config.expect("applied")["at"] / 1000 > published + 2.5
+        outage.end()
+        proxy.disconnect()
+        api.expect(f"configs/{name}/clients", {"items.0.version": 2})
+
+    each_sdk(scenario)
+
+
+def test_a_close_after_a_crash_reports_a_failure(each_sdk, api):
+    def scenario(client, proxy):
+        name, config = follow(client, api)
+        api.expect(f"configs/{name}/clients", {"items.count": 1})
+        config.do("crash").expect("closed")
+        report = proxy.matching(REPORT)[-1].body
+        assert b'"failed"' in report and b"crashed" in report
+
+    each_sdk(scenario)
+
+
+def test_a_restarted_client_waits_for_its_name(each_sdk, api):
+    api.publish({"size": 1})
+
+    def scenario(client, proxy):
+        path = f"configs/shop/prod/clients/{client.driver.sdk}"
+        old = api.request("POST", "sessions", {"ttl": "5m"})["id"]
+        api.request("PUT", path, {"session": old, "version": 1, "status": "applied"})
+        client.config().expect("ready")
+        eventually(lambda: len(proxy.matching(REPORT)) > 1, "a second attempt")
+        api.request("DELETE", f"sessions/{old}")
+        eventually(lambda: proxy.matching(REPORT)[-1].status in (200, 201), "a report")
+        assert all(report.line.endswith(path) for report in proxy.matching(REPORT))
+
+    each_sdk(scenario)
+
+
+def test_a_stale_member_starts_a_service_but_takes_none_back(
+    programs, connect, new_proxy, cluster, api, tmp_path
+):
+    behind, *others = cluster.members
+    proxies = {program: new_proxy() for program in programs}
+    clients = [
+        connect(each.name, program=each, endpoints=proxies[each].urls[:2])
+        for each in programs
+    ]
+
+    def start_all(cached, **expected):
+        configs = []
+        for client in clients:
+            cache = {"cache": str(tmp_path / client.driver.sdk)} if cached else {}
+            configs.append(client.config(**cache))
+        for config in configs:
+            config.expect("ready", **expected)
+        return configs
+
+    api.publish({"size": 1})
+    url = f"{behind.url}/v1/ns/{api.namespace}/configs/shop/prod"
+    eventually(lambda: fetch("GET", url)[0] == 200, "the release at the member")
+    behind.terminate()
+    api.publish({"size": 2})
+    newer = start_all(cached=True, version=2)
+    for config in newer:
+        await_settings(config, stale=False)
+    for member in others:
+        member.kill()
+    cluster.start_alone(behind)
+    newer += start_all(cached=True, version=2, stale=True)
+    for proxy in proxies.values():
+        await_snapshots(proxy, behind)
+    older = start_all(cached=False, version=1, stale=True)
+    for config in newer:
+        await_settings(config, stale=True)
+
+    cluster.start()
+    for config in newer + older:
+        await_settings(config, version=2, stale=False)
+    for config in newer:
+        assert [event["values"] for event in config.unread("applied")] == [{"size": 2}]

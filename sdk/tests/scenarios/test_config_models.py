@@ -1,0 +1,48 @@
+"""Each SDK reads the cases of bindings.json into the same typed settings."""
+
+import json
+
+from harness.processes import ROOT
+
+CASES = json.loads((ROOT / "sdk/tests/bindings.json").read_text())
+
+
+def comparable(value):
+    """Drops absent fields, and the language's spelling of names."""
+    if isinstance(value, list):
+        return list(map(comparable, value))
+    if not isinstance(value, dict):
+        return value
+    return {
+        name.replace("_", "").lower(): comparable(field)
+        for name, field in value.items()
+        if field is not None
+    }
+
+
+def test_a_field_gets_its_value_or_an_error(each_sdk, api):
+    for number, case in enumerate(CASES):
+        api.publish(case["items"], f"case/{number}")
+
+    def scenario(client, _):
+        for number, case in enumerate(CASES):
+            config = client.config(set=f"case/{number}", model="table")
+            if "error" in case:
+                assert case["error"] in config.fails("Invalid")["message"].lower(), case
+            else:
+                values = config.expect("ready")["values"]
+                assert comparable(values) == comparable(case["fields"]), case
+
+    each_sdk(scenario)
+
+
+def test_a_nested_secret_is_neither_absent_nor_shown(each_sdk, api):
+    api.publish({"db.host": "a"})
+    api.publish_secret("db.max-conns", "hunter2")
+
+    def scenario(client, _):
+        assert "secret" in client.config(model="table").fails("Invalid")["message"]
+        error = client.config(model="table", secrets=True).fails("Invalid")
+        assert "hunter2" not in error["message"] + client.log()
+
+    each_sdk(scenario)

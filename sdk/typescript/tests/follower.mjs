@@ -1,0 +1,15 @@
+// A service that follows its configuration.
+
+import { Quorate } from "../dist/index.js";
+
+const q = new Quorate({ name: process.env.INSTANCE });
+process.once("SIGTERM", () => q.close());
+
+const settings = await q.config("shop/prod", {
+  model: { poolSize: "integer" },
+  clientLabels: { tier: process.env.TIER },
+});
+setInterval(() => {
+  const jobs = 1000n / BigInt(settings.current.poolSize);
+  console.log(`release ${settings.version}: ${jobs} jobs for each worker`);
+}, 1000).unref();
