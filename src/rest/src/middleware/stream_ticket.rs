@@ -96,8 +96,13 @@ pub(crate) async fn issue(
             "stream must be the path of a stream, such as /v1/watch?prefix=app/",
         ));
     }
-    if stream.parse().is_ok_and(|uri| SecretsParams::is_reveal_in(&uri)) {
-        return Err(Problem::invalid("a ticket cannot reveal secrets, because logs and histories keep URLs"));
+    if stream
+        .parse()
+        .is_ok_and(|uri| SecretsParams::is_reveal_in(&uri))
+    {
+        return Err(Problem::invalid(
+            "a ticket cannot reveal secrets, because logs and histories keep URLs",
+        ));
     }
     let authorization = headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);
     let url = tickets::issue(rest.handle(), &stream, authorization.unwrap_or_default()).await?;
