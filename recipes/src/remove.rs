@@ -6,7 +6,7 @@ use bytes::Bytes;
 use model::{KeyRange, Right, wire};
 
 use crate::Ledger;
-use crate::config::timer_key;
+use crate::config::{timeout_key, timer_key};
 use crate::facts::{Facts, Proposer, Records, Work};
 use crate::invalid::{Invalid, check_key};
 use crate::permission::RequiredPermission;
@@ -24,7 +24,7 @@ pub struct Remove {
     pub keys: Vec<KeyRange>,
     /// Prefix of the keys of its users. Each of these keys prevents the deletion.
     pub users: Option<Bytes>,
-    /// Prefix of a configuration whose timer ends too.
+    /// Prefix of a configuration whose timers end too.
     pub timer_of: Option<Bytes>,
     /// Whether the right to participate suffices.
     pub is_for_participants: bool,
@@ -61,7 +61,7 @@ impl Remove {
     }
 
     pub(crate) fn check(&self) -> Result<(), Invalid> {
-        let timer = self.timer_of.as_deref().map(timer_key);
+        let timer = self.timer_of.as_deref().map(timeout_key);
         self.keys
             .iter()
             .map(KeyRange::start)
@@ -99,10 +99,13 @@ impl Remove {
             return Ok(RemoveOutcome::InUse);
         }
         let (keys, outcome) = self.next_keys(ledger)?;
-        if let Some(timer) = self.timer_of.as_deref().map(timer_key) {
-            ledger.as_member(|ledger| match ledger.get(&timer)? {
-                Some(_) => ledger.delete(&timer),
-                None => Ok(()),
+        if let Some(set) = &self.timer_of {
+            ledger.as_member(|ledger| {
+                let timers = [ledger.get(&timer_key(set))?, ledger.get(&timeout_key(set))?];
+                timers
+                    .iter()
+                    .flatten()
+                    .try_for_each(|kv| ledger.delete(&kv.key))
             })?;
         }
         keys.iter().try_for_each(|key| ledger.delete(key))?;

@@ -95,13 +95,20 @@ fn plan() -> impl Strategy<Value = Plan> {
         any::<u32>().prop_map(Scope::Percent),
         labels.prop_map(Scope::Selector)
     ];
-    let step = (scope, any::<[u32; 3]>());
-    let step = step.prop_map(|(scope, [min_acks, bake_ms, max_failures])| Step {
-        scope,
-        min_acks,
-        bake_ms,
-        max_failures,
-    });
+    let max_failures = prop_oneof![
+        any::<u32>().prop_map(MaxFailures::Count),
+        any::<u32>().prop_map(MaxFailures::Percent)
+    ];
+    let step = (scope, any::<Option<u32>>(), any::<[u32; 2]>(), max_failures);
+    let step = step.prop_map(
+        |(scope, min_acks, [bake_ms, timeout_ms], max_failures)| Step {
+            scope,
+            min_acks,
+            bake_ms,
+            timeout_ms,
+            max_failures,
+        },
+    );
     (vec(step, 0..3), any::<bool>()).prop_map(|(steps, halts)| {
         let on_failure = if halts {
             OnFailure::Halt
@@ -148,18 +155,12 @@ fn publish() -> impl Strategy<Value = Publish> {
 }
 
 fn acknowledge() -> impl Strategy<Value = Acknowledge> {
-    let status = prop_oneof![
-        Just(AckStatus::Applied),
-        Just(AckStatus::Failed),
-        Just(AckStatus::Rejected)
-    ];
-    (bytes(), bytes(), any::<i64>(), version(), status, bytes()).prop_map(
-        |(set, client, lease, version, status, value)| Acknowledge {
+    (bytes(), bytes(), any::<i64>(), version(), bytes()).prop_map(
+        |(set, client, lease, version, value)| Acknowledge {
             set,
             client,
             lease: LeaseId::new(lease),
             version,
-            status,
             value,
         },
     )
@@ -193,14 +194,16 @@ fn configuration() -> impl Strategy<Value = Command> {
         version,
         action,
     });
+    let timer = prop_oneof![Just(TimerKind::Bake), Just(TimerKind::Timeout)];
     prop_oneof![
         edit.prop_map(Command::EditDraft),
         publish().prop_map(Command::Publish),
         label.prop_map(Command::MoveLabel),
         acknowledge().prop_map(Command::Acknowledge),
         control.prop_map(Command::ControlRollout),
-        (bytes(), any::<i64>()).prop_map(|(set, written)| Command::EndWait(EndWait {
+        (bytes(), timer, any::<i64>()).prop_map(|(set, kind, written)| Command::EndWait(EndWait {
             set,
+            kind,
             written: Revision::new(written)
         })),
     ]

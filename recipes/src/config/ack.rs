@@ -2,15 +2,17 @@
 //!
 //! The last report of a client is a key on its session's lease, so a client whose session has ended
 //! no longer counts as running a release. While that session is open, no other session can report
-//! under the client's name. A rollout counts each client once, by a key that outlives the session:
-//! a client that fails, restarts and fails again is one failure. A repeated report changes nothing.
+//! under the client's name. A rollout records a failure in a key that outlives the session: a
+//! client that fails, restarts and fails again is one failure. A repeated report changes nothing.
 
 use bytes::Bytes;
-use model::{LeaseId, Revision, Right, wire};
+use model::{KeyValue, LeaseId, Revision, Right, wire};
 
+use super::fleet::{participant, reported_error};
 use super::keys::{acks_prefix, below, check_name, check_set, release_key};
 use super::part;
 use super::rollout::{Rollout, RolloutUpdate};
+use super::tally::Failure;
 use crate::Ledger;
 use crate::invalid::Invalid;
 use crate::permission::{Owner, RequiredPermission};
@@ -27,9 +29,7 @@ pub struct Acknowledge {
     pub lease: LeaseId,
     /// The release.
     pub version: u64,
-    /// The result.
-    pub status: AckStatus,
-    /// The value of the client's key; not interpreted here.
+    /// The report in JSON, with `version`, `status` and `labels`.
     pub value: Bytes,
 }
 
@@ -38,22 +38,8 @@ wire!(Acknowledge {
     client,
     lease,
     version,
-    status,
     value
 });
-
-/// Result of a client with a release.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AckStatus {
-    /// The client runs with it.
-    Applied,
-    /// The client could not apply it.
-    Failed,
-    /// The client refused it.
-    Rejected,
-}
-
-wire! { AckStatus: 0 => Applied, 1 => Failed, 2 => Rejected }
 
 /// Outcome of [`Acknowledge`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,20 +62,11 @@ pub enum AckOutcome {
     },
 }
 
-impl AckStatus {
-    const fn mark(self) -> &'static [u8] {
-        match self {
-            Self::Applied => b"applied",
-            Self::Failed | Self::Rejected => b"failed",
-        }
-    }
-}
-
 impl Acknowledge {
     pub(crate) fn check(&self) -> Result<(), Invalid> {
         check_set(&self.set)?;
         check_lease(self.lease)?;
-        check_name(&self.set, &acks_prefix(b"", self.version), &self.client)
+        check_name(&acks_prefix(&self.set, self.version), &self.client)
     }
 
     pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
@@ -115,52 +92,55 @@ impl Acknowledge {
         {
             return Ok(AckOutcome::Conflict { lease: other.lease });
         }
-        let counted = self.count(ledger)?;
         let same = before
             .as_ref()
             .filter(|kv| kv.value == self.value && kv.lease == self.lease);
         let revision = same.map_or(ledger.revision(), |kv| kv.mod_revision);
         let is_new = before.is_none();
-        if revision == ledger.revision() {
+        if same.is_none() {
+            self.count(ledger, before.filter(|kv| kv.lease.is_some()))?;
             ledger.put(key, self.value.clone(), self.lease)?;
-        }
-        if let Some((ack, moved)) = counted {
-            ledger.put(ack, Bytes::from_static(self.status.mark()), LeaseId::NONE)?;
-            moved.write(ledger, &self.set)?;
         }
         Ok(AckOutcome::Recorded { revision, is_new })
     }
 
-    /// The rollout after this report, if the release is being rolled out and the client has not
-    /// reported this before; with the key that records the report.
-    fn count<L: Ledger>(&self, ledger: &mut L) -> Result<Option<(Bytes, RolloutUpdate)>, L::Fault> {
-        let rollout = Rollout::read(ledger, &self.set)?;
-        let Some(mut rollout) =
-            rollout.filter(|rollout| rollout.version == self.version && rollout.state.is_active())
-        else {
-            return Ok(None);
+    /// Counts this report in the active rollout, in place of the session's `previous` one.
+    fn count<L: Ledger>(&self, ledger: &mut L, previous: Option<KeyValue>) -> Result<(), L::Fault> {
+        let Self { set, client, .. } = self;
+        let active = Rollout::read(ledger, set)?.filter(|rollout| rollout.state.is_active());
+        let Some(mut rollout) = active else {
+            return Ok(());
         };
-        let key = below(&acks_prefix(&self.set, self.version), &self.client);
-        let before = ledger.get(&key)?.map(|kv| kv.value);
-        if before.as_deref() == Some(self.status.mark()) {
-            return Ok(None);
+        let now = ledger.revision();
+        if let Some(kv) = previous
+            && let Some(previous) = participant(&rollout, set, client, &kv.value, kv.mod_revision)
+        {
+            rollout.tally.remove(previous);
         }
-        match before.as_deref() {
-            Some(b"applied") => rollout.applied = rollout.applied.saturating_sub(1),
-            Some(b"failed") => rollout.failed = rollout.failed.saturating_sub(1),
-            Some(_) | None => {}
+        let present = participant(&rollout, set, client, &self.value, now);
+        if let Some(present) = present {
+            rollout.tally.add(present);
         }
-        match self.status {
-            AckStatus::Applied => rollout.applied = rollout.applied.saturating_add(1),
-            AckStatus::Failed | AckStatus::Rejected => {
-                rollout.failed = rollout.failed.saturating_add(1)
+        let key = below(&acks_prefix(set, rollout.version), client);
+        let before = ledger.get(&key)?.and_then(|kv| Failure::parse(&kv.value));
+        let after = match (before, present.and_then(|present| present.has_applied)) {
+            (Some(Failure::Lost), _) | (_, None) => before,
+            (_, Some(true)) => None,
+            (_, Some(false)) => Some(Failure::Reported),
+        };
+        rollout.tally.replace_failure(before, after);
+        rollout.advance(now);
+        RolloutUpdate::read(rollout, ledger, set)?.write(ledger, set)?;
+        match after {
+            _ if after == before => Ok(()),
+            Some(failure) => {
+                let value = match reported_error(&self.value) {
+                    Some(error) => Failure::with_error(&error).into(),
+                    None => failure.value().into(),
+                };
+                ledger.put(key, value, LeaseId::NONE)
             }
+            None => ledger.delete(&key),
         }
-        rollout.ignored_failures = rollout.ignored_failures.min(rollout.failed);
-        rollout.advance();
-        Ok(Some((
-            key,
-            RolloutUpdate::read(rollout, ledger, &self.set)?,
-        )))
     }
 }

@@ -7,8 +7,9 @@ use bytes::Bytes;
 use model::{KeyRange, Revision};
 
 use super::item::{Content, Item, ItemMeta, TakenBack};
-use super::keys::{BYTES_MAX, ITEMS_MAX, REVERTED_MAX, below, release_key};
+use super::keys::{BYTES_MAX, ITEMS_MAX, REVERTED_MAX, below};
 use super::part;
+use super::secrecy::is_sealed;
 use super::write::Write;
 use crate::Ledger;
 
@@ -78,7 +79,7 @@ impl DraftPart {
     }
 
     /// Reverts the release `version`, whose changes are against `base`. It has no effect if another
-    /// client has deleted one of the two, or replaced it by one with too many changes. A draft that
+    /// client has deleted the release, or replaced it by one with too many changes. A draft that
     /// is too large to be published keeps all changes. So the work has a bound, and no limit
     /// refuses the end of a rollout.
     pub(super) fn revert<L: Ledger>(
@@ -86,22 +87,33 @@ impl DraftPart {
         ledger: &L,
         set: &[u8],
         version: u64,
-        base: u64,
+        base: &Content,
     ) -> Result<TakenBack, L::Fault> {
-        let content = |version| -> Result<Option<Content>, L::Fault> {
-            Ok(ledger
-                .get(&release_key(set, version))?
-                .and_then(|kv| Content::read(&kv.value)))
-        };
-        let (Some(release), Some(base)) = (content(version)?, content(base)?) else {
+        let Some(release) = Content::of_release(ledger, set, version)? else {
             return Ok(TakenBack::default());
         };
-        let changed = release.difference(&base);
+        let changed = release.difference(base);
         if changed.len() > REVERTED_MAX || changed.iter().any(|key| key.len() > NAME_BYTES_MAX) {
             return Ok(TakenBack::default());
         }
+        // A secret keeps the value of the release, if its earlier one is in the clear.
+        let mut target = base.clone();
+        let mut kept = Vec::new();
         for key in &changed {
             self.read_item(ledger, set, key)?;
+            if base
+                .items
+                .get(*key)
+                .is_some_and(|item| !is_sealed(&item.value))
+                && let Some(mark) = ledger.get(&below(set, part::secret(key)))?
+            {
+                self.bytes += mark.value.len();
+                kept.push((*key).to_owned());
+                match release.items.get(*key) {
+                    Some(item) => _ = target.items.insert((*key).to_owned(), item.clone()),
+                    None => _ = target.items.remove(*key),
+                }
+            }
             if self.bytes > BYTES_MAX {
                 return Ok(TakenBack {
                     reverted: Vec::new(),
@@ -109,7 +121,9 @@ impl DraftPart {
                 });
             }
         }
-        Ok(self.after.revert(&release, &base))
+        let mut taken_back = self.after.revert(&release, &target);
+        taken_back.kept.extend(kept);
+        Ok(taken_back)
     }
 
     /// Adds an item of the draft, unless the part has it already.

@@ -1,10 +1,13 @@
 //! Edits of a draft: several items with their metadata in one revision, if all conditions hold.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use model::{Revision, wire};
 
 use super::draft::is_unchanged;
 use super::keys::{WRITES_MAX, below, check_set};
+use super::secrecy::{is_sealed, mark_of};
 use super::write::{Condition, Write, check_draft_key, check_writes, write_all};
 use crate::Ledger;
 use crate::invalid::Invalid;
@@ -37,7 +40,7 @@ pub enum EditOutcome {
         /// For each write, the revision of the key's previous write; zero if it did not exist.
         before: Vec<Revision>,
     },
-    /// A condition does not hold. Nothing was written.
+    /// A condition does not hold, or a clear value has a secret key. Nothing was written.
     Conflict {
         /// Its key, relative to the set.
         key: Bytes,
@@ -83,6 +86,9 @@ impl EditDraft {
         {
             return Ok(EditOutcome::DraftChanged);
         }
+        if let Some(conflict) = self.exposed_secret(ledger)? {
+            return Ok(conflict);
+        }
         let mut before = Vec::new();
         let mut effective = Vec::new();
         for write in &self.writes {
@@ -94,5 +100,21 @@ impl EditDraft {
         }
         write_all(ledger, &self.set, effective)?;
         Ok(EditOutcome::Edited { before })
+    }
+
+    /// The conflict for a clear value of a key that stays secret.
+    fn exposed_secret<L: Ledger>(&self, ledger: &L) -> Result<Option<EditOutcome>, L::Fault> {
+        let deletions = self.writes.iter().filter(|write| write.value.is_none());
+        let deleted: BTreeSet<&Bytes> = deletions.map(|write| &write.key).collect();
+        for write in &self.writes {
+            if write.value.as_ref().is_some_and(|value| !is_sealed(value))
+                && let Some(key) = mark_of(&write.key).filter(|mark| !deleted.contains(mark))
+                && let Some(mark) = ledger.get(&below(&self.set, &key))?
+            {
+                let current = mark.mod_revision;
+                return Ok(Some(EditOutcome::Conflict { key, current }));
+            }
+        }
+        Ok(None)
     }
 }

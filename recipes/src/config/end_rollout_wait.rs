@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use model::{Revision, wire};
 
+use super::fleet::Fleet;
 use super::keys::check_set;
 use super::rollout::{Rollout, RolloutUpdate};
-use super::rollout_timer::{self, Timer};
+use super::rollout_timer::{StoredTimers, Timer, TimerKind};
 use crate::Ledger;
 use crate::invalid::Invalid;
 
@@ -14,11 +15,13 @@ use crate::invalid::Invalid;
 pub struct EndWait {
     /// Prefix of the set's keys; ends with a slash.
     pub set: Bytes,
+    /// The timer.
+    pub kind: TimerKind,
     /// Revision at which the timer was set.
     pub written: Revision,
 }
 
-wire!(EndWait { set, written });
+wire!(EndWait { set, kind, written });
 
 /// Outcome of [`EndWait`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,20 +38,37 @@ impl EndWait {
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<WaitOutcome, L::Fault> {
-        let Some(timer) =
-            rollout_timer::read(ledger, &self.set)?.filter(|kv| kv.mod_revision == self.written)
+        let timers = StoredTimers::read(ledger, &self.set)?;
+        let Some(timer) = timers
+            .get(self.kind)
+            .filter(|kv| kv.mod_revision == self.written)
         else {
             return Ok(WaitOutcome::Obsolete);
         };
         let meant = Timer::parse(&timer.value);
         let rollout = Rollout::read(ledger, &self.set)?
-            .filter(|rollout| meant.is_some() && rollout.timer() == meant);
+            .filter(|rollout| meant.is_some() && rollout.timer(self.kind) == meant);
         let Some(mut rollout) = rollout else {
             // Another client has deleted the rollout's key.
-            rollout_timer::write(ledger, &self.set, Some(&timer), None)?;
+            timers.write(ledger, &self.set, self.kind, None)?;
             return Ok(WaitOutcome::Obsolete);
         };
-        rollout.end_wait();
+        match self.kind {
+            TimerKind::Bake if rollout.is_ending => {}
+            #[cfg(feature = "seeded-bugs")]
+            TimerKind::Bake if model::seeded_bug("rollout that overlooks a crash") => {
+                rollout.end_bake();
+            }
+            TimerKind::Bake => {
+                // The counters miss a report whose key a client has deleted.
+                if let Some(fleet) = Fleet::read(ledger, &self.set, rollout.plan.steps.len())? {
+                    fleet.count(&mut rollout);
+                }
+                rollout.end_bake();
+            }
+            TimerKind::Timeout => rollout.is_overdue = true,
+        }
+        rollout.advance(ledger.revision());
         RolloutUpdate::read(rollout, ledger, &self.set)?.write(ledger, &self.set)?;
         Ok(WaitOutcome::Ended)
     }

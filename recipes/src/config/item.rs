@@ -17,10 +17,11 @@ use bytes::Bytes;
 use model::KeyValue;
 use serde::{Deserialize, Serialize};
 
-use super::keys::ITEMS_MAX;
+use super::keys::{ITEMS_MAX, release_key};
 use super::part;
+use super::secrecy::exposes;
 use super::write::Write;
-use crate::RecordBound;
+use crate::{Ledger, RecordBound};
 
 /// Bound of an item's metadata. It is low, because one command can read the metadata of all items.
 const META_BOUND: RecordBound = RecordBound {
@@ -80,7 +81,8 @@ pub struct TakenBack {
     /// Items with the value that they had before the release.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub reverted: Vec<String>,
-    /// Items that were edited after the release and keep that edit.
+    /// Items that were edited after the release and keep that edit, and secrets whose earlier value
+    /// was in the clear.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub kept: Vec<String>,
 }
@@ -205,6 +207,30 @@ impl Content {
     #[must_use]
     pub fn read(value: &[u8]) -> Option<Self> {
         RELEASE_BOUND.read(value)
+    }
+
+    /// The content of a stored release; `None` if it is missing or foreign.
+    pub(super) fn of_release<L: Ledger>(
+        ledger: &L,
+        set: &[u8],
+        version: u64,
+    ) -> Result<Option<Self>, L::Fault> {
+        let stored = ledger.get(&release_key(set, version))?;
+        Ok(stored.and_then(|kv| Self::read(&kv.value)))
+    }
+
+    /// Whether it has a secret key of `set` in the clear.
+    pub(super) fn exposes_secret<L: Ledger>(
+        &self,
+        ledger: &L,
+        set: &[u8],
+    ) -> Result<bool, L::Fault> {
+        for (key, item) in &self.items {
+            if exposes(ledger, set, key, &item.value)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// The value of a release's key.

@@ -25,6 +25,9 @@ pub const REVERTED_MAX: usize = 2000;
 /// Prefix of the keys of all timers; the set's or the schedule's key follows.
 pub const TIMERS: &[u8] = b"/_timers";
 
+/// Suffix of the timer for the timeout of a step.
+pub(super) const TIMEOUT: &[u8] = b"timeout";
+
 /// The prefix of all sets of a namespace.
 #[must_use]
 pub fn all_sets(namespace: &Namespace) -> String {
@@ -54,13 +57,25 @@ pub fn parts_of(rest: &str) -> Option<(&str, &str, &str)> {
 /// The prefix of the set in whose folder of clients `key` lies, if it does.
 #[must_use]
 pub fn set_of_client_key(key: &[u8]) -> Option<&[u8]> {
+    let (set, part) = split_at_part(key)?;
+    part.starts_with(part::CLIENTS.as_bytes()).then_some(set)
+}
+
+/// The prefix of the set whose folder of secrets is `key`, if it is one.
+#[must_use]
+pub fn set_of_secrets_folder(key: &[u8]) -> Option<&[u8]> {
+    let (set, part) = split_at_part(key)?;
+    (part == part::SECRETS.as_bytes()).then_some(set)
+}
+
+/// Splits a key into the prefix of its set and the rest.
+fn split_at_part(key: &[u8]) -> Option<(&[u8], &[u8])> {
     let (_, rest) = namespace_of(key)?;
     let part = rest
         .strip_prefix(b"config/")?
         .splitn(3, |byte| *byte == b'/')
         .nth(2)?;
-    key.strip_suffix(part)
-        .filter(|_| part.starts_with(part::CLIENTS.as_bytes()))
+    Some((key.strip_suffix(part)?, part))
 }
 
 /// The keys of `set` that its followers read: the label, the releases and the rollout.
@@ -109,8 +124,14 @@ pub(crate) fn timer_key(of: &[u8]) -> Bytes {
     [TIMERS, of].concat().into()
 }
 
-/// Prefix of the acknowledgements of the rollout to `version`.
-pub(super) fn acks_prefix(set: &[u8], version: u64) -> Bytes {
+/// The key of the timer for the timeout of a step in `set`.
+pub(crate) fn timeout_key(set: &[u8]) -> Bytes {
+    [TIMERS, set, TIMEOUT].concat().into()
+}
+
+/// Prefix of the failures of the rollout to `version`; the client's name follows.
+#[must_use]
+pub fn acks_prefix(set: &[u8], version: u64) -> Bytes {
     below(set, format!("acks/{version:016}/").as_bytes())
 }
 
@@ -131,13 +152,13 @@ pub(super) fn check_set(set: &Bytes) -> Result<(), Invalid> {
     if set.last() != Some(&b'/') {
         return Err(Invalid::EmptyPrefix);
     }
-    check_key(&timer_key(set))
+    check_key(&timeout_key(set))
 }
 
 /// The name of a client, which is one part of a path.
-pub(super) fn check_name(set: &[u8], folder: &[u8], name: &[u8]) -> Result<(), Invalid> {
+pub(super) fn check_name(folder: &[u8], name: &[u8]) -> Result<(), Invalid> {
     if name.is_empty() || name.contains(&b'/') {
         return Err(Invalid::BadName);
     }
-    check_key(&below(set, [folder, name].concat()))
+    check_key(&below(folder, name))
 }

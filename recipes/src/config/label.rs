@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use model::{LeaseId, Revision, wire};
 
+use super::item::Content;
 use super::keys::{below, check_set, release_key};
 use super::part;
 use super::rollout::Rollout;
@@ -37,6 +38,8 @@ pub enum LabelOutcome {
     },
     /// The release does not exist. Nothing was written.
     NoSuchRelease,
+    /// The release has a secret key in the clear. Nothing was written.
+    ExposesSecret,
     /// The label is not as expected. Nothing was written.
     Conflict {
         /// Revision of its last move; zero if it does not exist.
@@ -73,8 +76,13 @@ impl MoveLabel {
                 version: rollout.version,
             });
         }
-        if ledger.get(&release_key(&self.set, self.version))?.is_none() {
+        let Some(release) = ledger.get(&release_key(&self.set, self.version))? else {
             return Ok(LabelOutcome::NoSuchRelease);
+        };
+        if let Some(content) = Content::read(&release.value)
+            && content.exposes_secret(ledger, &self.set)?
+        {
+            return Ok(LabelOutcome::ExposesSecret);
         }
         let is_new = present.is_none();
         let value = self.version.to_string();

@@ -7,6 +7,9 @@ pub const ITEMS: &str = "items/";
 /// The folder of the items' metadata.
 pub const META: &str = "meta/";
 
+/// The folder of the marks of secret keys.
+pub const SECRETS: &str = "secrets/";
+
 /// The draft's schema.
 pub const SCHEMA: &str = "schema";
 
@@ -38,6 +41,12 @@ pub fn item(key: &str) -> String {
 #[must_use]
 pub fn meta(key: &str) -> String {
     format!("{META}{key}")
+}
+
+/// The mark of a secret key.
+#[must_use]
+pub fn secret(key: &str) -> String {
+    format!("{SECRETS}{key}")
 }
 
 /// The last report of a client.

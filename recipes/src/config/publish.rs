@@ -9,13 +9,16 @@ use bytes::Bytes;
 use model::{LeaseId, Revision, Right, wire};
 
 use super::draft::{DraftPart, is_unchanged};
+use super::fleet::Fleet;
 use super::item::Content;
 use super::keys::{
     ITEMS_MAX, REVERTED_MAX, about_key, below, check_set, latest, live, release_key,
 };
-use super::rollout::{Plan, Rollout, RolloutState};
+use super::plan::Plan;
+use super::rollout::{Rollout, RolloutState};
+use super::rollout_timer::StoredTimers;
 use super::write::{Write, check_writes, write_all};
-use super::{part, retention, rollout_timer};
+use super::{part, retention};
 use crate::Ledger;
 use crate::invalid::Invalid;
 use crate::permission::RequiredPermission;
@@ -40,7 +43,7 @@ pub struct Publish {
     pub base: Option<u64>,
     /// Changes of the draft in the same revision.
     pub writes: Vec<Write>,
-    /// Reverts in the draft the changes of the base against this release.
+    /// The release that `content` repeats. The draft loses the changes of the base against it.
     pub rollback_to: Option<u64>,
     /// Only if nothing of the draft has changed after this revision.
     pub draft: Option<Revision>,
@@ -72,6 +75,9 @@ pub enum ReleaseLimit {
     Items,
     /// A rollout or a rollback changes at most [`REVERTED_MAX`] items.
     Changes,
+    /// A rollout begins with at most [`CLIENTS_MAX`](super::CLIENTS_MAX) clients, and with fewer if
+    /// their reports are large.
+    Clients,
 }
 
 /// Outcome of [`Publish`].
@@ -87,8 +93,11 @@ pub enum PublishOutcome {
         /// Its number; 0 when there is none.
         latest: u64,
     },
-    /// The draft has changed, or another release is the base. Nothing was written.
+    /// The draft has changed, another release is the base, or a key has become secret. Nothing was
+    /// written.
     Outdated,
+    /// No client reports, and the first step has no `min_acks`. Nothing was written.
+    NoClients,
     /// The release exceeds a limit. Nothing was written.
     TooLarge(ReleaseLimit),
     /// A rollout is active. Nothing was written.
@@ -123,14 +132,22 @@ impl Publish {
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<PublishOutcome, L::Fault> {
         let earlier = Rollout::read(ledger, &self.set)?;
-        if let Some(refusal) = self.refusal(ledger, earlier.as_ref())? {
+        // The parser stops at a bound that only too many items reach.
+        let Some(content) = Content::read(&self.content) else {
+            return Ok(PublishOutcome::TooLarge(ReleaseLimit::Items));
+        };
+        if let Some(refusal) = self.refusal(ledger, &content, earlier.as_ref())? {
             return Ok(refusal);
         }
         let latest = latest(ledger, &self.set)?;
         // A release is never overwritten, even if another client has lowered `latest`.
         for version in (latest + 1..).take(SKIPPED_MAX + 1) {
             if ledger.get(&release_key(&self.set, version))?.is_none() {
-                self.publish(ledger, version, earlier)?;
+                let begun = match self.begin_rollout(ledger, version)? {
+                    Ok(begun) => begun,
+                    Err(refusal) => return Ok(refusal),
+                };
+                self.publish(ledger, version, &content, earlier, begun)?;
                 return Ok(PublishOutcome::Published { version });
             }
         }
@@ -140,6 +157,7 @@ impl Publish {
     fn refusal<L: Ledger>(
         &self,
         ledger: &L,
+        content: &Content,
         earlier: Option<&Rollout>,
     ) -> Result<Option<PublishOutcome>, L::Fault> {
         let latest = latest(ledger, &self.set)?;
@@ -159,31 +177,57 @@ impl Publish {
         let is_current = is_unchanged && live(ledger, &self.set)? == self.base;
         #[cfg(feature = "seeded-bugs")]
         let is_current = is_current || model::seeded_bug("publish that loses a concurrent change");
-        if !is_current {
+        if !is_current || content.exposes_secret(ledger, &self.set)? {
             return Ok(Some(PublishOutcome::Outdated));
         }
-        Ok(self.exceeded_limit(ledger)?.map(PublishOutcome::TooLarge))
+        Ok(self
+            .exceeded_limit(ledger, content)?
+            .map(PublishOutcome::TooLarge))
     }
 
-    fn exceeded_limit<L: Ledger>(&self, ledger: &L) -> Result<Option<ReleaseLimit>, L::Fault> {
-        // The parser stops at a bound that only too many items reach.
-        let Some(content) = Content::read(&self.content) else {
-            return Ok(Some(ReleaseLimit::Items));
-        };
+    fn exceeded_limit<L: Ledger>(
+        &self,
+        ledger: &L,
+        content: &Content,
+    ) -> Result<Option<ReleaseLimit>, L::Fault> {
         let may_revert = self.rollout.is_some() || self.rollback_to.is_some();
         let base = match self.base.filter(|_| may_revert) {
-            Some(base) => ledger.get(&release_key(&self.set, base))?,
+            Some(base) => Content::of_release(ledger, &self.set, base)?,
             None => None,
         };
-        let base = base.and_then(|kv| Content::read(&kv.value));
-        Ok(ReleaseLimit::exceeded_by(&content, base.as_ref()))
+        Ok(ReleaseLimit::exceeded_by(content, base.as_ref()))
+    }
+
+    /// The rollout of release `version` with the present clients, if it has a plan; or a refusal.
+    fn begin_rollout<L: Ledger>(
+        &self,
+        ledger: &L,
+        version: u64,
+    ) -> Result<Result<Option<Rollout>, PublishOutcome>, L::Fault> {
+        let Some(mut plan) = self.rollout.clone() else {
+            return Ok(Ok(None));
+        };
+        let Some(fleet) = Fleet::read(ledger, &self.set, plan.steps.len())? else {
+            return Ok(Err(PublishOutcome::TooLarge(ReleaseLimit::Clients)));
+        };
+        let min_acks = plan.steps.first().and_then(|step| step.min_acks);
+        if min_acks.is_none() && fleet.names().next().is_none() {
+            return Ok(Err(PublishOutcome::NoClients));
+        }
+        plan.fit(&self.set, fleet.names());
+        let mut rollout = Rollout::new(version, self.base, plan);
+        fleet.count(&mut rollout);
+        rollout.tally.peak = rollout.selected();
+        Ok(Ok(Some(rollout)))
     }
 
     fn publish<L: Ledger>(
         &self,
         ledger: &mut L,
         version: u64,
+        content: &Content,
         earlier: Option<Rollout>,
+        begun: Option<Rollout>,
     ) -> Result<(), L::Fault> {
         let set = &self.set;
         let mut draft = DraftPart::read(ledger, set)?;
@@ -193,23 +237,25 @@ impl Publish {
             .unwrap_or_default();
         let mut aborted = earlier.filter(|rollout| rollout.state.is_active());
         if let Some(rollout) = &mut aborted {
-            (rollout.state, rollout.is_baking) = (RolloutState::Aborted, false);
+            rollout.state = RolloutState::Aborted;
+            rollout.cause = None;
+            rollout.tally.bake = None;
             rollout.leave(ledger, set, &mut draft)?;
         }
-        if let (Some(base), Some(version)) = (self.base, self.rollback_to) {
-            draft.revert(ledger, set, base, version)?;
+        if let (Some(base), Some(_)) = (self.base, self.rollback_to) {
+            draft.revert(ledger, set, base, content)?;
         }
         let writes = draft.writes(ledger, set, &self.writes)?;
-        let begun = self.rollout.clone().map(|plan| Rollout {
+        let begun = begun.map(|rollout| Rollout {
             forgotten,
-            ..Rollout::new(version, self.base, plan)
+            ..rollout
         });
         let mut rollout = begun.or(aborted);
         let forgotten = match &mut rollout {
             Some(rollout) => rollout.forget(ledger, set, FORGOTTEN_MAX)?,
             None => Vec::new(),
         };
-        let timer = rollout_timer::read(ledger, set)?;
+        let timers = StoredTimers::read(ledger, set)?;
         let expired = retention::expired(ledger, set, version, self.content.len())?;
         write_all(ledger, set, &writes)?;
         let decimal = Bytes::from(version.to_string());
@@ -228,7 +274,7 @@ impl Publish {
             .chain(&expired)
             .try_for_each(|key| ledger.delete(key))?;
         if let Some(rollout) = rollout {
-            rollout.write(ledger, set, timer.as_ref())?;
+            rollout.write(ledger, set, &timers)?;
         }
         Ok(())
     }

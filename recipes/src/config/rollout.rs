@@ -1,40 +1,24 @@
 //! Rollouts: a release reaches clients in steps, and their reports decide how it continues.
 //!
 //! The state is one key, a JSON document for all to read. It changes in the log entry of a client's
-//! report, of an operator's command, or of the end of a wait, so all members compute the same
-//! state. Whether a client belongs to a step is not decided here, but by the member that serves it,
-//! from the plan and the client's name and labels alone.
-
-use std::collections::BTreeMap;
+//! report, of the end of its session, of an operator's command, or of the end of a wait. So all
+//! members compute the same state.
+//!
+//! A step passes when enough of the same sessions have run the release for its whole bake time.
 
 use bytes::Bytes;
-use model::{Event, EventKind, KeyRange, KeyValue, LeaseId, wire};
+use model::{Event, EventKind, KeyRange, LeaseId, Revision};
 use serde::{Deserialize, Serialize};
 
 use super::draft::DraftPart;
-use super::item::TakenBack;
+use super::item::{Content, TakenBack};
 use super::keys::{acks_prefix, below};
 use super::part;
-use super::rollout_timer::{self, Timer};
+use super::plan::{OnFailure, Plan, Step};
+use super::rollout_timer::{StoredTimers, Timer, TimerKind};
+use super::tally::{Bake, Tally};
 use super::write::{Write, write_all};
-use crate::invalid::Invalid;
 use crate::{Ledger, RecordBound};
-
-/// Maximum number of a plan's steps.
-pub const STEPS_MAX: usize = 64;
-
-/// Longest bake time of a step in milliseconds: 30 days.
-pub const BAKE_MS_MAX: u32 = 30 * 24 * 3_600_000;
-
-/// Maximum number of a step's labels.
-const LABELS_MAX: usize = 64;
-
-/// Maximum size of all selectors of a plan in bytes. Each report rewrites the rollout, and each
-/// stream then parses it.
-const SELECTORS_BYTES_MAX: usize = 16 * 1024;
-
-/// Size of a label in a selector, beside its name and its value.
-const LABEL_BYTES: usize = 8;
 
 /// Number of earlier rollouts' acknowledgements that are deleted with each new one. Two for each
 /// new one, so that their number falls.
@@ -54,64 +38,6 @@ const ROLLOUT_BOUND: RecordBound = RecordBound {
     values: 32 * 1024,
 };
 
-/// Plan of a rollout.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Plan {
-    /// The steps in order; each adds its clients to those of the earlier ones. If no step reaches
-    /// all clients, the rollout is ready after the last one, and waits for an operator.
-    pub steps: Vec<Step>,
-    /// Reaction to too many failures.
-    pub on_failure: OnFailure,
-}
-
-wire!(Plan { on_failure, steps });
-
-/// A step of a rollout.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Step {
-    /// Clients that get the release with this step.
-    #[serde(flatten)]
-    pub scope: Scope,
-    /// Number of clients, over all steps, that must have applied the release before the next step
-    /// begins; at least 1.
-    pub min_acks: u32,
-    /// Time in milliseconds for which that number must have been reached.
-    pub bake_ms: u32,
-    /// Number of failures, over all steps, above which the rollout stops.
-    pub max_failures: u32,
-}
-
-wire!(Step {
-    scope,
-    min_acks,
-    bake_ms,
-    max_failures
-});
-
-/// Clients of a step.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Scope {
-    /// This percentage of the clients, from 1 to 100; always the same ones.
-    Percent(u32),
-    /// Clients with all these labels; at least one label.
-    Selector(BTreeMap<String, String>),
-}
-
-wire! { Scope: 0 percent => Percent(percent), 1 labels => Selector(labels) }
-
-/// Reaction of a rollout to too many failures.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum OnFailure {
-    /// No further client gets the release; the others keep it.
-    Halt,
-    /// All clients return to the release that the label names.
-    Rollback,
-}
-
-wire! { OnFailure: 0 => Halt, 1 => Rollback }
-
 /// State of a rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -120,14 +46,24 @@ pub enum RolloutState {
     Running,
     /// An operator paused it.
     Paused,
-    /// Too many failures stopped it.
+    /// A failed step stopped it.
     Halted,
     /// The label names the release now.
     Completed,
-    /// Too many failures ended it, and its changes were reverted.
+    /// A failed step ended it, and its changes were reverted.
     RolledBack,
     /// An operator ended it.
     Aborted,
+}
+
+/// The reason why a step failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StopCause {
+    /// Too many clients failed or were lost.
+    Failures,
+    /// The step did not pass in time.
+    Timeout,
 }
 
 /// A rollout with its progress. The fields of its head must come before `step`.
@@ -142,18 +78,21 @@ pub struct Rollout {
     pub state: RolloutState,
     /// The present step, counted from 0.
     pub step: usize,
-    /// Whether the step only waits for its bake time.
-    pub is_baking: bool,
     /// Whether all steps have ended, but none reaches all clients. An operator decides whether the
     /// others get the release.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_ready: bool,
-    /// Number of clients that applied the release.
-    pub applied: u32,
-    /// Number of clients that failed to apply it or refused it.
-    pub failed: u32,
-    /// Number of failures that an operator has accepted by resuming the rollout.
-    pub ignored_failures: u32,
+    /// Whether the step's timeout has passed. A running bake may still end, but no new one begins.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_overdue: bool,
+    /// Whether the end of a session has decided the rollout. The next command ends it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_ending: bool,
+    /// Why it is halted or rolled back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<StopCause>,
+    /// Its clients in numbers. On the heap, because outcomes contain a rollout.
+    pub tally: Box<Tally>,
     /// The plan.
     #[serde(flatten)]
     pub plan: Plan,
@@ -191,7 +130,7 @@ impl Head {
 #[derive(Debug)]
 pub(super) struct RolloutUpdate {
     pub(super) rollout: Rollout,
-    timer: Option<KeyValue>,
+    timers: StoredTimers,
     forgotten: Vec<Bytes>,
     /// The changes that the draft loses.
     draft: Vec<Write>,
@@ -247,51 +186,20 @@ impl RolloutState {
     }
 }
 
-impl Plan {
-    pub(crate) fn check(&self) -> Result<(), Invalid> {
-        let fits = |step: &Step| {
-            let scope = match &step.scope {
-                Scope::Percent(percent) => (1..=100).contains(percent),
-                Scope::Selector(labels) => (1..=LABELS_MAX).contains(&labels.len()),
-            };
-            scope && step.min_acks >= 1 && step.bake_ms <= BAKE_MS_MAX
-        };
-        let size = |step: &Step| match &step.scope {
-            Scope::Percent(_) => 0,
-            Scope::Selector(labels) => labels
-                .iter()
-                .map(|(name, value)| LABEL_BYTES + name.len() + value.len())
-                .sum(),
-        };
-        let is_small = self.steps.iter().map(size).sum::<usize>() <= SELECTORS_BYTES_MAX;
-        let is_plan =
-            (1..=STEPS_MAX).contains(&self.steps.len()) && is_small && self.steps.iter().all(fits);
-        if is_plan {
-            Ok(())
-        } else {
-            Err(Invalid::BadPlan)
-        }
-    }
-
-    fn reaches_all(&self) -> bool {
-        self.steps
-            .iter()
-            .any(|step| step.scope == Scope::Percent(100))
-    }
-}
-
 impl Rollout {
-    pub(crate) fn new(version: u64, base: Option<u64>, plan: Plan) -> Self {
+    /// A rollout at its first step, without clients.
+    #[must_use]
+    pub fn new(version: u64, base: Option<u64>, plan: Plan) -> Self {
         Self {
             version,
             base,
             state: RolloutState::Running,
             step: 0,
-            is_baking: false,
             is_ready: false,
-            applied: 0,
-            failed: 0,
-            ignored_failures: 0,
+            is_overdue: false,
+            is_ending: false,
+            cause: None,
+            tally: Box::default(),
             plan,
             taken_back: TakenBack::default(),
             forgotten: String::new(),
@@ -316,6 +224,27 @@ impl Rollout {
             .unwrap_or_default()
     }
 
+    /// Number of live clients that the steps so far select.
+    #[must_use]
+    pub fn selected(&self) -> u32 {
+        let begun = self.tally.by_step.iter().take(self.step + 1);
+        begun.copied().fold(0, u32::saturating_add)
+    }
+
+    /// Number of clients that the present step needs now. The default is nine in ten of the
+    /// selected ones, rounded up and at least 1. It leaves out those that failed, for which
+    /// `max_failures` decides.
+    #[must_use]
+    pub fn min_acks(&self) -> u32 {
+        let able = self.selected().saturating_sub(self.tally.refusing);
+        let explicit = self
+            .plan
+            .steps
+            .get(self.step)
+            .and_then(|step| step.min_acks);
+        explicit.unwrap_or((able - able / 10).max(1))
+    }
+
     pub(crate) fn read<L: Ledger>(ledger: &L, set: &[u8]) -> Result<Option<Self>, L::Fault> {
         Ok(ledger
             .get(&below(set, part::ROLLOUT))?
@@ -329,16 +258,17 @@ impl Rollout {
             .into()
     }
 
-    /// Writes the rollout, the label if it has just been completed, and its timer, which was
-    /// `timer`.
+    /// Writes the rollout, the label if it has just been completed, and its timers.
     pub(super) fn write<L: Ledger>(
         &self,
         ledger: &mut L,
         set: &[u8],
-        timer: Option<&KeyValue>,
+        timers: &StoredTimers,
     ) -> Result<(), L::Fault> {
         ledger.put(below(set, part::ROLLOUT), self.write_out(), LeaseId::NONE)?;
-        rollout_timer::write(ledger, set, timer, self.timer())?;
+        for kind in [TimerKind::Bake, TimerKind::Timeout] {
+            timers.write(ledger, set, kind, self.timer(kind))?;
+        }
         match self.state {
             RolloutState::Completed => {
                 let label = below(set, part::LIVE);
@@ -359,8 +289,10 @@ impl Rollout {
         set: &[u8],
         draft: &mut DraftPart,
     ) -> Result<(), L::Fault> {
-        if let Some(base) = self.base {
-            self.taken_back = draft.revert(ledger, set, self.version, base)?;
+        if let Some(base) = self.base
+            && let Some(base) = Content::of_release(ledger, set, base)?
+        {
+            self.taken_back = draft.revert(ledger, set, self.version, &base)?;
         }
         Ok(())
     }
@@ -397,45 +329,92 @@ impl Rollout {
         Ok(acks.into_iter().map(|kv| kv.key).collect())
     }
 
-    /// The timer that it needs, if it waits for a time.
-    pub(super) fn timer(&self) -> Option<Timer> {
+    /// The timer of this kind that it needs, if any.
+    pub(super) fn timer(&self, kind: TimerKind) -> Option<Timer> {
         let step = self.plan.steps.get(self.step)?;
-        (self.state == RolloutState::Running && self.is_baking).then_some(Timer {
+        let (since, for_ms) = match kind {
+            TimerKind::Bake if self.is_ending => (None, 0),
+            TimerKind::Bake => (Some(self.tally.bake?.since), step.bake_ms),
+            TimerKind::Timeout if self.is_ready || self.is_overdue => return None,
+            TimerKind::Timeout => (None, step.bake_ms.saturating_add(step.timeout_ms)),
+        };
+        (self.state == RolloutState::Running).then_some(Timer {
             version: self.version,
             step: self.step,
-            for_ms: step.bake_ms,
+            since,
+            for_ms,
         })
     }
 
-    /// Ends its wait.
-    pub(super) fn end_wait(&mut self) {
-        self.end_step();
-        self.advance();
+    /// Ends the step whose bake time has passed, if enough sessions have lived through it.
+    pub(super) fn end_bake(&mut self) {
+        if self.is_baking() {
+            self.end_step();
+        }
     }
 
-    /// Advances as far as the reports allow, if it is running.
-    pub(super) fn advance(&mut self) {
-        self.is_baking = false;
+    /// Advances as far as the reports allow, if it is running. `now` is the command's revision.
+    pub(super) fn advance(&mut self, now: Revision) {
+        self.is_ending = false;
         while self.state == RolloutState::Running
             && let Some(step) = self.plan.steps.get(self.step)
         {
-            if self.failed.saturating_sub(self.ignored_failures) > step.max_failures {
-                self.state = match self.plan.on_failure {
-                    OnFailure::Halt => RolloutState::Halted,
-                    OnFailure::Rollback => RolloutState::RolledBack,
-                };
-            } else if self.is_ready || self.applied < step.min_acks {
+            self.tally.peak = self.tally.peak.max(self.selected());
+            let failures = self
+                .tally
+                .failed
+                .saturating_sub(self.tally.ignored_failures);
+            if step.max_failures.is_exceeded(failures, self.tally.peak) {
+                self.stop(StopCause::Failures);
+            } else if self.is_ready || self.is_baking() {
                 return;
+            } else if self.is_overdue {
+                self.stop(StopCause::Timeout);
+            } else if self.tally.applied < self.min_acks() {
+                break;
             } else if step.bake_ms > 0 {
-                self.is_baking = true;
+                self.tally.bake = Some(Bake {
+                    since: now.get(),
+                    sessions: self.tally.applied,
+                    min_acks: self.min_acks(),
+                });
                 return;
             } else {
                 self.end_step();
             }
         }
+        self.tally.bake = None;
+    }
+
+    /// As [`Self::advance`], but leaves the end of the rollout to a timer without delay. An end can
+    /// rewrite thousands of items, and one session can take part in many rollouts.
+    pub(super) fn advance_without_ending(&mut self, now: Revision) {
+        let mut advanced = self.clone();
+        advanced.advance(now);
+        if advanced.state.is_active() {
+            *self = advanced;
+        } else {
+            self.is_ending = true;
+        }
+    }
+
+    /// Whether a bake has begun, and still has enough of its sessions.
+    fn is_baking(&self) -> bool {
+        let bake = self.tally.bake;
+        bake.is_some_and(|bake| bake.sessions >= bake.min_acks.min(self.min_acks()))
+    }
+
+    fn stop(&mut self, cause: StopCause) {
+        self.cause = Some(cause);
+        self.state = match self.plan.on_failure {
+            OnFailure::Halt => RolloutState::Halted,
+            OnFailure::Rollback => RolloutState::RolledBack,
+        };
     }
 
     fn end_step(&mut self) {
+        self.tally.bake = None;
+        self.is_overdue = false;
         if self.step + 1 < self.plan.steps.len() {
             self.step += 1;
         } else if self.plan.reaches_all() {
@@ -465,7 +444,7 @@ impl RolloutUpdate {
         let forgotten = rollout.forget(ledger, set, FORGOTTEN_MAX)?;
         Ok(Self {
             rollout,
-            timer: rollout_timer::read(ledger, set)?,
+            timers: StoredTimers::read(ledger, set)?,
             forgotten,
             draft: writes,
         })
@@ -477,6 +456,6 @@ impl RolloutUpdate {
         self.forgotten
             .iter()
             .try_for_each(|key| ledger.delete(key))?;
-        self.rollout.write(ledger, set, self.timer.as_ref())
+        self.rollout.write(ledger, set, &self.timers)
     }
 }

@@ -34,7 +34,7 @@ wire!(ControlRollout {
 pub enum RolloutAction {
     /// Stops the rollout at its present clients until it is resumed.
     Pause,
-    /// Continues it, and accepts the failures so far.
+    /// Continues it, and accepts the failures so far. The step's timeout begins again.
     Resume,
     /// Ends it: all clients return to the release that the label names, and the draft loses the
     /// changes of the release.
@@ -88,12 +88,14 @@ impl ControlRollout {
         }
         let mut rollout = Rollout {
             state: wanted,
+            is_overdue: false,
+            cause: None,
             ..before
         };
         if self.action == RolloutAction::Resume {
-            rollout.ignored_failures = rollout.failed;
+            rollout.tally.ignored_failures = rollout.tally.failed;
         }
-        rollout.advance();
+        rollout.advance(ledger.revision());
         let moved = RolloutUpdate::read(rollout, ledger, &self.set)?;
         moved.write(ledger, &self.set)?;
         Ok(ControlOutcome::Done(moved.rollout))

@@ -1,7 +1,8 @@
 //! Timers: the times for which rollouts wait.
 //!
 //! ```text
-//! /_timers<set>    {"version":42,"step":1,"for_ms":600000}         steps are counted from 0
+//! /_timers<set>           {"version":42,"step":1,"since":977,"for_ms":30000}    the bake
+//! /_timers<set>timeout    {"version":42,"step":1,"for_ms":630000}               the whole step
 //! ```
 //!
 //! Recipes have no clock. A waiting rollout writes a timer beside those of all other sets, where
@@ -10,10 +11,10 @@
 //! keeps running. Members manage these keys, so publishing needs no right to them.
 
 use bytes::Bytes;
-use model::{KeyValue, LeaseId};
+use model::{KeyValue, LeaseId, wire};
 use serde::{Deserialize, Serialize};
 
-use super::keys::timer_key;
+use super::keys::{TIMEOUT, timeout_key, timer_key};
 use crate::{Ledger, RecordBound};
 
 /// The wait of a rollout.
@@ -21,10 +22,31 @@ use crate::{Ledger, RecordBound};
 pub struct Timer {
     /// The release.
     pub version: u64,
-    /// The present step of the rollout.
+    /// The present step of the rollout, counted from 0.
     pub step: usize,
-    /// The bake time in milliseconds, beginning when the timer was set.
+    /// The revision at which the bake began, so that a new bake sets the timer again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<i64>,
+    /// The time in milliseconds, beginning when the timer was set.
     pub for_ms: u32,
+}
+
+/// The purpose of a rollout's timer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TimerKind {
+    /// The rollout continues after it.
+    Bake,
+    /// The step has taken too long after it.
+    Timeout,
+}
+
+wire! { TimerKind: 0 => Bake, 1 => Timeout }
+
+/// The present keys of a set's timers.
+#[derive(Debug)]
+pub(super) struct StoredTimers {
+    bake: Option<KeyValue>,
+    timeout: Option<KeyValue>,
 }
 
 impl Timer {
@@ -39,25 +61,69 @@ impl Timer {
     }
 }
 
-/// The current content of a set's timer key.
-pub(super) fn read<L: Ledger>(ledger: &mut L, set: &[u8]) -> Result<Option<KeyValue>, L::Fault> {
-    ledger.as_member(|ledger| ledger.get(&timer_key(set)))
+impl TimerKind {
+    /// Splits the part of a timer's key after [`TIMERS`](super::TIMERS) into set and kind.
+    #[must_use]
+    pub fn split(key: &Bytes) -> (Bytes, Self) {
+        match key.strip_suffix(TIMEOUT) {
+            Some(set) => (key.slice_ref(set), Self::Timeout),
+            None => (key.clone(), Self::Bake),
+        }
+    }
+
+    /// The key of this timer of `set`.
+    #[must_use]
+    pub fn key(self, set: &[u8]) -> Bytes {
+        match self {
+            Self::Bake => timer_key(set),
+            Self::Timeout => timeout_key(set),
+        }
+    }
 }
 
-/// Sets the timer of a set to the wait of its rollout. `before` is the present key. An unchanged
-/// timer is not rewritten, so it keeps running.
-pub(super) fn write<L: Ledger>(
-    ledger: &mut L,
-    set: &[u8],
-    before: Option<&KeyValue>,
-    timer: Option<Timer>,
-) -> Result<(), L::Fault> {
-    let wanted = timer.map(|timer| timer.write());
-    if wanted.as_ref() == before.map(|kv| &kv.value) {
-        return Ok(());
+impl StoredTimers {
+    pub(super) fn read<L: Ledger>(ledger: &mut L, set: &[u8]) -> Result<Self, L::Fault> {
+        ledger.as_member(|ledger| {
+            Ok(Self {
+                bake: ledger.get(&timer_key(set))?,
+                timeout: ledger.get(&timeout_key(set))?,
+            })
+        })
     }
-    ledger.as_member(|ledger| match wanted {
-        Some(value) => ledger.put(timer_key(set), value, LeaseId::NONE),
-        None => ledger.delete(&timer_key(set)),
-    })
+
+    pub(super) const fn get(&self, kind: TimerKind) -> Option<&KeyValue> {
+        match kind {
+            TimerKind::Bake => self.bake.as_ref(),
+            TimerKind::Timeout => self.timeout.as_ref(),
+        }
+    }
+
+    /// Size of their values in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        self.bake
+            .iter()
+            .chain(&self.timeout)
+            .map(|kv| kv.value.len())
+            .sum()
+    }
+
+    /// Sets or deletes a timer. An unchanged timer is not rewritten, so it keeps running.
+    pub(super) fn write<L: Ledger>(
+        &self,
+        ledger: &mut L,
+        set: &[u8],
+        kind: TimerKind,
+        timer: Option<Timer>,
+    ) -> Result<(), L::Fault> {
+        let key = kind.key(set);
+        let wanted = timer.map(|timer| timer.write());
+        // Another client may have attached the key to a lease that ends with this command.
+        if wanted.as_ref() == self.get(kind).map(|kv| &kv.value) || ledger.has_written(&key) {
+            return Ok(());
+        }
+        ledger.as_member(|ledger| match wanted {
+            Some(value) => ledger.put(key, value, LeaseId::NONE),
+            None => ledger.delete(&key),
+        })
+    }
 }

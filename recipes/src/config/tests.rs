@@ -1,13 +1,15 @@
 //! The effects of each command on the keys, case by case, and random histories against a model
 //! without keys.
 
+mod health;
 mod model_tests;
 mod rollouts;
+mod secrets;
 
 use ::model::{Event, EventKind, KeyRange, KeyValue, LeaseId, Revision};
 use bytes::Bytes;
 
-use super::keys::{acks_prefix, below};
+use super::keys::below;
 use super::*;
 use crate::testing::MemoryLedger;
 use crate::{Invalid, Ledger, RemoveOutcome};
@@ -79,19 +81,31 @@ pub(super) fn publish(store: &mut MemoryLedger, publish: Publish) -> PublishOutc
     store.run(publish)
 }
 
+/// Result of a client with a release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum AckStatus {
+    Applied,
+    Failed,
+    Rejected,
+}
+
+fn report(version: u64, status: AckStatus) -> String {
+    serde_json::json!({"version": version, "status": status}).to_string()
+}
+
 pub(super) fn ack(
     store: &mut MemoryLedger,
     client: &str,
     version: u64,
     status: AckStatus,
 ) -> AckOutcome {
-    let value = Bytes::from(format!("{version} {status:?}"));
+    let value = report(version, status).into();
     let ack = Acknowledge {
         set: set(),
         client: client.to_owned().into(),
         lease: LEASE,
         version,
-        status,
         value,
     };
     store.run(ack)
@@ -132,9 +146,10 @@ pub(super) fn rollout(store: &MemoryLedger) -> Rollout {
 pub(super) fn plan(on_failure: OnFailure) -> Plan {
     let step = |percent, min_acks| Step {
         scope: Scope::Percent(percent),
-        min_acks,
+        min_acks: Some(min_acks),
         bake_ms: 0,
-        max_failures: 1,
+        timeout_ms: 600_000,
+        max_failures: MaxFailures::Count(1),
     };
     Plan {
         steps: vec![step(10, 1), step(100, 3)],
@@ -146,7 +161,7 @@ pub(super) fn to_rollout(on_failure: OnFailure) -> Publish {
     release(Some(plan(on_failure)))
 }
 
-/// The timer of the set, and the revision at which it was set.
+/// The bake timer of the set, and the revision at which it was set.
 pub(super) fn timer(store: &MemoryLedger) -> Option<(Revision, Timer)> {
     let Ok(kv) = store.get(&timer_key(SET));
     kv.map(|kv| (kv.mod_revision, Timer::parse(&kv.value).expect("a timer")))
@@ -155,6 +170,7 @@ pub(super) fn timer(store: &MemoryLedger) -> Option<(Revision, Timer)> {
 pub(super) fn end_wait(store: &mut MemoryLedger, written: Revision) -> WaitOutcome {
     store.run(EndWait {
         set: set(),
+        kind: TimerKind::Bake,
         written,
     })
 }
@@ -587,9 +603,10 @@ fn invalid_commands_are_refused_in_any_state() {
     let plan_of = |scope, min_acks| Plan {
         steps: vec![Step {
             scope,
-            min_acks,
+            min_acks: Some(min_acks),
             bake_ms: 0,
-            max_failures: 0,
+            timeout_ms: 1,
+            max_failures: MaxFailures::Count(0),
         }],
         on_failure: OnFailure::Halt,
     };

@@ -7,13 +7,15 @@ use model::{LeaseId, Revision, wire};
 
 use super::keys::{WRITES_MAX, below};
 use super::part;
+use super::secrecy::{is_sealed, mark_of};
 use crate::Ledger;
 use crate::invalid::{Invalid, check_key};
 
 /// A change of one key of a draft: an item, its metadata, or the schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Write {
-    /// Relative to the set: `items/<key>`, `meta/<key>` or `schema`.
+    /// Relative to the set: `items/<key>`, `meta/<key>` or `schema`. The deletion of
+    /// `secrets/<key>` ends the secrecy of a key.
     pub key: Bytes,
     /// `None` deletes it, if it exists.
     pub value: Option<Bytes>,
@@ -69,7 +71,7 @@ impl Expect {
 
 /// Checks that a key belongs to the draft; an edit may write nothing else of a set.
 pub(super) fn check_draft_key(set: &[u8], key: &Bytes) -> Result<(), Invalid> {
-    let is_item = [part::ITEMS, part::META]
+    let is_item = [part::ITEMS, part::META, part::SECRETS]
         .iter()
         .any(|folder| key.starts_with(folder.as_bytes()) && key.len() > folder.len());
     if !is_item && key != part::SCHEMA {
@@ -93,7 +95,7 @@ pub(super) fn check_writes(set: &[u8], writes: &[Write]) -> Result<(), Invalid> 
     }
 }
 
-/// Executes `writes`. The keys that they delete must exist.
+/// Executes `writes`, and marks encrypted items as secret. The keys that they delete must exist.
 pub(super) fn write_all<'w, L: Ledger>(
     ledger: &mut L,
     set: &[u8],
@@ -104,6 +106,11 @@ pub(super) fn write_all<'w, L: Ledger>(
         let key = below(set, &write.key);
         if let Some(value) = &write.value {
             ledger.put(key, value.clone(), LeaseId::NONE)?;
+            if is_sealed(value)
+                && let Some(mark) = mark_of(&write.key)
+            {
+                ledger.put(below(set, mark), Bytes::new(), LeaseId::NONE)?;
+            }
         } else {
             ledger.delete(&key)?;
             has_deleted = true;

@@ -90,9 +90,10 @@ fn publish() -> Command {
     let plan = Plan {
         steps: vec![Step {
             scope: Scope::Percent(10),
-            min_acks: 1,
+            min_acks: Some(1),
             bake_ms: 0,
-            max_failures: 0,
+            timeout_ms: 1,
+            max_failures: crate::config::MaxFailures::Count(0),
         }],
         on_failure: crate::config::OnFailure::Halt,
     };

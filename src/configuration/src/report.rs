@@ -3,18 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use recipes::RecordBound;
-use recipes::config::AckStatus;
+use recipes::config::REPORT_BOUND;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Bound of a stored report. The largest one has 64 labels and two errors.
-const REPORT_BOUND: RecordBound = RecordBound {
-    bytes: 128 * 1024,
-    values: 128,
-};
-
-/// A client's report about a release.
+/// A client's report about a release. Rollouts read its `version`, `status` and `labels`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     /// The release.
@@ -43,6 +36,8 @@ pub enum Status {
     /// The client runs with the release.
     #[default]
     Applied,
+    /// The client is about to apply the release. A rollout notices if it dies of it.
+    Applying,
     /// The client could not apply the release.
     Failed,
     /// The client refused the release.
@@ -80,6 +75,9 @@ impl Report {
                 .as_ref()
                 .and_then(|before| before.last_failure.clone())
                 .filter(|failure| failure.version > self.version),
+            Status::Applying => before
+                .as_ref()
+                .and_then(|before| before.last_failure.clone()),
             Status::Failed | Status::Rejected => Some(ClientFailure {
                 version: self.version,
                 error: self.error.clone(),
@@ -93,15 +91,5 @@ impl Report {
                 }
         };
         before.filter(is_repeated).unwrap_or(self)
-    }
-}
-
-impl From<Status> for AckStatus {
-    fn from(status: Status) -> Self {
-        match status {
-            Status::Applied => Self::Applied,
-            Status::Failed => Self::Failed,
-            Status::Rejected => Self::Rejected,
-        }
     }
 }

@@ -7,9 +7,9 @@
 //! cipher   = AES-256-GCM(random key of the item, value)            both bound to the item: "<set prefix>items/<key>"
 //! ```
 //!
-//! The prefix marks a value as encrypted, so copies in releases, exports and backups remain
+//! The prefix marks a value as encrypted, so copies in releases and backups remain
 //! secrets. The value is bound to its item: it cannot be decrypted under another name. Only members
-//! that were started with the key can encrypt and decrypt, and all members need the same key.
+//! that were started with the key can encrypt and decrypt, and all members need the same keys.
 //! Decrypted values go only into responses that ask for them, which the member caches in memory.
 
 use std::sync::Arc;
@@ -17,15 +17,14 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use recipes::config::{Item, part};
+pub use recipes::config::is_sealed;
+use recipes::config::{Item, SEALED, part};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::hmac::{self, HMAC_SHA256};
 use ring::rand::{SecureRandom, SystemRandom};
 
 use crate::error::Error;
 use crate::set::ConfigSet;
-
-/// Prefix of a sealed value.
-const MARK: &[u8] = b"quorate-secret-1:";
 
 /// Length of a key in bytes.
 const KEY_BYTES: usize = 32;
@@ -33,25 +32,57 @@ const KEY_BYTES: usize = 32;
 /// Length of an authentication tag in bytes.
 const TAG_BYTES: usize = 16;
 
-/// Whether a stored value is an encrypted secret, judged by its prefix.
-pub fn is_sealed(value: &[u8]) -> bool {
-    value.starts_with(MARK)
-}
-
-/// Encrypts and decrypts items, if the member has a key. Cheap to clone.
+/// Encrypts and decrypts items, if the member has keys. Cheap to clone.
 #[derive(Clone)]
-pub struct Vault(Option<Arc<LessSafeKey>>);
+pub struct Vault {
+    /// The first one encrypts, and all decrypt.
+    keys: Arc<[LessSafeKey]>,
+    /// Derived from the first key.
+    digest_key: Option<hmac::Key>,
+}
 
 impl std::fmt::Debug for Vault {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Vault").field(&self.0.is_some()).finish()
+        f.debug_tuple("Vault").field(&self.keys.len()).finish()
     }
 }
 
 impl Vault {
-    /// A vault with the member's key, if it has one.
-    pub fn new(key: Option<&[u8; KEY_BYTES]>) -> Self {
-        Self(key.map(|key| Arc::new(cipher(key))))
+    /// A vault with the member's keys. The first one encrypts, and all decrypt.
+    pub fn new(keys: &[[u8; KEY_BYTES]]) -> Self {
+        let derive = |key: &[u8; KEY_BYTES]| {
+            let derived = hmac::sign(&hmac::Key::new(HMAC_SHA256, key), b"quorate digest");
+            hmac::Key::new(HMAC_SHA256, derived.as_ref())
+        };
+        Self {
+            keys: keys.iter().map(cipher).collect(),
+            digest_key: keys.first().map(derive),
+        }
+    }
+
+    /// Replaces the hash of a text that may contain a secret by a keyed one, against which nobody
+    /// can test guesses. Without a key there are no secrets, and the hash stays as it is.
+    pub fn keyed(&self, mut hash: [u8; 16]) -> [u8; 16] {
+        if let Some(key) = &self.digest_key {
+            let tag = hmac::sign(key, &hash);
+            hash.copy_from_slice(&tag.as_ref()[..16]);
+        }
+        hash
+    }
+
+    /// Encrypts a secret again, if a key other than the first has encrypted it. Each other item
+    /// stays as it is.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::stored_form`].
+    pub fn with_first_key(&self, set: &ConfigSet, key: &str, item: Item) -> Result<Item, Error> {
+        if !is_sealed(&item.value)
+            || unseal(self.key()?, &bound_to(set, key), &item.value).is_some()
+        {
+            return Ok(item);
+        }
+        self.seal(set, key, self.open(set, key, &item)?)
     }
 
     /// Returns the item `key` of `set` as it must be stored: encrypted if `is_secret`. An item that
@@ -70,7 +101,7 @@ impl Vault {
         is_secret: bool,
     ) -> Result<Item, Error> {
         if is_sealed(&item.value) {
-            // Accepts an encrypted value only if it was made for this item, as in an export. No
+            // Accepts an encrypted value only if it was made for this item. No
             // member could read it otherwise.
             self.open(set, key, &item)?;
             return Ok(item);
@@ -89,7 +120,7 @@ impl Vault {
         let data_key = random::<KEY_BYTES>()?;
         let mut sealed = encrypt(key_of_file, &bound, &data_key)?;
         sealed.extend(encrypt(&cipher(&data_key), &bound, &item.value)?);
-        let value = [MARK, STANDARD.encode(sealed).as_bytes()].concat().into();
+        let value = [SEALED, STANDARD.encode(sealed).as_bytes()].concat().into();
         Ok(Item {
             value,
             content_type: item.content_type,
@@ -104,20 +135,16 @@ impl Vault {
     /// another key or for another item. The operator must provide the key, or write the secret
     /// again.
     pub fn open(&self, set: &ConfigSet, key: &str, item: &Item) -> Result<Item, Error> {
-        let Some(encoded) = item.value.strip_prefix(MARK) else {
+        if !is_sealed(&item.value) {
             return Ok(item.clone());
-        };
-        let key_of_file = self.key()?;
+        }
+        self.key()?;
         let bound = bound_to(set, key);
-        let opened = || {
-            let sealed = STANDARD.decode(encoded).ok()?;
-            let (wrapped, cipher_text) =
-                sealed.split_at_checked(NONCE_LEN + KEY_BYTES + TAG_BYTES)?;
-            let data_key: [u8; KEY_BYTES] =
-                decrypt(key_of_file, &bound, wrapped)?.try_into().ok()?;
-            decrypt(&cipher(&data_key), &bound, cipher_text)
-        };
-        let value = opened().ok_or_else(|| {
+        let opened = self
+            .keys
+            .iter()
+            .find_map(|key| unseal(key, &bound, &item.value));
+        let value = opened.ok_or_else(|| {
             let detail = format!("{key} was sealed with another key, or for another item");
             Error::SecretUnreadable(detail)
         })?;
@@ -127,8 +154,9 @@ impl Vault {
         })
     }
 
+    /// The key that encrypts.
     fn key(&self) -> Result<&LessSafeKey, Error> {
-        self.0.as_deref().ok_or_else(|| {
+        self.keys.first().ok_or_else(|| {
             Error::SecretUnreadable(
                 "the member was started without --config-secret-key-file".to_owned(),
             )
@@ -139,6 +167,14 @@ impl Vault {
 /// The associated data that binds a secret to its item.
 fn bound_to(set: &ConfigSet, key: &str) -> Bytes {
     set.key(&part::item(key))
+}
+
+/// Decrypts a sealed value; `None` if it was not made with this key for this item.
+fn unseal(key_of_file: &LessSafeKey, bound: &[u8], value: &[u8]) -> Option<Vec<u8>> {
+    let sealed = STANDARD.decode(value.strip_prefix(SEALED)?).ok()?;
+    let (wrapped, cipher_text) = sealed.split_at_checked(NONCE_LEN + KEY_BYTES + TAG_BYTES)?;
+    let data_key: [u8; KEY_BYTES] = decrypt(key_of_file, bound, wrapped)?.try_into().ok()?;
+    decrypt(&cipher(&data_key), bound, cipher_text)
 }
 
 fn cipher(key: &[u8; KEY_BYTES]) -> LessSafeKey {
@@ -184,7 +220,7 @@ mod tests {
     use recipes::names::Namespace;
 
     fn vault(byte: u8) -> Vault {
-        Vault::new(Some(&[byte; 32]))
+        Vault::new(&[[byte; 32]])
     }
 
     fn set(env: &str) -> ConfigSet {
@@ -223,7 +259,7 @@ mod tests {
             (vault(2), "prod", "db.password"),
             (vault(1), "test", "db.password"),
             (vault(1), "prod", "other"),
-            (Vault::new(None), "prod", "db.password"),
+            (Vault::new(&[]), "prod", "db.password"),
         ] {
             let opened = vault.open(&set(env), key, &sealed);
             assert!(
@@ -233,7 +269,7 @@ mod tests {
         }
         let mut tampered = sealed.value.to_vec();
         *tampered.last_mut().unwrap() = b'A';
-        for value in [tampered, sealed.value[..40].to_vec(), MARK.to_vec()] {
+        for value in [tampered, sealed.value[..40].to_vec(), SEALED.to_vec()] {
             let tampered = Item {
                 value: value.into(),
                 content_type: None,
@@ -247,7 +283,31 @@ mod tests {
     }
 
     #[test]
+    fn the_first_key_encrypts_and_all_decrypt() {
+        let set = set("prod");
+        let item = Item {
+            value: "hunter2".into(),
+            content_type: None,
+        };
+        let both = Vault::new(&[[2; 32], [1; 32]]);
+        let old = vault(1).seal(&set, "a", item.clone()).unwrap();
+        assert_eq!(both.open(&set, "a", &old).unwrap(), item);
+        assert!(vault(2).with_first_key(&set, "a", old.clone()).is_err());
+        let new = both.with_first_key(&set, "a", old).unwrap();
+        assert_eq!(vault(2).open(&set, "a", &new).unwrap(), item);
+        assert_eq!(both.with_first_key(&set, "a", new.clone()).unwrap(), new);
+    }
+
+    #[test]
+    fn a_keyed_hash_depends_on_the_key_and_the_text() {
+        let hash = vault(1).keyed([1; 16]);
+        assert_eq!(hash, vault(1).keyed([1; 16]));
+        assert_ne!(hash, vault(2).keyed([1; 16]));
+        assert_ne!(hash, vault(1).keyed([2; 16]));
+    }
+
+    #[test]
     fn debug_output_hides_the_key() {
-        assert_eq!(format!("{:?}", vault(7)), "Vault(true)");
+        assert_eq!(format!("{:?}", vault(7)), "Vault(1)");
     }
 }

@@ -4,7 +4,7 @@
 //! Timers are replicated ([`Timer`]), and so is the end of a wait: the leader proposes it to its
 //! own log, in the term in which it decided. For a schedule the proposal includes the next due
 //! time. A time of day has come when the clocks of a majority have reached it, so one wrong clock
-//! changes nothing. The bake time of a rollout's step uses the leader's monotonic clock, from when
+//! changes nothing. The times of a rollout's step use the leader's monotonic clock, from when
 //! it saw the timer. A new leader counts from zero, so a step can take longer, but never less.
 //!
 //! The clock of a single member, or those of a majority, can still be wrong for a while. So the
@@ -27,7 +27,7 @@ use model::{
 };
 use node::Error;
 use node::privileged::{ApplyEvent, ApplyEventReceiver, Payer, Privileged, Source};
-use recipes::config::{EndWait, TIMERS, Timer};
+use recipes::config::{EndWait, TIMERS, Timer, TimerKind};
 use recipes::schedule::{Schedule, ScheduleTimer, Tick};
 use recipes::{Command, Outcome};
 use tokio::sync::Semaphore;
@@ -286,8 +286,10 @@ enum Due {
 
 impl Due {
     fn timer_key(&self) -> Bytes {
-        let (Self::Rollout(EndWait { set: owner, .. }) | Self::Schedule { key: owner, .. }) = self;
-        [TIMERS, owner].concat().into()
+        match self {
+            Self::Rollout(end) => end.kind.key(&end.set),
+            Self::Schedule { key, .. } => [TIMERS, key].concat().into(),
+        }
     }
 
     fn is_of(&self, timer: &KeyValue) -> bool {
@@ -318,8 +320,10 @@ impl Due {
                 Wait::UntilMs(due_ms),
             ));
         }
+        let (set, kind) = TimerKind::split(&key);
         let end = EndWait {
-            set: key,
+            set,
+            kind,
             written: timer.mod_revision,
         };
         let for_ms = Timer::parse(&timer.value)

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::{KeyRange, KeySet, Op, Rejection, TxnRequest};
 
 /// A right to keys. Roles of the auth store grant the first two. The others apply to recipes, and
-/// come with access tokens or with the right to write the report of a configuration's client. The
+/// come with access tokens or with a permission for a configuration's clients or secrets. The
 /// numbers are part of the log's format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Right {
@@ -24,7 +24,7 @@ pub enum Right {
     Edit = 4,
     /// Publish a configuration.
     Publish = 5,
-    /// Get the secrets of a configuration in the clear. Users need only [`Self::Read`] for that.
+    /// Get the secrets of a configuration in the clear.
     Reveal = 6,
 }
 

@@ -52,9 +52,9 @@ pub struct Options {
     pub origins: Names,
     /// Verifies service tokens, and the access tokens of trusted issuers.
     pub access_tokens: AccessTokens,
-    /// The key that encrypts secrets of configurations. `None`: this member neither encrypts nor
-    /// decrypts them.
-    pub config_secret_key: Option<SecretKey>,
+    /// The keys for secrets of configurations. The first one encrypts, and all decrypt. Without
+    /// any, this member does neither.
+    pub config_secret_keys: Vec<SecretKey>,
     /// The certificate files whose expiry the metrics show.
     pub certificates: Vec<tls::Expiry>,
     /// The audit log.
@@ -109,7 +109,7 @@ impl Default for Options {
             hosts: Names::Any,
             origins: Names::Any,
             access_tokens: AccessTokens::default(),
-            config_secret_key: None,
+            config_secret_keys: Vec::new(),
             certificates: Vec::new(),
             audit: None,
             lost_log_lines: Counter::default(),

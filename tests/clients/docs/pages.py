@@ -166,7 +166,7 @@ INSTEAD = {
     "/etc/web": "$PWD/web",
     "$(cat deploy.token)": "$(cat deploy.token); until quorate config clients shop/prod | grep -q applied; do sleep 0.1; done",
     "--steps 10,100 --bake 1m": "--steps 10,100 --bake 0s",
-    "quorate config publish shop/prod --steps canary=yes,10": "until_stopped quorate config publish shop/prod --steps canary=yes,10",
+    "quorate config publish shop/prod --steps tier=canary,10": "until_stopped quorate config publish shop/prod --steps tier=canary,10",
     "node examples": "until_stopped node examples",
     "examples/curl/watch_sse.sh": "until_stopped examples/curl/watch_sse.sh",
     # Its test write times out on a stalled machine.

@@ -97,6 +97,7 @@ struct Rolling {
     state: RolloutState,
     on_failure: OnFailure,
     step: usize,
+    /// The clients that run the release (`true`), and those that have failed.
     acks: BTreeMap<u8, bool>,
     ignored_failures: u32,
     /// Whether steps have a bake time.
@@ -260,11 +261,14 @@ impl Model {
         if version == 0 || version > self.latest() {
             return;
         }
-        self.clients.insert(client, format!("{version} {status:?}"));
+        self.clients.insert(client, report(version, status));
         let applied = status == AckStatus::Applied;
-        if let Some(rolling) = self.active().filter(|rolling| rolling.version == version)
-            && rolling.acks.insert(client, applied) != Some(applied)
-        {
+        if let Some(rolling) = self.active() {
+            if rolling.version == version {
+                rolling.acks.insert(client, applied);
+            } else if rolling.acks.get(&client) == Some(&true) {
+                rolling.acks.remove(&client);
+            }
             rolling.ignored_failures = rolling.ignored_failures.min(rolling.count(false));
             self.advance();
         }
@@ -339,26 +343,25 @@ impl Model {
                 .map(|(client, reported)| (format!("clients/{client}"), reported.clone())),
         );
         if let Some(rolling) = &self.rolling {
-            let mark = |applied: bool| if applied { "applied" } else { "failed" };
-            let acks = rolling.acks.iter();
-            let acks = acks.map(|(client, ack)| {
+            let failures = rolling.acks.iter().filter(|(_, applied)| !**applied);
+            let acks = failures.map(|(client, _)| {
                 (
                     format!("acks/{:016}/{client}", rolling.version),
-                    mark(*ack).to_owned(),
+                    "failed".to_owned(),
                 )
             });
             expected.extend(acks);
             let found = rollout(store);
-            assert_eq!(found.is_baking, rolling.is_baking);
+            assert_eq!(found.tally.bake.is_some(), rolling.is_baking);
             assert_eq!(
                 (
                     found.version,
                     found.base,
                     found.state,
                     found.step,
-                    found.applied,
-                    found.failed,
-                    found.ignored_failures
+                    found.tally.applied,
+                    found.tally.failed,
+                    found.tally.ignored_failures
                 ),
                 (
                     rolling.version,

@@ -18,11 +18,15 @@ fn a_rollout_moves_on_with_the_reports() {
     publish(&mut store, to_rollout(OnFailure::Halt));
     assert_eq!((rollout(&store).step, rollout(&store).base), (0, Some(1)));
     ack(&mut store, "a", 1, AckStatus::Applied);
-    assert_eq!(rollout(&store).applied, 0, "a report on another release");
+    assert_eq!(
+        rollout(&store).tally.applied,
+        0,
+        "a report on another release"
+    );
     ack(&mut store, "a", 2, AckStatus::Applied);
     ack(&mut store, "a", 2, AckStatus::Applied);
     assert_eq!(
-        (rollout(&store).step, rollout(&store).applied),
+        (rollout(&store).step, rollout(&store).tally.applied),
         (1, 1),
         "a repeated report counts once"
     );
@@ -52,11 +56,9 @@ fn forged_counts_do_not_overflow() {
     for status in [AckStatus::Applied, AckStatus::Failed] {
         let mut store = live();
         publish(&mut store, to_rollout(OnFailure::Halt));
-        let forged = Rollout {
-            applied: u32::MAX,
-            failed: u32::MAX,
-            ..rollout(&store)
-        };
+        let mut forged = rollout(&store);
+        forged.tally.applied = u32::MAX;
+        forged.tally.failed = u32::MAX;
         store.put_all([(
             below(SET, b"rollout"),
             forged.write_out(),
@@ -64,7 +66,7 @@ fn forged_counts_do_not_overflow() {
         )]);
         ack(&mut store, "a", 2, status);
         assert_eq!(
-            (rollout(&store).applied, rollout(&store).failed),
+            (rollout(&store).tally.applied, rollout(&store).tally.failed),
             (u32::MAX, u32::MAX)
         );
     }
@@ -139,7 +141,7 @@ fn failures_halt_or_roll_back() {
         store.grant(LEASE, 10);
         ack(&mut store, "a", 2, AckStatus::Failed);
         assert_eq!(
-            rollout(&store).failed,
+            rollout(&store).tally.failed,
             1,
             "a client that fails, restarts and fails again is one failure"
         );
@@ -162,7 +164,10 @@ fn a_client_that_recovers_is_no_failure_any_more() {
     publish(&mut store, to_rollout(OnFailure::Halt));
     ack(&mut store, "a", 2, AckStatus::Failed);
     ack(&mut store, "a", 2, AckStatus::Applied);
-    assert_eq!((rollout(&store).applied, rollout(&store).failed), (1, 0));
+    assert_eq!(
+        (rollout(&store).tally.applied, rollout(&store).tally.failed),
+        (1, 0)
+    );
 }
 
 #[test]
@@ -182,7 +187,7 @@ fn a_rollout_is_paused_resumed_and_ended() {
         ack(&mut store, client, 2, AckStatus::Applied);
     }
     assert_eq!(
-        (rollout(&store).state, rollout(&store).applied),
+        (rollout(&store).state, rollout(&store).tally.applied),
         (RolloutState::Paused, 3)
     );
     let mut resumed = store.clone();
@@ -207,11 +212,6 @@ fn a_rollout_is_paused_resumed_and_ended() {
         publish(&mut store, to_rollout(OnFailure::Halt)),
         PublishOutcome::Published { version: 3 }
     );
-    assert_eq!(
-        value(&store, "acks/0000000000000002/a"),
-        None,
-        "reports on the previous rollout are deleted"
-    );
 }
 
 /// A command that deleted the reports of all clients at once would delay other commands.
@@ -226,7 +226,7 @@ fn reports_on_earlier_rollouts_go_in_parts() {
     control(&mut store, 2, RolloutAction::Abort);
     publish(&mut store, to_rollout(OnFailure::Halt));
     assert_eq!(acks(&store), 100);
-    ack(&mut store, "a", 3, AckStatus::Applied);
+    ack(&mut store, "a", 3, AckStatus::Failed);
     assert_eq!(acks(&store), 98);
     control(&mut store, 3, RolloutAction::Abort);
     publish(&mut store, to_rollout(OnFailure::Halt));
@@ -392,6 +392,7 @@ fn a_rollback_reverts_the_release_and_keeps_later_edits() {
     publish(&mut store, second);
     edit(&mut store, vec![write("items/b", Some("3"))], vec![]);
     let back = Publish {
+        content: content(&[("a", "1"), ("b", "1")]).write(),
         base: Some(2),
         rollback_to: Some(1),
         ..release(None)
@@ -462,10 +463,14 @@ fn a_step_ends_when_its_clients_have_stood_by_it_for_a_while() {
         Timer {
             version: 2,
             step: 0,
+            since: Some(first.get()),
             for_ms: 60_000
         }
     );
-    assert_eq!((rollout(&store).step, rollout(&store).is_baking), (0, true));
+    assert_eq!(
+        (rollout(&store).step, rollout(&store).tally.bake.is_some()),
+        (0, true)
+    );
     ack(&mut store, "b", 2, AckStatus::Applied);
     assert_eq!(
         timer(&store),
@@ -629,7 +634,6 @@ fn an_acknowledgement_repeated_writes_nothing() {
         client: "a".into(),
         lease: other,
         version: 1,
-        status: AckStatus::Applied,
         value: "".into(),
     };
     let conflict = AckOutcome::Conflict { lease: LEASE };

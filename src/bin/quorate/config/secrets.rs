@@ -1,4 +1,4 @@
-//! The flag for the key that encrypts secrets in configurations. Reads its file.
+//! The flag for the keys that encrypt secrets in configurations. Reads their file.
 
 use std::path::{Path, PathBuf};
 
@@ -11,31 +11,34 @@ const KEY_BYTES: usize = 32;
 /// Flags for key files.
 #[derive(Clone, Debug, Args)]
 pub(super) struct SecretFlags {
-    /// File with the key that encrypts secrets in configurations: 64 hexadecimal digits, the same
-    /// on every member
+    /// File with the keys for secrets in configurations, the same on every member. Each line has 64
+    /// hexadecimal digits. The first key encrypts, and all decrypt
     #[arg(long, env = "QUORATE_CONFIG_SECRET_KEY_FILE")]
     config_secret_key_file: Option<PathBuf>,
 }
 
 impl SecretFlags {
-    /// Reads the key for secrets in configurations. None if the flag is not set.
+    /// Reads the keys for secrets in configurations. There are none if the flag is not set.
     ///
     /// # Errors
     ///
     /// One sentence with the flag and the required content of the file. It never contains the
     /// actual content.
-    pub(super) fn key(&self) -> Result<Option<server::SecretKey>> {
+    pub(super) fn keys(&self) -> Result<Vec<server::SecretKey>> {
         let Some(path) = &self.config_secret_key_file else {
-            return Ok(None);
+            return Ok(Vec::new());
         };
-        read(path)
-            .with_context(|| format!("--config-secret-key-file: {}", path.display()))
-            .map(Some)
+        read(path).with_context(|| format!("--config-secret-key-file: {}", path.display()))
     }
 }
 
-fn read(path: &Path) -> Result<server::SecretKey> {
+fn read(path: &Path) -> Result<Vec<server::SecretKey>> {
     let text = std::fs::read_to_string(path)?;
+    // An empty file has one empty line, which is no key.
+    text.trim().split('\n').map(parse).collect()
+}
+
+fn parse(text: &str) -> Result<server::SecretKey> {
     let digits: Vec<u32> = text
         .trim()
         .chars()
@@ -44,7 +47,7 @@ fn read(path: &Path) -> Result<server::SecretKey> {
     let is_key = digits.len() == 2 * KEY_BYTES && text.trim().len() == 2 * KEY_BYTES;
     ensure!(
         is_key,
-        "the file must hold 64 hexadecimal digits, as `openssl rand -hex 32` makes them"
+        "each line must hold 64 hexadecimal digits, as `openssl rand -hex 32` makes them"
     );
     let mut key = [0; KEY_BYTES];
     for (byte, pair) in key.iter_mut().zip(digits.chunks_exact(2)) {
@@ -84,12 +87,15 @@ mod tests {
         let path = dir.path().join("key");
         let read = |text: &str| {
             std::fs::write(&path, text).unwrap();
-            flags(Some(path.clone())).key()
+            flags(Some(path.clone())).keys()
         };
-        assert!(read(&format!("{}\n", "0f".repeat(32))).unwrap().is_some());
+        let keys = read(&format!("{}\r\n{}\n", "0f".repeat(32), "01".repeat(32))).unwrap();
+        let keys: Vec<_> = keys.iter().map(|key| *key.bytes()).collect();
+        assert_eq!(keys, [[15; 32], [1; 32]]);
         for text in [
             "",
             "swordfish",
+            &format!("{}\nswordfish", "0f".repeat(32)),
             &"0f".repeat(31),
             &"0f".repeat(33),
             &"0g".repeat(32),
@@ -102,7 +108,7 @@ mod tests {
             );
             assert!(text.is_empty() || !error.contains(text), "{error}");
         }
-        assert!(flags(Some(dir.path().join("none"))).key().is_err());
-        assert!(flags(None).key().unwrap().is_none());
+        assert!(flags(Some(dir.path().join("none"))).keys().is_err());
+        assert!(flags(None).keys().unwrap().is_empty());
     }
 }

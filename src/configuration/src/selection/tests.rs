@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use recipes::config::{OnFailure, Plan, RolloutState, Scope, TakenBack};
+use recipes::config::{MaxFailures, OnFailure, Plan, RolloutState, Scope};
 use recipes::names::Namespace;
 
 use super::*;
@@ -30,27 +30,18 @@ fn in_zone(name: &str) -> Selection {
 fn rollout(scopes: Vec<Scope>) -> Rollout {
     let step = |scope| Step {
         scope,
-        min_acks: 1,
+        min_acks: None,
         bake_ms: 0,
-        max_failures: 0,
+        timeout_ms: 1,
+        max_failures: MaxFailures::Count(0),
     };
     let plan = Plan {
         steps: scopes.into_iter().map(step).collect(),
         on_failure: OnFailure::Halt,
     };
     Rollout {
-        version: 9,
-        base: Some(2),
-        state: RolloutState::Running,
         step: plan.steps.len() - 1,
-        is_baking: false,
-        is_ready: false,
-        applied: 0,
-        failed: 0,
-        ignored_failures: 0,
-        plan,
-        taken_back: TakenBack::default(),
-        forgotten: String::new(),
+        ..Rollout::new(9, Some(2), plan)
     }
 }
 
@@ -102,10 +93,9 @@ fn a_rollout_is_followed_up_to_the_limit_of_its_selectors() {
 #[test]
 fn a_step_of_a_rollout_changes_the_pointers_and_a_report_does_not() {
     let after = |steps: usize, applied| {
-        pointers(&Rollout {
-            applied,
-            ..rollout(vec![Scope::Percent(100); steps])
-        })
+        let mut rollout = rollout(vec![Scope::Percent(100); steps]);
+        rollout.tally.applied = applied;
+        pointers(&rollout)
     };
     assert_eq!(after(1, 0), after(1, 1000));
     assert_ne!(after(1, 0), after(2, 0));

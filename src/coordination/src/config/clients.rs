@@ -1,19 +1,13 @@
 //! The reports of a configuration's clients. A report ends with the session of its client.
 
 use configuration::report::Report;
-use configuration::rollout::Client;
 use configuration::set::ConfigSet;
-use model::{Identity, KeyValue, LeaseId, RangeRequest, Revision};
+use model::{Identity, KeyValue, LeaseId, Revision};
 use recipes::config::{AckOutcome, Acknowledge, part};
-use recipes::json_memory;
 
 use crate::config::error::Error;
 use crate::config::store::{named, read_part};
 use crate::coordinator::Coordinator;
-use crate::read_at::bytes_of;
-
-/// Memory in bytes that the reports of all clients may need when a rollout is planned.
-const REPORTS_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Proposes the report of `client`, whose session has `lease`. Returns the store revision, the
 /// outcome, and the report as [`Report::after`] has completed it.
@@ -36,7 +30,6 @@ pub async fn acknowledge(
         client: client.to_owned().into(),
         lease,
         version: report.version,
-        status: report.status.into(),
         value: report.write(),
     };
     let (revision, outcome) = coordinator
@@ -59,35 +52,4 @@ pub fn reports(
 ) -> Result<impl Iterator<Item = (String, Report, KeyValue)>, Error> {
     let named = named(set, part::CLIENTS, kvs)?.into_iter();
     Ok(named.filter_map(|(name, kv)| Some((name, Report::read(&kv.value)?, kv))))
-}
-
-/// Calls `inspect` with the clients whose sessions are open, as they named themselves in their last
-/// reports.
-pub(super) async fn with_live<T>(
-    coordinator: &Coordinator,
-    caller: &Identity,
-    set: &ConfigSet,
-    inspect: impl FnOnce(&[Client]) -> T,
-) -> Result<T, Error> {
-    let request = RangeRequest::new(set.folder(part::CLIENTS));
-    let read = coordinator
-        .handle
-        .range(caller, request)
-        .await
-        .map_err(Error::Read)?;
-    let bytes = bytes_of(&read.kvs);
-    let inspect = || {
-        let memory: usize = read.kvs.iter().map(|kv| json_memory(&kv.value)).sum();
-        if memory > REPORTS_BYTES_MAX {
-            return Err(Error::too_large(
-                "the reports of the clients are too large to plan a rollout; divide the \
-                 configuration",
-            ));
-        }
-        let clients: Vec<Client> = reports(set, read.kvs)?
-            .map(|(name, Report { labels, .. }, _)| Client { name, labels })
-            .collect();
-        Ok(inspect(&clients))
-    };
-    coordinator.render(caller, bytes, inspect).await
 }

@@ -1,7 +1,7 @@
 //! Drafts: the items of a set with their metadata, and the schema. Each read has one revision, and
 //! so has each edit.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use configuration::item::{check_memory, plain_item};
@@ -13,13 +13,12 @@ use recipes::config::{
     Write, part,
 };
 use serde_json::{Map, Value};
-use tokio::task::coop::consume_budget;
 
 use crate::config::error::Error;
-use crate::config::release;
 use crate::config::settings::Settings;
-use crate::config::store::{confirm_reads, named, read_part, read_together};
+use crate::config::store::{named, read_part, read_together};
 use crate::config::validation::{check_flags, check_schema};
+use crate::config::{release, secrets};
 use crate::coordinator::Coordinator;
 
 /// Maximum number of times that a request reads a set, if other clients change it in the meantime.
@@ -54,7 +53,8 @@ pub struct PutItem<'a> {
     pub key: &'a str,
     /// The value with its media type.
     pub item: Item,
-    /// Whether to encrypt it. With `None`, a secret remains a secret.
+    /// Whether to encrypt it. With `None`, a secret remains a secret. `false` ends the secrecy of
+    /// the key, so the caller must have checked the right to read secrets.
     pub is_secret: Option<bool>,
     /// Conditions on the present item.
     pub expected: Vec<Expect>,
@@ -149,18 +149,22 @@ pub async fn put_item(
 ) -> Result<(Edited, Item), Error> {
     let is_secret = match put.is_secret {
         Some(is_secret) => is_secret,
-        None => !secrets_among(coordinator, caller, set, vec![put.key])
+        None => secrets::keys(coordinator, caller, set)
             .await?
-            .is_empty(),
+            .contains(put.key),
     };
     let item = vault.stored_form(set, put.key, put.item, is_secret)?;
     check_flags(coordinator, caller, set, vec![(&put.key.to_owned(), &item)]).await?;
-    let writes = Write::item(put.key, &item, &written_by(coordinator, caller));
-    let command = conditional(set, writes.into(), &part::item(put.key), put.expected);
+    let mut writes = Write::item(put.key, &item, &written_by(coordinator, caller)).to_vec();
+    if put.is_secret == Some(false) && !is_sealed(&item.value) {
+        writes.push(end_of_secrecy(put.key));
+    }
+    let command = conditional(set, writes, &part::item(put.key), put.expected);
     Ok((edit(coordinator, caller, command).await?, item))
 }
 
-/// Deletes one item, if it is as `expected`.
+/// Deletes one item, if it is as `expected`. A secret key stays one, unless `is_secret` is `false`,
+/// as in [`PutItem`].
 ///
 /// # Errors
 ///
@@ -170,9 +174,14 @@ pub async fn delete_item(
     caller: &Identity,
     set: &ConfigSet,
     key: &str,
+    is_secret: Option<bool>,
     expected: Vec<Expect>,
 ) -> Result<Edited, Error> {
-    let command = conditional(set, Write::no_item(key).into(), &part::item(key), expected);
+    let mut writes = Write::no_item(key).to_vec();
+    if is_secret == Some(false) {
+        writes.push(end_of_secrecy(key));
+    }
+    let command = conditional(set, writes, &part::item(key), expected);
     edit(coordinator, caller, command).await
 }
 
@@ -238,10 +247,13 @@ pub async fn reset(
     coordinator: &Coordinator,
     caller: &Identity,
     set: &ConfigSet,
+    vault: &Vault,
 ) -> Result<Edited, Error> {
     for _ in 0..ATTEMPTS_MAX {
         let draft = read(coordinator, caller, set).await?;
         let live = release::live_content(coordinator, caller, set).await?;
+        let mut live = Content::clone(&live);
+        secrets::seal(coordinator, caller, set, vault, &mut live).await?;
         let command = EditDraft {
             set: set.prefix(),
             writes: draft
@@ -391,12 +403,7 @@ pub(super) async fn stored_changes(
         )));
     }
     changes.keys().try_for_each(|key| check_item(key))?;
-    let written = changes
-        .iter()
-        .filter(|(_, value)| !value.is_null())
-        .map(|(key, _)| key.as_str())
-        .collect();
-    let secrets = secrets_among(coordinator, caller, set, written).await?;
+    let secrets = secrets::keys(coordinator, caller, set).await?;
     let change = |(key, value): (&String, &Value)| {
         let is_secret = secrets.contains(key.as_str());
         let item =
@@ -415,27 +422,12 @@ pub(super) fn writes_of(changes: &ItemChanges, meta: &ItemMeta) -> Vec<Write> {
     writes.collect()
 }
 
-/// Selects the keys whose items in the draft are secrets.
-async fn secrets_among<'k>(
-    coordinator: &Coordinator,
-    caller: &Identity,
-    set: &ConfigSet,
-    keys: Vec<&'k str>,
-) -> Result<BTreeSet<&'k str>, Error> {
-    confirm_reads(coordinator).await?;
-    let mut secrets = BTreeSet::new();
-    for key in keys {
-        let item = coordinator
-            .latest(caller)
-            .key(set.key(&part::item(key)))
-            .await
-            .map_err(Error::Read)?;
-        if item.is_some_and(|kv| is_sealed(&kv.value)) {
-            secrets.insert(key);
-        }
-        consume_budget().await;
+/// The write that ends the secrecy of a key.
+fn end_of_secrecy(key: &str) -> Write {
+    Write {
+        key: part::secret(key).into(),
+        value: None,
     }
-    Ok(secrets)
 }
 
 /// An edit with conditions on one part of the set.

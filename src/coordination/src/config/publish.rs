@@ -54,7 +54,8 @@ pub enum Source {
     /// The live release with these changes. The draft gets them too.
     Changes(Edits),
     /// The release with this number. The draft loses the changes that the live release has against
-    /// it.
+    /// it. A rollback to the live release, outside a rollout, also gives the draft's secrets the
+    /// present key.
     Rollback(u64),
 }
 
@@ -95,6 +96,8 @@ pub struct Preview {
     draft_revision: Option<Revision>,
     /// Changes of the draft in the same revision.
     writes: Vec<Write>,
+    /// Whether they give secrets the present key.
+    rekeys_draft: bool,
 }
 
 /// Publishes a release. With the idempotency key of an earlier request, it returns that release.
@@ -193,9 +196,12 @@ impl Source {
 }
 
 impl Preview {
-    /// Whether all clients get this content already.
+    /// Whether all clients get this content already, and no secret of the draft gets a new key.
     pub fn is_unchanged(&self) -> bool {
-        self.base.is_some() && self.active_rollout.is_none() && self.content == *self.base_content
+        self.base.is_some()
+            && self.active_rollout.is_none()
+            && self.content == *self.base_content
+            && !self.rekeys_draft
     }
 
     fn into_command(self, request: &PublishRequest, written: ItemMeta) -> Publish {
@@ -238,7 +244,10 @@ async fn compose(
         .first()
         .and_then(|kv| Rollout::parse(&kv.value))
         .filter(|rollout| rollout.state.is_active());
-    let draft = reviewed_draft(coordinator, caller, request).await?;
+    // Other rollbacks are urgent, so they must not depend on the draft.
+    let rekeys = active.is_none() && base.is_some() && request.source.rollback_to() == base;
+    let needs_draft = rekeys || matches!(request.source, Source::Draft);
+    let draft = reviewed_draft(coordinator, caller, request, needs_draft).await?;
     let draft_revision = draft.as_ref().map(|draft| draft.revision);
     let base_content = release::content_or_empty(coordinator, caller, set, base).await?;
     let mut writes = Vec::new();
@@ -262,7 +271,16 @@ async fn compose(
             content
         }
         Source::Rollback(version) => {
-            secrets::restored(coordinator, caller, set, &settings.vault, *version).await?
+            let vault = &settings.vault;
+            if let Some(Draft { mut content, .. }) = draft.filter(|_| rekeys) {
+                // The command replaces the published items itself.
+                content
+                    .items
+                    .retain(|key, item| base_content.items.get(key) != Some(item));
+                let changes = secrets::rekeyed(coordinator, caller, set, vault, &content).await?;
+                writes = draft::writes_of(&changes, &draft::written_by(coordinator, caller));
+            }
+            secrets::restored(coordinator, caller, set, vault, *version).await?
         }
     };
     Ok(Preview {
@@ -271,6 +289,7 @@ async fn compose(
         base_content,
         active_rollout: active.map(|rollout| rollout.version),
         draft_revision,
+        rekeys_draft: rekeys && !writes.is_empty(),
         writes,
     })
 }
@@ -318,13 +337,14 @@ async fn edit(
     Ok(writes)
 }
 
-/// Reads the draft, if the request depends on it.
+/// Reads the draft, if it is needed or the request names its revision.
 async fn reviewed_draft(
     coordinator: &Coordinator,
     caller: &Identity,
     request: &PublishRequest,
+    is_needed: bool,
 ) -> Result<Option<Draft>, Error> {
-    if request.draft_revision.is_none() && !matches!(request.source, Source::Draft) {
+    if request.draft_revision.is_none() && !is_needed {
         return Ok(None);
     }
     let draft = draft::read(coordinator, caller, &request.set).await?;

@@ -1,33 +1,27 @@
-//! Plans, reads and controls rollouts. The log decides how a rollout proceeds.
+//! Reads and controls rollouts. The log decides how a rollout proceeds.
 
-use configuration::rollout::{Client, Planner};
 use configuration::set::ConfigSet;
-use model::{Identity, Revision};
+use model::{Identity, KeyRange, RangeRequest, Revision};
 use recipes::config::{
-    ControlOutcome, ControlRollout, OnFailure, Plan, Rollout, RolloutAction, Step, part,
+    ControlOutcome, ControlRollout, Failure, Rollout, RolloutAction, acks_prefix, part,
 };
 
-use crate::config::clients;
 use crate::config::error::Error;
 use crate::config::store::read_part;
 use crate::coordinator::Coordinator;
 
-/// A plan whose steps may still depend on the clients.
-#[derive(Clone, Debug)]
-pub struct RequestedPlan {
-    /// The steps in order.
-    pub steps: Vec<RequestedStep>,
-    /// Reaction to too many failures.
-    pub on_failure: OnFailure,
-}
+/// Most failed clients that a rollout lists.
+const LISTED_FAILURES_MAX: i64 = 100;
 
-/// A step of a [`RequestedPlan`].
-#[derive(Clone, Debug)]
-pub struct RequestedStep {
-    /// The step.
-    pub step: Step,
-    /// Whether [`Planner::fit_and_add`] fits it to the present clients.
-    pub is_fitted: bool,
+/// A client that has failed in a rollout. Its session may have ended.
+#[derive(Debug)]
+pub struct FailedClient {
+    /// Its name.
+    pub name: String,
+    /// Whether it reported the failure, or was lost.
+    pub failure: Failure,
+    /// The beginning of the error message that it reported.
+    pub error: Option<String>,
 }
 
 /// Reads the newest rollout, and returns the store revision. The read is linearizable.
@@ -44,30 +38,36 @@ pub async fn read(
     Ok((revision, kv.and_then(|kv| Rollout::parse(&kv.value))))
 }
 
-/// Counts the clients with open sessions that a rollout selects now; `None` if it has ended.
+/// The first 100 failed clients, by name, of a rollout that the caller has read at this member.
 ///
 /// # Errors
 ///
-/// [`Error::Read`], or [`Error::Content`] if the reports are too large.
-pub async fn count_selected(
+/// [`Error::Read`] if the member cannot read for the caller.
+pub async fn failed_clients(
     coordinator: &Coordinator,
     caller: &Identity,
     set: &ConfigSet,
     rollout: &Rollout,
-) -> Result<Option<usize>, Error> {
-    let steps = rollout.steps_begun();
-    if steps.is_empty() {
-        return Ok(None);
+) -> Result<Vec<FailedClient>, Error> {
+    if rollout.tally.failed == 0 {
+        return Ok(Vec::new());
     }
-    let count = |clients: &[Client]| {
-        clients
-            .iter()
-            .filter(|client| client.is_selected(set, steps))
-            .count()
-    };
-    clients::with_live(coordinator, caller, set, count)
+    let folder = acks_prefix(&set.prefix(), rollout.version);
+    let request =
+        RangeRequest::new(KeyRange::prefix(folder.clone())).with_limit(LISTED_FAILURES_MAX);
+    let read = coordinator
+        .latest(caller)
+        .range(request)
         .await
-        .map(Some)
+        .map_err(Error::Read)?;
+    let clients = read.kvs.iter().filter_map(|kv| {
+        Some(FailedClient {
+            name: String::from_utf8_lossy(&kv.key[folder.len()..]).into_owned(),
+            failure: Failure::parse(&kv.value)?,
+            error: Failure::error(&kv.value).map(str::to_owned),
+        })
+    });
+    Ok(clients.collect())
 }
 
 /// Pauses, resumes, promotes or aborts the rollout of release `version`, or else the newest one.
@@ -101,42 +101,4 @@ pub async fn control(
         .run(caller.clone(), command)
         .await
         .map_err(Error::Write)
-}
-
-/// Fits the plan of a release, if it has one, to the present clients.
-pub(super) async fn plan(
-    coordinator: &Coordinator,
-    caller: &Identity,
-    set: &ConfigSet,
-    request: Option<&RequestedPlan>,
-) -> Result<Option<Plan>, Error> {
-    let Some(request) = request else {
-        return Ok(None);
-    };
-    let fit = |clients: &[Client]| Some(request.fit(set, clients));
-    if request.steps.iter().any(|step| step.is_fitted) {
-        clients::with_live(coordinator, caller, set, fit).await
-    } else {
-        Ok(fit(&[]))
-    }
-}
-
-impl RequestedPlan {
-    fn fit(&self, set: &ConfigSet, clients: &[Client]) -> Plan {
-        let mut planner = Planner::new(set, clients);
-        let mut steps = Vec::with_capacity(self.steps.len());
-        for requested in &self.steps {
-            let mut step = requested.step.clone();
-            if requested.is_fitted {
-                planner.fit_and_add(&mut step);
-            } else {
-                planner.add(&step);
-            }
-            steps.push(step);
-        }
-        Plan {
-            steps,
-            on_failure: self.on_failure,
-        }
-    }
 }

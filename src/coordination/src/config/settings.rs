@@ -7,7 +7,7 @@ use configuration::secret::Vault;
 /// What a member needs to encrypt and validate items.
 #[derive(Debug)]
 pub struct Settings {
-    /// The key for secrets.
+    /// The keys for secrets.
     pub vault: Vault,
     /// The program that checks schemas in a child process. Without it, each check fails.
     pub schema_program: Option<PathBuf>,

@@ -11,7 +11,7 @@ use model::{Identity, Revision};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::config::item::{ItemDocument, Plain, View, shown};
+use crate::config::item::{ItemDocument, Plain, View, permit_secrets, shown};
 use crate::config::set::{LIVE, set_url};
 use crate::problem::Problem;
 use crate::state::Rest;
@@ -66,6 +66,9 @@ pub(crate) async fn document_json(
     release: &HeldRelease,
     revision: Revision,
 ) -> Result<String, Problem> {
+    if reveals {
+        permit_secrets(rest, caller, &selection.set).await?;
+    }
     // The last fields of the document, which differ between responses.
     let ending = match view {
         View::Values => String::new(),

@@ -9,20 +9,19 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use configuration::item::check_content_type;
 use configuration::secret::is_sealed;
-use coordination::config::draft;
 use coordination::config::draft::PutItem;
+use coordination::config::{draft, secrets};
 use recipes::config::Item;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::config::item::{SecretsParams, document};
+use crate::config::item::{SecretsParams, document, permit_secrets};
 use crate::config::set::{ItemPath, SetParams, item_url};
 use crate::lock::if_lock::{Guarded, IfLock};
 use crate::middleware::envelope::REVISION;
 use crate::problem::{Kind, Problem};
 use crate::request::body;
-use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::conditions::{Tags, etag, expectations};
 use crate::request::query::Query;
@@ -48,13 +47,26 @@ pub(crate) struct WrittenItem {
     pub(crate) mod_revision: i64,
     /// Whether the item is new.
     pub(crate) created: bool,
+    /// With `secret=true`: the releases that still have this item in the clear.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(examples(json!([40, 41])))]
+    pub(crate) shown_in: Vec<u64>,
 }
 
 /// The parameter of a put.
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct PutParams {
-    /// `true`: encrypts the item at rest; by default a secret remains a secret
+    /// `true`: encrypts the item at rest, and all later values of its key. `false`: ends that, and
+    /// needs the right to read secrets
+    secret: Option<bool>,
+}
+
+/// The parameter of a delete.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct DeleteParams {
+    /// `false`: later values of this key are no secrets. It needs the right to read secrets
     secret: Option<bool>,
 }
 
@@ -98,9 +110,9 @@ pub(crate) async fn show(
     Query(secrets): Query<SecretsParams>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let reveals = secrets.reveals(&caller, &set)?;
     let unless = Tags::parse(&headers, &IF_NONE_MATCH)?;
     let (revision, item) = draft::read_item(&rest.coordinator, &caller, &set, &key).await?;
+    let reveals = secrets.reveals(&rest, &caller, &set).await?;
     let Some((item, mod_revision)) = item else {
         return Err(
             Problem::new(Kind::ConfigNotFound, format!("there is no item {key}")).seen_at(revision),
@@ -198,6 +210,9 @@ pub(crate) async fn put(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
+    if params.secret == Some(false) {
+        permit_secrets(&rest, &caller, &set).await?;
+    }
     let put = PutItem {
         key: &key,
         is_secret: params.secret,
@@ -209,6 +224,11 @@ pub(crate) async fn put(
     };
     let vault = &rest.config_settings.vault;
     let (edited, item) = draft::put_item(&rest.coordinator, &caller, &set, vault, put).await?;
+    // After the write, because no later release can show the key.
+    let shown_in = match params.secret {
+        Some(true) => secrets::releases_showing(&rest.coordinator, &caller, &set, &key).await?,
+        Some(false) | None => Vec::new(),
+    };
     let revision = edited.revision;
     let created = edited.created > 0;
     let status = if created {
@@ -223,6 +243,7 @@ pub(crate) async fn put(
             value: document(&item).value,
             mod_revision: revision.get(),
             created,
+            shown_in,
         };
         reply(
             status,
@@ -256,6 +277,7 @@ pub(crate) async fn put(
             Header,
             description = "The item's ETag: only if it has not changed; `*`: only if it exists"
         ),
+        DeleteParams,
         IfLock,
     ),
     responses(
@@ -265,11 +287,24 @@ pub(crate) async fn put(
 )]
 pub(crate) async fn delete(
     Guarded(rest): Guarded,
-    Call(caller, ItemPath { set, key }): Call<ItemPath>,
+    caller: Caller,
+    ItemPath { set, key }: ItemPath,
+    Query(params): Query<DeleteParams>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
+    if params.secret == Some(false) {
+        permit_secrets(&rest, &caller, &set).await?;
+    }
     let expected = expectations(&headers)?;
-    let edited = draft::delete_item(&rest.coordinator, &caller, &set, &key, expected).await?;
+    let edited = draft::delete_item(
+        &rest.coordinator,
+        &caller,
+        &set,
+        &key,
+        params.secret,
+        expected,
+    )
+    .await?;
     Ok(no_content(edited.revision))
 }
 

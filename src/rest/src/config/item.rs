@@ -1,19 +1,21 @@
 //! Items in requests and responses: plain JSON, with metadata on request.
 
+use axum::http::Uri;
 use configuration::Error;
 use configuration::item::{ItemValue, Items};
 use configuration::secret::{Vault, is_sealed};
 use configuration::set::ConfigSet;
-use model::{KeyRange, Right};
-use recipes::config::Item;
+use model::{Identity, KeyRange, Rejection, Right};
+use recipes::config::{Item, part};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use utoipa::{IntoParams, ToSchema};
 
+use crate::request::query;
 use crate::problem::Problem;
 use crate::problem::documents::RequiredScope;
-use crate::request::caller::Caller;
 use crate::request::value::Encoding;
+use crate::state::Rest;
 
 /// Level of detail in responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -93,20 +95,22 @@ impl ViewParams {
 }
 
 impl SecretsParams {
-    /// Whether the request asks for secrets in the clear. Refuses an access token that may not get
-    /// the secrets of `set`. A user needs only the right to read them.
-    pub(crate) fn reveals(&self, caller: &Caller, set: &ConfigSet) -> Result<bool, Problem> {
+    /// Whether a request for `uri` asks for secrets in the clear.
+    pub(crate) fn is_reveal_in(uri: &Uri) -> bool {
+        query::peek(uri).is_some_and(|params: Self| params.secrets == Some(Secrets::Reveal))
+    }
+
+    /// Whether the request asks for secrets in the clear. Refuses a caller that may not get the
+    /// secrets of `set`.
+    pub(crate) async fn reveals(
+        &self,
+        rest: &Rest,
+        caller: &Identity,
+        set: &ConfigSet,
+    ) -> Result<bool, Problem> {
         let reveals = self.secrets == Some(Secrets::Reveal);
-        if let Some(grant) = caller.grant.as_ref().filter(|_| reveals)
-            && let Err(denied) = grant
-                .rights()
-                .may(Right::Reveal, &KeyRange::prefix(set.prefix()))
-        {
-            let keys = String::from_utf8_lossy(&set.prefix()).into_owned();
-            let mut problem = Problem::from_read_error(denied);
-            problem.extensions_mut().missing =
-                Some(RequiredScope::new("config:secrets".to_owned(), keys));
-            return Err(problem);
+        if reveals {
+            permit_secrets(rest, caller, set).await?;
         }
         Ok(reveals)
     }
@@ -129,6 +133,37 @@ impl Plain {
             None => self.secrets.push(key.to_owned()),
         }
     }
+}
+
+/// Refuses a caller that may not get the secrets of `set`. A user can lose this right during a wait
+/// or a stream, so each response and each event needs the check.
+pub(crate) async fn permit_secrets(
+    rest: &Rest,
+    caller: &Identity,
+    set: &ConfigSet,
+) -> Result<(), Problem> {
+    let auth = rest.handle().auth();
+    let keys = KeyRange::prefix(set.prefix());
+    let check = || {
+        auth.current()
+            .present_rights(caller)?
+            .may(Right::Reveal, &keys)
+    };
+    // On the heap, because an idle stream holds the whole future.
+    let Err(denied) = Box::pin(auth.with_catch_up(caller, check)).await else {
+        return Ok(());
+    };
+    let mut problem = Problem::from_read_error(denied);
+    if denied == Rejection::PermissionDenied {
+        let keys = match caller.grant {
+            Some(_) => set.prefix(),
+            None => set.key(part::SECRETS),
+        };
+        let keys = String::from_utf8_lossy(&keys).into_owned();
+        problem.extensions_mut().missing =
+            Some(RequiredScope::new("config:secrets".to_owned(), keys));
+    }
+    Err(problem)
 }
 
 /// The item with its metadata. A secret has no value.

@@ -236,6 +236,9 @@ problems! {
     RolloutEnded("rollout-ended", CONFLICT, "The rollout has ended"):
         "A rollout that is completed, rolled back or aborted cannot be changed. Publish the \
          release again.";
+    NoClients("no-clients", CONFLICT, "No client would report to the rollout"):
+        "A rollout selects clients that report, never the users of a flag. Publish without steps, \
+         or set min_acks to wait for clients. A fractional rule gives a flag to a share of users.";
     SchemaViolation(
         "schema-violation",
         UNPROCESSABLE_ENTITY,
@@ -246,6 +249,9 @@ problems! {
         "`errors` has a JSON Pointer to the first mistake of each flag. Nothing was written.";
     SecretHidden("secret-hidden", FORBIDDEN, "The item is a secret"):
         "Its value is shown only with the parameter secrets=reveal.";
+    SecretExposed("secret-exposed", CONFLICT, "The release shows a secret"):
+        "The release has a key in the clear that has become secret since. Publish it again with \
+         rollback_to, which encrypts the value.";
     SecretUnreadable("secret-unreadable", CONFLICT, "The secret cannot be encrypted or decrypted"):
         "The member was started without --config-secret-key-file or with another key, or the \
          secret was encrypted for another item. Nothing was written.";

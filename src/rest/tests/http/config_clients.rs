@@ -53,8 +53,10 @@ async fn a_client_is_behind_its_own_expected_release() {
             })
             .collect()
     };
-    let steps =
-        json!([{"selector": {"zone": "a"}, "min_acks": 2}, {"percent": 100, "min_acks": 3}]);
+    let steps = json!([
+        {"selector": {"zone": "a"}, "min_acks": 2, "bake": "0s"},
+        {"percent": 100, "min_acks": 3, "bake": "0s"}
+    ]);
     publish(client, json!({"rollout": {"steps": steps}})).await;
     assert_eq!(
         names(&list("behind=true").await),
@@ -103,19 +105,19 @@ async fn a_step_waits_for_nine_in_ten_of_its_clients() {
         .await;
     }
     let steps = json!([
-        {"selector": {"zone": "a"}},
-        {"selector": {"zone": "none"}, "min_acks": 3},
+        {"selector": {"zone": "a"}, "bake": "0s"},
         {"percent": 100}
     ]);
     publish(client, json!({"rollout": {"steps": steps}})).await;
-    let rollout = client.get(&format!("{SET}/rollout")).await.expect(200);
-    let needed: Vec<_> = rollout["steps"]
-        .as_array()
-        .expect("steps")
-        .iter()
-        .map(|step| &step["min_acks"])
-        .collect();
-    assert_eq!(needed, [2, 3, 11]);
+    let rollout = async || client.get(&format!("{SET}/rollout")).await.expect(200);
+    for name in ["web-0", "web-1"] {
+        assert_eq!(rollout().await["min_acks"], 2);
+        report(client, &session, name, 2, "a").await;
+    }
+    let second = rollout().await;
+    assert_eq!([&second["selected"], &second["min_acks"]], [12, 11]);
+    let defaults = json!({"percent": 100, "bake": "30s", "timeout": "600s", "max_failures": 0});
+    assert_eq!(second["steps"][1], defaults);
     member.stop().await;
 }
 

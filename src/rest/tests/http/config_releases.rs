@@ -499,8 +499,10 @@ async fn a_rollout_proceeds_by_the_reports_of_clients() {
     publish(client, json!({"changes": {"a": "1"}}))
         .await
         .expect(201);
-    let steps =
-        json!([{"selector": {"zone": "a"}, "min_acks": 1}, {"percent": 100, "min_acks": 2}]);
+    let steps = json!([
+        {"selector": {"zone": "a"}, "min_acks": 1, "bake": "0s"},
+        {"percent": 100, "min_acks": 2, "bake": "0s"}
+    ]);
     let roll_out = async |value: &str| {
         let plan = json!({"steps": steps, "on_failure": "rollback"});
         publish(client, json!({"changes": {"a": value}, "rollout": plan}))

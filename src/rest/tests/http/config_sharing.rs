@@ -32,7 +32,7 @@ async fn follow(client: Client, query: &str, headers: &[(&str, &str)]) -> Events
 }
 
 /// The next event, which must have this name. On a slow machine, progress events can come first.
-async fn next(events: &mut Events, name: &str) -> Event {
+pub(crate) async fn next(events: &mut Events, name: &str) -> Event {
     loop {
         let event = events.next().await;
         if event.name != "progress" {

@@ -30,7 +30,8 @@ async fn deleted_resources_leave_no_key() {
     let session = client.session().await;
     let items: Map<_, _> = (0..1100).map(|n| (format!("k{n}"), json!(n))).collect();
     publish(client, SET, items.into()).await;
-    let baking = r#"{"changes":{"a":1},"rollout":{"steps":[{"percent":100,"bake":"1h"}]}}"#;
+    let baking =
+        r#"{"changes":{"a":1},"rollout":{"steps":[{"percent":100,"min_acks":1,"bake":"1h"}]}}"#;
     let report = json!({"session": session, "version": 2, "status": "applied"}).to_string();
     for (method, path, body) in [
         (Method::PUT, "counters/a", r#"{"value":1}"#),

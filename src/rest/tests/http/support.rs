@@ -29,10 +29,10 @@ pub(crate) const KEEP: &str = r#"{"keep_position":true}"#;
 pub(crate) const EPOCH: &str = "cdf818194e3a8c32";
 
 /// Options of the server, with a key for secrets.
-fn options() -> Options {
+pub(crate) fn options() -> Options {
     Options {
         schema_program: Some(env!("CARGO_BIN_EXE_test-schema-checker").into()),
-        config_secret_key: Some(SecretKey::new([7; 32])),
+        config_secret_keys: vec![SecretKey::new([7; 32])],
         ..Options::default()
     }
 }

@@ -258,7 +258,13 @@ impl Auth {
             .filter_map(|(_, range)| rights_to_report(range.start()))
             .flatten()
             .collect();
+        let to_reveal: Vec<_> = granted
+            .iter()
+            .filter(|(rights, _)| rights.has(Right::Read))
+            .filter_map(|(_, range)| right_to_reveal(range.start()))
+            .collect();
         granted.extend(to_report);
+        granted.extend(to_reveal);
         Rights::new(roles.contains(ROOT), &granted)
     }
 }
@@ -282,6 +288,14 @@ fn rights_to_report(key: &Bytes) -> Option<[(RightSet, KeyRange); 2]> {
             &[b"/", namespace, SESSION_RECORDS.as_bytes()],
         ),
     ])
+}
+
+/// The further right of a user whose permission to read names the folder `secrets/` of a
+/// configuration. A wider range does not give it, so a role can read values without secrets.
+fn right_to_reveal(key: &Bytes) -> Option<(RightSet, KeyRange)> {
+    let set = recipes::config::set_of_secrets_folder(key)?;
+    let keys = KeyRange::prefix(key.slice_ref(set));
+    Some((RightSet::from_rights(&[Right::Reveal]), keys))
 }
 
 impl User {

@@ -2,10 +2,10 @@
 
 use std::cell::Cell;
 
-use model::{Command, FixedBound, Identity, LeaseId, Rejection};
+use model::{Command, FixedBound, Identity, LeaseId, PutRequest, Rejection};
 use recipes::PutExpiring;
 use recipes::barrier::DropLatch;
-use recipes::config::EndWait;
+use recipes::config::{EndWait, TimerKind};
 use recipes::schedule::Tick;
 use recipes::session::OpenSession;
 
@@ -44,8 +44,8 @@ fn put_item(harness: &mut Harness, name: &str, lease: i64) {
 /// Forges a rollout whose timer deletes the items `a` and `b`, and ends its wait.
 fn roll_back(harness: &mut Harness) -> Result<(), Rejection> {
     let rollout = r#"{"version":2,"base":1,"state":"running","step":0,
-        "is_baking":true,"applied":0,"failed":1,"ignored_failures":0,"on_failure":"rollback",
-        "steps":[{"percent":50,"min_acks":1,"bake_ms":7,"max_failures":0}]}"#;
+        "is_ending":true,"tally":{"failed":1},"on_failure":"rollback",
+        "steps":[{"percent":50,"bake_ms":7,"timeout_ms":7,"max_failures":{"count":0}}]}"#;
     for (key, value) in [
         (format!("{SET}releases/0000000000000001"), r#"{"items":{}}"#),
         (
@@ -55,7 +55,7 @@ fn roll_back(harness: &mut Harness) -> Result<(), Rejection> {
         (format!("{SET}rollout"), rollout),
         (
             format!("/_timers{SET}"),
-            r#"{"version":2,"step":0,"for_ms":7}"#,
+            r#"{"version":2,"step":0,"for_ms":0}"#,
         ),
     ] {
         as_cluster(harness, put(&key, value)).unwrap();
@@ -65,9 +65,52 @@ fn roll_back(harness: &mut Harness) -> Result<(), Rejection> {
         harness,
         recipe(EndWait {
             set: bytes(SET),
+            kind: TimerKind::Bake,
             written,
         }),
     )
+}
+
+#[test]
+fn a_lease_ends_although_it_has_a_key_that_its_rollout_would_write() {
+    let rollout = r#"{"version":2,"state":"running","step":0,"tally":{},"on_failure":"rollback",
+        "steps":[{"percent":100,"bake_ms":7,"timeout_ms":7,"max_failures":{"count":0}}]}"#;
+    let id = LeaseId::new(1);
+    let leased = |key: &str, value: &str| {
+        Command::Put(PutRequest {
+            key: bytes(key),
+            value: bytes(value),
+            lease: id,
+            ..PutRequest::default()
+        })
+    };
+    for key in [
+        format!("{SET}rollout"),
+        format!("{SET}acks/0000000000000002/web"),
+        format!("/_timers{SET}"),
+        format!("/_timers{SET}timeout"),
+    ] {
+        let mut harness = secured();
+        for command in [
+            Command::LeaseGrant {
+                id,
+                ttl: 10,
+                is_chosen: false,
+            },
+            put(&format!("{SET}rollout"), rollout),
+            leased(
+                &format!("{SET}clients/web"),
+                r#"{"version":2,"status":"applied"}"#,
+            ),
+            leased(&key, rollout),
+            Command::LeaseRevoke {
+                id,
+                is_abandoned: true,
+            },
+        ] {
+            assert_eq!(as_cluster(&mut harness, command), Ok(()), "{key}");
+        }
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use configuration::set::ConfigSet;
 use coordination::config;
-use coordination::config::release;
+use coordination::config::{release, secrets};
 use recipes::config::{Expect, LabelOutcome, MoveLabel};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -102,7 +102,7 @@ pub(crate) async fn show(
         (status = 201, description = "The label was created", body = LabelDocument),
         (status = 200, description = "The label names the release", body = LabelDocument),
         (status = 404, description = "`config-not-found`: there is no such release"),
-        (status = 409, description = "`rollout-active`: a rollout is active"),
+        (status = 409, description = "`rollout-active`, `secret-exposed` or `secret-unreadable`"),
         (status = 412, description = "`version-conflict`"),
     )
 )]
@@ -119,6 +119,10 @@ pub(crate) async fn put(
         version: request.version,
         expect: expectation(&headers)?,
     };
+    let content = release::content(&rest.coordinator, &caller, &set, request.version).await?;
+    let items = content.items.iter().collect();
+    let vault = &rest.config_settings.vault;
+    secrets::check_readable(&rest.coordinator, &caller, &set, vault, items).await?;
     let (revision, outcome) = rest
         .handle()
         .run(caller.identity(), command)
@@ -130,6 +134,10 @@ pub(crate) async fn put(
         LabelOutcome::NoSuchRelease => {
             let detail = format!("there is no release {}", request.version);
             return Err(Problem::new(Kind::ConfigNotFound, detail).seen_at(revision));
+        }
+        LabelOutcome::ExposesSecret => {
+            let detail = "the release has a secret in the clear; publish it with rollback_to";
+            return Err(Problem::new(Kind::SecretExposed, detail));
         }
         LabelOutcome::Conflict { current } => return Err(conflict("the label", current, revision)),
         LabelOutcome::RolloutActive { version } => {

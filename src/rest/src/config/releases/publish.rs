@@ -54,7 +54,7 @@ pub(crate) struct ReleaseRequest {
     #[serde(default)]
     pub(crate) files: BTreeMap<String, String>,
     /// With `changes`: the new JSON Schema of the release and of the draft. `null` deletes the
-    /// schema. It needs the right to edit the draft.
+    /// schema. It needs the right to edit the draft, except in a dry run.
     #[serde(default, deserialize_with = "keep_null")]
     pub(crate) schema: Option<Value>,
     /// With `changes`: publishes only if this release is live; 0: only if none is.
@@ -209,7 +209,7 @@ pub(crate) async fn publish(
     headers: HeaderMap,
     Idempotent(rest, LargeJson(request)): Idempotent<LargeJson<ReleaseRequest>>,
 ) -> Result<Response, Problem> {
-    if request.schema.is_some() {
+    if request.schema.is_some() && !params.is_dry() {
         schema::permit_edit(&rest, &caller, &set).await?;
     }
     let request = request.parse(set, &headers)?;

@@ -11,10 +11,9 @@ use axum::response::Response;
 use configuration::rollout::check_labels;
 use configuration::set::ConfigSet;
 use coordination::config::rollout;
-use coordination::config::rollout::{RequestedPlan, RequestedStep};
 use recipes::config::{
-    BAKE_MS_MAX, ControlOutcome, OnFailure, Rollout, RolloutAction, RolloutState, STEPS_MAX, Scope,
-    Step,
+    BAKE_MS_MAX, ControlOutcome, Failure, MaxFailures, OnFailure, Plan, Rollout, RolloutAction,
+    RolloutState, STEPS_MAX, Scope, Step, StopCause, TIMEOUT_MS_MAX,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -29,8 +28,11 @@ use crate::request::query::{Positive, Query};
 use crate::request::reply::reply;
 use crate::state::Rest;
 
-/// Longest `bake` of a step.
-const BAKE_MAX: Duration = Duration::from_millis(BAKE_MS_MAX as u64);
+/// Default `bake` of a step. It is above the default TTL of sessions, so a crash shows in time.
+const DEFAULT_BAKE_MS: u32 = 30_000;
+
+/// Default `timeout` of a step.
+const DEFAULT_TIMEOUT_MS: u32 = 600_000;
 
 /// The steps by which a release reaches clients.
 #[derive(Clone, Debug, Deserialize, ToSchema)]
@@ -61,17 +63,35 @@ pub(crate) struct StepRequest {
     /// Clients that have all these labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) selector: Option<BTreeMap<String, String>>,
-    /// Number of clients that must have applied the release before the next step begins, over all
-    /// steps. Default: nine in ten of the clients that this step and those before it select when
-    /// the release is published, rounded up, at least 1.
+    /// Number of live clients that must run the release before the next step begins, over all
+    /// steps. Default: nine in ten of the live clients that the steps so far select and that report
+    /// no failure; rounded up, at least 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) min_acks: Option<u32>,
-    /// Time for which `min_acks` must hold without a break: up to `720h`.
+    /// Time for which `min_acks` of the same sessions must run the release: up to `720h`, by
+    /// default `30s`. Keep it above the TTL of the clients' sessions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) bake: Option<ApiDuration>,
-    /// Maximum number of failures over all steps. One more stops the rollout. 0 is the default.
-    #[serde(default)]
-    pub(crate) max_failures: u32,
+    /// Time that the step may take beside `bake`: up to `168h`, by default `10m`. Then it fails,
+    /// unless a running bake succeeds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) timeout: Option<ApiDuration>,
+    /// The most clients that may fail or be lost, over all steps. 0 is the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) max_failures: Option<FailureLimit>,
+}
+
+/// The failures that a step tolerates.
+#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
+#[serde(
+    untagged,
+    expecting = "a number of clients, or a percentage such as \"5%\""
+)]
+pub(crate) enum FailureLimit {
+    /// A number of clients.
+    Count(u32),
+    /// A whole percentage, such as `5%`, of the most clients that were selected at one time.
+    Percent(String),
 }
 
 /// Reaction to too many failures.
@@ -94,8 +114,10 @@ pub(crate) enum FailurePolicy {
     "step": 1,
     "baking": true,
     "selected": 2,
+    "min_acks": 2,
     "applied": 2,
     "failed": 0,
+    "lost": 0,
     "ignored_failures": 0,
     "steps": [
         {"selector": {"zone": "a"}, "min_acks": 2, "bake": "10m", "max_failures": 0},
@@ -112,19 +134,34 @@ pub(crate) struct RolloutDocument {
     pub(crate) base: Option<u64>,
     /// Its state.
     pub(crate) state: RolloutStatus,
+    /// Why it is halted or rolled back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) cause: Option<RolloutCause>,
     /// The current step, counted from 1.
     pub(crate) step: usize,
     /// Whether enough clients have applied the release, and the step's `bake` is running.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) baking: bool,
     /// Number of clients with open sessions to which the rollout gives the release now. Only while
-    /// it is active, and only in the response of `GET`.
+    /// it is active.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) selected: Option<usize>,
-    /// Number of clients that applied the release.
+    pub(crate) selected: Option<u32>,
+    /// Number of clients that the current step needs now. Only while the rollout is active.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) min_acks: Option<u32>,
+    /// Number of clients with open sessions that run the release. It stays as it is when the
+    /// rollout ends.
     pub(crate) applied: u32,
-    /// Number of clients that failed to apply the release, or refused it.
+    /// Number of clients that failed to apply the release, refused it, or were lost.
     pub(crate) failed: u32,
+    /// Number of selected clients whose sessions ended without a clean close.
+    pub(crate) lost: u32,
+    /// The lost clients among the first 100 failed ones, by name. Only in the response of `GET`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) lost_clients: Vec<String>,
+    /// The others of those 100, also if their sessions have ended. Only in the response of `GET`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) failures: Vec<ReportedFailure>,
     /// Failures before the last `resume`. They no longer count.
     pub(crate) ignored_failures: u32,
     /// Its steps.
@@ -135,9 +172,19 @@ pub(crate) struct RolloutDocument {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) reverted: Vec<String>,
     /// After a rollback or an abort: items that keep their value in the draft, because they were
-    /// edited since.
+    /// edited since, or have become secret.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) kept: Vec<String>,
+}
+
+/// A client that has reported a failure in a rollout.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct ReportedFailure {
+    /// The client's name.
+    pub(crate) name: String,
+    /// The first 1024 bytes of its error message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) error: Option<String>,
 }
 
 /// State of a rollout.
@@ -151,14 +198,24 @@ pub(crate) enum RolloutStatus {
     Ready,
     /// An operator paused it.
     Paused,
-    /// Too many failures stopped it.
+    /// A failed step stopped it.
     Halted,
     /// The label names the release.
     Completed,
-    /// Too many failures rolled it back.
+    /// A failed step rolled it back.
     RolledBack,
     /// An operator aborted it.
     Aborted,
+}
+
+/// The reason why a step failed.
+#[derive(Clone, Copy, Debug, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum RolloutCause {
+    /// More than `max_failures` clients failed or were lost.
+    Failures,
+    /// The step did not pass within its `bake` and `timeout`.
+    Timeout,
 }
 
 /// The parameter of a command for a rollout.
@@ -172,7 +229,7 @@ pub(crate) struct ControlParams {
 
 impl PlanRequest {
     /// Checks the request, and converts it to a plan.
-    pub(crate) fn plan(&self) -> Result<RequestedPlan, Problem> {
+    pub(crate) fn plan(&self) -> Result<Plan, Problem> {
         if !(1..=STEPS_MAX).contains(&self.steps.len()) {
             return Err(Problem::invalid(format!(
                 "a rollout has 1 to {STEPS_MAX} steps"
@@ -187,12 +244,12 @@ impl PlanRequest {
             .iter()
             .map(StepRequest::step)
             .collect::<Result<_, _>>()?;
-        Ok(RequestedPlan { steps, on_failure })
+        Ok(Plan { steps, on_failure })
     }
 }
 
 impl StepRequest {
-    fn step(&self) -> Result<RequestedStep, Problem> {
+    fn step(&self) -> Result<Step, Problem> {
         let scope = match (self.percent, &self.selector) {
             (Some(percent), None) if (1..=100).contains(&percent) => Scope::Percent(percent),
             (None, Some(labels)) if !labels.is_empty() => {
@@ -205,26 +262,19 @@ impl StepRequest {
                 ));
             }
         };
-        let min_acks = self.min_acks.unwrap_or(1);
-        if min_acks == 0 {
+        if self.min_acks == Some(0) {
             return Err(Problem::invalid("min_acks is at least 1"));
         }
-        let bake = self
-            .bake
-            .map(|bake| bake.within("bake", Duration::ZERO, BAKE_MAX))
-            .transpose()?
-            .unwrap_or_default();
-        let bake_ms =
-            u32::try_from(bake.as_millis()).expect("30 days are less than 2^32 milliseconds");
-        let step = Step {
+        let bake = self.bake.map(|bake| millis(bake, "bake", 0, BAKE_MS_MAX));
+        let timeout = self
+            .timeout
+            .map(|timeout| millis(timeout, "timeout", 1, TIMEOUT_MS_MAX));
+        Ok(Step {
             scope,
-            min_acks,
-            bake_ms,
-            max_failures: self.max_failures,
-        };
-        Ok(RequestedStep {
-            step,
-            is_fitted: self.min_acks.is_none(),
+            min_acks: self.min_acks,
+            bake_ms: bake.transpose()?.unwrap_or(DEFAULT_BAKE_MS),
+            timeout_ms: timeout.transpose()?.unwrap_or(DEFAULT_TIMEOUT_MS),
+            max_failures: self.max_failures()?,
         })
     }
 
@@ -233,15 +283,38 @@ impl StepRequest {
             Scope::Percent(percent) => (Some(*percent), None),
             Scope::Selector(labels) => (None, Some(labels.clone())),
         };
-        let bake = (step.bake_ms > 0).then(|| Duration::from_millis(step.bake_ms.into()).into());
         Self {
             percent,
             selector,
-            min_acks: Some(step.min_acks),
-            bake,
-            max_failures: step.max_failures,
+            min_acks: step.min_acks,
+            bake: Some(Duration::from_millis(step.bake_ms.into()).into()),
+            timeout: Some(Duration::from_millis(step.timeout_ms.into()).into()),
+            max_failures: Some(match step.max_failures {
+                MaxFailures::Count(count) => FailureLimit::Count(count),
+                MaxFailures::Percent(percent) => FailureLimit::Percent(format!("{percent}%")),
+            }),
         }
     }
+
+    fn max_failures(&self) -> Result<MaxFailures, Problem> {
+        match &self.max_failures {
+            None => Ok(MaxFailures::Count(0)),
+            Some(FailureLimit::Count(count)) => Ok(MaxFailures::Count(*count)),
+            Some(FailureLimit::Percent(text)) => text
+                .strip_suffix('%')
+                .and_then(|percent| percent.parse().ok())
+                .filter(|percent| *percent <= 100)
+                .map(MaxFailures::Percent)
+                .ok_or_else(|| Problem::invalid("max_failures is a number, or \"0%\" to \"100%\"")),
+        }
+    }
+}
+
+/// Converts the field `name`, which must lie between `min_ms` and `max_ms`.
+fn millis(duration: ApiDuration, name: &str, min_ms: u32, max_ms: u32) -> Result<u32, Problem> {
+    let [min, max] = [min_ms, max_ms].map(|ms| Duration::from_millis(ms.into()));
+    let duration = duration.within(name, min, max)?;
+    Ok(u32::try_from(duration.as_millis()).unwrap_or(max_ms))
 }
 
 impl From<&Rollout> for RolloutDocument {
@@ -264,11 +337,19 @@ impl From<&Rollout> for RolloutDocument {
             base: rollout.base,
             state,
             step: rollout.step + 1,
-            baking: rollout.is_baking,
-            selected: None,
-            applied: rollout.applied,
-            failed: rollout.failed,
-            ignored_failures: rollout.ignored_failures,
+            cause: rollout.cause.map(|cause| match cause {
+                StopCause::Failures => RolloutCause::Failures,
+                StopCause::Timeout => RolloutCause::Timeout,
+            }),
+            baking: rollout.tally.bake.is_some(),
+            selected: rollout.state.is_active().then(|| rollout.selected()),
+            min_acks: rollout.state.is_active().then(|| rollout.min_acks()),
+            applied: rollout.tally.applied,
+            failed: rollout.tally.failed,
+            lost: rollout.tally.lost,
+            lost_clients: Vec::new(),
+            failures: Vec::new(),
+            ignored_failures: rollout.tally.ignored_failures,
             steps: rollout.plan.steps.iter().map(StepRequest::new).collect(),
             on_failure,
             reverted: rollout.taken_back.reverted.clone(),
@@ -297,10 +378,16 @@ pub(crate) async fn show(
 ) -> Result<Response, Problem> {
     let (revision, rollout) = rollout::read(&rest.coordinator, &caller, &set).await?;
     let rollout = rollout.ok_or_else(no_rollout)?;
-    let document = RolloutDocument {
-        selected: rollout::count_selected(&rest.coordinator, &caller, &set, &rollout).await?,
-        ..RolloutDocument::from(&rollout)
-    };
+    let mut document = RolloutDocument::from(&rollout);
+    for client in rollout::failed_clients(&rest.coordinator, &caller, &set, &rollout).await? {
+        match client.failure {
+            Failure::Lost => document.lost_clients.push(client.name),
+            Failure::Reported => document.failures.push(ReportedFailure {
+                name: client.name,
+                error: client.error,
+            }),
+        }
+    }
     Ok(reply(StatusCode::OK, revision, [], &document))
 }
 

@@ -1,0 +1,121 @@
+//! The reports of live clients, as a rollout reads them.
+//!
+//! ```text
+//! clients/<client>    {"version":42,"status":"applied","labels":{"zone":"a"}}
+//! ```
+//!
+//! It ignores their other fields, except the `error` of a failure.
+//! It reads all reports only when it begins and when a bake ends.
+
+use std::collections::BTreeMap;
+
+use model::{KeyRange, KeyValue, Revision};
+use serde::Deserialize;
+
+use super::keys::below;
+use super::part;
+use super::plan::first_step;
+use super::rollout::Rollout;
+use super::tally::Participant;
+use crate::{Ledger, RecordBound, json_memory};
+
+/// Bound of a stored report. The largest one has 64 labels and two errors.
+pub const REPORT_BOUND: RecordBound = RecordBound {
+    bytes: 128 * 1024,
+    values: 128,
+};
+
+/// Maximum number of clients with which a rollout begins.
+pub const CLIENTS_MAX: usize = 150_000;
+
+/// Maximum size of their reports in bytes.
+const REPORTS_BYTES_MAX: usize = 64 << 20;
+
+/// Maximum work to count them, in bytes of parsed JSON. Other commands wait meanwhile.
+const COUNT_WORK_MAX: usize = 256 << 20;
+
+/// Number of steps that take as long to match against a report as the report takes to parse.
+const STEPS_PER_PARSE: usize = 8;
+
+/// The fields of a report that a rollout needs.
+#[derive(Deserialize)]
+struct Report {
+    version: u64,
+    status: String,
+    error: Option<String>,
+    #[serde(default)]
+    labels: BTreeMap<String, String>,
+}
+
+/// The reports of all live clients of a set.
+pub(super) struct Fleet<'a> {
+    set: &'a [u8],
+    reports: Vec<KeyValue>,
+}
+
+impl<'a> Fleet<'a> {
+    /// Reads the reports for a plan with this many steps; `None` if they are too large.
+    pub(super) fn read<L: Ledger>(
+        ledger: &L,
+        set: &'a [u8],
+        steps: usize,
+    ) -> Result<Option<Self>, L::Fault> {
+        let folder = KeyRange::prefix(below(set, part::CLIENTS));
+        let mut reports = ledger.read(&folder, CLIENTS_MAX + 1, REPORTS_BYTES_MAX)?;
+        let bytes: usize = reports.iter().map(|kv| kv.value.len()).sum();
+        let parsed: usize = reports.iter().map(|kv| json_memory(&kv.value)).sum();
+        let work = parsed.saturating_mul(steps.div_ceil(STEPS_PER_PARSE));
+        if reports.len() > CLIENTS_MAX || bytes > REPORTS_BYTES_MAX || work > COUNT_WORK_MAX {
+            return Ok(None);
+        }
+        // A key that another client wrote without a lease belongs to no session.
+        reports.retain(|kv| kv.lease.is_some());
+        Ok(Some(Self { set, reports }))
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = &[u8]> {
+        let folder = self.set.len() + part::CLIENTS.len();
+        self.reports.iter().map(move |kv| &kv.key[folder..])
+    }
+
+    /// Sets the rollout's numbers of live clients.
+    pub(super) fn count(&self, rollout: &mut Rollout) {
+        rollout.tally.clear_live(rollout.plan.steps.len());
+        for (name, kv) in self.names().zip(&self.reports) {
+            if let Some(client) = participant(rollout, self.set, name, &kv.value, kv.mod_revision) {
+                rollout.tally.add(client);
+            }
+        }
+    }
+}
+
+/// The error message in a report.
+pub(super) fn reported_error(report: &[u8]) -> Option<String> {
+    let report: Report = REPORT_BOUND.read(report)?;
+    report.error
+}
+
+/// The client with a report that was written at `since`. `None` if no step selects it, and for
+/// foreign values.
+pub(super) fn participant(
+    rollout: &Rollout,
+    set: &[u8],
+    client: &[u8],
+    report: &[u8],
+    since: Revision,
+) -> Option<Participant> {
+    let report: Report = REPORT_BOUND.read(report)?;
+    let has_release = report.version == rollout.version;
+    // A client that has the release counts from now on, whatever labels it reports.
+    let step = if has_release {
+        0
+    } else {
+        first_step(&rollout.plan.steps, set, client, &report.labels)?
+    };
+    let has_result = has_release && report.status != "applying";
+    Some(Participant {
+        step,
+        has_applied: has_result.then_some(report.status == "applied"),
+        since: since.get(),
+    })
+}

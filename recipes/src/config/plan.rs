@@ -1,0 +1,214 @@
+//! The plan of a rollout, and the clients that its steps select: by their labels, or by a hash of
+//! their names. The log counts clients by the same rule by which members serve them.
+
+use std::collections::BTreeMap;
+
+use model::wire;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::invalid::Invalid;
+
+/// Maximum number of a plan's steps.
+pub const STEPS_MAX: usize = 64;
+
+/// Longest bake time of a step in milliseconds: 30 days.
+pub const BAKE_MS_MAX: u32 = 30 * 24 * 3_600_000;
+
+/// Longest timeout of a step in milliseconds: 7 days.
+pub const TIMEOUT_MS_MAX: u32 = 7 * 24 * 3_600_000;
+
+/// Maximum number of a step's labels.
+const LABELS_MAX: usize = 64;
+
+/// Maximum size of all selectors of a plan in bytes. Each report rewrites the rollout, and each
+/// stream then parses it.
+const SELECTORS_BYTES_MAX: usize = 16 * 1024;
+
+/// Size of a label in a selector, beside its name and its value.
+const LABEL_BYTES: usize = 8;
+
+/// Plan of a rollout.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Plan {
+    /// The steps in order; each adds its clients to those of the earlier ones. If no step reaches
+    /// all clients, the rollout is ready after the last one, and waits for an operator.
+    pub steps: Vec<Step>,
+    /// Reaction to too many failures.
+    pub on_failure: OnFailure,
+}
+
+wire!(Plan { on_failure, steps });
+
+/// A step of a rollout.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Step {
+    /// Clients that get the release with this step.
+    #[serde(flatten)]
+    pub scope: Scope,
+    /// Number of live clients, over all steps, that must run the release before the next step
+    /// begins; at least 1. `None` follows the number of selected clients.
+    pub min_acks: Option<u32>,
+    /// Time in milliseconds for which the same sessions must run the release.
+    pub bake_ms: u32,
+    /// Time in milliseconds that the step may take beside its bake time; at least 1.
+    pub timeout_ms: u32,
+    /// The failures, over all steps, above which the rollout stops.
+    pub max_failures: MaxFailures,
+}
+
+wire!(Step {
+    scope,
+    min_acks,
+    bake_ms,
+    timeout_ms,
+    max_failures
+});
+
+/// The failures that a step tolerates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MaxFailures {
+    /// This number of clients.
+    Count(u32),
+    /// This percentage of the most clients that the rollout has selected at one time.
+    Percent(u32),
+}
+
+wire! { MaxFailures: 0 count => Count(count), 1 percent => Percent(percent) }
+
+/// Clients of a step.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Scope {
+    /// This percentage of the clients, from 1 to 100; always the same ones.
+    Percent(u32),
+    /// Clients with all these labels; at least one label.
+    Selector(BTreeMap<String, String>),
+}
+
+wire! { Scope: 0 percent => Percent(percent), 1 labels => Selector(labels) }
+
+/// Reaction of a rollout to too many failures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OnFailure {
+    /// No further client gets the release; the others keep it.
+    Halt,
+    /// All clients return to the release that the label names.
+    Rollback,
+}
+
+wire! { OnFailure: 0 => Halt, 1 => Rollback }
+
+impl Plan {
+    pub(crate) fn check(&self) -> Result<(), Invalid> {
+        let fits = |step: &Step| {
+            let scope = match &step.scope {
+                Scope::Percent(percent) => (1..=100).contains(percent),
+                Scope::Selector(labels) => (1..=LABELS_MAX).contains(&labels.len()),
+            };
+            scope
+                && step.min_acks != Some(0)
+                && step.bake_ms <= BAKE_MS_MAX
+                && (1..=TIMEOUT_MS_MAX).contains(&step.timeout_ms)
+        };
+        let size = |step: &Step| match &step.scope {
+            Scope::Percent(_) => 0,
+            Scope::Selector(labels) => labels
+                .iter()
+                .map(|(name, value)| LABEL_BYTES + name.len() + value.len())
+                .sum(),
+        };
+        let is_small = self.steps.iter().map(size).sum::<usize>() <= SELECTORS_BYTES_MAX;
+        let is_plan =
+            (1..=STEPS_MAX).contains(&self.steps.len()) && is_small && self.steps.iter().all(fits);
+        if is_plan {
+            Ok(())
+        } else {
+            Err(Invalid::BadPlan)
+        }
+    }
+
+    /// Raises the percentages of the steps without `min_acks` until they select one of `clients`.
+    /// In a small fleet, ten percent can be no client at all.
+    pub(super) fn fit<'c>(&mut self, set: &[u8], clients: impl Iterator<Item = &'c [u8]>) {
+        let lowest = clients.map(|client| percentile(set, client)).min();
+        for step in &mut self.steps {
+            if let (Scope::Percent(percent), None) = (&mut step.scope, step.min_acks) {
+                *percent = lowest.unwrap_or(0).max(*percent);
+            }
+        }
+    }
+
+    pub(super) fn reaches_all(&self) -> bool {
+        self.steps
+            .iter()
+            .any(|step| step.scope == Scope::Percent(100))
+    }
+}
+
+impl MaxFailures {
+    /// Whether this many failures among `clients` stop a rollout.
+    pub(super) fn is_exceeded(self, failures: u32, clients: u32) -> bool {
+        match self {
+            Self::Count(count) => failures > count,
+            Self::Percent(percent) => {
+                u64::from(failures) * 100 > u64::from(percent) * u64::from(clients)
+            }
+        }
+    }
+}
+
+/// The index of the first of `steps` that selects a client of `set`; `None` if none does.
+#[must_use]
+pub fn first_step(
+    steps: &[Step],
+    set: &[u8],
+    client: &[u8],
+    labels: &BTreeMap<String, String>,
+) -> Option<usize> {
+    let percentile = percentile(set, client);
+    steps.iter().position(|step| match &step.scope {
+        Scope::Percent(percent) => percentile <= *percent,
+        Scope::Selector(wanted) => wanted
+            .iter()
+            .all(|(name, value)| labels.get(name) == Some(value)),
+    })
+}
+
+/// The lowest percentage that selects a client. It is the same for every release of a set. It
+/// differs between sets, so that the first clients are not always the same.
+fn percentile(set: &[u8], client: &[u8]) -> u32 {
+    let digest = Sha256::new()
+        .chain_update(set)
+        .chain_update(client)
+        .finalize();
+    let position = digest
+        .iter()
+        .take(8)
+        .fold(0, |rest, byte| (rest * 256 + u32::from(*byte)) % 10_000);
+    position / 100 + 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_percentage_selects_that_share_of_the_clients() {
+        let percentiles: Vec<u32> = (0..10_000)
+            .map(|client| format!("web-{client}"))
+            .map(|name| percentile(b"/default/config/shop/prod/", name.as_bytes()))
+            .collect();
+        for (percent, expected) in [
+            (0, 0..1),
+            (5, 400..600),
+            (50, 4700..5300),
+            (100, 10_000..10_001),
+        ] {
+            let selected = percentiles.iter().filter(|own| **own <= percent).count();
+            assert!(expected.contains(&selected), "{percent} %: {selected}");
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! The end of a session takes its clients out of active rollouts, in the same revision.
+//!
+//! Nothing may keep a lease from ending. So the work here has a bound, and no write can be refused,
+//! whatever records other clients have forged.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use model::{KeyValue, LeaseEnd, LeaseId};
+
+use super::fleet::participant;
+use super::keys::{acks_prefix, below, check_name, check_set, set_of_client_key};
+use super::part;
+use super::rollout::Rollout;
+use super::rollout_timer::StoredTimers;
+use super::tally::Failure;
+use crate::Ledger;
+
+/// Maximum number of reports of one session that are examined. Further clients leave the count when
+/// a bake ends.
+const REPORTS_MAX: usize = 1000;
+
+/// Size in bytes of the records after which no further report is examined.
+const READ_BYTES_MAX: usize = 4 << 20;
+
+/// The changes of rollouts for a session that ends.
+#[derive(Debug, Default)]
+pub struct SessionEnd {
+    /// By the prefix of the set; `None` if it has no active rollout.
+    rollouts: BTreeMap<Bytes, Option<(Rollout, StoredTimers)>>,
+    /// The keys for the failures of lost clients.
+    lost: Vec<Bytes>,
+    read_bytes: usize,
+}
+
+impl SessionEnd {
+    /// Reads the rollouts for the reports among `keys`, before the session's keys are deleted.
+    ///
+    /// # Errors
+    ///
+    /// Those of the ledger's reads.
+    pub fn read<'k, L: Ledger>(
+        ledger: &mut L,
+        keys: impl IntoIterator<Item = &'k Bytes>,
+        cause: LeaseEnd,
+    ) -> Result<Self, L::Fault> {
+        let mut end = Self::default();
+        #[cfg(feature = "seeded-bugs")]
+        if model::seeded_bug("rollout that overlooks a crash") {
+            return Ok(end);
+        }
+        let reports = keys
+            .into_iter()
+            .filter_map(|key| Some((key.slice_ref(set_of_client_key(key)?), key)));
+        for (set, key) in reports.take(REPORTS_MAX) {
+            if end.read_bytes > READ_BYTES_MAX {
+                break;
+            }
+            let mut active = match end.rollouts.remove(&set) {
+                Some(known) => known,
+                None => end.read_active(ledger, &set)?,
+            };
+            if let Some((rollout, _)) = &mut active {
+                end.leave(ledger, rollout, &set, key, cause)?;
+            }
+            end.rollouts.insert(set, active);
+        }
+        Ok(end)
+    }
+
+    /// Writes the changes, after the session's keys were deleted. It skips those keys.
+    ///
+    /// # Errors
+    ///
+    /// Those of the ledger's writes.
+    pub fn write<L: Ledger>(self, ledger: &mut L) -> Result<(), L::Fault> {
+        for key in self.lost {
+            if !ledger.has_written(&key) {
+                ledger.put(key, Failure::Lost.value().into(), LeaseId::NONE)?;
+            }
+        }
+        for (set, active) in self.rollouts {
+            if let Some((mut rollout, timers)) = active
+                && !ledger.has_written(&below(&set, part::ROLLOUT))
+            {
+                rollout.advance_without_ending(ledger.revision());
+                rollout.write(ledger, &set, &timers)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn read_active<L: Ledger>(
+        &mut self,
+        ledger: &mut L,
+        set: &Bytes,
+    ) -> Result<Option<(Rollout, StoredTimers)>, L::Fault> {
+        if check_set(set).is_err() {
+            return Ok(None);
+        }
+        let stored = self.get(ledger, &below(set, part::ROLLOUT))?;
+        let rollout = stored.and_then(|kv| Rollout::parse(&kv.value));
+        let Some(rollout) = rollout.filter(|rollout| rollout.state.is_active()) else {
+            return Ok(None);
+        };
+        let timers = StoredTimers::read(ledger, set)?;
+        self.read_bytes += timers.bytes();
+        Ok(Some((rollout, timers)))
+    }
+
+    /// Takes the client with the report `key` out of a rollout.
+    fn leave<L: Ledger>(
+        &mut self,
+        ledger: &L,
+        rollout: &mut Rollout,
+        set: &[u8],
+        key: &[u8],
+        cause: LeaseEnd,
+    ) -> Result<(), L::Fault> {
+        let name = &key[set.len() + part::CLIENTS.len()..];
+        let report = self.get(ledger, key)?;
+        let client =
+            report.and_then(|kv| participant(rollout, set, name, &kv.value, kv.mod_revision));
+        let Some(client) = client else {
+            return Ok(());
+        };
+        rollout.tally.remove(client);
+        let failures = acks_prefix(set, rollout.version);
+        if cause.is_lost() && client.step <= rollout.step && check_name(&failures, name).is_ok() {
+            let key = below(&failures, name);
+            let before = self
+                .get(ledger, &key)?
+                .and_then(|kv| Failure::parse(&kv.value));
+            rollout.tally.replace_failure(before, Some(Failure::Lost));
+            self.lost.push(key);
+        }
+        Ok(())
+    }
+
+    fn get<L: Ledger>(&mut self, ledger: &L, key: &[u8]) -> Result<Option<KeyValue>, L::Fault> {
+        let found = ledger.get(key)?;
+        self.read_bytes += found.as_ref().map_or(0, |kv| kv.value.len());
+        Ok(found)
+    }
+}

@@ -1,0 +1,270 @@
+//! Secrets stay secret through edits and rollbacks, need a grant, and survive a new key.
+
+use http::Method;
+use model::{
+    Access, AuthCommand, Identity, KeyRange, KeyValue, Permission, PutRequest, ROOT, RangeRequest,
+};
+use serde_json::{Value, json};
+use server::{Options, SecretKey};
+use sha2::{Digest, Sha256};
+
+use crate::config_sharing::next;
+use crate::support::{Client, RestMember, TestResponse, options, secured};
+use crate::tenants::User;
+
+const SET: &str = "/v1/configs/shop/prod";
+
+async fn publish(client: Client, request: Value) -> TestResponse {
+    client
+        .post(&format!("{SET}/releases"), &request.to_string())
+        .await
+}
+
+async fn put_pin(client: Client, query: &str, value: &str) -> TestResponse {
+    client.put(&format!("{SET}/draft/pin?{query}"), value).await
+}
+
+async fn move_label(client: Client, version: u64) -> TestResponse {
+    let request = json!({"version": version}).to_string();
+    client.put(&format!("{SET}/labels/live"), &request).await
+}
+
+/// Checks that the live release and the draft have this value, and hide it.
+async fn assert_secret(client: Client, value: i64) {
+    let get = async |path: &str| client.get(&format!("{SET}{path}")).await;
+    assert_eq!(get("").await.expect(200)["secrets"], json!(["pin"]));
+    assert_eq!(
+        get("?secrets=reveal").await.expect(200)["values"]["pin"],
+        value
+    );
+    get("/draft/pin").await.problem(403, "secret-hidden");
+    assert_eq!(get("/draft/pin?secrets=reveal").await.expect(200), value);
+}
+
+async fn stored(member: &RestMember) -> Vec<KeyValue> {
+    let all = RangeRequest::new(KeyRange::prefix("/default/".into()));
+    member
+        .handle()
+        .range(&Identity::default(), all)
+        .await
+        .expect("all keys")
+        .kvs
+}
+
+/// Replaces a member by one with the same data and these keys.
+async fn with_keys(old: RestMember, keys: &[u8]) -> RestMember {
+    let new = RestMember::start_with(Options {
+        config_secret_keys: keys.iter().map(|key| SecretKey::new([*key; 32])).collect(),
+        ..options()
+    })
+    .await;
+    for KeyValue { key, value, .. } in stored(&old).await {
+        let put = PutRequest {
+            key,
+            value,
+            ..PutRequest::default()
+        };
+        new.handle()
+            .put(Identity::default(), put)
+            .await
+            .expect("a copy");
+    }
+    old.stop().await;
+    new
+}
+
+#[tokio::test]
+async fn only_an_explicit_request_ends_the_secrecy_of_a_key() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let item = format!("{SET}/draft/pin");
+    publish(client, json!({"changes": {"pin": 1}}))
+        .await
+        .expect(201);
+    let sealed = put_pin(client, "secret=true", "2").await.expect(200);
+    assert_eq!(sealed["shown_in"], json!([1]));
+    client.delete(&format!("{SET}/draft")).await.expect(204);
+    client.get(&item).await.problem(403, "secret-hidden");
+    client.delete(&item).await.expect(204);
+    put_pin(client, "", "3").await.expect(201);
+    publish(client, json!({})).await.expect(201);
+    assert_secret(client, 3).await;
+    for value in [Value::Null, json!(4)] {
+        publish(client, json!({"changes": {"pin": value}}))
+            .await
+            .expect(201);
+    }
+    assert_secret(client, 4).await;
+    move_label(client, 1).await.problem(409, "secret-exposed");
+    publish(client, json!({"rollback_to": 1})).await.expect(201);
+    assert_secret(client, 1).await;
+    put_pin(client, "secret=false", "5").await.expect(200);
+    assert_eq!(put_pin(client, "", "6").await.expect(200)["value"], 6);
+    put_pin(client, "secret=true", "7").await.expect(200);
+    client
+        .delete(&format!("{item}?secret=false"))
+        .await
+        .expect(204);
+    assert_eq!(put_pin(client, "", "8").await.expect(201)["value"], 8);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_user_needs_a_grant_for_secrets() {
+    let member = secured(None).await;
+    let change = async |command| {
+        let handle = member.handle();
+        let root = Identity::from_user(ROOT.to_owned(), handle.auth().current().revision());
+        handle.auth().change(root, command).await.expect("allowed");
+    };
+    let writer = User::create(&member, "svc").await;
+    let reader = User::create(&member, "reader").await;
+    let write =
+        async |method, path: &str, body| writer.call(method, &format!("{SET}/{path}"), body).await;
+    let reveal = async |path| {
+        reader
+            .call(Method::GET, &format!("{SET}{path}?secrets=reveal"), "")
+            .await
+    };
+    write(Method::PUT, "draft/pin?secret=true", "1")
+        .await
+        .expect(201);
+    write(Method::POST, "releases", "{}").await.expect(201);
+    write(Method::PUT, "draft/pin?secret=false", "2")
+        .await
+        .expect(403);
+    write(Method::DELETE, "draft/pin?secret=false", "")
+        .await
+        .expect(403);
+    let folder = "/default/config/shop/prod/secrets/";
+    for path in ["", "/events", "/draft/pin"] {
+        let refused = reveal(path).await.problem(403, "permission-denied");
+        assert!(refused["detail"].to_string().contains(folder), "{refused}");
+    }
+    let grant = |access| AuthCommand::RoleGrantPermission {
+        role: "reader".to_owned(),
+        permission: Permission {
+            access,
+            range: KeyRange::prefix(folder.into()),
+        },
+    };
+    change(grant(Access::Read)).await;
+    assert_eq!(reveal("").await.expect(200)["values"]["pin"], 1);
+    let path = format!("{SET}/events?secrets=reveal");
+    let headers = [("authorization", reader.token.as_str())];
+    let mut events = member.client.events(Method::GET, &path, &headers).await;
+    events.expect("snapshot").await;
+    // This replaces the permission to read.
+    change(grant(Access::Write)).await;
+    write(Method::POST, "releases", r#"{"changes":{"pin":3}}"#)
+        .await
+        .expect(201);
+    let refusal = next(&mut events, "problem").await;
+    assert_eq!(refusal.data["missing"]["keys"], folder);
+    assert!(events.is_over().await);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_rotation_fails_no_read_also_after_a_rollback() {
+    let member = RestMember::start().await;
+    put_pin(member.client, "secret=true", "1").await.expect(201);
+    publish(member.client, json!({})).await.expect(201);
+    let unpublished = format!("{SET}/draft/other?secret=true");
+    member.client.put(&unpublished, "1").await.expect(201);
+    let member = with_keys(member, &[8, 7]).await;
+    assert_secret(member.client, 1).await;
+    for request in [json!({"changes": {"pin": 2}}), json!({"rollback_to": 1})] {
+        publish(member.client, request).await.expect(201);
+    }
+    let member = with_keys(member, &[8]).await;
+    let client = member.client;
+    publish(client, json!({}))
+        .await
+        .problem(409, "secret-unreadable");
+    publish(client, json!({"rollback_to": 1}))
+        .await
+        .problem(409, "secret-unreadable");
+    move_label(client, 1)
+        .await
+        .problem(409, "secret-unreadable");
+    assert_secret(client, 1).await;
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_rotation_keeps_the_unpublished_secrets_of_the_draft() {
+    for is_from_rollout in [false, true] {
+        let member = RestMember::start().await;
+        let client = member.client;
+        publish(client, json!({"changes": {"pin": 1}}))
+            .await
+            .expect(201);
+        put_pin(client, "secret=true", "2").await.expect(200);
+        if is_from_rollout {
+            let plan = json!({"steps": [{"percent": 100, "min_acks": 1}]});
+            publish(client, json!({"rollout": plan})).await.expect(201);
+            client
+                .post(&format!("{SET}/rollout/abort"), "")
+                .await
+                .expect(200);
+        }
+        let other = format!("{SET}/draft/other?secret=true");
+        client.put(&other, "3").await.expect(201);
+        let member = with_keys(member, &[8, 7]).await;
+        publish(member.client, json!({"rollback_to": 1}))
+            .await
+            .expect(201);
+        let member = with_keys(member, &[8]).await;
+        let live = member.client.get(&format!("{SET}?secrets=reveal")).await;
+        assert_eq!(live.expect(200)["values"], json!({"pin": 1}));
+        publish(member.client, json!({})).await.expect(201);
+        assert_secret(member.client, 2).await;
+        member.stop().await;
+    }
+}
+
+/// The command `rollback` publishes nothing if the dry run is `unchanged`.
+#[tokio::test]
+async fn a_new_key_for_the_draft_alone_is_a_change() {
+    let member = RestMember::start().await;
+    publish(member.client, json!({"changes": {"size": 1}}))
+        .await
+        .expect(201);
+    put_pin(member.client, "secret=true", "2").await.expect(201);
+    let member = with_keys(member, &[8, 7]).await;
+    let rollback = json!({"rollback_to": 1}).to_string();
+    let path = format!("{SET}/releases?dry_run=true");
+    let planned = member.client.post(&path, &rollback).await.expect(200);
+    assert_ne!(planned["unchanged"], true);
+    member.stop().await;
+}
+
+/// Otherwise the reader of a backup could test guesses of a secret.
+#[tokio::test]
+async fn the_store_has_no_plain_hash_of_a_request_for_a_release() {
+    let member = RestMember::start().await;
+    let release = format!("{SET}/releases");
+    for (path, body, is_plain) in [
+        (release.as_str(), r#"{"changes":{"pin":1}}"#, false),
+        ("/v1/queues/jobs/messages", "1", true),
+    ] {
+        let headers = [
+            ("content-type", "application/json"),
+            ("idempotency-key", path),
+        ];
+        member
+            .client
+            .call(Method::POST, path, &headers, body)
+            .await
+            .expect(201);
+        let guess = Sha256::digest(format!("POST\0{path}\0{body}"));
+        let has_guess = |kv: &KeyValue| kv.value.windows(16).any(|bytes| bytes == &guess[..16]);
+        assert_eq!(
+            stored(&member).await.iter().any(has_guess),
+            is_plain,
+            "{path}"
+        );
+    }
+    member.stop().await;
+}
