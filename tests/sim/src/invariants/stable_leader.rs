@@ -14,7 +14,7 @@ use crate::disk::{HEALTHY, SyncSpeed};
 use crate::network::NodeIndex;
 use crate::recording::Recording;
 use crate::trace::{trace, violation};
-use crate::workloads::cut_off_holder;
+use crate::workloads::{cut_off_follower, cut_off_holder};
 
 /// Time for which the member is disconnected: longer than six elections.
 const APART: Duration = Duration::from_secs(12);
@@ -51,6 +51,7 @@ pub(crate) async fn check(seed: u64, cluster: &Cluster, recording: &Recording) {
     }
     let apart = rng.pick(&followers);
     let _clients = cut_off_holder::spawn(seed, cluster, recording, [apart, leader], APART).await;
+    let _follower = cut_off_follower::spawn(seed, cluster, recording, [apart, leader], APART).await;
     disconnect(cluster, &mut rng, apart, leader);
     let needed: Vec<NodeIndex> = cluster
         .nodes()

@@ -32,7 +32,8 @@ pub(crate) struct Events {
     connection: Option<Connection>,
 }
 
-struct Connection {
+/// One connection of a stream.
+pub(crate) struct Connection {
     incoming: Incoming,
     unread: Vec<u8>,
     breaks_at: Option<Instant>,
@@ -47,6 +48,11 @@ impl Events {
             last_id: None,
             connection: None,
         }
+    }
+
+    pub(crate) fn with_query(mut self, query: &str) -> Self {
+        self.path = format!("{}?{query}", self.path);
+        self
     }
 
     pub(crate) async fn next(&mut self) -> Event {
@@ -120,6 +126,31 @@ impl Events {
 }
 
 impl Connection {
+    /// Follows the resource at `path` over a connection that never breaks by itself. `None` if the
+    /// member refuses it.
+    pub(crate) async fn open(client: &Client, path: &str) -> Option<Self> {
+        let request =
+            Request::get(&format!("{path}/events")).header("accept", "application/x-ndjson");
+        let incoming = client.connect(&request).await?;
+        (incoming.status == 200).then_some(Self {
+            incoming,
+            unread: Vec::new(),
+            breaks_at: None,
+        })
+    }
+
+    /// Returns the next event that is no heartbeat, or `None` at the end of the connection.
+    pub(crate) async fn event(&mut self) -> Option<Value> {
+        loop {
+            let line = self.line().await?;
+            if let Ok(event) = serde_json::from_slice::<Value>(&line)
+                && event["event"] != "progress"
+            {
+                return Some(event);
+            }
+        }
+    }
+
     /// Returns the next line, or `None` at the end of the connection.
     async fn line(&mut self) -> Option<Vec<u8>> {
         loop {

@@ -9,6 +9,6 @@ mod request;
 mod session;
 
 pub(crate) use client::Client;
-pub(crate) use events::{Event, Events};
+pub(crate) use events::{Connection, Event, Events};
 pub(crate) use request::{Request, number, text};
 pub(crate) use session::Session;

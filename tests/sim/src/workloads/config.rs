@@ -42,7 +42,9 @@ async fn publish(context: &Context, client: &Client, count: i64) {
         .idempotency_key(client.unique())
         .json(&json!({"changes": {name: count, format!("{name}{COPY}"): count}}));
     let version = number(&client.send(&request, &[201]).await.body["version"]);
-    let config = client.get(CONFIG).await;
+    let config = client
+        .get(&format!("{CONFIG}?consistency=linearizable"))
+        .await;
     let live = number(&config["version"]);
     check_release(context, live, &items(&config));
     ensure!(

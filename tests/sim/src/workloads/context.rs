@@ -20,7 +20,7 @@ pub(super) struct Context {
     pub(super) recording: Recording,
     seed: u64,
     /// End of the failures.
-    until: Instant,
+    pub(super) until: Instant,
     goals: Arc<Mutex<Goals>>,
 }
 

@@ -8,11 +8,13 @@ mod claim;
 mod config;
 mod context;
 mod counter;
+pub(crate) mod cut_off_follower;
 pub(crate) mod cut_off_holder;
 mod election;
 mod group;
 mod lock;
 mod queue;
+mod rollout;
 mod schedule;
 mod session;
 
@@ -45,6 +47,7 @@ pub(crate) enum Recipe {
     Queue,
     Schedule,
     Config,
+    Rollout,
 }
 
 /// A run has one workload of each list. Their lengths have no common factor with each other or with
@@ -71,8 +74,8 @@ const CHOICES: [&[Recipe]; 3] = [
         Recipe::Barrier(barrier::Kind::Cyclic),
         Recipe::Barrier(barrier::Kind::Double),
         Recipe::Barrier(barrier::Kind::Latch),
-        Recipe::Counter,
-        Recipe::Group,
+        Recipe::Rollout,
+        Recipe::Rollout,
         Recipe::Schedule,
     ],
 ];
@@ -95,6 +98,7 @@ impl Recipe {
             Self::Queue => "queue",
             Self::Schedule => "schedule",
             Self::Config => "config",
+            Self::Rollout => "rollout",
         }
     }
 
@@ -109,6 +113,7 @@ impl Recipe {
             Self::Queue => queue::run(&context).await,
             Self::Schedule => schedule::run(&context).await,
             Self::Config => config::run(&context).await,
+            Self::Rollout => rollout::run(&context).await,
         }
     }
 }
