@@ -1,0 +1,102 @@
+//! Reports of clients to a running rollout, in a fleet of a given size.
+
+use http::Method;
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+
+use super::limits::send;
+use super::lock::{SESSIONS, Session, parse};
+use super::plan::Plan;
+use crate::connection::Rest;
+use crate::load::{Operation, drive};
+use crate::sample::{Failure, Sample};
+use crate::servers::Server;
+
+/// Concurrent reports. The size of a fleet is a multiple of it.
+const CONNECTIONS: usize = 20;
+const SET: &str = "/v1/configs/bench/prod";
+
+/// Measures reports of this number of clients, each with its own session.
+pub(super) async fn run(server: &Server, plan: &Plan, clients: usize) -> Result<Sample, Failure> {
+    let mut rest = Rest::open(&server.endpoint()).await?;
+    let rollout = json!({"steps": [{"percent": 100, "min_acks": clients, "bake": "1h"}]});
+    for release in [json!({}), json!({"rollout": rollout})] {
+        send(
+            &mut rest,
+            Method::POST,
+            &format!("{SET}/releases"),
+            Some(release),
+        )
+        .await?;
+    }
+    let mut starting = JoinSet::new();
+    for endpoint in server.endpoints().iter().cycle().take(CONNECTIONS) {
+        starting.spawn(Reporter::start(
+            Rest::open(endpoint).await?,
+            clients / CONNECTIONS,
+        ));
+    }
+    let reporters = starting
+        .join_all()
+        .await
+        .into_iter()
+        .collect::<Result<_, _>>()?;
+    let load = drive(reporters, || server.usage(), plan.window).await?;
+    let mut rest = Rest::open(&server.endpoint()).await?;
+    let rollout = send(&mut rest, Method::GET, &format!("{SET}/rollout"), None).await?;
+    let rollout: Value = parse(&rollout)?;
+    if rollout["state"] != "running" || rollout["selected"] != clients {
+        return Err(Failure::broken(format!(
+            "the rollout lacks clients: {rollout}"
+        )));
+    }
+    Ok(load.plain_sample())
+}
+
+/// Reports for its clients, one after the other.
+struct Reporter {
+    rest: Rest,
+    /// The ids of their sessions, which are also their names.
+    sessions: Vec<String>,
+    sent: usize,
+}
+
+impl Reporter {
+    /// Opens the sessions, and sends a first report for each.
+    async fn start(mut rest: Rest, clients: usize) -> Result<Self, Failure> {
+        let mut sessions = Vec::new();
+        for _ in 0..clients {
+            let session = send(
+                &mut rest,
+                Method::POST,
+                SESSIONS,
+                Some(json!({"ttl": "1h"})),
+            )
+            .await?;
+            sessions.push(parse::<Session>(&session)?.id);
+        }
+        let mut reporter = Self {
+            rest,
+            sessions,
+            sent: 0,
+        };
+        for _ in 0..clients {
+            reporter.call().await?;
+        }
+        Ok(reporter)
+    }
+}
+
+impl Operation for Reporter {
+    async fn call(&mut self) -> Result<(), Failure> {
+        let session = &self.sessions[self.sent % self.sessions.len()];
+        // Each client alternates between the releases, because a repeated report writes nothing.
+        let version = 1 + self.sent / self.sessions.len() % 2;
+        self.sent += 1;
+        let report = json!({"session": session, "version": version, "status": "applied"});
+        let path = format!("{SET}/clients/{session}");
+        send(&mut self.rest, Method::PUT, &path, Some(report))
+            .await
+            .map(drop)
+    }
+}
