@@ -21,6 +21,7 @@ use utoipa::IntoParams;
 use crate::config::set::{SetParams, SetPath};
 use crate::lock::if_lock::{Guarded, IfLock};
 use crate::middleware::envelope::REVISION;
+use crate::problem::documents::RequiredScope;
 use crate::problem::{Kind, Problem};
 use crate::request::body;
 use crate::request::call::Call;
@@ -164,9 +165,18 @@ pub(crate) async fn permit_edit(
 ) -> Result<(), Problem> {
     let own = KeyRange::Single(set.key(part::SCHEMA));
     let auth = rest.handle().auth();
-    auth.with_catch_up(caller, || auth.permit_some(caller, Right::Edit, &own))
-        .await
-        .map_err(Problem::from_write_error)
+    let permit = || auth.permit_some(caller, Right::Edit, &own);
+    let Err(denied) = auth.with_catch_up(caller, permit).await else {
+        return Ok(());
+    };
+    let mut problem = Problem::from_write_error(denied);
+    // The path of a release would name `config:publish`.
+    if problem.kind() == Kind::PermissionDenied && caller.grant.is_some() {
+        let keys = String::from_utf8_lossy(&set.prefix()).into_owned();
+        problem.extensions_mut().missing =
+            Some(RequiredScope::new("config:write".to_owned(), keys));
+    }
+    Err(problem)
 }
 
 async fn write(

@@ -205,8 +205,29 @@ async fn a_publisher_cannot_remove_the_schema_without_the_right_to_edit() {
         .create(json!({"name": "publisher", "scopes": ["config:publish"]}))
         .await;
     let release = r#"POST configs/shop/prod/releases {"changes":{"a":1},"schema":null}"#;
-    publisher.send(release).await.expect(403);
+    let problem = publisher.send(release).await.expect(403);
+    assert_eq!(problem["missing"]["scope"], "config:write");
     admin.succeeds(release).await;
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_dry_run_with_a_schema_needs_only_the_right_to_read() {
+    let (member, admin) = start().await;
+    let dry_run = |key: &str| {
+        let body = json!({"changes": {"a": 1}, "schema": {"required": [key]}});
+        format!("POST configs/shop/prod/releases?dry_run=true {body}")
+    };
+    let reader = admin
+        .create(json!({"name": "reader", "scopes": ["config:read"]}))
+        .await;
+    reader.send(&dry_run("a")).await.expect(200);
+    reader.send(&dry_run("b")).await.expect(422);
+    admin.send("GET configs/shop/prod/schema").await.expect(404);
+    let stranger = admin
+        .create(json!({"name": "stranger", "scopes": ["locks:acquire"]}))
+        .await;
+    stranger.send(&dry_run("b")).await.expect(403);
     member.stop().await;
 }
 
