@@ -132,7 +132,17 @@ fn files_become_one_release() {
         .fails_with("values.yaml:2: duplicate key a");
     site.apply("a: 1").fails_with("db.pool");
     site.apply("a//b: 1").fails_with("a//b");
-    site.apply("").fails_with("no values");
+    site.apply("{}").fails_with("no values");
+    site.write("base.yaml", "db.pool: 1");
+    site.write("empty.yaml", "");
+    site.config("apply -f base.yaml -f empty.yaml")
+        .fails_with("empty.yaml: the file is empty");
+    site.write(
+        "deep.json",
+        format!(r#"{{"a": {}{}}}"#, "[".repeat(101), "]".repeat(101)),
+    );
+    site.config("apply -f deep.json")
+        .fails_with("a is nested deeper");
     site.write("site.conf", "one\n2\n");
     let diff = "version 2\nsite.conf:\n@@ -1,2 +1,2 @@\n one\n-two\n+2\n";
     assert_eq!(site.config("apply --file site.conf").succeeds(), diff);
@@ -143,6 +153,32 @@ fn files_become_one_release() {
     );
     site.apply("a: 1").arg("--prune").succeeds();
     assert_eq!(site.config("get --format env").succeeds(), "A=1\n");
+}
+
+#[test]
+fn documents_are_merged_in_the_given_order() {
+    let site = Site::start();
+    site.apply("a: 1\nb: 1\n---\nc: 2\n---\nb: 3")
+        .args(["--document=1", "--document=3"])
+        .succeeds();
+    assert_eq!(site.values(), json!({"a": 1, "b": 3}));
+}
+
+#[test]
+fn a_nested_schema_for_dotted_keys_is_refused() {
+    let site = Site::start();
+    let nested = json!({"properties": {"pool": {"properties": {"size": {"maximum": 5}}}}});
+    site.write("nested.json", nested.to_string());
+    let advice = r#"such as "pool.size""#;
+    site.apply("pool: {size: 9}")
+        .arg("--schema=nested.json")
+        .fails_with(advice);
+    let flat = json!({"properties": {"pool": {"type": "string"}, "pool.size": {"maximum": 9}}});
+    site.write("flat.json", flat.to_string());
+    site.apply("pool: {size: 9}")
+        .arg("--schema=flat.json")
+        .succeeds();
+    site.config("apply --schema nested.json").fails_with(advice);
 }
 
 #[test]
@@ -201,7 +237,7 @@ fn files_are_exact_and_outlast_the_cluster() {
     assert_eq!(fs::read(binary).expect("a file"), b"\xff\0\n");
     without_files
         .env_remove("ETCDCTL_COMMAND_TIMEOUT")
-        .fails_with("no member responded");
+        .fails_with("no member served the call");
 }
 
 #[test]
@@ -267,6 +303,9 @@ fn a_program_that_crashes_fails_the_rollout_and_a_stopped_one_does_not() {
         site.config("rollout").succeeds().contains("rolled-back")
     });
     assert_eq!(crashing.0.wait().expect("it ends").code(), Some(9));
+    let state = site.config("rollout").succeeds();
+    let (_, error) = state.split_once(" failed: ").expect(&state);
+    assert!(error.contains('9'), "{state}");
 
     let stopped = Background::start(&mut exec);
     site.wait_for_report("version 1 applied");

@@ -90,7 +90,7 @@ SETTINGS = {
     ("docs/recipes/lock/history.md", "Why did my job lose its lock?"): (EXPIRED_HOLD, None),
     **{(f"docs/runbooks/{page.name}", "Diagnosis"): (INCIDENTS.get(page.stem, INIT_ONE), None) for page in RUNBOOKS.glob("Quorate*.md")},
     ("docs/runbooks/README.md", "Prepare your shell"): (INIT, None),
-    ("docs/operations/rotate.md", "Rotate keys and the CA"): (f"export QUORATE_ELECTION_TIMEOUT=5000; {WITH_SECRET}", None),
+    ("docs/operations/rotate.md", "Rotate keys and the CA"): (f"export QUORATE_ELECTION_TIMEOUT=5000; {WITH_SECRET}; echo marlin | quorate config set shop/prod --secret other", None),
     ("docs/operations/damage.md", "Salvage a sole member"): (f"{INIT_ONE}; stop TERM n1; ln -s prod/n1/data DATA", None),
     ("docs/production.md", "Production in five commands"): (PRODUCTION, None),
     ("docs/production.md", "Warnings about open ports"): (OPEN_PORTS, None),

@@ -211,9 +211,10 @@ pub(crate) struct Apply {
     /// repeated; a later file wins. The release deletes the values that the files lack
     #[arg(short = 'f', long, group = "input", value_name = "PATH")]
     pub(crate) values: Vec<PathBuf>,
-    /// Document to read from a YAML file that has several, counted from 1
+    /// Document to read from a YAML file that has several, counted from 1. Can be repeated; a later
+    /// one wins
     #[arg(long, requires = "values", value_name = "N")]
-    pub(crate) document: Option<NonZeroUsize>,
+    pub(crate) document: Vec<NonZeroUsize>,
     /// File to store byte for byte, as one item: PATH, or KEY=PATH. The default key is the file's
     /// name. Can be repeated
     #[arg(long, group = "input", value_name = "PATH", value_parser = keyed_file)]
@@ -266,7 +267,7 @@ pub(crate) struct Exec {
     /// Name of this service in rollouts, different for each process [default: the host name]
     #[arg(long, requires = "restart", value_name = "NAME")]
     pub(crate) client: Option<String>,
-    /// Label by which a step of a rollout can select this service, such as canary=yes. Can be
+    /// Label by which a step of a rollout can select this service, such as tier=canary. Can be
     /// repeated
     #[arg(long, requires = "restart", value_name = "NAME=VALUE", value_parser = label)]
     pub(crate) label: Vec<(String, String)>,
@@ -301,7 +302,7 @@ pub(crate) struct Follow {
     /// Name of this service in rollouts, different for each process [default: the host name]
     #[arg(long, requires = "receiver", value_name = "NAME")]
     pub(crate) client: Option<String>,
-    /// Label by which a step of a rollout can select this service, such as canary=yes. Can be
+    /// Label by which a step of a rollout can select this service, such as tier=canary. Can be
     /// repeated
     #[arg(long, requires = "receiver", value_name = "NAME=VALUE", value_parser = label)]
     pub(crate) label: Vec<(String, String)>,
@@ -314,7 +315,7 @@ pub(crate) struct Release {
     pub(crate) message: String,
     /// Reaches clients in steps, each when enough clients of the step before have applied the
     /// release. A step is a percentage of the clients, or the clients with a label:
-    /// canary=yes,10,100. If the last step is not 100, the other clients get the release with:
+    /// tier=canary,10,100. If the last step is not 100, the other clients get the release with:
     /// config rollout APP/ENV promote
     #[arg(long, value_name = "STEP,...", value_delimiter = ',', value_parser = step)]
     pub(crate) steps: Vec<Value>,
@@ -485,7 +486,7 @@ fn step(text: &str) -> Result<Value, String> {
         .ok()
         .filter(|percent| (1..=100).contains(percent));
     let percent: u32 =
-        percent.ok_or("a step is a percentage from 1 to 100, or a label like canary=yes")?;
+        percent.ok_or("a step is a percentage from 1 to 100, or a label like tier=canary")?;
     Ok(json!({ "percent": percent }))
 }
 

@@ -3,7 +3,7 @@
 //! The release is one request. The member refuses it if the newest or the live release is no longer
 //! the one that this command has read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Apply;
-use crate::recipes::config::formats::{self, Values, is_flag};
+use crate::recipes::config::formats::{self, Values, is_below, is_flag};
 use crate::recipes::config::publish::Publication;
 use crate::recipes::rest::call;
 
@@ -48,6 +48,7 @@ pub(crate) async fn run(context: &Context, flags: &Apply) -> Result<(), Exit> {
             "{key} is a secret; remove it from the files, and write it with \"config set --secret\""
         )));
     }
+    check_flat_schema(&desired, &current, flags)?;
     let body = difference(desired, &current, flags);
     let publication =
         Publication::new(context, &flags.set, &flags.release, body).after(current.newest);
@@ -61,7 +62,7 @@ pub(crate) async fn run(context: &Context, flags: &Apply) -> Result<(), Exit> {
 impl Desired {
     fn read(flags: &Apply) -> Result<Self, Exit> {
         let mut desired = Self {
-            values: formats::read_values(&flags.values, flags.document)?,
+            values: formats::read_values(&flags.values, &flags.document)?,
             files: BTreeMap::new(),
             schema: flags
                 .schema
@@ -69,7 +70,6 @@ impl Desired {
                 .map(formats::read_document)
                 .transpose()?,
         };
-        // A failed step of a pipeline often leaves an empty file.
         if !flags.values.is_empty() && desired.values.is_empty() && !flags.prune {
             return Err(Exit::invalid_input(
                 "the files have no values; to delete all items, add --prune",
@@ -159,6 +159,33 @@ impl Current {
             encoded => encoded == Some(base64),
         }
     }
+}
+
+/// Refuses a schema that describes an object where the release has dotted keys. It would check
+/// none of them.
+fn check_flat_schema(desired: &Desired, current: &Current, flags: &Apply) -> Result<(), Exit> {
+    let schema = desired.schema.as_ref().unwrap_or(&Value::Null);
+    let kept = current
+        .items
+        .iter()
+        .filter(|(_, item)| !is_deleted(item, flags));
+    let keys: BTreeSet<&String> = kept.chain(&desired.values).map(|(key, _)| key).collect();
+    for (name, property) in schema["properties"].as_object().into_iter().flatten() {
+        let allows_object = property.is_object()
+            && property["type"]
+                .as_str()
+                .is_none_or(|kind| kind == "object");
+        if allows_object
+            && !keys.contains(name)
+            && let Some(key) = keys.iter().find(|key| is_below(key, name))
+        {
+            return Err(Exit::invalid_input(format!(
+                "the schema's property {name:?} checks nothing, because items have flat keys; \
+                 give each key its own property, such as {key:?}"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the body of the release. It lacks equal items, so that their edits in the draft stay.

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use etcd_client::http::Method;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::time::sleep;
 
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::recipes::rest::{Document, call, list, plain};
+use crate::recipes::rest::{Document, call, plain};
 
 /// Interval between two reads of a rollout.
 const READ_INTERVAL: Duration = Duration::from_secs(1);
@@ -32,24 +32,10 @@ pub(crate) async fn run(
     if waits {
         return follow(context, set, &rollout["version"]).await;
     }
-    show(context, set, rollout).await
+    show(context, rollout)
 }
 
-/// Prints a rollout, with the clients that could not apply the release.
-async fn show(context: &Context, set: &str, mut rollout: Value) -> Result<(), Exit> {
-    if rollout["failed"] != 0 {
-        let clients = list(context, &format!("configs/{set}/clients")).await?;
-        let clients = clients.as_array().into_iter().flatten();
-        let failed =
-            clients.filter(|client| client["last_failure"]["version"] == rollout["version"]);
-        let failure = |client: &Value| {
-            json!({
-                "name": client["name"],
-                "error": client["last_failure"]["error"]
-            })
-        };
-        rollout["failures"] = failed.map(failure).collect();
-    }
+fn show(context: &Context, rollout: Value) -> Result<(), Exit> {
     context.out.show(&Document {
         json: rollout,
         lines,
@@ -79,7 +65,7 @@ pub(crate) async fn follow(context: &Context, set: &str, version: &Value) -> Res
             )));
         }
         if rollout != shown {
-            show(context, set, rollout.clone()).await?;
+            show(context, rollout.clone())?;
         }
         match plain(&rollout["state"]).as_str() {
             "running" | "paused" => sleep(READ_INTERVAL).await,

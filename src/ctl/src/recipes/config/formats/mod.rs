@@ -25,17 +25,29 @@ use crate::flags::ConfigFormat;
 pub(crate) type Values = Map<String, Value>;
 
 /// Reads and merges files. A later file wins, key by key. Its `null` removes a key of the earlier
-/// files, with all keys below it. `document` selects among several documents of a YAML file.
+/// files, with all keys below it. `documents` selects among several documents of a YAML file, which
+/// are merged in the same way.
 pub(crate) fn read_values(
     paths: &[impl AsRef<Path>],
-    document: Option<NonZeroUsize>,
+    documents: &[NonZeroUsize],
 ) -> Result<Values, Exit> {
+    // A file with one document is merged once for each number, which has the same result.
+    let layers = paths.iter().flat_map(|path| {
+        (0..documents.len().max(1)).map(move |index| (path, documents.get(index).copied()))
+    });
     let mut merged = Values::new();
-    for path in paths {
+    for (path, document) in layers {
         let path = path.as_ref();
         let values = read_tree(path, document)?
             .flatten()
             .map_err(|error| error.in_file(path))?;
+        // A failed step of a pipeline often leaves such a file.
+        if values.is_empty() && read_bytes(path)?.trim_ascii().is_empty() {
+            return Err(Exit::invalid_input(format!(
+                "{}: the file is empty; if it is meant to have no values, write a comment or {{}}",
+                path.display()
+            )));
+        }
         for (removed, _) in values.iter().filter(|(_, value)| value.is_null()) {
             merged.retain(|key, _| key != removed && !is_below(key, removed));
         }
@@ -107,7 +119,8 @@ fn utf8(bytes: &[u8]) -> Result<&str, SyntaxError> {
     })
 }
 
-fn is_below(key: &str, parent: &str) -> bool {
+/// Whether a dotted key is nested in `parent`.
+pub(crate) fn is_below(key: &str, parent: &str) -> bool {
     key.strip_prefix(parent)
         .is_some_and(|rest| rest.starts_with('.'))
 }

@@ -16,7 +16,7 @@ fn merged(files: &[(&str, &[u8])], document: usize) -> Result<Value, String> {
         paths.push(path);
     }
     let prefix = format!("{}/", folder.path().display());
-    read_values(&paths, NonZeroUsize::new(document))
+    read_values(&paths, NonZeroUsize::new(document).as_slice())
         .map(Value::from)
         .map_err(|exit| exit.text.unwrap().replace(&prefix, ""))
 }

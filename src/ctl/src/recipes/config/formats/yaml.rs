@@ -47,7 +47,7 @@ pub(super) fn read(text: &str, document: Option<NonZeroUsize>) -> Result<Node, S
         (1, _) => 0,
         (count, Some(number)) if number.get() <= count => number.get() - 1,
         (count, _) => {
-            let reason = format!("the file has {count} documents; select one with --document");
+            let reason = format!("the file has {count} documents; select them with --document");
             return Err(SyntaxError::new(documents[1].0, reason));
         }
     };
