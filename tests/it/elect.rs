@@ -146,6 +146,25 @@ async fn a_probe_without_a_command_campaigns_again() {
 }
 
 #[tokio::test]
+async fn a_loss_names_the_command_that_shows_its_cause() {
+    let (_folder, data) = fresh();
+    let server = Server::start(&data, &[]);
+    for (words, resource) in [("lock job", "lock job"), ("elect db me", "election db")] {
+        let mut holder = Wrapper::start(&mut quorate(&server, words));
+        let key = holder.line().await.expect("its key");
+        let session = key.rsplit('/').next().expect("a session");
+        let revoked = run(&server, &format!("lease revoke {session}")).await;
+        assert!(revoked.status.success());
+        let output = holder.process.wait_with_output().await.expect("an end");
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            error.contains(&format!("quorate history {resource}")),
+            "{error}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn elect_refuses_arguments_that_would_have_no_effect() {
     let (_folder, data) = fresh();
     let server = Server::start(&data, &[]);
@@ -154,6 +173,7 @@ async fn elect_refuses_arguments_that_would_have_no_effect() {
         "elect db me --raw -- true",
         "elect db me --raw --ttl 5",
         "elect db --listen --probe 127.0.0.1:0",
+        "elect db me --probe :0",
     ] {
         assert_eq!(
             run(&server, words).await.status.code(),
@@ -203,4 +223,112 @@ async fn check_kill(server: &Server, words: &str, resource: &str, terminal: Opti
 
     assert!(run(server, &format!("{words} true")).await.status.success());
     assert!(history(server, resource).await.contains("cause expired"));
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn no_job_outlives_a_signal_to_its_wrapper() {
+    let (_folder, data) = fresh();
+    let server = Server::start(&data, &[]);
+    // If the tests run under `nohup`, this handler keeps the wrapper from inheriting that setting.
+    let _handler = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup());
+    let cases = [
+        ("timeout 60 JOB; :", Signal::KILL),
+        ("timeout 60 JOB; :", Signal::TERM),
+        ("JOB & wait", Signal::INT),
+        ("nohup JOB & wait", Signal::HUP),
+    ];
+    for (number, (script, signal)) in cases.into_iter().enumerate() {
+        let script = script.replace("JOB", "sh -c 'echo started; sleep 25; echo survived'");
+        let mut command = quorate(&server, &format!("elect e{number} me -- sh -c"));
+        let mut wrapper = Wrapper::start(command.arg(&script));
+        assert_eq!(wrapper.line().await.as_deref(), Some("started"));
+        assert!(
+            history(&server, &format!("election e{number}"))
+                .await
+                .contains("holds now")
+        );
+        kill_process(wrapper.pid(), signal).expect("a signal");
+        assert_eq!(wrapper.line().await, None, "{script}, {signal:?}");
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn the_watchdog_ignores_signals_and_ends_an_orphan_in_a_terminal() {
+    let (_folder, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let mut command = quorate(&server, "elect db me -- sh -c");
+    command.stdin(std::fs::File::open("/dev/ptmx").expect("a terminal"));
+    let script = format!("echo $$; echo $(cat /proc/$PPID/task/*/children); {STUBBORN}");
+    let mut wrapper = Wrapper::start(command.arg(script));
+    let shell = wrapper.line().await.expect("a process id");
+    let children = wrapper.line().await.expect("process ids");
+    let watchdog = children.split(' ').find(|id| *id != shell);
+    let watchdog = watchdog
+        .and_then(|id| Pid::from_raw(id.parse().ok()?))
+        .expect("a watchdog");
+    assert_eq!(wrapper.line().await.as_deref(), Some("started"));
+    assert!(history(&server, "election db").await.contains("holds now"));
+
+    for signal in [Signal::TERM, Signal::INT, Signal::HUP] {
+        kill_process(watchdog, signal).expect("a signal");
+    }
+    kill_process(wrapper.pid(), Signal::TERM).expect("a signal");
+    assert_eq!(wrapper.line().await.as_deref(), Some("TERM"));
+    let poller = Poller::start();
+    while std::path::Path::new("/proc").join(&shell).exists() {
+        poller.wait("the shell shall end").await;
+    }
+    kill_process(wrapper.pid(), Signal::KILL).expect("a signal");
+    assert_eq!(wrapper.line().await, None);
+}
+
+#[tokio::test]
+async fn idle_connections_do_not_delay_the_probe() {
+    let (_folder, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let mut candidate = Wrapper::start(&mut quorate(&server, "elect db me --probe 127.0.0.1:0"));
+    let address = candidate.probe_address().await;
+    candidate.line().await.expect("its key");
+    let mut idle = Vec::new();
+    for _ in 0..200 {
+        idle.push(TcpStream::connect(&address).await.expect("a connection"));
+    }
+    // The idle connections time out after two seconds.
+    let response = timeout(std::time::Duration::from_millis(1500), probe(&address)).await;
+    assert!(response.expect("a response in time").is_some());
+}
+
+#[tokio::test]
+async fn an_error_names_the_response_of_the_only_live_member() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
+        .await
+        .expect("a port");
+    let address = listener.local_addr().expect("an address");
+    let respond_once = async move {
+        let (connection, _) = listener.accept().await.expect("a connection");
+        let mut lines = BufReader::new(connection).lines();
+        while lines
+            .next_line()
+            .await
+            .expect("text")
+            .is_some_and(|line| !line.is_empty())
+        {}
+        let response = concat!(
+            "HTTP/1.0 503 Unavailable\r\ncontent-type: application/problem+json\r\n\r\n",
+            r#"{"code":"no-quorum","detail":"no quorum","retryable":true}"#,
+        );
+        lines
+            .get_mut()
+            .write_all(response.as_bytes())
+            .await
+            .expect("a response");
+    };
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    command.args(["history", "lock", "job", "--command-timeout=2s"]);
+    command.env("ETCDCTL_ENDPOINTS", format!("127.0.0.1:1,{address}"));
+    let (output, _) = tokio::join!(command.output(), timeout(TIMEOUT, respond_once));
+    let errors = String::from_utf8(output.expect("an end").stderr).expect("text");
+    assert!(errors.contains("no quorum"), "{errors}");
 }

@@ -109,6 +109,9 @@ pub enum CronError {
         "cron: no day of any year matches the day of the month, the month and the day of the week"
     )]
     Never,
+    /// The expression begins with `CRON_TZ=` or `TZ=`.
+    #[error("cron: remove the prefix CRON_TZ= or TZ=, and set the schedule's time zone instead")]
+    ZonePrefix,
     /// There is no such time zone.
     #[error("there is no time zone {0:?}: use an IANA name, such as \"Europe/Berlin\"")]
     Zone(String),
@@ -199,6 +202,9 @@ fn parse_expression(text: &str) -> Result<croner::Cron, CronError> {
     }
     let words: Vec<&str> = text.split_whitespace().collect();
     let fields = match words[..] {
+        [first, ..] if first.starts_with("CRON_TZ=") || first.starts_with("TZ=") => {
+            return Err(CronError::ZonePrefix);
+        }
         [name] if name.starts_with('@') => {
             return CronParser::new().parse(name).map_err(|_| CronError::Fields);
         }
@@ -520,6 +526,8 @@ mod tests {
             ("L * * * *", "the minute"),
             ("* * * * é", "the day of the week"),
             ("@reboot", "@daily"),
+            ("CRON_TZ=Europe/Berlin 0 3 * * *", "time zone"),
+            ("TZ=UTC @daily", "time zone"),
             ("0 0 30 2 *", "no day"),
             ("* * 31 2,4,6,9,11 *", "no day"),
             ("0 0 */31 * mon#2", "no day"),

@@ -7,7 +7,7 @@ use futures::TryStreamExt;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Campaign;
-use crate::recipes::lock::{Hold, check_connection, connect, show_claim};
+use crate::recipes::lock::{Hold, check_connection, connect, show_claim, with_history_hint};
 use crate::recipes::probe::Probe;
 
 /// Leads an election while a command runs. Without a command, leads it until a signal comes.
@@ -36,7 +36,7 @@ pub(crate) async fn campaign(
         }
     };
     client.close_within(Duration::ZERO).await;
-    result
+    result.map_err(|exit| with_history_hint(exit, "election", name))
 }
 
 /// Prints each leader of an election, and each new value that it publishes.

@@ -28,7 +28,16 @@ pub(crate) async fn lock(
     let mut hold = Hold::new(context, ttl_secs, command, Probe::default())?;
     let result = hold.once(|| client.lock(name), b"").await;
     client.close_within(Duration::ZERO).await;
-    result
+    result.map_err(|exit| with_history_hint(exit, "lock", name))
+}
+
+/// Adds to a loss the command that shows its cause.
+pub(super) fn with_history_hint(mut exit: Exit, kind: &str, name: &str) -> Exit {
+    if exit.is_loss {
+        let hint = format!("; to see why, run: quorate history {kind} {name}");
+        exit.text = exit.text.map(|text| text + &hint);
+    }
+    exit
 }
 
 pub(super) async fn connect(context: &Context, ttl_secs: i64) -> Result<Quorate, Exit> {

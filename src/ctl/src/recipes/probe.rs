@@ -1,11 +1,11 @@
 //! The HTTP endpoint of `elect --probe`, by which a load balancer finds the leader.
 
+use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::future::ready;
 use std::time::Duration;
 
 use client::Grant;
-use futures::{StreamExt, stream};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -13,11 +13,13 @@ use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
+use tokio::task::{JoinHandle, yield_now};
 use tokio::time::{sleep, timeout};
 
 use crate::exit::Exit;
 
-/// Maximum number of open connections; further ones wait. Keepalives need file descriptors too.
+/// Maximum number of open connections, because keepalives need file descriptors too. A further one
+/// closes the oldest, so idle connections delay no health check.
 const CONNECTIONS_MAX: usize = 128;
 
 /// Maximum lifetime of a connection, which serves one request.
@@ -33,6 +35,11 @@ pub(super) struct Probe(watch::Sender<Option<Grant>>);
 impl Probe {
     /// Serves `/leader` at `address` until the program ends.
     pub(super) async fn listen(address: &str) -> Result<Self, Exit> {
+        if address.starts_with(':') {
+            return Err(Exit::bad_args(format!(
+                "--probe needs a host: 127.0.0.1{address}, or 0.0.0.0{address} for all interfaces"
+            )));
+        }
         let failed = |error| Exit::failed(format!("--probe {address}: {error}"));
         let listener = TcpListener::bind(address).await.map_err(failed)?;
         let bound = listener.local_addr().map_err(failed)?;
@@ -51,21 +58,27 @@ impl Probe {
     }
 
     async fn accept(self, listener: TcpListener) {
-        let probe = &self;
-        stream::poll_fn(|context| listener.poll_accept(context).map(Some))
-            .for_each_concurrent(CONNECTIONS_MAX, |accepted| async move {
-                match accepted {
-                    Ok((connection, _)) => probe.serve(connection).await,
-                    Err(_) => sleep(ACCEPT_BACKOFF).await,
-                }
-            })
-            .await;
+        let mut open = VecDeque::<JoinHandle<()>>::new();
+        loop {
+            let Ok((connection, _)) = listener.accept().await else {
+                sleep(ACCEPT_BACKOFF).await;
+                continue;
+            };
+            open.retain(|task| !task.is_finished());
+            if open.len() == CONNECTIONS_MAX
+                && let Some(oldest) = open.pop_front()
+            {
+                oldest.abort();
+            }
+            open.push_back(tokio::spawn(self.clone().serve(connection)));
+            // A burst must not close a connection whose request has arrived.
+            yield_now().await;
+        }
     }
 
-    async fn serve(&self, connection: TcpStream) {
-        let probe = self.clone();
+    async fn serve(self, connection: TcpStream) {
         let service = service_fn(move |request: Request<Incoming>| {
-            ready(Ok::<_, Infallible>(probe.respond(request.uri().path())))
+            ready(Ok::<_, Infallible>(self.respond(request.uri().path())))
         });
         let served = http1::Builder::new()
             .keep_alive(false)
