@@ -134,7 +134,7 @@ func bindScalar(target reflect.Value, encoded []byte) error {
 	if target.Type() == reflect.TypeFor[time.Duration]() {
 		duration, err := time.ParseDuration(text)
 		if err != nil {
-			return errors.New(`expected a duration, such as "30s"`)
+			return errors.New(`expected a duration in ms, s, m or h, such as "30s" or "1h30m"`)
 		}
 		target.SetInt(int64(duration))
 		return nil
@@ -143,7 +143,13 @@ func bindScalar(target reflect.Value, encoded []byte) error {
 	if isText && isUnquoted && strings.TrimSpace(text) != "null" {
 		encoded = []byte(text)
 	}
-	return json.Unmarshal(encoded, target.Addr().Interface())
+	if err := json.Unmarshal(encoded, target.Addr().Interface()); err != nil {
+		if target.Kind() == reflect.Bool {
+			return errors.New("expected true or false")
+		}
+		return err
+	}
+	return nil
 }
 
 // allocated returns a new value behind a pointer, and any other target itself.

@@ -46,7 +46,14 @@ export type Values<M extends Model = Model> = Model extends M
 
 interface Validation {
     value?: unknown;
-    issues?: { message: string; path?: unknown[] }[];
+    issues?: Issue[];
+}
+
+interface Issue {
+    message: string;
+    path?: unknown[];
+    /** The name of the type, as Zod gives it. */
+    expected?: unknown;
 }
 
 /** What Zod 4 tells libraries about a schema. */
@@ -58,6 +65,9 @@ interface Definition {
     valueType?: Schema;
     innerType?: Schema;
     in?: Schema;
+    out?: Schema;
+    left?: Schema;
+    right?: Schema;
     getter?: () => Schema;
 }
 
@@ -70,16 +80,24 @@ const UNIT_MS: Record<string, number> = {
     h: 3_600_000,
 };
 const DURATION_PART = /(\d+(?:\.\d+)?)(ms|s|m|h)/gy;
+const DURATION_FORMS = 'a duration in ms, s, m or h, such as "30s" or "1h30m"';
+const BOOLEAN_FORMS = "true or false";
 const NUMBER = /^-?(0|[1-9]\d*)(\.\d+)?(e[+-]?\d+)?$/i;
 
 /**
- * Reads a duration such as `"1m30s"`. Returns NaN for all else.
+ * Reads a duration such as `"1m30s"`. For all else, it returns NaN, and tells
+ * Zod's `context` the accepted forms.
  * @example
  * z.preprocess(toMilliseconds, z.number())
  */
-export function toMilliseconds(text: unknown): number {
-    if (!text || typeof text !== "string" || text.replace(DURATION_PART, ""))
+export function toMilliseconds(
+    text: unknown,
+    context?: { addIssue(message: string): void },
+): number {
+    if (!text || typeof text !== "string" || text.replace(DURATION_PART, "")) {
+        context?.addIssue(`expected ${DURATION_FORMS}`);
         return NaN;
+    }
     let total = 0;
     for (const [, amount, unit] of text.matchAll(DURATION_PART)) {
         total += Number(amount) * UNIT_MS[unit!]!;
@@ -92,8 +110,7 @@ export async function bind(model: Model, release: Release): Promise<unknown> {
     const root = Node.root(release);
     if ("~standard" in model) {
         const { value, issues } = await validate(root, model as Schema);
-        if (issues)
-            throw refusal(root, issues[0]!.path ?? [], issues[0]!.message);
+        if (issues) throw refusal(root, issues[0]!.path ?? [], issues[0]!);
         return value;
     }
     const values: Record<string, unknown> = {};
@@ -103,21 +120,24 @@ export async function bind(model: Model, release: Release): Promise<unknown> {
             throw refusal(
                 root,
                 [field, ...(issues[0]!.path ?? [])],
-                issues[0]!.message,
+                issues[0]!,
             );
         values[field] = value;
     }
     return values;
 }
 
-function refusal(root: Node, path: unknown[], message: string): ConfigError {
+function refusal(root: Node, path: unknown[], issue: Issue): ConfigError {
     const names = path.map((step) => String(Object(step).key ?? step));
     const node = names[0] ? root.field(names[0]) : root;
     if (!node)
         return new ConfigError(`the release has no item for ${names[0]}`);
     // A validator may quote the value, and errors are reported to the server.
     if (node.hasSecret()) return new ConfigError(`${node.name} is invalid`);
-    return new ConfigError(`${[root.name, ...names].join(".")}: ${message}`);
+    const forms = issue.expected === "boolean" ? ` (${BOOLEAN_FORMS})` : "";
+    return new ConfigError(
+        `${[root.name, ...names].join(".")}: ${issue.message}${forms}`,
+    );
 }
 
 async function validate(
@@ -135,16 +155,27 @@ async function validate(
         duration: Number.isFinite(value),
         integer: Number.isSafeInteger(value),
     }[type];
-    return fits ? { value } : { issues: [{ message: `expected ${type}` }] };
+    const message = `expected ${type === "duration" ? DURATION_FORMS : type}`;
+    return fits ? { value } : { issues: [{ message, expected: type }] };
 }
 
 /** Gives the items the names and the types that a validator expects. */
 function inputFor(node: Node, expected?: FieldType): unknown {
-    const definition: Definition =
-        typeof expected === "string"
-            ? { type: expected }
-            : (Object(expected)._zod?.def ?? {});
+    const definition = definitionOf(expected);
     const { type, shape, element, items, valueType } = definition;
+    if (type === "intersection") {
+        return merge(
+            inputFor(node, definition.left),
+            inputFor(node, definition.right),
+        );
+    }
+    if (definitionOf(definition.in).type === "transform") {
+        // The function of `z.preprocess` may read members that its schema lacks.
+        const published = node.value();
+        return isContainer(published)
+            ? merge(published, inputFor(node, definition.out))
+            : published;
+    }
     const inner =
         definition.innerType ?? definition.in ?? definition.getter?.();
     if (inner) return inputFor(node, inner);
@@ -168,4 +199,28 @@ function inputFor(node: Node, expected?: FieldType): unknown {
         return value === "true";
     const isNumeric = type === "number" || type === "integer";
     return isNumeric && NUMBER.test(String(value)) ? Number(value) : value;
+}
+
+function definitionOf(type?: FieldType): Definition {
+    return typeof type === "string" ? { type } : (Object(type)._zod?.def ?? {});
+}
+
+/** Joins two inputs that come from the same items. A converted value wins over its text. */
+function merge(first: unknown, second: unknown): unknown {
+    if (!isContainer(first) || !isContainer(second)) {
+        return first === undefined || typeof first === "string"
+            ? second
+            : first;
+    }
+    const members = new Map(Object.entries(first));
+    for (const [key, value] of Object.entries(second)) {
+        members.set(key, merge(members.get(key), value));
+    }
+    return Array.isArray(first)
+        ? [...members.values()]
+        : Object.fromEntries(members);
+}
+
+function isContainer(value: unknown): value is object {
+    return typeof value === "object" && value !== null;
 }

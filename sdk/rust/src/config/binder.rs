@@ -18,6 +18,8 @@ type Bound<T> = Result<T, Mismatch>;
 /// Stands for the key of a map in errors. The key could be a part of a secret.
 const MAP_ENTRY: &str = "an entry";
 
+const NO_DURATION: &str = r#"expected a duration in ms, s, m or h, such as "30s" or "1h30m""#;
+
 pub(super) fn bind<T: DeserializeOwned>(
     release: &Release,
     wants_secrets: bool,
@@ -99,7 +101,7 @@ impl<'de> Deserializer<'de> for Node<'de> {
     ) -> Bound<V::Value> {
         if let ("Duration", ["secs", "nanos"], Some(value)) = (name, fields, self.single()?) {
             let duration = humantime::parse_duration(value.as_str().unwrap_or_default())
-                .map_err(|_| Mismatch::new("expected a duration, such as \"30s\""))?;
+                .map_err(|_| Mismatch::new(NO_DURATION))?;
             let parts = json!([duration.as_secs(), duration.subsec_nanos()]);
             return parts.deserialize_any(visitor).map_err(Mismatch::custom);
         }
@@ -144,8 +146,16 @@ impl<'de> Deserializer<'de> for Node<'de> {
         visitor.visit_enum(MapAccessDeserializer::new(Members::new(members, None)))
     }
 
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Bound<V::Value> {
+        let value = self.single()?.and_then(|value| match value {
+            Value::String(text) => text.trim().parse().ok(),
+            other => other.as_bool(),
+        });
+        visitor.visit_bool(value.ok_or_else(|| Mismatch::new("expected true or false"))?)
+    }
+
     also_from_text! {
-        deserialize_bool deserialize_f32 deserialize_f64
+        deserialize_f32 deserialize_f64
         deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128
         deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128
     }

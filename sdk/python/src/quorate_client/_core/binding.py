@@ -21,6 +21,8 @@ from .release import Release
 
 UNIT_SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600}
 DURATION_PART = r"(\d+(?:\.\d+)?)(ms|s|m|h)"
+BOOLEAN_FORMS = "true or false"
+DURATION_FORMS = 'a duration in ms, s, m or h, such as "30s" or "1h30m"'
 COLLECTIONS = (list, set, frozenset, tuple, Sequence)
 
 
@@ -28,6 +30,10 @@ class WrongType(ConfigError):
     """This module cannot convert the value. pydantic may still be able to."""
 
     def __init__(self, node: Node, expected: Any) -> None:
+        if expected is bool:
+            expected = BOOLEAN_FORMS
+        elif expected is timedelta:
+            expected = DURATION_FORMS
         super().__init__(f"{node.name} cannot be read as {expected}")
 
 
@@ -99,10 +105,19 @@ def to_pydantic(node: Node, model: Any) -> Any:
         return model.model_validate(arguments)
     except ValidationError as error:
         faults = (
-            f"{'.'.join(map(str, fault['loc']))}: {fault['msg']}"
+            f"{'.'.join(map(str, fault['loc']))}: {explain(fault)}"
             for fault in error.errors()
         )
         raise ConfigError(f"{node.name}: {'; '.join(faults)}") from None
+
+
+def explain(fault: Mapping[str, Any]) -> str:
+    """Returns the message for an error of pydantic, whose own names no forms."""
+    if fault["type"] in ("bool_type", "bool_parsing"):
+        return f"expected {BOOLEAN_FORMS}"
+    if fault["type"] in ("time_delta_type", "time_delta_parsing"):
+        return f"expected {DURATION_FORMS}"
+    return str(fault["msg"])
 
 
 def to_union(node: Node, options: tuple[Any, ...]) -> Any:

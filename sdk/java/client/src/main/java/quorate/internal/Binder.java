@@ -48,6 +48,12 @@ final class Binder {
   private static final Map<Class<?>, Function<String, ?>> TEXT_PARSERS =
       Map.of(Duration.class, Binder::toDuration, URI.class, URI::create, Path.class, Path::of);
 
+  private static final Map<Type, String> ACCEPTED_FORMS =
+      Map.of(
+          boolean.class, "true or false",
+          Boolean.class, "true or false",
+          Duration.class, "a duration in ms, s, m or h, such as \"30s\" or \"1h30m\"");
+
   private Binder() {}
 
   static <T> T bind(Release release, Class<T> model) {
@@ -160,6 +166,7 @@ final class Binder {
   }
 
   private static ConfigException wrongType(ConfigNode node, Type type) {
-    return node.invalid("cannot be read as " + type.getTypeName());
+    return node.invalid(
+        "cannot be read as " + ACCEPTED_FORMS.getOrDefault(type, type.getTypeName()));
   }
 }

@@ -1,0 +1,39 @@
+// Typed settings with models that the shared table lacks.
+
+const { z } = require("zod");
+const { bind } = require("../dist/model.js");
+
+const release = {
+  values: { db: { "max-conns": "9", host: "a" } },
+  secrets: [],
+};
+const db = z.object({ maxConns: z.int().default(1) });
+
+test("a preprocessor or an intersection hides no published value", async () => {
+  const empty = z.object({});
+  for (const model of [
+    { db: z.preprocess((input) => input, db) },
+    { db: db.and(empty) },
+    { db: empty.and(db) },
+    z.object({ db }).and(z.object({ db: empty })),
+  ]) {
+    expect(await bind(model, release)).toEqual({ db: { maxConns: 9 } });
+  }
+});
+
+test("a preprocessor gets the members that its schema lacks", async () => {
+  const renamed = z.preprocess(
+    ({ host }) => ({ name: host }),
+    z.object({ name: z.string() }),
+  );
+  expect(await bind({ db: renamed }, release)).toEqual({ db: { name: "a" } });
+});
+
+test("the error of a simple type names the accepted forms", async () => {
+  await expect(bind({ dbHost: "boolean" }, release)).rejects.toThrow(
+    /true or false/,
+  );
+  await expect(bind({ dbHost: "duration" }, release)).rejects.toThrow(
+    /ms, s, m or h/,
+  );
+});
