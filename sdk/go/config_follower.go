@@ -78,7 +78,10 @@ func (f *follower) fetch(ctx context.Context, r request) error {
 	if err != nil {
 		return err
 	}
-	next := release{IsStale: response.Header.Get("Quorate-Stale") != ""}
+	next := release{
+		IsStale: response.Header.Get("Quorate-Stale") != "",
+		isLive:  response.Header.Get("Config-Rollout") == "",
+	}
 	if err := response.Decode(&next); err != nil {
 		return err
 	}
@@ -156,8 +159,7 @@ func (f *follower) offer(ctx context.Context, next release) error {
 	if next.IsStale {
 		f.client.observer.logger.Warn("quorate: no quorum: the release may be stale", "path", f.path)
 	} else {
-		// If this release kills the process, the rollout must know whom it has lost.
-		f.reporter.flush(ctx)
+		f.reporter.announce(ctx, next.Version, !next.isLive)
 	}
 	err := f.accept(next)
 	f.reporter.set(next.Version, err)

@@ -15,6 +15,8 @@ type release struct {
 	Secrets  []string                   `json:"secrets"` // those that Values lacks
 	Items    map[string]itemMetadata    `json:"items,omitempty"`
 	IsStale  bool                       `json:"stale,omitempty"`
+	// isLive is true if it is known not to be that of an active rollout. A stream does not tell.
+	isLive bool
 }
 
 type itemMetadata struct{ Secret bool }

@@ -23,6 +23,27 @@ def follow(client, api, **fields):
     return name, config
 
 
+def roll_out(api, name):
+    step = {"percent": 100, "min_acks": 1, "bake": "1h"}
+    plan = {"steps": [step], "on_failure": "rollback"}
+    release = {"changes": {"size": 2}, "rollout": plan}
+    api.request("POST", f"configs/{name}/releases", release)
+
+
+def follow_beside_namesake(client, proxy, api):
+    """As `follow`, while another session has the client's name."""
+    name = f"shop/{client.driver.sdk}"
+    api.publish({"size": 1}, name)
+    other = api.request("POST", "sessions", {"ttl": "5m"})["id"]
+    report = {"session": other, "version": 1, "status": "applied"}
+    api.request("PUT", f"configs/{name}/clients/{client.driver.sdk}", report)
+    config = client.config(set=name)
+    config.expect("applied")
+    config.expect("ready")
+    eventually(lambda: len(proxy.matching(REPORT)) > 1, "a conflict")
+    return name, config
+
+
 def await_settings(config, **fields):
     def has_fields():
         return fields.items() <= config.do("settings").expect("settings").items()
@@ -116,6 +137,42 @@ def test_a_restarted_client_waits_for_its_name(each_sdk, api):
         assert all(report.line.endswith(path) for report in proxy.matching(REPORT))
 
     each_sdk(scenario)
+
+
+def test_a_start_in_a_rollout_reports_before_it_applies(each_sdk, api):
+    def scenario(client, proxy):
+        name = f"shop/{client.driver.sdk}"
+        api.publish({"size": 1}, name)
+        roll_out(api, name)
+        proxy.outage(Action.HANG, REPORT)
+        started = time.time()
+        applied = client.config(set=name).expect("applied", values={"size": 2})
+        assert applied["at"] / 1000 > started + 2.5
+        assert b'"applying"' in proxy.matching(REPORT)[0].body
+
+    each_sdk(scenario)
+
+
+def test_a_name_conflict_hides_no_canary(each_sdk, api):
+    def scenario(client, proxy):
+        name, config = follow_beside_namesake(client, proxy, api)
+        roll_out(api, name)
+        config.expect("applied", values={"size": 2})
+        api.expect(f"configs/{name}/rollout", {"applied": 1, "failed": 0})
+        config.do("crash").expect("closed")
+        api.expect(f"configs/{name}/rollout", {"state": "rolled-back", "failed": 1})
+
+    each_sdk(scenario, ttl=120)
+
+
+def test_a_name_conflict_hides_no_failure(each_sdk, api):
+    def scenario(client, proxy):
+        _, config = follow_beside_namesake(client, proxy, api)
+        config.do("crash").expect("closed")
+        report = proxy.matching(REPORT)[-1]
+        assert report.line.endswith("-2") and b'"failed"' in report.body
+
+    each_sdk(scenario, ttl=120)
 
 
 def test_a_stale_member_starts_a_service_but_takes_none_back(

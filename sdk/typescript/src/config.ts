@@ -241,7 +241,10 @@ export class Follower<M extends Model> extends Service {
     async #fetch(request: Request, limit: Limit): Promise<Release> {
         const response = await this.context.send(request, limit);
         const stale = "quorate-stale" in response.headers;
-        return releaseOf({ ...response.json<ConfigDocument>(), stale });
+        return {
+            ...releaseOf({ ...response.json<ConfigDocument>(), stale }),
+            isLive: !("config-rollout" in response.headers),
+        };
     }
 
     #target(suffix: string, consistency?: string): string {
@@ -278,8 +281,7 @@ export class Follower<M extends Model> extends Service {
                 `${this.path}: no quorum: the release may be stale`,
             );
         } else {
-            // If this release kills the process, the rollout must know whom it has lost.
-            await this.#reporter.flush();
+            await this.#reporter.announce(release.version, !release.isLive);
         }
         try {
             await this.#apply(release);

@@ -82,6 +82,13 @@ impl Pointers {
         }
     }
 
+    /// Whether `version` is the release of the active rollout.
+    pub fn is_rolling_out(&self, version: Option<u64>) -> bool {
+        self.rollout
+            .as_ref()
+            .is_some_and(|rollout| Some(rollout.version) == version)
+    }
+
     /// Estimates the memory of the rollout in bytes. The rest is small.
     pub fn memory(&self) -> usize {
         self.rollout.as_ref().map_or(0, |rollout| rollout.memory)

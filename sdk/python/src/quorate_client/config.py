@@ -136,7 +136,8 @@ class _Follower(Service):
 
     def resume_after_fork(self) -> None:
         self._reporter = self._reporter.for_child()
-        if self._reporter.result["version"] != self._newest.version:
+        result = self._reporter.result
+        if result["version"] != self._newest.version or result["status"] == "applying":
             self._newest.version = 0  # The fork came while the parent applied it.
         self.start()
         self._reporter.start()
@@ -193,6 +194,7 @@ class _Follower(Service):
         response = await self.context.send(request, deadline)
         release = Release.of(response.json())
         release.is_stale = "quorate-stale" in response.headers
+        release.is_live = "config-rollout" not in response.headers
         return release
 
     async def _read_stream(self) -> None:
@@ -253,8 +255,7 @@ class _Follower(Service):
         if release.is_stale:
             log.warning("%s: no quorum: the release may be stale", self._path)
         else:
-            # If this release kills the process, the rollout must know whom it has lost.
-            await self._reporter.flush()
+            await self._reporter.announce(release.version, not release.is_live)
         try:
             await self._apply(release)
         except Exception as error:

@@ -2,6 +2,8 @@
 
 /** `secrets` names all secret items. `values` has only the revealed ones. */
 export interface Release {
+    /** Known not to be that of an active rollout. A stream does not tell. */
+    isLive?: boolean;
     version: number;
     values: Record<string, unknown>;
     secrets: string[];

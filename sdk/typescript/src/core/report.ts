@@ -6,14 +6,14 @@ import { segment } from "./endpoints.js";
 import { Request } from "./request.js";
 import { Service } from "./service.js";
 import { type Session, Use } from "./session.js";
-import { clock, SHORTEST_CALL_MS, sleep, within } from "./time.js";
+import { clock, SHORTEST_CALL_MS, within } from "./time.js";
 import { hasCode, messageOf } from "./values.js";
 
 const NAME_RETRY_MS = 1000;
 
 interface Result {
     version: number;
-    status: "applied" | "failed";
+    status: "applying" | "applied" | "failed";
     error?: string;
 }
 
@@ -21,19 +21,21 @@ interface Result {
  * Reports the newest result, and again in each new session.
  *
  * Another session may have the client's name. If that is this service before a
- * restart, it ends within a TTL. So only a conflict that outlasts two TTLs makes
- * the reporter take a numbered name.
+ * restart, it ends within a TTL. So the reporter takes a numbered name only
+ * after two TTLs, or for an urgent result: one that a rollout must get.
  */
 export class Reporter extends Service {
     name = this.context.options.name;
     readonly #use = new Use(this.context);
     #result?: Result;
+    #isUrgent = false;
+    #hasConflict = false;
     /** The last result that a member has stored or refused in this session. */
     #settled?: Result;
 
     constructor(
         context: Context,
-        config: string,
+        private readonly config: string,
         private readonly labels?: Record<string, string>,
     ) {
         super(context, `${config}/clients`);
@@ -49,6 +51,21 @@ export class Reporter extends Service {
             status: "failed",
             error: messageOf(error).slice(0, 1000),
         });
+    }
+
+    /** Gets the client listed before a release, so that a rollout sees it die. */
+    async announce(version: number, mayBeRollout: boolean): Promise<void> {
+        await this.flush();
+        const isFirst = !this.#result;
+        if (
+            mayBeRollout &&
+            (isFirst ||
+                (this.#hasConflict && (await this.#isRollingOut(version))))
+        ) {
+            // A start keeps its name, so that a crash loop is one failure.
+            this.#record({ version, status: "applying" }, !isFirst);
+            await this.flush();
+        }
     }
 
     /** Waits briefly until a member has responded to the newest result. */
@@ -84,7 +101,8 @@ export class Reporter extends Service {
         this.#use.detach();
     }
 
-    #record(result: Result): void {
+    #record(result: Result, isUrgent = result.status === "failed"): void {
+        this.#isUrgent = isUrgent;
         this.#result = result;
         this.#use.changed.notify();
     }
@@ -94,11 +112,27 @@ export class Reporter extends Service {
         this.#use.changed.notify();
     }
 
+    /** Only an active rollout has `selected`. */
+    async #isRollingOut(version: number): Promise<boolean> {
+        const request = new Request("GET", `${this.config}/rollout`);
+        const limit = within(SHORTEST_CALL_MS, this.signal);
+        try {
+            const response = await this.context.send(request, limit);
+            const rollout = response.json<{ version: number }>();
+            return "selected" in rollout && rollout.version === version;
+        } catch {
+            return false;
+        }
+    }
+
     async #resolveConflict(session: Session): Promise<void> {
         const { name, ttlMs } = this.context.options;
         const limit = clock() + 2 * ttlMs;
-        while (clock() < limit) {
-            await sleep(NAME_RETRY_MS, this.signal);
+        while (clock() < limit && !this.#isUrgent) {
+            await this.#use.changed.waitFor(
+                () => this.#isUrgent,
+                within(NAME_RETRY_MS, this.signal),
+            );
             if (await this.#put(session, this.name)) return;
         }
         let number = 2;
@@ -118,9 +152,11 @@ export class Reporter extends Service {
             );
         } catch (error) {
             if (!hasCode(error, "client-conflict")) throw error;
-            this.#settle(result);
+            this.#hasConflict = true;
+            if (!this.#isUrgent) this.#settle(result);
             return false;
         }
+        this.#hasConflict = false;
         this.name = name;
         this.#settle(result);
         return true;

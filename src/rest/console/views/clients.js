@@ -15,6 +15,9 @@ import {
 } from "../components.js";
 import { path } from "./items.js";
 
+/** @param {string} status */
+const isFailure = (status) => status === "failed" || status === "rejected";
+
 /** @type {Column<Api["ClientDocument"]>[]} */
 const columns = [
   named("Client", 1, (row) => row.name, outcome),
@@ -23,7 +26,7 @@ const columns = [
     width: "5rem",
     sort: (row) => row.version,
     cell: (row) =>
-      h("span", { class: row.status !== "applied" && "bad" }, row.version),
+      h("span", { class: isFailure(row.status) && "bad" }, row.version),
   },
   { head: "Result", width: 2, from: 640, cell: outcome },
   {
@@ -43,7 +46,8 @@ const columns = [
 
 /** @param {Api["ClientDocument"]} client */
 function outcome({ status, error, expected }) {
-  if (status !== "applied")
+  if (status === "applying") return quiet(status);
+  if (isFailure(status))
     return h("span.bad", { title: error }, error ?? status);
   return expected
     ? h("span.warn", `should run ${expected} by now`)
@@ -101,7 +105,7 @@ function share(version, status, number) {
     {
       href: here({ q }),
       style: { "flex-grow": number },
-      class: !isApplied && "bad",
+      class: isFailure(status) && "bad",
     },
     h("b", count(number)),
     isApplied ? `on release ${version}` : `${status} on release ${version}`,

@@ -270,7 +270,7 @@ pub(crate) struct Filter {
     /// Only clients whose last report is about another release
     #[param(value_type = Option<i64>)]
     version_not: Option<Positive>,
-    /// `applied`, `failed` or `rejected`
+    /// `applying`, `applied`, `failed` or `rejected`
     #[param(value_type = Option<String>)]
     status: Option<Status>,
     /// Only clients with these labels: `zone:a,tier:web`
@@ -295,8 +295,7 @@ impl Filter {
     }
 }
 
-/// Lists the clients whose sessions are open with their last reports, and counts the clients of
-/// each release.
+/// Lists the connected clients with their last reports. It also counts the clients of each release.
 #[utoipa::path(
     get,
     path = "/configs/{app}/{env}/clients",

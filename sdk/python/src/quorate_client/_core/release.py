@@ -18,6 +18,8 @@ class Release:
     secrets: set[str] = field(default_factory=set)
     revision: int = 0
     is_stale: bool = False
+    # Known not to be the release of an active rollout. A stream does not tell.
+    is_live: bool = False
 
     @classmethod
     def of(cls, document: Mapping[str, Any]) -> "Release":

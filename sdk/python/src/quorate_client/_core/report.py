@@ -3,11 +3,11 @@
 from collections.abc import Mapping
 from typing import Any
 
-from ..errors import Problem
+from ..errors import Problem, Unavailable
 from .context import Context
 from .endpoints import segment
 from .retry import SHORTEST_CALL_SECONDS
-from .runtime import clock, sleep
+from .runtime import clock
 from .service import Service
 from .session import Session, Use
 from .transport import Request
@@ -19,14 +19,16 @@ class Reporter(Service):
     """Reports the newest result, and again in each new session.
 
     Another session may have the client's name. If that is this service before a
-    restart, it ends within a TTL. So only a conflict that outlasts two TTLs makes the
-    reporter take a numbered name.
+    restart, it ends within a TTL. So the reporter takes a numbered name only after two
+    TTLs, or for an urgent result: one that a rollout must get.
     """
 
     def __init__(self, context: Context, path: str, labels: Mapping[str, str]) -> None:
         super().__init__(context, f"the report for {path}")
         self.name = context.options.name
         self.result: dict[str, Any] = {}
+        self._is_urgent = False
+        self._has_conflict = False
         self._is_forked = False
         self._path = path
         self._labels = dict(labels)
@@ -51,7 +53,21 @@ class Reporter(Service):
                 "status": "failed",
                 "error": (str(error) or repr(error))[:1000],
             }
+        self._is_urgent = error is not None
         self._use.changed.notify()
+
+    async def announce(self, version: int, may_be_rollout: bool) -> None:
+        """Gets the client listed before a release, so that a rollout sees it die."""
+        await self.flush()
+        is_first = not self.result
+        if may_be_rollout and (
+            is_first or (self._has_conflict and await self._is_rolling_out(version))
+        ):
+            self.result = {"version": version, "status": "applying"}
+            # A start keeps its name, so that a crash loop is one failure.
+            self._is_urgent = not is_first
+            self._use.changed.notify()
+            await self.flush()
 
     async def flush(self) -> None:
         """Waits briefly until a member has responded to the newest result."""
@@ -76,11 +92,23 @@ class Reporter(Service):
     async def finish(self) -> None:
         self._use.detach()
 
+    async def _is_rolling_out(self, version: int) -> bool:
+        """Only an active rollout has `selected`."""
+        request = Request("GET", f"{self._path}/rollout")
+        try:
+            response = await self.context.send(request, clock() + SHORTEST_CALL_SECONDS)
+        except (Problem, Unavailable):
+            return False
+        rollout = response.json()
+        return "selected" in rollout and rollout["version"] == version
+
     async def _resolve_conflict(self, session: Session) -> None:
         options = self.context.options
         limit = clock() + 2 * options.ttl
-        while clock() < limit and not self._is_forked:
-            await sleep(self.context.runtime, NAME_RETRY_SECONDS)
+        while clock() < limit and not (self._is_urgent or self._is_forked):
+            await self._use.changed.wait_for(
+                lambda: self._is_urgent, clock() + NAME_RETRY_SECONDS
+            )
             if await self._put(session, self.name):
                 return
         number = 2
@@ -97,8 +125,11 @@ class Reporter(Service):
         except Problem as problem:
             if problem.code != "client-conflict":
                 raise
-            self._settle(result)
+            self._has_conflict = True
+            if not self._is_urgent:
+                self._settle(result)
             return False
+        self._has_conflict = False
         self.name = name
         self._settle(result)
         return True

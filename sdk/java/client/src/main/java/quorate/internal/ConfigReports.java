@@ -5,18 +5,27 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Consumer;
 import quorate.ProblemException;
+import quorate.UnavailableException;
 
 /**
  * Tells the cluster what became of the newest release, once in each session.
  *
  * <p>Another session can have the client's name. If that is this service before a restart, it ends
- * within a TTL. So only a conflict that outlasts two TTLs makes the client take {@code name-2}.
+ * within a TTL. So the client takes {@code name-2} only after two TTLs, or for an urgent report.
  */
 final class ConfigReports implements Runnable {
-  /** The error is null after a success. A member's response completes {@code settled}. */
-  private record Report(long version, String error, CompletableFuture<Void> settled) {
-    Report(long version, String error) {
-      this(version, error, new CompletableFuture<>());
+  /**
+   * Only a failure has an error. A rollout must get an urgent report, even under another name. A
+   * member's response completes {@code settled}.
+   */
+  private record Report(
+      long version,
+      String status,
+      String error,
+      boolean isUrgent,
+      CompletableFuture<Void> settled) {
+    Report(long version, String status, String error, boolean isUrgent) {
+      this(version, status, error, isUrgent, new CompletableFuture<>());
     }
   }
 
@@ -29,6 +38,7 @@ final class ConfigReports implements Runnable {
   private final AtomicReference<Report> newest = new AtomicReference<>();
   private volatile CompletableFuture<Void> changed = new CompletableFuture<>();
   private volatile String name;
+  private volatile boolean hasConflict;
   private Session session;
   private Runnable removeListener = () -> {};
 
@@ -46,13 +56,25 @@ final class ConfigReports implements Runnable {
   }
 
   void applied(long version) {
-    newest.set(new Report(version, null));
+    newest.set(new Report(version, "applied", null, false));
     changed.complete(null);
   }
 
   void failed(long version, String error) {
-    newest.set(new Report(version, "%.1000s".formatted(error)));
+    newest.set(new Report(version, "failed", "%.1000s".formatted(error), true));
     changed.complete(null);
+  }
+
+  /** Gets the client listed before it applies a release, so that a rollout sees it die. */
+  void announce(long version, boolean mayBeRollout) {
+    flush();
+    boolean isFirst = newest.get() == null;
+    if (mayBeRollout && (isFirst || (hasConflict && isRollingOut(version)))) {
+      // A start keeps its name, so that a crash loop is one failure.
+      newest.set(new Report(version, "applying", null, !isFirst));
+      changed.complete(null);
+      flush();
+    }
   }
 
   @Override
@@ -66,6 +88,17 @@ final class ConfigReports implements Runnable {
     Report report = newest.get();
     if (report != null && !stop.isFired()) {
       Call.awaitCleanup(report.settled, Clock.now() + Call.BRIEF_MS);
+    }
+  }
+
+  /** Only an active rollout has {@code selected}. */
+  private boolean isRollingOut(long version) {
+    Call call = Call.within(Call.BRIEF_MS, stop);
+    try {
+      Json rollout = core.transport.send(configuration.readRollout(), call).document();
+      return rollout.has("selected") && rollout.number("version") == version;
+    } catch (ProblemException | UnavailableException e) {
+      return false;
     }
   }
 
@@ -96,31 +129,38 @@ final class ConfigReports implements Runnable {
     long limit = Clock.after(core.options.ttl().multipliedBy(2));
     String candidate = name;
     int number = 1;
-    while (!trySend(candidate, call)) {
-      if (Clock.now() < limit) {
-        call.sleep(NAME_RETRY_MS);
-      } else {
+    while (true) {
+      changed = new CompletableFuture<>();
+      Report report = newest.get();
+      hasConflict = !trySend(report, candidate, call);
+      if (!hasConflict) {
+        name = candidate;
+        report.settled.complete(null);
+        return;
+      }
+      if (report.isUrgent || number > 1 || Clock.now() >= limit) {
         number++;
         candidate = core.options.name() + "-" + number;
+      } else {
+        report.settled.complete(null);
+        call.await(changed, Clock.now() + NAME_RETRY_MS);
       }
     }
-    name = candidate;
   }
 
   private void onSessionEnd() {
-    newest.updateAndGet(report -> new Report(report.version, report.error));
+    newest.updateAndGet(old -> new Report(old.version, old.status, old.error, old.isUrgent));
     changed.complete(null);
   }
 
   /** Returns false if another session has this name. */
-  private boolean trySend(String client, Call call) {
-    Report report = newest.get();
+  private boolean trySend(Report report, String client, Call call) {
     Json body =
         new Json()
             .put("session", session.id)
             .put("labels", labels)
             .put("version", report.version)
-            .put("status", report.error == null ? "applied" : "failed")
+            .put("status", report.status)
             .put("error", report.error);
     try {
       session.send(configuration.report(client, body), call);
@@ -130,8 +170,6 @@ final class ConfigReports implements Runnable {
         throw e;
       }
       return false;
-    } finally {
-      report.settled.complete(null);
     }
   }
 

@@ -155,7 +155,8 @@ final class DefaultSettings<T> implements Settings<T> {
     Exchange response = core.transport.send(request, call);
     call.check();
     offer(
-        Release.of(response.document().put("stale", response.header("Quorate-Stale").isPresent())));
+        Release.of(response.document().put("stale", response.header("Quorate-Stale").isPresent())),
+        response.header("Config-Rollout").isPresent());
   }
 
   private void follow() {
@@ -210,7 +211,7 @@ final class DefaultSettings<T> implements Settings<T> {
       backoff.reset();
     }
     try {
-      offer(release);
+      offer(release, /* mayBeRollout= */ true);
     } catch (ConfigException e) {
       reporter.accept(e);
     }
@@ -218,7 +219,7 @@ final class DefaultSettings<T> implements Settings<T> {
   }
 
   /** Passes a release to the program, if it is news. */
-  private void offer(Release release) {
+  private void offer(Release release, boolean mayBeRollout) {
     if (release.isStale() && release.revision() <= newest.revision()) {
       return;
     }
@@ -228,19 +229,18 @@ final class DefaultSettings<T> implements Settings<T> {
     try {
       // Without a version, the configuration has no release. The program keeps its values.
       if (!isKnown && release.version() != 0) {
-        accept(release);
+        accept(release, mayBeRollout);
       }
     } finally {
       isStale = release.isStale();
     }
   }
 
-  private void accept(Release release) {
+  private void accept(Release release, boolean mayBeRollout) {
     if (release.isStale()) {
       LOG.warn("{} has no quorum: the release may be stale", configuration.path());
     } else {
-      // If this release kills the process, the rollout must know whom it has lost.
-      reports.flush();
+      reports.announce(release.version(), mayBeRollout);
     }
     try {
       use(release);
