@@ -1,6 +1,7 @@
 //! Child process that runs a user's command while this program holds a lock or a message for it.
 
 use std::io::IsTerminal;
+use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal};
@@ -15,10 +16,15 @@ use crate::watchdog::Watchdog;
 /// Maximum time that a command has to end after SIGTERM. Then it gets SIGKILL.
 const GRACE: Duration = Duration::from_secs(3);
 
+/// Interval of the searches for descendants. Ctrl-C can end their parent before this program reacts.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
+
 /// A command that was started.
 pub(crate) struct ChildProcess {
     pub(crate) child: Child,
     processes: ProcessTree,
+    /// Whether the command leads a process group.
+    is_group: bool,
     watchdog: Option<Watchdog>,
     interrupts: Interrupts,
 }
@@ -27,6 +33,7 @@ impl ChildProcess {
     /// Starts a command. It is killed when this value is dropped.
     pub(crate) fn start(command: &mut Command) -> Result<Self, Exit> {
         let interrupts = Interrupts::watch()?;
+        // Only the foreground group may read from the keyboard.
         let is_group = !std::io::stdin().is_terminal();
         if is_group {
             command.process_group(0);
@@ -50,7 +57,8 @@ impl ChildProcess {
             .expect("a process has an id until it is awaited");
         Ok(Self {
             child,
-            processes: ProcessTree::new(pid, is_group),
+            processes: ProcessTree { known: vec![pid] },
+            is_group,
             watchdog: None,
             interrupts,
         })
@@ -62,51 +70,71 @@ impl ChildProcess {
         free_in: Duration,
     ) -> Result<Self, Exit> {
         let failed = |error| Exit::failed(format!("could not start the watchdog: {error}"));
-        let mut watchdog = Watchdog::start().map_err(failed)?;
+        let mut watchdog = Watchdog::start(grace_within(free_in)).map_err(failed)?;
         let mut running = Self::start(command)?;
-        watchdog
-            .arm(&running.processes, grace_within(free_in))
-            .map_err(failed)?;
+        watchdog.arm(&running.processes).map_err(failed)?;
         running.watchdog = Some(watchdog);
         Ok(running)
     }
 
-    /// Waits until the command ends. SIGTERM, SIGHUP and SIGINT are forwarded to it. After SIGTERM,
-    /// its child processes end too.
+    /// Waits until the command ends. SIGTERM, SIGHUP and SIGINT are forwarded to it. After a signal,
+    /// its child processes end with it.
     pub(crate) async fn wait(&mut self) -> Result<(), Exit> {
-        let mut is_terminated = false;
+        let mut last_signal = None;
         let status = loop {
-            let signal = tokio::select! {
-                status = self.child.wait() => break status,
-                signal = self.interrupts.next() => signal,
-            };
-            is_terminated |= signal == Signal::TERM;
-            // In a terminal, the kernel sends SIGINT to the command as well.
-            if self.processes.is_group || signal != Signal::INT {
-                self.processes.send(signal);
+            tokio::select! {
+                biased;
+                signal = self.interrupts.next() => {
+                    last_signal = Some(signal);
+                    // In a terminal, the kernel sends SIGINT to the command as well.
+                    if self.is_group || signal != Signal::INT {
+                        self.send(signal);
+                    }
+                }
+                status = self.child.wait() => break status.map_err(|error| Exit::io(&error))?,
+                () = sleep(SEARCH_INTERVAL) => {
+                    self.processes.refresh();
+                    self.update_watchdog();
+                }
             }
         };
-        if is_terminated {
+        if last_signal.is_some() || status.signal().is_some() {
+            // Background jobs ignore SIGINT, and `nohup` ignores SIGHUP.
+            if last_signal != Some(Signal::TERM) {
+                self.send(Signal::TERM);
+            }
             self.end_within(GRACE).await;
         }
-        Exit::from_status(status.map_err(|error| Exit::io(&error))?)
+        Exit::from_status(status)
     }
 
     /// Ends the command, because the lock or the message that it needs is lost. Another client can
     /// get it after `free_in`. The command ends before that.
     pub(crate) async fn stop(mut self, free_in: Duration) {
-        self.processes.send(Signal::TERM);
         if let Some(watchdog) = &mut self.watchdog {
-            // No time is left for a second grace. If the watchdog is gone, this program is not.
-            let _ = watchdog.arm(&self.processes, Duration::ZERO);
+            // No time is left for a second grace.
+            watchdog.grace = Duration::ZERO;
         }
+        self.send(Signal::TERM);
         self.end_within(grace_within(free_in)).await;
     }
 
     /// Ends the command and its child processes: with SIGTERM, and after `grace` with SIGKILL.
     pub(crate) async fn terminate(mut self, grace: Duration) {
-        self.processes.send(Signal::TERM);
+        self.send(Signal::TERM);
         self.end_within(grace).await;
+    }
+
+    fn send(&mut self, signal: Signal) {
+        self.processes.send(signal);
+        self.update_watchdog();
+    }
+
+    fn update_watchdog(&mut self) {
+        if let Some(watchdog) = &mut self.watchdog {
+            // If the watchdog is gone, this program still ends the command.
+            let _ = watchdog.arm(&self.processes);
+        }
     }
 
     /// Waits for the command and its child processes, and kills those that outlast `grace`.

@@ -1,14 +1,16 @@
 //! A user's command with its descendants, as the target of signals.
 //!
-//! Outside a terminal, they form a process group, and each signal goes to the whole group. In a
-//! terminal they stay in the foreground group, because only that group may read from the keyboard.
-//! There a signal goes to each descendant of the command.
+//! A process group alone does not cover them. In a terminal, the command has no group of its own.
+//! And programs such as `timeout` start new groups. So a signal goes to each known descendant, and
+//! to each group that one of them has started.
 
+use std::collections::VecDeque;
 use std::fs::{read_dir, read_to_string};
 use std::time::Duration;
 
 use rustix::process::{
-    Pid, Signal, kill_process, kill_process_group, test_kill_process, test_kill_process_group,
+    Pid, Signal, getpgid, kill_process, kill_process_group, test_kill_process,
+    test_kill_process_group,
 };
 
 /// Interval of the checks for processes whose end sends no signal here.
@@ -16,61 +18,59 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The processes of a command.
 pub(crate) struct ProcessTree {
-    pub(crate) root: Pid,
-    /// Whether the root leads a process group.
-    pub(crate) is_group: bool,
-    /// The processes without a group that got SIGTERM. If their parent ends, no search finds them.
-    terminated: Vec<Pid>,
+    /// The results of the last search, parents first. Only this list leads to an orphan.
+    pub(crate) known: Vec<Pid>,
 }
 
 impl ProcessTree {
-    pub(crate) const fn new(root: Pid, is_group: bool) -> Self {
-        Self {
-            root,
-            is_group,
-            terminated: Vec::new(),
-        }
+    /// Adds new descendants. Forgets those that have ended, because the system reuses their ids.
+    pub(crate) fn refresh(&mut self) {
+        self.search(|_| {});
     }
 
-    /// Sends a signal to all processes.
+    /// Sends a signal to all processes, once to each.
     pub(crate) fn send(&mut self, signal: Signal) {
-        if self.is_group {
-            let _ = kill_process_group(self.root, signal);
-            return;
+        // A stopped process cannot start a child that the search would miss.
+        self.search(|pid| {
+            let _ = kill_process(pid, Signal::STOP);
+        });
+        for &pid in &self.known {
+            let _ = kill_process_group(pid, signal);
+            if !self.is_in_known_group(pid) {
+                let _ = kill_process(pid, signal);
+            }
         }
-        let signalled = signal_trees([&[self.root], &self.terminated[..]].concat(), signal);
-        if signal == Signal::TERM {
-            self.terminated = signalled;
+        // Children continue first, so that no shell sees a stopped job.
+        for &pid in self.known.iter().rev() {
+            let _ = kill_process(pid, Signal::CONT);
         }
     }
 
-    /// Whether a process has survived SIGTERM so far.
+    /// Whether a known process or group still exists.
     pub(crate) fn has_survivors(&self) -> bool {
-        if self.is_group {
-            return test_kill_process_group(self.root).is_ok();
+        self.known.iter().any(|&pid| exists(pid))
+    }
+
+    fn is_in_known_group(&self, pid: Pid) -> bool {
+        getpgid(Some(pid)).is_ok_and(|group| self.known.contains(&group))
+    }
+
+    /// Calls `visit` with each process before it reads the children of that process.
+    fn search(&mut self, visit: impl Fn(Pid)) {
+        let mut pending = VecDeque::from(std::mem::take(&mut self.known));
+        while let Some(pid) = pending.pop_front() {
+            if !self.known.contains(&pid) && exists(pid) {
+                visit(pid);
+                self.known.push(pid);
+                pending.extend(children(pid));
+            }
         }
-        self.terminated
-            .iter()
-            .any(|&pid| test_kill_process(pid).is_ok())
     }
 }
 
-/// Sends a signal to processes and their descendants, and returns them all.
-fn signal_trees(mut pending: Vec<Pid>, signal: Signal) -> Vec<Pid> {
-    let mut found = Vec::new();
-    while let Some(pid) = pending.pop() {
-        if !found.contains(&pid) {
-            // A stopped process cannot start a child that this search would miss.
-            let _ = kill_process(pid, Signal::STOP);
-            found.push(pid);
-            pending.extend(children(pid));
-        }
-    }
-    for &pid in &found {
-        let _ = kill_process(pid, signal);
-        let _ = kill_process(pid, Signal::CONT);
-    }
-    found
+/// Whether a process or a group has this id. A group can outlive its leader.
+fn exists(pid: Pid) -> bool {
+    test_kill_process(pid).is_ok() || test_kill_process_group(pid).is_ok()
 }
 
 /// Returns the child processes of a process. Only Linux lists them: `proc_tid_children(5)`.

@@ -13,21 +13,25 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal};
 
+use crate::interrupts::Interrupts;
 use crate::process_tree::{POLL_INTERVAL, ProcessTree};
 
 const ARGUMENT: &str = "--internal-watchdog";
 
-/// One line of JSON: the id of the command, whether it leads a group, and its grace.
-type Order = (u32, bool, Duration);
+/// One line of JSON: the ids of the known processes, and their grace.
+type Order = (Vec<u32>, Duration);
 
 /// A running watchdog. A drop ends it, without a signal to the command.
 pub(crate) struct Watchdog {
     process: Child,
     orders: PipeWriter,
+    last_order: Order,
+    /// The time between SIGTERM and SIGKILL in the next order.
+    pub(crate) grace: Duration,
 }
 
 impl Watchdog {
-    pub(crate) fn start() -> io::Result<Self> {
+    pub(crate) fn start(grace: Duration) -> io::Result<Self> {
         let (input, orders) = io::pipe()?;
         let process = Command::new(own_program().ok_or(io::ErrorKind::NotFound)?)
             .arg0("quorate")
@@ -38,16 +42,24 @@ impl Watchdog {
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()?;
-        Ok(Self { process, orders })
+        Ok(Self {
+            process,
+            orders,
+            last_order: Order::default(),
+            grace,
+        })
     }
 
-    /// Orders SIGTERM for the processes, and SIGKILL after `grace`.
-    pub(crate) fn arm(&mut self, processes: &ProcessTree, grace: Duration) -> io::Result<()> {
-        let root = processes.root.as_raw_nonzero().get().cast_unsigned();
-        let order: Order = (root, processes.is_group, grace);
-        // One write, so that a kill cannot cut the line.
-        let line = serde_json::to_string(&order)? + "\n";
-        self.orders.write_all(line.as_bytes())
+    /// Orders SIGTERM for the processes, and SIGKILL after the grace.
+    pub(crate) fn arm(&mut self, processes: &ProcessTree) -> io::Result<()> {
+        let id = |pid: &Pid| pid.as_raw_nonzero().get().cast_unsigned();
+        let order: Order = (processes.known.iter().map(id).collect(), self.grace);
+        if order != self.last_order {
+            let line = serde_json::to_string(&order)? + "\n";
+            self.orders.write_all(line.as_bytes())?;
+            self.last_order = order;
+        }
+        Ok(())
     }
 }
 
@@ -65,6 +77,14 @@ pub fn run_if_watchdog() -> Option<ExitCode> {
     if std::env::args_os().nth(1)? != ARGUMENT {
         return None;
     }
+    // A supervisor may signal all processes, and later kill only the wrapper. With these handlers,
+    // the signals have no effect here.
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_io()
+        .build();
+    let _ignored = runtime
+        .as_ref()
+        .map(|runtime| runtime.block_on(async { Interrupts::watch() }));
     if let Some((mut processes, grace)) = last_order() {
         let began = Instant::now();
         processes.send(Signal::TERM);
@@ -81,10 +101,16 @@ pub fn run_if_watchdog() -> Option<ExitCode> {
 
 /// Waits until the pipe closes.
 fn last_order() -> Option<(ProcessTree, Duration)> {
-    let line = io::stdin().lines().map_while(Result::ok).last()?;
-    let (root, is_group, grace): Order = serde_json::from_str(&line).ok()?;
-    let root = Pid::from_raw(i32::try_from(root).ok()?)?;
-    Some((ProcessTree::new(root, is_group), grace))
+    let lines = io::stdin().lines().map_while(Result::ok);
+    // A kill can cut the last line.
+    let (ids, grace): Order = lines
+        .filter_map(|line| serde_json::from_str(&line).ok())
+        .last()?;
+    let known = ids
+        .into_iter()
+        .filter_map(|id| Pid::from_raw(i32::try_from(id).ok()?))
+        .collect();
+    Some((ProcessTree { known }, grace))
 }
 
 /// A path or a name by which this process can start its own program again.
