@@ -64,9 +64,9 @@ pub enum Cause {
 }
 
 /// Who broke a hold, and why.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Break {
-    /// The user; `None` while authentication is off.
+    /// The user; `None` while authentication is off, or if a put changed the claim's lease.
     pub by: Option<String>,
     /// The reason in the request.
     pub reason: Option<String>,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::{Leadership, block_in_place};
-use model::{ClaimChange, LeaseId, Revision};
+use model::{Change, ClaimChange, LeaseId, Revision};
 use node::privileged::{ApplyEvent, ApplyEventReceiver};
 use node::{Handle, Node};
 use parking_lot::Mutex;
@@ -123,9 +123,12 @@ impl Recorder {
     async fn handle_event(&mut self, event: ApplyEvent) {
         match event {
             ApplyEvent::Applied(batch) => {
-                for claims in &batch.claims {
-                    if claims.change.revision > self.revision {
-                        self.follow(claims).await;
+                let mut claims = batch.claims.iter().peekable();
+                for change in &batch.changes {
+                    match claims.next_if(|claims| claims.change.revision == change.revision) {
+                        _ if change.revision <= self.revision => {}
+                        Some(claims) => self.follow(claims).await,
+                        None => self.follow_keys_without_lease(change).await,
                     }
                 }
                 self.revision = self.revision.max(batch.revision);
@@ -143,14 +146,26 @@ impl Recorder {
         for event in events.iter() {
             let abnormal = self.recorded.tracker.lock().record_end(event, &end);
             if let Some(hold) = abnormal
+                && let Some(end) = &hold.end
                 && matches!(*self.leadership.borrow(), Leadership::Leader { .. })
             {
-                self.warnings.warn(&event.kv.key, &hold, &end);
+                self.warnings.warn(&event.kv.key, &hold, end);
             }
             self.count_event().await;
         }
         for event in events.iter() {
             self.recorded.tracker.lock().follow(event, claims.at_ms);
+            self.count_event().await;
+        }
+    }
+
+    /// A key without a lease has no hold, but the claims behind it wait. Its batch has no time.
+    async fn follow_keys_without_lease(&mut self, change: &Change) {
+        for event in change.events.iter() {
+            if wait_queue_of(&event.kv.key).is_some() {
+                let now_ms = self.handle.wall_clock_ms();
+                self.recorded.tracker.lock().follow(event, now_ms);
+            }
             self.count_event().await;
         }
     }

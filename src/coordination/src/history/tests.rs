@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use model::{LeaseEnd, PutRequest};
+use model::{LeaseEnd, LeaseId, PutRequest};
 use node::testing;
 use recipes::ResourceKind;
 use recipes::lock::contender_key;
@@ -65,5 +65,37 @@ async fn a_member_finds_the_claims_from_before_its_start() {
         (leases[1], Some(START_MS + 7000))
     );
     assert_eq!(contended_hold_seconds(&coordinator), 0);
+    node.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_candidate_behind_a_key_without_a_lease_does_not_lead() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = testing::start_by(Arc::new(|| 1_800_000_000_000), directory.path()).await;
+    let coordinator = Coordinator::start(&mut node);
+    let handle = node.handle();
+    let client = Identity::default;
+    let election = Resource::new(Namespace::default(), ResourceKind::Elections, "db").unwrap();
+    let history = async || {
+        read(&coordinator, &client(), &election, u64::MAX)
+            .await
+            .unwrap()
+    };
+    assert_eq!(history().await.holds, []);
+
+    let session = handle.leases().new_id();
+    handle.leases().grant(client(), session, 600).await.unwrap();
+    for lease in [LeaseId::NONE, session] {
+        let key = contender_key(&election.prefix(), lease);
+        let put = PutRequest {
+            key,
+            lease,
+            ..PutRequest::default()
+        };
+        handle.put(client(), put).await.unwrap();
+    }
+    assert_eq!(history().await.holds, []);
+    handle.leases().abandon(client(), session).await.unwrap();
+    assert_eq!(history().await.holds, []);
     node.stop().await.unwrap();
 }

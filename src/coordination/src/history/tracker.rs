@@ -1,7 +1,7 @@
 //! Follows the claims on locks and elections, to find the holds among them.
 //!
 //! An event does not show whether its claim held or waited. So the tracker has one entry of a fixed
-//! size for each live claim on a lease, and the name of each live session. It keeps nothing for a
+//! size for each live claim, and the name of each live session. It keeps nothing for a
 //! free lock.
 
 use std::cmp::Reverse;
@@ -17,7 +17,7 @@ use recipes::session::is_session_record;
 use recipes::{ResourceKind, wait_queue_of};
 
 use crate::history::archive::{Archive, NameHash};
-use crate::history::hold::{End, History, Hold};
+use crate::history::hold::{Cause, End, History, Hold};
 use crate::session::SessionRecord;
 
 /// The wait queue and the token of a claim.
@@ -39,7 +39,8 @@ pub(super) struct Tracker {
 
 #[derive(Debug)]
 struct Claim {
-    /// [`LeaseId::NONE`] during a lock delay: the claim blocks the lock, but no session holds it.
+    /// [`LeaseId::NONE`] if the claim only blocks the lock: during a lock delay, without a lease, or
+    /// after a change of its lease. So a token never names a second session.
     session: LeaseId,
     /// The time at which it became the first. It has no meaning while the claim waits.
     since_ms: Option<u64>,
@@ -66,7 +67,9 @@ impl Tracker {
     pub(super) fn record_end(&mut self, event: &Event, end: &End) -> Option<Hold> {
         let ended = event.previous.as_ref()?;
         let (kind, prefix) = wait_queue_of(&ended.key)?;
-        let is_over = event.kind == EventKind::Delete || is_delayed(kind, &event.kv);
+        let is_moved =
+            has_history(kind) && event.kind == EventKind::Put && event.kv.lease != ended.lease;
+        let is_over = is_moved || event.kind == EventKind::Delete || is_delayed(kind, &event.kv);
         if !is_over || !ended.lease.is_some() || is_delayed(kind, ended) {
             return None;
         }
@@ -76,6 +79,13 @@ impl Tracker {
         let first = self.first(wait_queue);
         let has_waited = first.is_some_and(|(first, _)| first < token);
         let own = first.filter(|(first, _)| *first == token);
+        if own.is_some_and(|(_, claim)| !claim.session.is_some()) {
+            return None;
+        }
+        let mut end = end.clone();
+        if is_moved && end.cause == Cause::Released {
+            end.cause = Cause::Broken(Arc::default());
+        }
         let hold = Hold {
             token,
             session: SessionId::from_lease(ended.lease),
@@ -95,7 +105,7 @@ impl Tracker {
 
     /// Updates the claims and the names by an event that was proposed at `at_ms`.
     pub(super) fn follow(&mut self, event: &Event, at_ms: u64) {
-        if event.kv.lease.is_some() {
+        if event.kind == EventKind::Put {
             self.insert(&event.kv, event.is_create().then_some(at_ms));
         }
         let Some(previous) = &event.previous else {
@@ -104,12 +114,12 @@ impl Tracker {
         if previous.lease != event.kv.lease && is_session_record(&previous.key, previous.lease) {
             let namespace = self.namespace_of(&previous.key);
             self.names.remove(&(namespace, previous.lease));
-        } else if !event.kv.lease.is_some() {
+        } else if event.kind == EventKind::Delete {
             self.remove_claim(previous, at_ms);
         }
     }
 
-    /// Adds or updates a key on a lease, if it is a claim or the record of a session. A known claim
+    /// Adds or updates a key, if it is a claim or the record of a session. A known claim
     /// keeps its time.
     pub(super) fn insert(&mut self, kv: &KeyValue, since_ms: Option<u64>) {
         if let Some((kind, wait_queue)) = self.tracked_wait_queue(&kv.key) {
@@ -120,10 +130,14 @@ impl Tracker {
             };
             self.claims
                 .entry((wait_queue, kv.create_revision))
-                .and_modify(|claim| claim.session = session)
+                .and_modify(|claim| {
+                    if claim.session != session {
+                        claim.session = LeaseId::NONE;
+                    }
+                })
                 .or_insert(Claim { session, since_ms });
             self.update_contention(kind, wait_queue);
-        } else if is_session_record(&kv.key, kv.lease) {
+        } else if kv.lease.is_some() && is_session_record(&kv.key, kv.lease) {
             let session = (self.namespace_of(&kv.key), kv.lease);
             match SessionRecord::from_kv(kv).name {
                 Some(name) => self.names.insert(session, name.into()),

@@ -3,7 +3,6 @@
 use model::LeaseEnd;
 
 use super::*;
-use crate::history::hold::Cause;
 
 const EXPIRED: Cause = Cause::WithSession(LeaseEnd::Expired);
 const JOB: &str = "/a/locks/job/";
@@ -80,6 +79,38 @@ fn a_hold_begins_at_the_hand_off_and_a_waiter_has_none() {
     assert_eq!(tokens(&tracker, JOB, 20), [4, 1]);
     assert_eq!(tokens(&tracker, JOB, 19), [1]);
     assert_eq!(tokens(&tracker, JOB, 1), [1]);
+}
+
+#[test]
+fn a_change_of_the_lease_breaks_a_hold_and_begins_none() {
+    for lease in [LeaseId::new(77), LeaseId::NONE] {
+        let mut tracker = loaded();
+        let [holder, _] = [1, 2].map(|at| claim(&mut tracker, JOB, at));
+        let put = Event {
+            kind: EventKind::Put,
+            kv: KeyValue {
+                lease,
+                version: 2,
+                mod_revision: Revision::new(3),
+                ..holder.clone()
+            },
+            previous: Some(holder),
+        };
+        let end = End {
+            at_ms: 3,
+            cause: Cause::Released,
+        };
+        let broken = tracker.record_end(&put, &end).unwrap();
+        assert_eq!(broken.session.lease(), LeaseId::new(1));
+        assert_eq!(broken.end.as_ref().unwrap().cause.name(), "broken");
+        tracker.follow(&put, 3);
+        assert_eq!(tokens(&tracker, JOB, u64::MAX), [1]);
+
+        assert_eq!(delete(&mut tracker, [put.kv], 4, EXPIRED), 0);
+        let holds = tracker.history(JOB.as_bytes(), u64::MAX).holds;
+        assert_eq!(holds[0].since_ms, Some(4));
+        assert_eq!(holds[1..], [broken]);
+    }
 }
 
 #[test]
