@@ -27,10 +27,11 @@ pub enum Error {
     /// A barrier or a latch did not open in time.
     #[error("the wait is over")]
     WaitTimeout,
-    /// No member responded in time.
-    #[error("no member responded: {reason}")]
+    /// No member served the call in time.
+    #[error("no member served the call: {reason}")]
     Unavailable {
-        /// The client's last failure.
+        /// The last server error that a member sent during the call, or else its last
+        /// failure.
         reason: String,
         /// Whether the call may still take effect. If so, check before you repeat it.
         outcome_unknown: bool,

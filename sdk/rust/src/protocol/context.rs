@@ -9,7 +9,7 @@ use futures::stream::{iter, try_unfold};
 use futures::{StreamExt, TryStreamExt};
 use http::Method;
 use parking_lot::Mutex;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -98,6 +98,7 @@ impl Context {
         time: Duration,
         steps: BoxFuture<'_, Result<T>>,
     ) -> Result<T> {
+        let began = Instant::now();
         let route = self.transport.endpoints.current();
         tokio::select! {
             biased;
@@ -108,7 +109,7 @@ impl Context {
         // Otherwise callers with short deadlines would stay at a paused member.
         self.transport.fail(&route, SILENT);
         Err(Error::Unavailable {
-            reason: self.transport.endpoints.current().last_failure.clone(),
+            reason: self.transport.failure_since(began),
             outcome_unknown: true,
         })
     }

@@ -15,7 +15,7 @@ use opentelemetry::trace::{Status, TraceContextExt};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::diagnostics::{State, start_span};
@@ -61,6 +61,8 @@ pub(crate) struct Transport {
     token: Mutex<Option<String>>,
     /// Has one permit, so that a burst of requests logs in once.
     login: Semaphore,
+    /// The time and the text of the last retryable server error from a member.
+    last_problem: Mutex<Option<(Instant, String)>>,
 }
 
 impl Transport {
@@ -75,6 +77,7 @@ impl Transport {
             short_requests: Semaphore::new(SHORT_REQUESTS_MAX),
             token: Mutex::default(),
             login: Semaphore::new(1),
+            last_problem: Mutex::default(),
         })
     }
 
@@ -268,6 +271,8 @@ impl Transport {
         };
         if document["retryable"] == true {
             if head.status.is_server_error() {
+                let text = format!("{}: {problem}", route.endpoint.url);
+                *self.last_problem.lock() = Some((Instant::now(), text));
                 self.fail(route, problem);
             }
             return Failure::Transient(parse_seconds(&document["retry_after"]));
@@ -276,6 +281,14 @@ impl Transport {
         match code {
             "lock-held" => Error::LockHeld(parse(&document["holder"]).ok()).into(),
             _ => Error::Problem(problem).into(),
+        }
+    }
+
+    /// Explains a timeout. A member's response says more than a failed connection to another one.
+    pub(super) fn failure_since(&self, began: Instant) -> String {
+        match &*self.last_problem.lock() {
+            Some((at, problem)) if *at >= began => problem.clone(),
+            _ => self.endpoints.current().last_failure.clone(),
         }
     }
 

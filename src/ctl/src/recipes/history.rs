@@ -51,11 +51,12 @@ pub(crate) async fn run(
             Err(error) => failures.push((endpoint, error)),
         }
     }
+    let fatal = failures.pop_if(|_| histories.is_empty());
     for (endpoint, error) in failures {
-        if histories.is_empty() {
-            return Err(error.into());
-        }
         eprintln!("the history of {endpoint} is missing: {error}");
+    }
+    if let Some((_, error)) = fatal {
+        return Err(error.into());
     }
     context.out.show(&merge(histories))
 }
