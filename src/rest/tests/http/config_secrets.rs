@@ -219,7 +219,8 @@ async fn a_rotation_keeps_the_unpublished_secrets_of_the_draft() {
         let live = member.client.get(&format!("{SET}?secrets=reveal")).await;
         assert_eq!(live.expect(200)["values"], json!({"pin": 1}));
         publish(member.client, json!({})).await.expect(201);
-        assert_secret(member.client, 2).await;
+        let live = member.client.get(&format!("{SET}?secrets=reveal")).await;
+        assert_eq!(live.expect(200)["values"], json!({"pin": 2, "other": 3}));
         member.stop().await;
     }
 }
