@@ -22,6 +22,9 @@ const FAILOVER: Duration = Duration::from_millis(100);
 /// Time in which a signal expires, and in which a former leader catches up.
 const SETTLE: Duration = Duration::from_millis(1200);
 
+/// Delay of a slow link to the old leader in milliseconds. It outlasts the failover and one write.
+const SLOW_LINK_MS: u64 = 300;
+
 const KEY: &str = "failover";
 
 /// Sends a false signal to a minority, and then a true or a false one to all followers.
@@ -47,13 +50,21 @@ pub(crate) async fn check(seed: u64, cluster: &Cluster, recording: &Recording) {
         }
     }
 
-    if rng.once_in(2) {
+    let is_killed = rng.once_in(2);
+    let is_cut = rng.once_in(2);
+    if is_killed {
         cluster.kill(old, ExitCause::Killed);
     } else {
         trace!(cluster.trace, "{old} seems down, but is only isolated");
         for node in cluster.nodes() {
             cluster.network.signal_down(node, old);
-            cluster.network.set(node, old, |link| link.is_cut = true);
+            cluster.network.set(node, old, |link| {
+                if is_cut {
+                    link.is_cut = true;
+                } else {
+                    link.delay = (SLOW_LINK_MS, SLOW_LINK_MS);
+                }
+            });
         }
         // A write that is forwarded over a cut link would get no response.
         sleep(FAILOVER).await;
@@ -71,6 +82,11 @@ pub(crate) async fn check(seed: u64, cluster: &Cluster, recording: &Recording) {
             "fast failover",
             "{node} accepts no write {FAILOVER:?} after {old} was down"
         );
+    }
+    if !is_cut {
+        // New frames overtake the slow ones. So the old leader gets the votes for its successor in
+        // response to its read, before Raft learns of the new term.
+        cluster.network.heal();
     }
     // The history checker finds a stale response.
     send(old, Op::Get(KEY.to_owned())).await;

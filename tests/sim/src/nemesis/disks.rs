@@ -8,6 +8,7 @@ use super::Nemesis;
 use crate::cluster::ExitCause;
 use crate::disk::{HEALTHY, SyncSpeed};
 use crate::invariants::bootstrapped_once;
+use crate::member::timing;
 use crate::network::NodeIndex;
 use crate::scenario::Scenario;
 use crate::trace::trace;
@@ -68,9 +69,12 @@ impl Nemesis {
             self.cluster.trace,
             "nemesis slows calls from {late} to {victim}, and deletes the disks of {victim}"
         );
-        self.cluster
-            .network
-            .set(*late, *victim, |link| link.delay = (900, 970));
+        // No member founds a cluster while it listens for an older one, so the loss comes later.
+        let listening = timing().down_after();
+        let listening_ms = u64::try_from(listening.as_millis()).expect("a few seconds");
+        self.cluster.network.set(*late, *victim, |link| {
+            link.delay = (listening_ms + 900, listening_ms + 970);
+        });
         // A founder calls the others as soon as it has written its log, which would warn them.
         let disks: Vec<_> = others
             .iter()
@@ -80,7 +84,7 @@ impl Nemesis {
         for disk in &disks {
             disk.set_pace(SyncSpeed::Frozen);
         }
-        sleep(Duration::from_millis(self.rng.between(300, 750))).await;
+        sleep(listening + Duration::from_millis(self.rng.between(300, 750))).await;
         self.cluster.kill(*victim, ExitCause::Killed);
         self.lose_disks(*victim);
         self.cluster.start(*victim);
