@@ -139,6 +139,7 @@ eventually env -u QUORATE_USER "$quorate" endpoint health
 eventually "$quorate" snapshot status "$backups"
 
 token=$("$quorate" token create billing --namespace payments)
+eventually grep '"created_token":{.*"name":"billing"' n1.log n2.log n3.log
 users=$(QUORATE_TOKEN=$token "$quorate" user list 2>&1) || true
 [[ $users == *'permission denied'* ]] || fail "the token did not replace the root password: $users"
 first=$(lock)

@@ -127,7 +127,8 @@ async fn the_member_follows_the_file_of_issuers_and_survives_a_bad_one() {
     write("mistyped: true");
     server.logged("the file of issuers is invalid").await;
     server.logged("mistyped").await;
-    write("plain_jwt: true");
+    write("subjects: {ops: {scopes: ['cluster:admin']}}");
+    server.logged("ignoring cluster:admin").await;
     server.logged("applied the changed file of issuers").await;
 }
 

@@ -441,7 +441,8 @@ async function renew() {
   );
 }
 
-// Forgets the token at once, and then ends it in the cluster.
+// Forgets the token at once, and then ends it in the cluster. A 401 is a failure too:
+// other members may still accept a token that this one has lost.
 export async function signOut() {
   const headers = { authorization: `Bearer ${auth.token}` };
   login = undefined;
@@ -450,7 +451,5 @@ export async function signOut() {
   delete sessionStorage.token;
   [...sources.keys()].forEach(forget);
   changed();
-  await callApi("DELETE", "v1/login", { headers }).catch((error) => {
-    if (error.status !== 401) throw error;
-  });
+  await callApi("DELETE", "v1/login", { headers });
 }

@@ -128,8 +128,8 @@ pub(crate) async fn show(
 /// Signs out: ends the login token of this request.
 ///
 /// All members then refuse new requests with this token. Open streams, sessions and the user's
-/// other logins stay. Only a simple token can end in this way: a JWT stays valid. After a 503 or
-/// 504, repeat the request at another member.
+/// other logins stay. Only a simple token can end in this way: a JWT stays valid. After a 401, 503
+/// or 504, repeat the request at another member: one that has restarted may not know the token.
 #[utoipa::path(
     delete,
     path = "/login",

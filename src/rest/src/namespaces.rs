@@ -121,6 +121,10 @@ pub(crate) struct NamespaceDocument {
     /// Each of its quotas at the member that responds; absent if it has none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     limits: Vec<LimitDocument>,
+    /// The name of the member that responds; absent without `limits`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("n1"))]
+    member: Option<String>,
 }
 
 impl From<Quota> for QuotaDocument {
@@ -175,6 +179,7 @@ impl NamespaceDocument {
         let account = rest.handle().namespaces().quota_account(namespace.as_str());
         let usage = account.map(|account| account.usage);
         let reports = rest.quota_usage.report(rest.handle(), namespace.as_str());
+        let member = (!reports.is_empty()).then(|| rest.handle().config().name.clone());
         let limits = reports.into_iter().map(|report| LimitDocument {
             name: report.name,
             granted: report.granted,
@@ -183,6 +188,7 @@ impl NamespaceDocument {
         });
         Self {
             limits: limits.collect(),
+            member,
             name: namespace.as_str().to_owned(),
             quota: account.map(|account| account.quota.into()),
             usage: usage.map(|usage| UsageDocument {

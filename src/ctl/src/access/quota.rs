@@ -64,5 +64,6 @@ fn lines(namespace: &Value) -> String {
         head: vec!["quota", "limit", "at this member", "used", "refused"],
         rows: limits.iter().map(row).collect(),
     };
-    table.render()
+    let member = plain(&namespace["member"]);
+    format!("member: {member}\n{}", table.render())
 }

@@ -108,7 +108,7 @@ impl ServiceContext {
         WriteRates::new(self.handle(), &self.shared.quota_usage, caller)
     }
 
-    /// Counts a new lease towards the rate of its access token's namespace. A user has no
+    /// Counts a new lease towards the rates of its access token's namespaces. A user has no
     /// namespace.
     ///
     /// # Errors
@@ -123,7 +123,9 @@ impl ServiceContext {
         if caller.grant.is_some()
             && let Some(Ok(token)) = credentials.token_grant(self.handle(), tokens).await
         {
-            self.write_rates(caller).lease(&token.home)?;
+            for namespace in std::iter::once(&token.home).chain(&token.other_namespaces) {
+                self.write_rates(caller).lease(namespace)?;
+            }
         }
         Ok(())
     }

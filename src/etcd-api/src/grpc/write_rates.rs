@@ -44,10 +44,10 @@ impl<'a> WriteRates<'a> {
     }
 
     /// Counts a deletion for its first key, unless it is a release: etcd's clients unlock and
-    /// resign by deleting a key that is named after their lease.
+    /// resign by deleting a key that is named after their lease, and attached to it.
     pub(crate) fn delete(&mut self, range: &'a KeyRange) -> Result<(), RateExceeded> {
         if let KeyRange::Single(key) = range
-            && lease_in(key).is_some_and(|lease| self.handle.leases().info(lease).is_some())
+            && lease_in(key).is_some_and(|lease| self.handle.leases().may_hold(lease, key))
         {
             return Ok(());
         }
@@ -65,10 +65,10 @@ impl<'a> WriteRates<'a> {
         })
     }
 
-    /// Counts a new lease like a new session in `home`.
-    pub(crate) fn lease(&self, home: &Namespace) -> Result<(), RateExceeded> {
-        let sessions = || KeyRange::prefix(home.session_records());
-        self.count(home.as_str(), Right::Participate, sessions)
+    /// Counts a new lease like a new session in `namespace`.
+    pub(crate) fn lease(&self, namespace: &Namespace) -> Result<(), RateExceeded> {
+        let sessions = || KeyRange::prefix(namespace.session_records());
+        self.count(namespace.as_str(), Right::Participate, sessions)
             .map(drop)
     }
 

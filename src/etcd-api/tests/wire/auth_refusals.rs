@@ -117,7 +117,7 @@ fn a_file_of_issuers_is_refused_if_the_rights_of_a_subject_would_grant_nothing()
         ("namespace: pay, scopes: []", "list at least one scope"),
         ("namespace: pay, scopes: ['kv:acquire']", "unknown scope"),
         ("scopes: ['kv:read']", "it needs a namespace"),
-        ("scopes: ['cluster:admin']", "cluster:admin needs"),
+        ("scopes: ['cluster:admin']", "it needs a namespace"),
     ] {
         let error = read(rights).expect_err(rights).to_string();
         let expected = format!("issuer \"k8s\": sub \"billing\": {reason}");

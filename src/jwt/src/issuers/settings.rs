@@ -61,19 +61,47 @@ pub struct Settings {
     pub cluster_admin: bool,
     /// Rights by the value of `sub`. With this field or `claims`, only tokens with a listed value
     /// are accepted, and the listed rights replace those in `scope` and `coord`.
-    pub subjects: Option<BTreeMap<String, MappedRights>>,
+    #[serde(default, deserialize_with = "null_as_empty")]
+    pub subjects: Option<RightsByValue>,
     /// Rights by the name of a claim and one of its values. Dots separate nested names.
-    pub claims: Option<BTreeMap<String, BTreeMap<String, MappedRights>>>,
+    #[serde(default, deserialize_with = "claims")]
+    pub claims: Option<BTreeMap<String, RightsByValue>>,
 }
+
+type RightsByValue = BTreeMap<String, MappedRights>;
 
 /// The rights of tokens with a certain subject, role or group.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MappedRights {
     /// The namespace of the scopes. `None` only for an administrator of the whole cluster.
+    #[serde(default, deserialize_with = "null_as_empty")]
     pub namespace: Option<String>,
     /// The scopes. `None` for the default scopes of a service.
+    #[serde(default, deserialize_with = "null_as_empty")]
     pub scopes: Option<Vec<String>>,
+}
+
+/// Reads a field without a value as empty, because an absent field grants more. YAML has such a
+/// field after the deletion of its last entry.
+fn null_as_empty<'de, D, T>(field: D) -> Result<Option<T>, D::Error>
+where
+    D: Deserializer<'de>,
+    T: Deserialize<'de> + Default,
+{
+    Ok(Some(Option::deserialize(field)?.unwrap_or_default()))
+}
+
+/// Also reads a claim without values as empty. An error would keep its deleted entry in force.
+fn claims<'de, D: Deserializer<'de>>(
+    field: D,
+) -> Result<Option<BTreeMap<String, RightsByValue>>, D::Error> {
+    let claims: Option<BTreeMap<String, Option<RightsByValue>>> = Option::deserialize(field)?;
+    let claims = claims
+        .into_iter()
+        .flatten()
+        .map(|(name, values)| (name, values.unwrap_or_default()));
+    Ok(Some(claims.collect()))
 }
 
 /// Reads the list of namespaces. It refuses an empty list, because its author can mean none or all.
@@ -117,7 +145,7 @@ pub enum SettingsError {
 }
 
 impl Settings {
-    /// Reads the issuers in a file.
+    /// Reads the issuers in a file. Relative paths in it start at its folder.
     ///
     /// # Errors
     ///
@@ -131,7 +159,7 @@ impl Settings {
             path: path.to_owned(),
             reason,
         };
-        let issuers: Vec<Self> =
+        let mut issuers: Vec<Self> =
             serde_saphyr::from_str(&text).map_err(|error| form(error.to_string()))?;
         if issuers.is_empty() || issuers.len() > ISSUERS_MAX {
             return Err(form(format!("it has to name 1 to {ISSUERS_MAX}")));
@@ -149,6 +177,12 @@ impl Settings {
                 issuer: issuer.issuer.clone(),
                 reason,
             })?;
+        }
+        let folder = path.parent().unwrap_or(path);
+        for issuer in &mut issuers {
+            for file in issuer.jwks_file.iter_mut().chain(&mut issuer.ca_file) {
+                *file = folder.join(&file);
+            }
         }
         Ok(issuers)
     }

@@ -14,8 +14,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use consensus::{Leadership, LeaseLifetime, NotLeading, in_own_task, uncancelled};
 use model::{
-    Command, Identity, KeyValue, LeaseId, LogIndex, MemberId, Rejection, Revision, Right,
-    namespace_of,
+    Command, Identity, KeyRange, KeyValue, LeaseId, LogIndex, MemberId, RangeRequest, Rejection,
+    Revision, Right, namespace_of,
 };
 use recipes::config::Expect;
 use recipes::session::OpenSession;
@@ -396,6 +396,17 @@ impl Leases<'_> {
             .reader
             .with_lease_keys(id, is_below)
             .unwrap_or_default()
+    }
+
+    /// Whether a lease exists, and `key` is attached to it or is missing. This member may not have
+    /// applied the put of a missing key yet.
+    #[must_use]
+    pub fn may_hold(self, id: LeaseId, key: &Bytes) -> bool {
+        let reader = &self.handle.context().reader;
+        let read_key = || reader.range(&RangeRequest::new(KeyRange::Single(key.clone())));
+        reader.is_attached(id, key)
+            || (reader.has_lease(id)
+                && read_key().is_ok_and(|found| found.kvs.iter().all(|kv| kv.lease == id)))
     }
 
     /// Whether the local state has a lease.

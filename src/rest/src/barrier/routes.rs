@@ -15,7 +15,7 @@ pub(crate) fn table() -> Vec<Route> {
             Target::Resource(ResourceKind::Barriers);
             barrier::show: Readers, Read, Waiter, scope "read", audit Read;
             barrier::hold: Participants, Write, Nothing, scope "acquire", audit Routine;
-            barrier::release: Participants, Write, Nothing, scope "acquire", audit Routine;
+            barrier::release: Participants, Free, Nothing, scope "acquire", audit Routine;
         },
         parties::list_double(),
         routes! {

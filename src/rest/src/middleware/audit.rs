@@ -5,12 +5,14 @@ use std::sync::Arc;
 use axum::extract::Request;
 use axum::response::Response;
 use percent_encoding::percent_decode_str;
+use recipes::names::Namespace;
 use serde::Deserialize;
 use server::TokenGrant;
 use server::audit::{Category, Details, Entry, Outcome, SharedOrigin};
 
+use crate::config::item::SecretsParams;
 use crate::middleware::envelope::REVISION;
-use crate::operation::{Operation, namespace_in};
+use crate::operation::{Operation, Target, namespace_in};
 use crate::problem::{Kind, Problem};
 use crate::request::query;
 
@@ -27,7 +29,7 @@ struct AuditedParams {
     dry_run: Option<bool>,
     force: Option<bool>,
     reason: Option<String>,
-    secrets: Option<String>,
+    secret: Option<bool>,
 }
 
 /// Begins the entry of a request, if there is an audit log. A request without an operation changes
@@ -53,7 +55,8 @@ fn details(operation: &'static Operation, request: &Request) -> Details {
     Details {
         operation: Some(&operation.id),
         dry_run: params.dry_run == Some(true) && operation.takes("dry_run"),
-        reveals_secrets: params.secrets.as_deref() == Some("reveal") && operation.takes("secrets"),
+        reveals_secrets: operation.takes("secrets") && SecretsParams::is_reveal_in(request.uri()),
+        secret: params.secret.filter(|_| operation.takes("secret")),
         force,
         force_reason: reason.map(|reason| reason.chars().take(REASON_CHARS_MAX).collect()),
         created_token: None,
@@ -63,14 +66,20 @@ fn details(operation: &'static Operation, request: &Request) -> Details {
 /// Records the namespace of an authenticated request: that of its path, or else of its token.
 pub(crate) fn record_namespace(operation: Option<&Operation>, request: &Request) {
     let extensions = request.extensions();
-    if let Some(trail) = extensions.get::<SharedOrigin>()
-        && operation.is_some_and(|operation| operation.facts.target.is_in_namespace())
-    {
-        let token = extensions.get::<Arc<TokenGrant>>();
-        let home = token.map(|token| token.home.clone()).unwrap_or_default();
-        if let Some(namespace) = namespace_in(request.uri(), home) {
-            trail.set_namespace(namespace);
+    let Some((trail, operation)) = extensions.get::<SharedOrigin>().zip(operation) else {
+        return;
+    };
+    let namespace = match operation.facts.target {
+        Target::Cluster => Namespace::parse(&operation.segment("{namespace}", request.uri())).ok(),
+        target if target.is_in_namespace() => {
+            let token = extensions.get::<Arc<TokenGrant>>();
+            let home = token.map(|token| token.home.clone()).unwrap_or_default();
+            namespace_in(request.uri(), home)
         }
+        _ => None,
+    };
+    if let Some(namespace) = namespace {
+        trail.set_namespace(namespace);
     }
 }
 

@@ -46,7 +46,10 @@ impl RequiredScope {
             }
             Target::Sessions => sessions,
             Target::Config | Target::AllConfigs => {
-                format!("{root}config/{}", escape(&operation.segment("{app}", uri)))
+                let names = ["{app}", "{env}"].map(|segment| operation.segment(segment, uri));
+                let given = names.iter().filter(|name| !name.is_empty());
+                let folders: String = given.map(|name| escape(name) + "/").collect();
+                format!("{root}config/{folders}")
             }
             Target::Keys if is_list => format!("{root}kv/"),
             Target::Keys => {
@@ -205,26 +208,29 @@ mod tests {
             "sync:acquire /pay/semaphores/a",
         ),
         ("PUT /v1/queues/a", "sync:admin /pay/queues/a"),
-        ("GET /v1/configs/shop/prod", "config:read /pay/config/shop"),
+        (
+            "GET /v1/configs/shop/prod",
+            "config:read /pay/config/shop/prod/",
+        ),
         (
             "DELETE /v1/configs/shop/prod",
-            "config:admin /pay/config/shop",
+            "config:admin /pay/config/shop/prod/",
         ),
         (
             "PUT /v1/configs/shop/prod/draft/a",
-            "config:write /pay/config/shop",
+            "config:write /pay/config/shop/prod/",
         ),
         (
             "PUT /v1/configs/shop/prod/clients/a",
-            "config:read /pay/config/shop",
+            "config:read /pay/config/shop/prod/",
         ),
         (
             "POST /v1/configs/shop/prod/releases",
-            "config:publish /pay/config/shop",
+            "config:publish /pay/config/shop/prod/",
         ),
         (
             "POST /v1/configs/shop/prod/releases?dry_run=true",
-            "config:read /pay/config/shop",
+            "config:read /pay/config/shop/prod/",
         ),
         ("GET /v1/configs", "config:read /pay/config/"),
         ("PUT /v1/kv/a/b", "kv:write a/b"),

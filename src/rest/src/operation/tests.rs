@@ -98,7 +98,7 @@ fn each_row_fits_its_description() {
         if operation.method != Method::POST {
             assert_eq!(changes, operation.method != Method::GET, "{operation:?}");
         }
-        assert!(!changes || facts.audit == Category::Change, "{operation:?}");
+        assert!(!changes || facts.audit != Category::Read, "{operation:?}");
         if let Some(scope) = facts.target.scope(facts.scope_verb.unwrap_or_default()) {
             assert!(service_scopes(Some(&[scope])).is_ok(), "{operation:?}");
         }
@@ -120,6 +120,7 @@ fn keepalives_and_releases_are_exempt_from_rates() {
         "DELETE /v1/semaphores/a/claims/1f",
         "DELETE /v1/lock-sets/a/claims/1f",
         "DELETE /v1/elections/a/candidates/1f",
+        "DELETE /v1/barriers/a",
         "DELETE /v1/double-barriers/a/parties/1f",
         "DELETE /v1/cyclic-barriers/a/parties/1f",
         "DELETE /v1/groups/a/members/1f",

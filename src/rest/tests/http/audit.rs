@@ -14,10 +14,15 @@ const SECRET: &str = "correct-horse";
 async fn act(member: &RestMember) -> Value {
     let request = r#"{"name": "ops", "namespace": "pay", "scopes": ["cluster:admin"]}"#;
     let created = member.client.post("/v1/tokens", request).await.expect(201);
+    member
+        .client
+        .put("/v1/namespaces/pay/quota", "{}")
+        .await
+        .expect(200);
     member.handle().auth().ensure_root("password").await;
     let bearer = format!("Bearer {}", text_of(&created["token"]));
     let secret = json!(SECRET).to_string();
-    let session = "0000000000000007";
+    let session = "7";
     let claim = format!("locks/a/claims/{session}");
     for (method, path, body) in [
         (Method::PUT, "kv//pay/kv/a", "1"),
@@ -43,6 +48,7 @@ async fn act(member: &RestMember) -> Value {
         (Method::POST, "configs/a/b/releases", "{}"),
         (Method::GET, "configs/a/b", ""),
         (Method::GET, "configs/a/b?secrets=reveal", ""),
+        (Method::PUT, "configs/a/b/draft/password?secret=false", "1"),
     ] {
         let response = call(member.client, &bearer, method, &format!("/v1/{path}"), body).await;
         assert!(response.status < 300, "{path}: {response:?}");
@@ -68,7 +74,7 @@ async fn the_log_names_actions_and_omits_ordinary_writes() {
     assert!(!text.contains(SECRET) && !text.contains(&text_of(&created["token"])));
     let parse = |line| serde_json::from_str(line).expect("JSON");
     let lines: Vec<Value> = text.lines().map(parse).collect();
-    let [token, force, edit, dry_run, publish, reveal] = &lines[..] else {
+    let [token, _quota, force, edit, dry_run, publish, reveal, unmark] = &lines[..] else {
         panic!("{text}");
     };
     for field in ["id", "name", "namespace", "scopes", "expires_at"] {
@@ -78,6 +84,8 @@ async fn the_log_names_actions_and_omits_ordinary_writes() {
     assert_eq!(force["force"], true);
     assert_eq!(force["force_reason"], "it hangs");
     assert_eq!(edit["operation"], "putConfigDraftItem");
+    assert_eq!(edit["secret"], true);
+    assert_eq!(unmark["secret"], false);
     assert_eq!(dry_run["dry_run"], true);
     assert_eq!(publish["dry_run"], Value::Null);
     assert_eq!(reveal["reveals_secrets"], true);

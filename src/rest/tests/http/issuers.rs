@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use testkit::Poller;
 
 use crate::access::call;
+use crate::rate_limits::set_rate;
 use crate::support::{ISSUER, Issuer, RestMember, secured};
 
 fn provider() -> Issuer {
@@ -102,8 +103,12 @@ async fn the_scopes_of_a_role_stay_in_its_namespace() {
 async fn only_an_issuer_with_the_opt_in_makes_administrators() {
     let trusted = || provider().with("cluster_admin", json!(true));
     let by_group = json!({"groups": {"ops": {"scopes": ["cluster:admin"]}}});
+    let in_namespace = json!({"billing": {"namespace": "pay", "scopes": ["cluster:admin"]}});
     for (issuer, expected) in [
         (provider(), 403),
+        (provider().with("claims", by_group.clone()), 403),
+        (provider().with("subjects", in_namespace), 403),
+        (trusted().with("claims", Value::Null), 401),
         (trusted(), 200),
         (trusted().with("claims", by_group), 200),
     ] {
@@ -129,30 +134,60 @@ async fn a_new_role_keeps_open_streams_and_a_removed_one_ends_them() {
     let [old, new] = ["old", "new"].map(|role| token(&issuer, json!({"roles": role})));
     let headers = [("authorization", old.as_str())];
     let client = member.client;
-    let mut events = client
-        .events(Method::GET, "/v1/locks/a/events", &headers)
-        .await;
-    events.next().await;
+    let mut events = client.watch("prefix=/pay/kv/", &headers).await;
+    events.expect("snapshot").await;
+    let put = |path| call(client, &new, Method::PUT, path, "1");
 
     let issuer = issuer.with("claims", json!({"roles": {"old": pay, "new": pay}}));
     let poller = Poller::start();
     while status(&member, &new, "/v1/locks/a").await != 200 {
         poller.wait("the new role has no rights").await;
     }
-    call(
-        client,
-        &new,
-        Method::POST,
-        "/v1/locks/a/claims",
-        r#"{"ttl":60}"#,
-    )
-    .await
-    .expect(201);
-    events.expect("held").await;
+    put("/v1/kv//pay/kv/a").await.expect(201);
+    events.expect("change").await;
 
     let _files = issuer.with("claims", json!({"roles": {"new": pay}}));
+    while status(&member, &old, "/v1/locks/a").await != 401 {
+        poller.wait("the removed role has rights").await;
+    }
+    put("/v1/kv//pay/kv/b").await.expect(201);
     events.expect("auth-expired").await;
-    assert_eq!(status(&member, &old, "/v1/locks/a").await, 401);
-    assert_eq!(status(&member, &new, "/v1/locks/a").await, 200);
     member.stop().await;
+}
+
+#[tokio::test]
+async fn an_administrators_group_does_not_change_the_namespace() {
+    let groups = json!({"pay": {"namespace": "pay"}, "ops": {"scopes": ["cluster:admin"]}});
+    let issuer = provider()
+        .with("cluster_admin", json!(true))
+        .with("claims", json!({"groups": groups}));
+    let member = secured(issuer.access_tokens()).await;
+    for (groups, expected) in [(json!(["pay"]), 201), (json!(["pay", "ops"]), 409)] {
+        let token = token(&issuer, json!({"groups": groups}));
+        let path = "/v1/locks/a/claims";
+        call(member.client, &token, Method::POST, path, r#"{"ttl": 600}"#)
+            .await
+            .expect(expected);
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_lease_counts_for_each_namespace_of_its_token() {
+    let groups = json!({"groups": {"art": {"namespace": "art"}, "pay": {"namespace": "pay"}}});
+    let claims = json!({
+        "groups": ["art", "pay"],
+        "scope": "locks:acquire",
+        "coord": [{"ns": "art"}, {"ns": "pay"}],
+    });
+    for issuer in [provider(), provider().with("claims", groups)] {
+        let member = secured(issuer.access_tokens()).await;
+        set_rate(&member, 0).await;
+        let token = token(&issuer, claims.clone());
+        let path = "/v3/lease/grant";
+        call(member.client, &token, Method::POST, path, r#"{"TTL": 60}"#)
+            .await
+            .expect(429);
+        member.stop().await;
+    }
 }

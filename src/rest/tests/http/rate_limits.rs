@@ -37,7 +37,7 @@ async fn start() -> (RestMember, User) {
     (member, service)
 }
 
-async fn set_rate(member: &RestMember, rate: u64) {
+pub(crate) async fn set_rate(member: &RestMember, rate: u64) {
     let change = SetQuota {
         namespace: "pay".into(),
         quota: Some(Quota {
@@ -121,6 +121,7 @@ async fn the_writes_of_all_apis_count_for_the_namespace() {
         .expect(200);
 
     let shown = service.call(Method::GET, "/v1/namespaces/pay", "").await;
+    assert_eq!(shown.json()["member"], member.handle().config().name);
     assert_eq!(
         shown.expect(200)["limits"],
         json!([{"name": "writes_per_second", "granted": 0, "used": 0, "refused": 8}])
@@ -155,7 +156,13 @@ async fn reads_keepalives_and_releases_of_etcds_clients_are_free() {
     let elected = send("election/campaign", &claim("/pay/elections/a")).await;
     let lease: i64 = id.parse().expect("a number");
     let mutex = key(&format!("/pay/kv/mutex/{lease:x}"));
+    send("kv/put", &json!({"key": mutex["key"], "lease": id})).await;
+    let unattached = key(&format!("/pay/kv/data/{lease:x}"));
+    send("kv/put", &unattached).await;
     set_rate(&member, 0).await;
+    gateway(&service, "kv/deleterange", &unattached)
+        .await
+        .expect(429);
     for (path, body) in [
         ("kv/range", mutex.clone()),
         ("kv/txn", json!({"success": [{"request_range": mutex}]})),

@@ -56,10 +56,11 @@ impl AccessTokens {
             return std::future::pending().await;
         };
         let mut logged = None;
+        let mut is_first = true;
         loop {
             tokio::time::sleep(RELOAD_INTERVAL).await;
             let file = Arc::clone(&file);
-            let failure = match tokio::task::spawn_blocking(move || file.reload()).await {
+            let failure = match tokio::task::spawn_blocking(move || file.reload(is_first)).await {
                 Ok(reloaded) => reloaded.err().map(|error| error.to_string()),
                 Err(error) => Some(error.to_string()),
             };
@@ -70,6 +71,7 @@ impl AccessTokens {
                 );
             }
             logged = failure;
+            is_first = false;
         }
     }
 
@@ -113,9 +115,14 @@ impl AccessTokens {
 }
 
 impl IssuersFile {
-    fn reload(&self) -> Result<(), SettingsError> {
+    /// The first reload also warns of an unchanged file, which was read before the log started.
+    fn reload(&self, is_first: bool) -> Result<(), SettingsError> {
         let settings = read_checked(&self.path)?;
-        if !self.issuers.read().has_settings(&settings) {
+        let is_changed = !self.issuers.read().has_settings(&settings);
+        if is_first || is_changed {
+            warn_of_ignored_scopes(&settings);
+        }
+        if is_changed {
             // Under the lock, so that a withdrawn token is next verified with the new settings.
             let mut issuers = self.issuers.write();
             *issuers = issuers.replace(settings)?;
@@ -131,6 +138,22 @@ fn read_checked(path: &Path) -> Result<Vec<Settings>, SettingsError> {
     Ok(issuers)
 }
 
+/// Such a file is valid, because `cluster_admin: false` must revoke the scope at once.
+fn warn_of_ignored_scopes(issuers: &[Settings]) {
+    for issuer in issuers.iter().filter(|issuer| !issuer.cluster_admin) {
+        for (claim, value, rights) in issuer.mappings() {
+            if rights.scopes.as_deref().is_some_and(allows_everything) {
+                tracing::warn!(
+                    issuer = issuer.issuer,
+                    claim,
+                    value,
+                    "ignoring cluster:admin in the file of issuers"
+                );
+            }
+        }
+    }
+}
+
 /// Refuses mappings that would silently grant other rights than they name.
 fn check_mappings(issuer: &Settings) -> Result<(), SettingsError> {
     for (claim, value, rights) in issuer.mappings() {
@@ -140,11 +163,6 @@ fn check_mappings(issuer: &Settings) -> Result<(), SettingsError> {
         };
         let scopes = service_scopes(rights.scopes.as_deref()).map_err(|error| invalid(&error))?;
         let is_admin = allows_everything(&scopes);
-        if is_admin && !issuer.cluster_admin {
-            return Err(invalid(
-                "cluster:admin needs `cluster_admin: true` for the issuer",
-            ));
-        }
         let is_bounded = !issuer.namespaces.is_empty();
         let Some(namespace) = &rights.namespace else {
             if is_admin && !is_bounded {

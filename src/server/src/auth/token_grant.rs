@@ -30,6 +30,8 @@ pub struct TokenGrant {
     pub identity: Identity,
     /// The namespace for paths that do not name one.
     pub home: Namespace,
+    /// The other namespaces that the token or its mappings name. It may lack rights there.
+    pub other_namespaces: Vec<Namespace>,
     /// The scopes in the token.
     pub scopes: Vec<String>,
     /// Expiry of the token, in milliseconds since 1970. `None`: it never expires.
@@ -55,11 +57,18 @@ impl TokenGrant {
                 .retain(|scope| settings.cluster_admin || scope != EVERYTHING);
             compile(issuer, &token.scopes, token.key_scopes.as_deref())?
         } else {
-            let by_namespace = scopes_by_namespace(&token.mapped)?;
+            let mut by_namespace = scopes_by_namespace(&token.mapped)?;
+            if !settings.cluster_admin {
+                by_namespace.remove(&None);
+                for scopes in by_namespace.values_mut() {
+                    scopes.retain(|scope| scope != EVERYTHING);
+                }
+            }
             let scopes: BTreeSet<_> = by_namespace.values().flatten().cloned().collect();
             token.scopes = scopes.into_iter().collect();
             compile_mapped(issuer, &by_namespace)?
         };
+        let other_namespaces = other_namespaces(&token, &home);
         let since_epoch = token
             .expires_at
             .duration_since(UNIX_EPOCH)
@@ -68,6 +77,7 @@ impl TokenGrant {
         let grant = grant.until(expires_at_ms, token.withdrawal.flag());
         Ok(Self {
             identity: issuer.identity(&token.subject, grant),
+            other_namespaces,
             home,
             scopes: token.scopes,
             expires_at_ms: Some(expires_at_ms),
@@ -94,6 +104,7 @@ impl TokenGrant {
                 ..CLUSTER.identity(&record.name, grant)
             },
             home,
+            other_namespaces: Vec::new(),
             scopes: record.scopes.clone(),
             expires_at_ms: record.expires_at_ms,
         })
@@ -105,6 +116,20 @@ impl TokenGrant {
         let left_ms = self.expires_at_ms?.saturating_sub(handle.wall_clock_ms());
         Instant::now().checked_add(Duration::from_millis(left_ms))
     }
+}
+
+fn other_namespaces(token: &AccessToken, home: &Namespace) -> Vec<Namespace> {
+    let mut names = BTreeSet::new();
+    for rights in &token.mapped {
+        names.extend(rights.namespace.as_deref());
+    }
+    for key_scope in token.key_scopes.iter().flatten() {
+        if let KeyScope::Namespace { ns, .. } = key_scope {
+            names.insert(ns.as_str());
+        }
+    }
+    names.remove(home.as_str());
+    names.into_iter().flat_map(Namespace::parse).collect()
 }
 
 /// An issuer, and the limits of its tokens as in [`Settings`].
@@ -172,18 +197,20 @@ fn compile_mapped(
     issuer: Issuer<'_>,
     scopes: &ScopesByNamespace<'_>,
 ) -> Result<(Grant, Namespace), Refusal> {
-    if let Some(scopes) = scopes.get(&None) {
-        return compile(issuer, scopes, None);
-    }
-    let key_scopes: Vec<_> = scopes.keys().flatten().copied().map(all_of).collect();
-    let entries = key_scopes.iter().zip(scopes.values().map(Vec::as_slice));
-    let (grant, first) = compile_entries(issuer, entries)?;
-    if scopes.len() == 1 {
-        Ok((grant, first))
-    } else {
+    let named: Vec<_> = scopes.keys().flatten().copied().collect();
+    let home = match named[..] {
+        [only] => Namespace::parse(only).map_err(|_| Refusal::Claims)?,
         // Roles have no order, so none of their namespaces is the first.
-        Ok((grant, issuer.default_namespace()?))
-    }
+        _ => issuer.default_namespace()?,
+    };
+    let (grant, _) = if let Some(scopes) = scopes.get(&None) {
+        compile(issuer, scopes, None)?
+    } else {
+        let key_scopes: Vec<_> = named.into_iter().map(all_of).collect();
+        let entries = key_scopes.iter().zip(scopes.values().map(Vec::as_slice));
+        compile_entries(issuer, entries)?
+    };
+    Ok((grant, home))
 }
 
 /// Compiles key scopes, each with its scopes. Returns the rights and the first namespace.

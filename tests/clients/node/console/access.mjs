@@ -187,6 +187,17 @@ export const checks = {
     await page.getByText("Signed in as").waitFor();
   },
 
+  "signing out warns if the member lost the token": async (page, space) => {
+    await space.open(page, "access");
+    await enter(page, "right");
+    await dialog(page).waitFor({ state: "detached" });
+    await page.route("**/v1/login", (route) =>
+      route.fulfill({ status: 401, json: {} }),
+    );
+    await page.getByRole("button", { name: "Sign out" }).click();
+    await page.getByText("did not confirm the sign-out").waitFor();
+  },
+
   "quotas show their limits, usage and refusals": async (page, space) => {
     await space.open(page, "access");
     await enter(page, "right");

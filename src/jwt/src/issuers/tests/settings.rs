@@ -115,3 +115,40 @@ fn no_issuer_has_the_name_of_the_clusters_own_tokens() {
         "issuer \"quorate\": the cluster issues its service tokens under this name"
     );
 }
+
+#[test]
+fn a_field_without_a_value_grants_nothing() {
+    let with = |field: &str| {
+        let text = format!("- issuer: https://a\n  audiences: [b]\n  {field}\n");
+        read(&text).unwrap().remove(0)
+    };
+    for field in [
+        "claims:",
+        "subjects:",
+        "claims: null",
+        "claims:\n    groups:",
+    ] {
+        let issuer = with(field);
+        assert!(issuer.maps_rights(), "{field}");
+        assert_eq!(issuer.mappings().count(), 0, "{field}");
+    }
+    let issuer = with("subjects: {a: {namespace: null, scopes: null}}");
+    let (_, _, rights) = issuer.mappings().next().unwrap();
+    assert_eq!(rights.namespace.as_deref(), Some(""));
+    assert_eq!(rights.scopes, Some(Vec::new()));
+}
+
+#[test]
+fn relative_paths_start_at_the_folder_of_the_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("issuers.yaml");
+    let text = "
+        - {issuer: a, audiences: [b], jwks_file: keys}
+        - {issuer: 'https://b', audiences: [b], ca_file: ca.pem}
+        - {issuer: c, audiences: [b], jwks_file: /keys}";
+    std::fs::write(&path, text).unwrap();
+    let issuers = Settings::read(&path).unwrap();
+    assert_eq!(issuers[0].jwks_file, Some(folder.path().join("keys")));
+    assert_eq!(issuers[1].ca_file, Some(folder.path().join("ca.pem")));
+    assert_eq!(issuers[2].jwks_file, Some("/keys".into()));
+}
