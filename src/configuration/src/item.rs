@@ -18,6 +18,9 @@ use crate::secret::is_sealed;
 /// Memory in bytes that the items of one configuration may need when their JSON is parsed.
 const PARSED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
+/// Deepest nesting of a value. Parsers of clients stop at 128 levels, and a response adds some.
+const DEPTH_MAX: usize = 100;
+
 /// Longest media type in bytes.
 const CONTENT_TYPE_BYTES_MAX: usize = 128;
 
@@ -148,6 +151,32 @@ pub fn check_parsed_bytes(bytes: usize) -> Result<(), Error> {
         "the items need more than {mib} MiB when their JSON is parsed; store large JSON as text"
     );
     Err(Error::ConfigTooLarge(detail))
+}
+
+/// Checks that clients can parse a response with these items. Call [`check_memory`] first.
+///
+/// # Errors
+///
+/// [`Error::Invalid`] names an item of more than 100 levels. The client must store it as text.
+pub fn check_depth(items: &Items) -> Result<(), Error> {
+    // Each level takes two bytes.
+    let may_be_deep = |item: &Item| item.value.len() > 2 * DEPTH_MAX && is_json(item);
+    for (key, item) in items {
+        if may_be_deep(item) && depth(&plain(item)) > DEPTH_MAX {
+            return Err(Error::invalid(format!(
+                "{key} is nested deeper than {DEPTH_MAX} levels"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn depth(value: &Value) -> usize {
+    match value {
+        Value::Array(values) => 1 + values.iter().map(depth).max().unwrap_or(0),
+        Value::Object(fields) => 1 + fields.values().map(depth).max().unwrap_or(0),
+        _ => 0,
+    }
 }
 
 /// Estimates the memory in bytes that an item needs in a response.

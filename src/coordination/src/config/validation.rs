@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use configuration::flags::{self, InvalidFlag};
-use configuration::item::{check_memory, plain, size};
+use configuration::item::{check_depth, check_memory, plain, size};
 use configuration::schema::{Checker, Instance, Limits};
 use configuration::secret::is_sealed;
 use configuration::set::ConfigSet;
@@ -95,7 +95,7 @@ pub async fn check_schema(
     Ok(node::output_of(checked.await).await?)
 }
 
-/// Checks the content of a new release: its memory, its flags, and its items against its schema.
+/// Checks the content of a new release: its memory, its depth, its flags and its schema.
 pub(super) async fn check_content(
     coordinator: &Coordinator,
     caller: &Identity,
@@ -104,6 +104,9 @@ pub(super) async fn check_content(
     content: &Content,
 ) -> Result<(), Error> {
     check_memory(&content.items)?;
+    coordinator
+        .render(caller, size(&content.items), || check_depth(&content.items))
+        .await?;
     check_flags(coordinator, caller, set, content.items.iter().collect()).await?;
     let Some(text) = content.schema.clone() else {
         return Ok(());
