@@ -19,7 +19,10 @@ const OF_OTHERS: &[&str] = &[
     "--workspace",
     // curl
     "--data-binary",
+    "--fail-with-body",
     "--json",
+    // Keycloak
+    "--import-realm",
     // basenc
     "--base16",
     "--base64url",

@@ -63,6 +63,8 @@ pub(crate) struct Facts {
 #[derive(Clone, Debug)]
 pub(crate) struct Operation {
     pub(crate) facts: Facts,
+    /// Its id in the OpenAPI document.
+    pub(crate) id: String,
     pub(crate) method: Method,
     /// The route below the [base](Target::base), such as `/locks/{name}`.
     pub(crate) path: String,
@@ -106,6 +108,11 @@ impl Target {
         } else {
             None
         }
+    }
+
+    /// Whether the scopes of all kinds of resources cover this target.
+    pub(crate) const fn accepts_any_kind(self) -> bool {
+        matches!(self, Self::Sessions | Self::Lists)
     }
 
     /// The scope with `verb` that covers this target, such as `locks:read`.

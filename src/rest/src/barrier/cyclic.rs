@@ -42,7 +42,7 @@ bodies! {
     }
 }
 
-/// Arrives at a cyclic barrier with a new session, which ends when all parties have arrived.
+/// Arrives at a cyclic barrier with a new session. The session ends when all parties have arrived.
 #[utoipa::path(
     post,
     path = "/cyclic-barriers/{name}/parties",
@@ -82,7 +82,7 @@ pub(crate) async fn create(
     meet(request).await
 }
 
-/// Arrives at a cyclic barrier with an open session, and waits for the other parties. A repetition
+/// Arrives at a cyclic barrier with an open session. It waits for the other parties. A repetition
 /// is safe if the request names the generation.
 #[utoipa::path(
     put,

@@ -72,7 +72,7 @@ pub(crate) async fn create(
     meet(request).await
 }
 
-/// Enters a double barrier with an open session, and waits for the other parties. A repetition is
+/// Enters a double barrier with an open session. It waits for the other parties. A repetition is
 /// safe.
 #[utoipa::path(
     put,

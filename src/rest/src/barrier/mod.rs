@@ -77,7 +77,7 @@ list_of!(
     Barrier
 );
 
-/// Sets up a barrier: from now on, clients that wait for it wait until its release. A repetition is
+/// Sets up a barrier. From now on, clients that wait for it wait until its release. A repetition is
 /// safe.
 #[utoipa::path(
     put,

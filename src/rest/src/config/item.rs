@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::request::query;
 use crate::problem::Problem;
 use crate::problem::documents::RequiredScope;
+use crate::request::query;
 use crate::request::value::Encoding;
 use crate::state::Rest;
 

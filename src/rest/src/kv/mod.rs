@@ -105,7 +105,8 @@ impl ReadConsistency {
     }
 }
 
-/// Shows the value of a key: its stored bytes, or a document with `Accept: application/json`.
+/// Shows the value of a key. The response has its stored bytes, or a document with `Accept:
+/// application/json`.
 ///
 /// With `wait` and `If-None-Match`, the request waits for a change, and the response is 304 if none
 /// comes. With `wait` alone, it waits until the key exists.

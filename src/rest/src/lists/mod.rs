@@ -78,7 +78,7 @@ macro_rules! list_of {
             use $crate::request::query::Query;
             use $crate::lists::Listing;
 
-            /// Lists the resources of this kind by name.
+            /// Lists {kinds} by name.
             #[utoipa::path(
                 get,
                 path = $path,

@@ -143,7 +143,7 @@ pub(crate) struct SearchParams {
     pattern: Option<String>,
 }
 
-/// Lists resources of all kinds in the namespace: locks, elections, queues and the like,
+/// Lists resources of all kinds in the namespace. These are locks, elections, queues and the like,
 /// configurations, sessions, and keys below `/{ns}/kv/`.
 #[utoipa::path(
     get,

@@ -98,6 +98,8 @@ async fn only_streams_get_tickets() {
     for (stream, status) in [
         ("/v1/ns/a/locks/x/events", 201),
         ("/v1/watch?prefix=a", 201),
+        ("/v1/configs/a/b/events?secrets=hide", 201),
+        ("/v1/configs/a/b/events?secrets=r%65veal", 400),
         ("/v1/kv/events", 400),
         ("/v1/queues/events", 400),
         ("/v1/tokens", 400),

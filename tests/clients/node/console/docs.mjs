@@ -47,10 +47,17 @@ export const checks = {
     await page.getByRole("link", { name: "API reference" }).click();
     await page.getByText("Distributed locks, leader election").waitFor();
     const shown = await page.locator(".opblock-tag > a").allInnerTexts();
-    assert.deepEqual(shown.slice(0, 3), ["locks", "elections", "configuration"]);
+    assert.deepEqual(shown.slice(0, 3), [
+      "locks",
+      "elections",
+      "configuration",
+    ]);
     assert.deepEqual(shown.sort(), tags.map(({ name }) => name).sort());
     const { y } = await page.locator(".opblock").first().boundingBox();
-    assert.ok(y < page.viewportSize().height, "the first screen has no operation");
+    assert.ok(
+      y < page.viewportSize().height,
+      "the first screen has no operation",
+    );
 
     await page
       .locator("#operations-locks-followLock .opblock-summary-method")
