@@ -302,7 +302,7 @@ pub(crate) async fn show(
 /// `keys`, `bytes` and `sessions` apply to the store, whichever API writes: a write that exceeds
 /// one of them gets `quota-exceeded`. The rates of writes also apply to all APIs, and `streams` and
 /// `waiters` to this one. Each member grants an equal share of these, rounded up. Keepalives,
-/// releases and acknowledgements are never refused.
+/// releases and acknowledgements of messages are never refused.
 #[utoipa::path(
     put,
     path = "/namespaces/{namespace}/quota",

@@ -114,6 +114,7 @@ pub(crate) struct ClientDocument {
 }))]
 pub(crate) struct ClientList {
     /// Number of reports by release and status, over all clients.
+    #[schema(value_type = BTreeMap<String, BTreeMap<Status, usize>>)]
     pub(crate) counts: BTreeMap<u64, BTreeMap<Status, usize>>,
     /// Number of clients that do not run the release that they should, over all clients.
     pub(crate) behind: usize,

@@ -189,7 +189,7 @@ problems! {
         "`violated-policies` names the quota. Nothing was changed. For `keys`, `bytes` and \
          `sessions`, delete keys or close sessions. For `writes`, `writes-of-subject`, `streams` \
          and `waiters`, try again after `Retry-After`. Keepalives, releases and acknowledgements \
-         are never refused. An administrator raises quotas with PUT \
+         of messages are never refused. An administrator raises quotas with PUT \
          /v1/namespaces/{namespace}/quota.";
     NoQuorum("no-quorum", SERVICE_UNAVAILABLE, "No leader"):
         "Fewer than a majority of the members are reachable, or an election is in progress. \
