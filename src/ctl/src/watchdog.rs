@@ -11,12 +11,15 @@ use std::path::PathBuf;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal};
+use rustix::process::{Pid, Signal, getppid};
 
 use crate::interrupts::Interrupts;
 use crate::process_tree::{POLL_INTERVAL, ProcessTree};
 
 const ARGUMENT: &str = "--internal-watchdog";
+
+/// Longest wait for the wrapper's exit after its pipe has closed.
+const EXIT_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// One line of JSON: the ids of the known processes, and their grace.
 type Order = (Vec<u32>, Duration);
@@ -77,6 +80,7 @@ pub fn run_if_watchdog() -> Option<ExitCode> {
     if std::env::args_os().nth(1)? != ARGUMENT {
         return None;
     }
+    let wrapper = getppid();
     // A supervisor may signal all processes, and later kill only the wrapper. With these handlers,
     // the signals have no effect here.
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -87,6 +91,11 @@ pub fn run_if_watchdog() -> Option<ExitCode> {
         .map(|runtime| runtime.block_on(async { Interrupts::watch() }));
     if let Some((mut processes, grace)) = last_order() {
         let began = Instant::now();
+        // The pipe closes before the exit is complete, and `send` stops processes for a moment. If
+        // the exit orphans a group with a stopped process, that group gets SIGHUP: `_exit(2)`.
+        while getppid() == wrapper && began.elapsed() < EXIT_WAIT_MAX.min(grace / 2) {
+            std::thread::sleep(POLL_INTERVAL);
+        }
         processes.send(Signal::TERM);
         while processes.has_survivors() {
             if began.elapsed() >= grace {
