@@ -11,8 +11,8 @@ use crate::cluster::Cluster;
 use crate::trace::violation;
 
 /// Time limit. A dead voter loses its vote after a minute by the leader's clock. All other changes
-/// take seconds.
-const TIMEOUT: Duration = Duration::from_secs(90);
+/// take seconds. A hand-over to a higher priority, within 45 s, starts that minute again.
+const TIMEOUT: Duration = Duration::from_secs(90 + 45);
 
 /// Interval of the checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
