@@ -126,14 +126,19 @@ impl Handle {
     where
         F: Future<Output = Result<T, E>>,
     {
-        self.query_with_vote(None, request).await
+        self.query_with_vote(None, None, request).await
     }
 
     /// Like [`Self::query_as_leader`], but the vote of a `follower` counts towards the quorum. That
     /// member must discard a response that comes an election timeout after it read its vote.
+    ///
+    /// With [`checked_at`](LeaseSource), the response waits only for the entries up to that index.
+    /// Later ones are concurrent with the client's request. If a leader that is always an election
+    /// timeout behind waited for them, each of its responses would be discarded.
     pub(crate) async fn query_with_vote<T, E: From<NotLeading>, F>(
         &self,
         follower: Option<(u64, Vote)>,
+        checked_at: Option<LogIndex>,
         request: impl Fn() -> F,
     ) -> Result<T, E>
     where
@@ -143,7 +148,8 @@ impl Handle {
         if model::seeded_bug("renewal on a stale leader") {
             return request().await;
         }
-        let (mut requested_at, index) = self.confirm_leadership(follower).await?;
+        let (mut requested_at, committed) = self.confirm_leadership(follower).await?;
+        let index = checked_at.map_or(committed, |at| committed.min(at.get()));
         while timeout(RENEW_EVERY, self.applied.watermark.reached(index))
             .await
             .is_err()

@@ -18,7 +18,8 @@ pub type KeepaliveResult = Result<Option<i64>, NotLeading>;
 /// A member checks the rights of a client before it asks. Meanwhile the lease can end, and another
 /// client can take its id. So each request has `checked_at`: the index that the member had applied
 /// before the check. A lease that a later entry granted counts as missing. It is `None` if the
-/// member has checked no rights.
+/// member has checked no rights. The response is only as fresh as that index, so a member catches
+/// up before its check.
 pub trait LeaseSource: Send + Sync {
     /// Renews leases, given as id and `checked_at`. Each lease has its own result, because the
     /// leases belong to different clients.

@@ -114,6 +114,7 @@ impl Service {
     async fn query_lease_source<T>(
         &self,
         follower: Option<(u64, Vote)>,
+        checked_at: Option<LogIndex>,
         time_limit: Duration,
         request: impl Fn(&dyn LeaseSource) -> LeaseResponse<T>,
     ) -> Result<T, NotLeading> {
@@ -125,7 +126,8 @@ impl Service {
             .ok_or(NotLeading)?;
         timeout(
             time_limit,
-            self.handle.query_with_vote(follower, || request(&**source)),
+            self.handle
+                .query_with_vote(follower, checked_at, || request(&**source)),
         )
         .await
         .unwrap_or(Err(NotLeading))
@@ -267,6 +269,7 @@ impl Service {
     ) -> pb::RenewLeasesResponse {
         use pb::renew_leases_response::Outcome;
         let mut checked_at = request.checked_at.into_iter().map(LogIndex::new);
+        let last_check = checked_at.clone().max();
         let leases = request
             .ids
             .into_iter()
@@ -283,7 +286,8 @@ impl Service {
         let follower = frames::read_vote(request.vote)
             .ok()
             .map(|vote| (from, vote));
-        let outcome = match self.query_lease_source(follower, timeout, renew).await {
+        let renewed = self.query_lease_source(follower, last_check, timeout, renew);
+        let outcome = match renewed.await {
             Ok(ttls) => {
                 let ttls = ttls
                     .into_iter()
@@ -307,7 +311,7 @@ impl Service {
         let ids: Vec<LeaseId> = request.ids.into_iter().map(LeaseId::new).collect();
         let checked_at = request.checked_at.map(LogIndex::new);
         let outcome = match self
-            .query_lease_source(None, timeout, |source| {
+            .query_lease_source(None, checked_at, timeout, |source| {
                 source.lifetimes(ids.clone(), checked_at)
             })
             .await

@@ -2,14 +2,19 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use futures::future::{self, BoxFuture};
 use model::{AuthCommand, Command, Identity, LeaseId, LogIndex, Proposal, ROOT};
+use proto::quoratepb::RenewLeasesRequest;
+use proto::quoratepb::renew_leases_response::Outcome;
 use tokio::sync::watch;
 use tokio::time::sleep;
+use transport::Header;
 
 use super::cluster::{Cluster, LONG_ELECTION_TIMEOUT, id, in_virtual_time, url};
-use super::soon;
+use super::member::Gate;
+use super::{Disks, config, put, soon};
 use crate::leader::read_index::READ_INBOX;
 use crate::{KeepaliveResult, LeaseLifetime, LeaseSource, NotLeading};
 
@@ -207,4 +212,52 @@ async fn a_flood_of_reads_fails_no_keepalive() {
         cluster.shutdown().await;
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn a_slow_leader_renews_once_it_has_applied_what_the_follower_had() {
+    let (open, gate) = std::sync::mpsc::channel();
+    let sink = Box::new(Gate(Some(gate)));
+    let leader = Disks::new()
+        .try_start_with(config(), state::Options::default(), sink)
+        .await
+        .unwrap();
+    let leases = Arc::new(OddLeases {
+        calls: AtomicUsize::new(0),
+        open: watch::channel(true).1,
+    });
+    leader.handle.serve_leases(Arc::new(leases));
+    let applied = leader.put("k", "1").await.log_id.index.get();
+    let handle = leader.handle.clone();
+    let backlog = tokio::spawn(async move { handle.propose(put("k", "2"), soon()).await });
+    while leader.handle.status().committed.get() <= applied {
+        tokio::task::yield_now().await;
+    }
+    let renews = async |checked_at: &[u64], timeout| {
+        let request = RenewLeasesRequest {
+            header: Some(Header {
+                cluster_id: 0xc1,
+                from: 0xb2,
+                to: 0xa1,
+                ..Header::default()
+            }),
+            ids: vec![1, 3],
+            is_checked: !checked_at.is_empty(),
+            checked_at: checked_at.to_vec(),
+            vote: None,
+        };
+        let response = leader.peer.renew_leases(request, timeout).await;
+        response.is_ok_and(|response| matches!(response.outcome, Some(Outcome::Renewed(_))))
+    };
+    let (short, long) = (Duration::from_millis(100), Duration::from_secs(20));
+
+    assert!(renews(&[applied, applied], long).await);
+    // The waiting entry could be a revocation that a client has seen at the follower.
+    assert!(!renews(&[applied, applied + 1], short).await);
+    assert!(!renews(&[], short).await);
+
+    open.send(()).unwrap();
+    assert!(renews(&[applied, applied + 1], long).await);
+    backlog.await.unwrap().unwrap();
+    leader.stop().await;
 }

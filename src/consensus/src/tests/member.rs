@@ -352,7 +352,7 @@ async fn a_proposal_that_no_record_holds_is_refused_before_it_can_fail_the_log()
 }
 
 /// Blocks the apply worker at the first batch with changes, until the test opens it.
-struct Gate(Option<std::sync::mpsc::Receiver<()>>);
+pub(super) struct Gate(pub(super) Option<std::sync::mpsc::Receiver<()>>);
 
 impl ApplySink for Gate {
     fn applied(&mut self, batch: Arc<model::AppliedBatch>) {

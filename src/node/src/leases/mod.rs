@@ -9,6 +9,7 @@ pub(crate) mod keeper;
 pub(crate) mod table;
 
 use std::collections::BTreeSet;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -176,9 +177,12 @@ impl Leases<'_> {
                 refused => Ok(refused.map(|_| None)),
             }
         };
+        // The leader waits until it has applied this index. A retry keeps it, so that a slow leader
+        // gets there.
+        let caught_up_at = &OnceLock::new();
         let there = |leader| async move {
             let is_checked = self.handle.auth().is_enabled();
-            if is_checked {
+            if is_checked && caught_up_at.get().is_none() {
                 // This can take longer than a call to the leader. A member that is always a second
                 // behind must still renew.
                 let deadline = Instant::now() + self.handle.inner().config.request_timeout();
@@ -189,7 +193,7 @@ impl Leases<'_> {
                     return Err(NotLeading);
                 }
             }
-            let checked_at = is_checked.then(|| self.applied());
+            let checked_at = is_checked.then(|| *caught_up_at.get_or_init(|| self.applied()));
             match self.is_renewable(identity, id) {
                 Ok(true) => context
                     .consensus
