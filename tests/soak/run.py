@@ -43,7 +43,7 @@ Sample = namedtuple("Sample", "progress members")
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=Path, help="path of quorate")
-    parser.add_argument("--quota-mib", type=int, default=64, help="default: 64, at least 16")
+    parser.add_argument("--quota-mib", type=int, default=64, help="default: 64, at least 48")
     parser.add_argument("--output", type=Path, default="target/soak", help="for plot and logs")
     options = parser.parse_args()
     options.output.mkdir(parents=True, exist_ok=True)

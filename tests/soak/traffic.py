@@ -22,6 +22,8 @@ class Client:
 
     def __init__(self, number, ports):
         self.number = number
+        # With this small quota, all clients in one namespace would exceed `stored-responses`.
+        self.base_path = f"/v1/ns/team-{number // 2}"
         self.ports = itertools.islice(itertools.cycle(ports), number, None)
         self.connection = self.connect()
         self.written_bytes = 0
@@ -46,8 +48,8 @@ class Client:
         self.written_bytes += SETTING_BYTES
 
     def lock_and_unlock(self):
-        # Two clients contend for each lock.
-        claims = f"/locks/lock-{self.number // 2}/claims"
+        # The two clients of a namespace contend.
+        claims = "/locks/job/claims"
         claim = self.request("POST", claims, {"ttl": "60s", "wait": "30s"})
         self.request("DELETE", f"{claims}/{claim['session']}")
 
@@ -71,7 +73,7 @@ class Client:
         self.requests += 1
         deadline = time.monotonic() + TIMEOUT
         for attempt in itertools.count():
-            status, response = self.exchange(method, f"/v1{path}", body, headers)
+            status, response = self.exchange(method, self.base_path + path, body, headers)
             if status in range(200, 300):
                 return json.loads(response) if response else None
             if method == "DELETE" and status == 404 and attempt > 0:
