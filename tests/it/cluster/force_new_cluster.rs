@@ -142,17 +142,18 @@ async fn a_member_that_went_on_alone_stops_when_its_former_cluster_is_back() {
         .until("a revision above the lone member's", is_raised)
         .await;
 
-    // The watch reaches the new revision without a write, and then continues.
-    let progress = RequestUnion::ProgressRequest(WatchProgressRequest {});
-    requests
-        .send(WatchRequest {
-            request_union: Some(progress),
-        })
-        .await
-        .expect("an open stream");
-    assert!(next(&mut watch).await.header.expect("a header").revision > highest);
+    // The watch reaches the new revision without a write, and then continues. While it catches up,
+    // a progress request gets no response, as with etcd.
+    let progress = async || {
+        let request_union = Some(RequestUnion::ProgressRequest(WatchProgressRequest {}));
+        let sent = requests.send(WatchRequest { request_union }).await;
+        sent.expect("an open stream");
+        next(&mut watch).await.header
+    };
+    assert!(cluster.until("progress", progress).await.revision > highest);
     put(&cluster, 1, "k").await;
-    assert_eq!(next(&mut watch).await.events.len(), 1);
+    let events = async || Some(next(&mut watch).await.events).filter(|events| !events.is_empty());
+    assert_eq!(cluster.until("an event", events).await.len(), 1);
 
     cluster.members[0].kill();
     cluster.flags.pop();
