@@ -5,7 +5,7 @@ CARGO ?= cargo
 TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
 
 # Puts the installed tools on the PATH.
-WITH_TOOLS := . tests/clients/tools.sh &&
+WITH_TOOLS := . scripts/tools.sh &&
 # Lets a recipe continue if a tool is missing. In CI the installer fails with another status.
 OR_SKIP := || [ $$? = 77 ]
 # `make test-slow NEXTEST=` uses `cargo test`, as on a machine without nextest.
@@ -44,14 +44,14 @@ test: ## The unit and HTTP tests, and a few with real processes; needs only Rust
 	$(CARGO) test --locked --no-fail-fast
 
 test-all: ## All that must pass: each Rust test, lints, the site, SDKs and real clients; installs their tools
-	tests/stages.sh lint-format
-	tests/stages.sh test-build
-	tests/stages.sh test-built
+	scripts/stages.sh lint-format
+	scripts/stages.sh test-build
+	scripts/stages.sh test-built
 
 # .github/workflows/nightly.yml has a job for each of these.
 test-long: CAMPAIGNS = long-clients macos upgrade round-trip keycloak scenarios restarts fleet faults kills overload soak age wan fuzz sim sim-validated bugs
 test-long: ## The long campaigns, and the check for macOS: all, or CAMPAIGNS="kills sim"
-	SEEDS=2000 tests/stages.sh $(CAMPAIGNS)
+	SEEDS=2000 scripts/stages.sh $(CAMPAIGNS)
 
 test-build: test-program
 	$(CARGO) test $(ALL_TESTS) --no-run
@@ -69,7 +69,7 @@ endif
 
 # A test that this machine cannot run says so in its output, which nextest would hide.
 test-ignored: ## The Rust tests with `#[ignore]`: they are slow, or need etcd and other tools
-	tests/clients/install.sh curl ip strace minio go-client etcd-3.4 etcd-3.5 etcd-3.6 $(OR_SKIP)
+	scripts/install.sh curl ip strace minio go-client etcd-3.4 etcd-3.5 etcd-3.6 $(OR_SKIP)
 ifneq ($(NEXTEST),)
 	$(WITH_TOOLS) "$(NEXTEST)" nextest run $(ALL_TESTS) --run-ignored only --success-output immediate -- $(SKIP_LONG)
 else
@@ -86,21 +86,21 @@ test-built:
 # These run in turn: on two cores, the clusters of the Rust tests starve the browser.
 all-tests:
 	QUORATE_PROGRAM="$(TARGET_DIR)/debug/quorate" SUITES=quick \
-		tests/stages.sh test test-slow test-ignored clients
+		scripts/stages.sh test test-slow test-ignored clients
 
 # They have a target directory of their own, because Cargo locks it, and the tests must not wait for
 # work of the lowest priority.
 all-lints:
-	SUITES=quick nice -n 19 tests/stages.sh tools sdk-build
-	CARGO_TARGET_DIR="$(TARGET_DIR)/lints" nice -n 19 tests/stages.sh lint-clippy lint-rustdoc test-proto lint-other docs
+	SUITES=quick nice -n 19 scripts/stages.sh tools sdk-build
+	CARGO_TARGET_DIR="$(TARGET_DIR)/lints" nice -n 19 scripts/stages.sh lint-clippy lint-rustdoc test-proto lint-other docs
 
 tools: ## Installs the tools of all client suites, or of SUITES="go tooz", into the user's cache
 	tests/clients/run.sh --install $(SUITES)
 
 # With empty caches these take many minutes, which would count towards the time limit of a suite.
 sdk-build:
-	$(WITH_TOOLS) if has npm; then tests/clients/typescript_build.sh; fi
-	$(WITH_TOOLS) if has mvn; then tests/clients/java_build.sh; fi
+	$(WITH_TOOLS) if has npm; then scripts/typescript_build.sh; fi
+	$(WITH_TOOLS) if has mvn; then scripts/java_build.sh; fi
 
 clients: ## Real clients against real members: all, or SUITES="go tooz"
 	tests/clients/run.sh $(SUITES)
@@ -109,7 +109,7 @@ long-clients: ## The suites that the gate leaves out, such as the console and sc
 	tests/clients/run.sh long
 
 lint: ## Runs the next four targets
-	tests/stages.sh lint-format lint-clippy lint-rustdoc lint-other
+	scripts/stages.sh lint-format lint-clippy lint-rustdoc lint-other
 
 lint-format: ## Checks the format of the Rust code
 	$(CARGO) fmt --all --check
@@ -127,14 +127,14 @@ lint-rustdoc: ## Type-checks the features of the campaigns, and runs rustdoc
 	RUSTDOCFLAGS='-D warnings' $(CARGO) doc --workspace --locked $(FEATURES) --no-deps --lib --bins --examples
 
 lint-other: ## Checks the dependencies, the API's compatibility, the console, scripts, the chart and the workflows
-	tests/deny.sh bans licenses sources
-	tests/lint-api.sh $(OR_SKIP)
-	tests/lint-web.sh $(OR_SKIP)
-	tests/lint-shell.sh $(OR_SKIP)
-	tests/lint-deploy.sh $(OR_SKIP)
+	scripts/deny.sh bans licenses sources
+	scripts/lint-api.sh $(OR_SKIP)
+	scripts/lint-web.sh $(OR_SKIP)
+	scripts/lint-shell.sh $(OR_SKIP)
+	scripts/lint-deploy.sh $(OR_SKIP)
 
 advisories: ## Known vulnerabilities of dependencies; needs the network
-	tests/deny.sh advisories
+	scripts/deny.sh advisories
 
 sim: SEEDS ?= 100
 sim: ## The simulation: SEEDS=n runs from FROM=n on, STEP=n apart, or SEED=n with its whole trace
@@ -206,7 +206,7 @@ fleet: test-program ## nginx, a browser and each SDK follow a configuration thro
 	tests/clients/sdk.sh full-fleet "$(TARGET_DIR)/debug/quorate"
 
 macos: ## Checks that the program compiles for macOS
-	tests/macos.sh
+	scripts/macos.sh
 
 kubernetes: $(if $(PROGRAM),,build) ## The chart in a Kubernetes whose store is Quorate; needs root; takes PROGRAM
 	tests/kubernetes/run.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)"
@@ -221,10 +221,10 @@ proto: ## Writes proto/src/generated after a change of the .proto files
 	QUORATE_WRITE_PROTO=1 $(MAKE) test-proto
 
 docs: ## Builds the documentation site in target/site, and checks its links
-	tests/site/build.sh "$(TARGET_DIR)/site"
+	scripts/site/build.sh "$(TARGET_DIR)/site"
 
 reference: $(if $(PROGRAM),,test-program) ## Writes docs/reference from the program; takes PROGRAM
-	tests/site/reference.py "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)"
+	scripts/site/reference.py "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)"
 
 limits: ## Writes the table in docs/limits.md
 	QUORATE_WRITE_LIMITS=1 $(CARGO) test $(WORKSPACE) --lib page_of_limits

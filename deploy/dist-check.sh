@@ -33,7 +33,7 @@ trap finish EXIT
 main() { # [PROGRAM]
     local architecture architectures=(amd64 arm64)
     [ $# = 0 ] || architectures=("$(dpkg --print-architecture)")
-    [ $# != 0 ] || ../tests/clients/install.sh qemu
+    [ $# != 0 ] || ../scripts/install.sh qemu
     sha256sum --check --quiet --strict SHA256SUMS
     mkdir "$work/layout"
     tar -xf quorate-*-image.tar -C "$work/layout"

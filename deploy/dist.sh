@@ -58,7 +58,7 @@ main() {
 
 install_tools() {
     pip install --quiet --disable-pip-version-check "${python_packages[@]}"
-    tests/clients/install.sh helm nfpm
+    scripts/install.sh helm nfpm
     [ -z "$ready_program" ] || return 0
     # The tools are compiled without optimisation, because their compilation takes longer than their
     # use.

@@ -4,7 +4,7 @@ set -euo pipefail
 folder=$(realpath "${1:?usage: draw.sh FOLDER CHART}")
 chart=${2:?usage: draw.sh FOLDER CHART}
 cd "$(dirname "$0")/../.."
-. tests/clients/tools.sh
+. scripts/tools.sh
 
 need python-charts
 exec "$tools/python-charts/bin/python" bench/charts/draw.py "$folder" "$chart"

@@ -1,9 +1,8 @@
 #!/usr/bin/env bash
 # Compares the Java SDK with Curator, on three servers each: curator.sh PROGRAM [OPTION...]
 set -euo pipefail
-root=$(dirname "$0")/../..
-# shellcheck source=tests/clients/tools.sh
-. "$root/tests/clients/tools.sh"
+# shellcheck source=scripts/tools.sh
+. "$(dirname "$0")/../../scripts/tools.sh"
 
 # This also downloads ZooKeeper, whose jar has the server.
 maven --quiet --file "$root/sdk/java" --activate-profiles bench \

@@ -1,17 +1,16 @@
 #!/usr/bin/env bash
 # Builds the fleets' clients, and takes them through failures: fleet.sh PROGRAM [OPTION...]
 set -euo pipefail
-root=$(cd "$(dirname "$0")/../.." && pwd)
-# shellcheck source=tests/clients/tools.sh
-. "$root/tests/clients/tools.sh"
+# shellcheck source=scripts/tools.sh
+. "$(dirname "$0")/../../scripts/tools.sh"
 
 # Debian has `ip` only on the PATH of root.
 PATH=$PATH:/usr/sbin
 need go ip haproxy maven node python-bench python-protoc strace
 unshare --map-root-user --net true || skip "needs Linux with user namespaces"
-etcd=$("$root/tests/clients/etcd.sh" newest)
+etcd=$("$root/scripts/etcd.sh" newest)
 go build -C "$root/bench/sdk/fleet" -o fleet .
-"$root/tests/clients/typescript_build.sh"
+"$root/scripts/typescript_build.sh"
 # Maven is slow even if nothing has changed.
 built=$root/bench/sdk/java/target/built
 if [ ! -e "$built" ] ||

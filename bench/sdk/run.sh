@@ -3,14 +3,14 @@
 set -euo pipefail
 program=$(realpath "${1:?usage: run.sh PROGRAM [OPTION...]}")
 cd "$(dirname "$0")/../.."
-. tests/clients/tools.sh
+. scripts/tools.sh
 
 {
     need redis python-bench maven node go
     # This also downloads ZooKeeper, whose jar has the server.
     mvn --batch-mode --quiet --file sdk/java --activate-profiles bench \
         --projects :quorate-bench --also-make package
-    tests/clients/typescript_build.sh
+    scripts/typescript_build.sh
     go build -C bench/sdk/go -o contender .
     cargo build --quiet --release --package quorate-client --example contender
 } >&2

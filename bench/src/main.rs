@@ -121,7 +121,7 @@ struct RunArguments {
     /// Seed of keys, values and choices
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// The etcd binary [default: the newest release, which tests/clients/etcd.sh builds]
+    /// The etcd binary [default: the newest release, which scripts/etcd.sh builds]
     #[arg(long)]
     etcd: Option<PathBuf>,
     /// The Quorate binary, whose folder names the build; may be given several times, for a report

@@ -30,7 +30,7 @@ pub(crate) fn commit() -> anyhow::Result<String> {
 
 /// Returns the path of the newest release of etcd. Builds it if it is missing.
 pub(crate) fn newest_etcd() -> anyhow::Result<PathBuf> {
-    let path = output(Command::new(in_workspace("tests/clients/etcd.sh")).arg("newest"))
+    let path = output(Command::new(in_workspace("scripts/etcd.sh")).arg("newest"))
         .context("there is no etcd to compare with: name one with --etcd")?;
     Ok(path.trim_end().into())
 }

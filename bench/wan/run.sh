@@ -1,16 +1,15 @@
 #!/usr/bin/env bash
 # Installs the tools of `make wan`, and runs it: run.sh PROGRAM [OPTION...]
 set -euo pipefail
-root=$(realpath "$(dirname "$0")/../..")
-# shellcheck source=tests/clients/tools.sh
-. "$root/tests/clients/tools.sh"
+# shellcheck source=scripts/tools.sh
+. "$(dirname "$0")/../../scripts/tools.sh"
 
 # Debian has `ip` only on the PATH of root.
 PATH=$PATH:/usr/sbin
 need go ip strace python-protoc
 unshare --map-root-user --net ip tuntap add probe mode tun ||
     skip "needs Linux with user namespaces, and access to /dev/net/tun"
-etcd=$("$root/tests/clients/etcd.sh" newest)
+etcd=$("$root/scripts/etcd.sh" newest)
 go build -C "$root/bench/sdk/fleet" -o fleet .
 # gRPC finds the .proto files on Python's path.
 PYTHONPATH=$root/proto GRPC_ENABLE_FORK_SUPPORT=0 \

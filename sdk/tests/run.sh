@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Runs the shared tests of the SDKs: run.sh --sdk NAME [ARGUMENT OF PYTEST...]. See README.md.
 set -euo pipefail
-# shellcheck source=tests/clients/tools.sh
-. "$(dirname "$0")/../../tests/clients/tools.sh"
+# shellcheck source=scripts/tools.sh
+. "$(dirname "$0")/../../scripts/tools.sh"
 QUORATE_PROGRAM=$(realpath "${QUORATE_PROGRAM:-${CARGO_TARGET_DIR:-target}/debug/quorate}")
 export QUORATE_PROGRAM QUORATE_TOOLS=$tools
 cd "$(dirname "$0")"

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Runs the tests of the Python package aetcd with the member at $1. python/aetcd.known lists the
+# Runs the tests of the Python package aetcd with the member at $1. aetcd.known lists the
 # tests that are left out. The script replaces the fixed address in the tests of authentication.
 set -euo pipefail
-. "$(dirname "$0")/tools.sh"
+. "$(dirname "$0")/../../scripts/tools.sh"
 address=${1#http://}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -15,7 +15,7 @@ sed -i 's/granted_ttl()) + 1)/granted_ttl()) + 6)/' "$work"/tests/integration/te
 sed -i 's/asyncio.sleep(3)/asyncio.sleep(12)/; s/ttl=3)/ttl=8)/; s/range(4)/range(10)/; s/ttl=2)/ttl=5)/' "$work/tests/integration/test_lock.py"
 sed -i 's/lease(1)/lease(6)/; s/lease(ttl=3)/lease(ttl=8)/' "$work"/tests/integration/test_{kv,lease}.py
 sed -i 's/timeout=2)/timeout=6)/; s/asyncio.sleep(3)/asyncio.sleep(7)/' "$work/tests/integration/test_watch.py"
-mapfile -t out < <(left_out "$here/python/aetcd.known")
+mapfile -t out < <(left_out "$root/tests/clients/aetcd.known")
 cd "$work"
 export TEST_ETCD_HTTP_URL=$1 PATH=$etcd35:$PATH
 "$tools/python-clients/bin/python" -m pytest -q -o asyncio_mode=auto --timeout=60 --disable-warnings "${out[@]}" tests

@@ -5,8 +5,8 @@
 # the other. It ends every process by its id.
 set -euo pipefail
 . "$(dirname "$0")/expect.sh"
-. "$(dirname "$0")/tools.sh"
-cd "$here/../.."
+. "$(dirname "$0")/../../scripts/tools.sh"
+cd "$root"
 binary=$1
 # With this election timeout, the leader stays although the machine does other work for three
 # seconds.

@@ -2,7 +2,7 @@
 # Runs the tests of the Rust crate etcd-client with the member at $1. The script creates the user
 # that they expect.
 set -euo pipefail
-. "$(dirname "$0")/tools.sh"
+. "$(dirname "$0")/../../scripts/tools.sh"
 
 export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=$1
 etcdctl user add root:rootpwd

@@ -2,7 +2,7 @@
 # Tests the scripts in examples/ with the member at $1. sdk/tests has the tests of the services.
 # shellcheck disable=SC2016 # The shells that hold a lock expand $LOCK_TOKEN.
 set -euo pipefail
-. "$(dirname "$0")/tools.sh"
+. "$(dirname "$0")/../../scripts/tools.sh"
 export QUORATE=$1
 work=$(mktemp -d)
 finish() {

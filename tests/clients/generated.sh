@@ -3,7 +3,7 @@
 # generated.sh LANGUAGE... PROGRAM. Each client must compile, and run its program in generated/ with
 # a service token.
 set -euo pipefail
-. "$(dirname "$0")/tools.sh"
+. "$(dirname "$0")/../../scripts/tools.sh"
 quorate=$(realpath "${!#}")
 work=$(mktemp -d)
 trap 'kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$work"' EXIT
@@ -11,7 +11,7 @@ trap 'kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$work"' EXIT
 typescript_client() {
     ln -s "$tools/node/node_modules" node_modules
     node_modules/.bin/openapi-typescript openapi.json --output quorate.d.ts
-    cp "$here/generated/program.mts" .
+    cp "$root/tests/clients/generated/program.mts" .
     node_modules/.bin/tsc --strict --noUncheckedIndexedAccess --target es2022 --module nodenext --types node program.mts
     node program.mjs
 }
@@ -21,13 +21,13 @@ python_client() {
     # With a warning, the generator leaves out an operation or a type. The flag changes no output.
     openapi-python-client generate --path openapi.json --output-path client --fail-on-warning
     python -m compileall -q client
-    PYTHONPATH=client python "$here/generated/program.py"
+    PYTHONPATH=client python "$root/tests/clients/generated/program.py"
 }
 
 go_client() {
     openapi-generator-cli generate -i openapi.json -g go -o client >generator.log
     mkdir client/program
-    cp "$here/generated/program.go" client/program
+    cp "$root/tests/clients/generated/program.go" client/program
     go -C client run ./program
 }
 
@@ -36,7 +36,7 @@ java_client() {
     # A short run gains nothing from the optimising compiler or a concurrent collector.
     local -x JAVA_TOOL_OPTIONS="${JAVA_TOOL_OPTIONS:-} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
     maven --quiet --file client compile dependency:build-classpath -Dmdep.outputFile=classpath
-    java -cp "client/target/classes:$(cat client/classpath)" "$here/generated/Program.java"
+    java -cp "client/target/classes:$(cat client/classpath)" "$root/tests/clients/generated/Program.java"
 }
 
 cd "$work"

@@ -2,6 +2,6 @@
 # Tests the Go client and its concurrency package with the member at $1: go/.
 # go_bursts.sh runs the tests that need a cluster.
 set -euo pipefail
-. "$(dirname "$0")/tools.sh"
-cd "$here/go"
+. "$(dirname "$0")/../../scripts/tools.sh"
+cd "$root/tests/clients/go"
 QUORATE=$1 go test -count=1 -skip '^TestBurst' ./...

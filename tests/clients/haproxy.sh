@@ -2,7 +2,7 @@
 # HAProxy follows `elect --probe` of the program at $1 through failovers, with the configuration of
 # the guide. Both services stay up, so only the probes decide where a request goes.
 set -euo pipefail
-. "$(dirname "$0")/tools.sh"
+. "$(dirname "$0")/../../scripts/tools.sh"
 quorate=$1
 work=$(mktemp -d)
 port=$(free_ports 6)
@@ -45,7 +45,7 @@ for replica in a b; do
 done
 eventually curl -sf "$QUORATE/readyz"
 
-awk '/^```/ { inside = /haproxy/; next } inside' "$here/../../docs/recipes/election/program.md" |
+awk '/^```/ { inside = /haproxy/; next } inside' "$root/docs/recipes/election/program.md" |
     sed -e "s/bind :80/bind 127.0.0.1:$port/" \
         -e "s/10.0.0.7:8080\(.*\)8008/127.0.0.1:${service_ports[a]}\1${probe_ports[a]}/" \
         -e "s/10.0.0.8:8080\(.*\)8008/127.0.0.1:${service_ports[b]}\1${probe_ports[b]}/" \

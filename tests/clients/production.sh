@@ -4,11 +4,11 @@
 # must then take the lock with a higher fencing token, and the backups must go to a second folder.
 # At the end, strict clients verify a renewed certificate.
 set -euo pipefail
-. "$(dirname "$0")/tools.sh"
-. "$here/s3.sh"
+. "$(dirname "$0")/../../scripts/tools.sh"
+. "$root/tests/clients/s3.sh"
 quorate=$1
 python=$tools/python-sdk/bin/python3
-export PYTHONPATH=$here/../../sdk/python/src
+export PYTHONPATH=$root/sdk/python/src
 # A busy machine can stall for seconds.
 export QUORATE_COMMAND_TIMEOUT=60s QUORATE_DIAL_TIMEOUT=30s QUORATE_ELECTION_TIMEOUT=5000
 backups=s3://backups/prod

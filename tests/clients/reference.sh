@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks that docs/reference describes the program at $1.
 set -euo pipefail
-. "$(dirname "$0")/tools.sh"
+. "$(dirname "$0")/../../scripts/tools.sh"
 [ "$(uname)" = Linux ] || skip "needs Linux, for the metrics of the process"
-exec "$here/../site/reference.py" --check "$1"
+exec "$root/scripts/site/reference.py" --check "$1"

@@ -12,7 +12,7 @@
 # run is reported with its remedy, and fails the run if CI is set.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-. tests/clients/tools.sh
+. scripts/tools.sh
 
 # The tools of sdk/tests, with all SDKs.
 drivers='python-scenarios python-sdk node go-sdk maven'
@@ -152,7 +152,7 @@ done
 
 # The tools come first, so that no installation slows a suite down. A suite reports a missing one.
 mapfile -t all_tools < <(xargs -n 1 <<<"${tool_lists[*]}" | sort -u)
-"$here/install.sh" "${common_tools[@]}" "${all_tools[@]}" || [ $? = 77 ]
+"$root/scripts/install.sh" "${common_tools[@]}" "${all_tools[@]}" || [ $? = 77 ]
 ! $only_install || exit 0
 
 [ -n "${QUORATE_PROGRAM:-}" ] || make --silent test-program

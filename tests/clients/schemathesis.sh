@@ -7,10 +7,10 @@
 # There is one worker, because Python 3.11 has one depth counter for the parsers of all threads. It
 # fails at random when two threads parse at once.
 set -euo pipefail
-. "$(dirname "$0")/tools.sh"
+. "$(dirname "$0")/../../scripts/tools.sh"
 cd "$(mktemp -d)"
 extent=(--generation-deterministic --max-examples 10)
 [ -z "${SCHEMATHESIS_SECONDS:-}" ] || extent=(--max-time "$SCHEMATHESIS_SECONDS")
-export SCHEMATHESIS_HOOKS=$here/rest/schemathesis_hooks.py
-"$tools/python-openapi/bin/schemathesis" --config-file "$here/rest/schemathesis.toml" run "$1/openapi.json" \
+export SCHEMATHESIS_HOOKS=$root/tests/clients/rest/schemathesis_hooks.py
+"$tools/python-openapi/bin/schemathesis" --config-file "$root/tests/clients/rest/schemathesis.toml" run "$1/openapi.json" \
     "${extent[@]}" --workers 1 --no-color 2>&1

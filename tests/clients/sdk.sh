@@ -9,12 +9,12 @@
 #     sdk.sh fleet PROGRAM      takes nginx, a browser and Python through bad releases and outages
 #     sdk.sh full-fleet PROGRAM does that with each SDK, cuts each member off, and adds canaries
 set -euo pipefail
-. "$(dirname "$0")/tools.sh"
+. "$(dirname "$0")/../../scripts/tools.sh"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 QUORATE_PROGRAM=$(realpath "$2")
 export QUORATE_PROGRAM
-cd "$here/../.."
+cd "$root"
 languages=(python typescript go java rust)
 drivers=("${languages[@]}" python-threads)
 
@@ -57,7 +57,7 @@ python)
     "$python" -m pytest --quiet -p no:cacheprovider tests
     ;;
 typescript)
-    tests/clients/typescript_build.sh
+    scripts/typescript_build.sh
     cd sdk/typescript/tests
     npm run --silent lint
     npm run --silent docs -- --out "$work/reference"
@@ -76,7 +76,7 @@ java)
     # Another suite may be building in target.
     find sdk/java examples/java bench/sdk tests/clients/generated -name target -prune -o -name '*.java' \
         -exec google-java-format --dry-run --set-exit-if-changed {} +
-    tests/clients/java_build.sh
+    scripts/java_build.sh
     cd sdk/java/tests/target
     # These tests start a member of their own, with the SDK's helper.
     QUORATE='' java -XX:TieredStopAtLevel=1 -cp "test-classes:$(cat classpath)" \

@@ -4,7 +4,7 @@
 # certificates.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-. tests/clients/tools.sh
+. scripts/tools.sh
 binary=$1
 export ETCDCTL_API=3
 unset ETCDCTL_ENDPOINTS

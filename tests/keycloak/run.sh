@@ -2,7 +2,7 @@
 # Follows docs/access/oidc.md with the program at $1, a cluster from `init` and a real Keycloak.
 # Then rotation.py keeps a lock while its token and the realm's key change.
 set -euo pipefail
-. "$(dirname "$0")/../clients/tools.sh"
+. "$(dirname "$0")/../../scripts/tools.sh"
 need curl keycloak python-sdk
 program=$(realpath "$1")
 # A busy machine can stall for seconds.
@@ -33,7 +33,7 @@ eventually() { # COMMAND...
 # Prints the guide's blocks of a language, with the address of this Keycloak.
 blocks() { # LANGUAGE
     local fence='```'
-    sed -n "/^$fence$1\$/,/^$fence\$/p" "$here/../../docs/access/oidc.md" |
+    sed -n "/^$fence$1\$/,/^$fence\$/p" "$root/docs/access/oidc.md" |
         sed "/^$fence/d; s|https://login.example.com|$provider|"
 }
 
@@ -69,4 +69,4 @@ unset QUORATE_USER QUORATE_PASSWORD
 
 eval "$(blocks sh)" >guide.log
 grep -x locked guide.log
-PYTHONPATH=$here/../../sdk/python/src "$tools/python-sdk/bin/python3" "$here/../keycloak/rotation.py" "$provider"
+PYTHONPATH=$root/sdk/python/src "$tools/python-sdk/bin/python3" "$root/tests/keycloak/rotation.py" "$provider"

@@ -1,7 +1,7 @@
 # What the scripts here share. They source this file after they have set `work`, their folder.
 # shellcheck shell=bash
-# shellcheck source=tests/clients/tools.sh
-. "$(dirname "${BASH_SOURCE[0]}")/../clients/tools.sh"
+# shellcheck source=scripts/tools.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../../scripts/tools.sh"
 logs=${work:?}/logs
 mkdir -p "$logs"
 export KUBECONFIG=$work/kubeconfig KUBECACHEDIR=$work/cache

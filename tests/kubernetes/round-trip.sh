@@ -5,7 +5,7 @@
 set -euo pipefail
 binary=$(realpath "${1:?usage: round-trip.sh PROGRAM}")
 cd "$(dirname "$0")/../.."
-tests/clients/install.sh curl openssl kubernetes etcd-3.5 etcd-3.6
+scripts/install.sh curl openssl kubernetes etcd-3.5 etcd-3.6
 work=$(mktemp -d)
 . tests/kubernetes/common.sh
 

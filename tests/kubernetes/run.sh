@@ -12,7 +12,7 @@ binary=$(realpath "${1:?usage: run.sh PROGRAM [COMMAND...]}")
 shift
 [ $# -gt 0 ] || set -- tests/kubernetes/checks.sh
 cd "$(dirname "$0")/../.."
-tests/clients/install.sh curl openssl ip go helm kubernetes coredns containerd minio
+scripts/install.sh curl openssl ip go helm kubernetes coredns containerd minio
 work=$(mktemp -d)
 . tests/kubernetes/common.sh
 

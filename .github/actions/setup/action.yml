@@ -28,7 +28,7 @@ runs:
           ~/go/pkg/mod
           ~/.m2/repository
           ~/.npm
-        key: tools-${{ inputs.cache }}-${{ hashFiles('tests/clients/*.sh', 'tests/clients/python/*.txt', '**/package-lock.json', '**/go.sum', '**/pom.xml') }}
+        key: tools-${{ inputs.cache }}-${{ hashFiles('scripts/*.sh', 'scripts/requirements/*.txt', '**/package-lock.json', '**/go.sum', '**/pom.xml') }}
     - name: Allow the user namespaces and the tracing that some tests need
       run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0 kernel.yama.ptrace_scope=0
       shell: bash

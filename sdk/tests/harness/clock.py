@@ -13,7 +13,7 @@ class WallClock:
 
     def __init__(self, directory):
         library = Path(os.environ["QUORATE_TOOLS"], "lib/libfaketime.so")
-        assert library.exists(), "run tests/clients/install.sh libfaketime"
+        assert library.exists(), "run scripts/install.sh libfaketime"
         self._file = directory / "faketime"
         self.set_ahead(0)
         self.env = {

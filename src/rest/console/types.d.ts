@@ -1,6 +1,6 @@
 // Types for the JSDoc comments of the console. Browsers never load this file.
 
-/** The schemas of the REST API. `tests/lint-web.sh` generates their file. */
+/** The schemas of the REST API. `scripts/lint-web.sh` generates their file. */
 type Api = import("./openapi.js").components["schemas"];
 type Problem = Error & Partial<Omit<Api["Problem"], "cause">>;
 

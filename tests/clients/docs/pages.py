@@ -32,7 +32,7 @@ ETCD_INITIAL_CLUSTER_STATE="existing"
 ENDPOINTS = "export ETCDCTL_ENDPOINTS=127.0.0.1:2379,127.0.0.1:2381,127.0.0.1:2383"
 CLUSTER = f"{ENDPOINTS}; deploy/local/cluster.sh start >cluster.log && quorate put greeting hello && quorate member list"
 MEMBERS = "42b4c95db84f2660, started, n3, …\n9e85cc091d4d15bb, started, n2, …\nb71f75320dc06a6c, started, n1, …"
-# The etcd that ../install.sh installs.
+# The etcd that scripts/install.sh installs.
 FROM_ETCD = """member; command quorate --data-dir new --listen-client-urls http://127.0.0.2:2379 --listen-peer-urls http://127.0.0.2:2380 2>new.log &
 etcd-3.5 --data-dir old --listen-client-urls http://127.0.0.3:2379 --advertise-client-urls http://127.0.0.3:2379 --listen-peer-urls http://127.0.0.3:2380 2>old.log &
 until command curl -sf 127.0.0.3:2379/health && command curl -sf 127.0.0.2:2379/health; do kill -0 $! || break; sleep 0.05; done

@@ -83,7 +83,7 @@ impl Release {
             .filter(move |release| *release != Self::V3_6 || has_3_6)
     }
 
-    /// Returns the name under which tests/clients/tools.sh puts the program on the `PATH`.
+    /// Returns the name under which scripts/tools.sh puts the program on the `PATH`.
     fn program(self) -> &'static str {
         match self {
             Self::V3_4 => "etcd",

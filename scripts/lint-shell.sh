@@ -2,7 +2,7 @@
 # Checks all shell scripts with ShellCheck.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-. tests/clients/tools.sh
+. scripts/tools.sh
 
 need shellcheck
 git ls-files -z --cached --others --exclude-standard '*.sh' .ci/run |

@@ -7,7 +7,7 @@ set -euo pipefail
 version=0.21.1
 into=$tools/etcd-client-tests
 # This also selects the toolchain of the clone.
-cd "$here"
+cd "$root/scripts"
 ! cmp -s etcd_client_build.sh "$into/installed.sh" || exit 0
 need protoc
 echo "compiling the tests of etcd-client $version into $into"

@@ -3,7 +3,7 @@
 # oasdiff compares the OpenAPI document with the baseline. docs/compatibility.md has the promise.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-. tests/clients/tools.sh
+. scripts/tools.sh
 
 need oasdiff
 

@@ -2,8 +2,8 @@
 # Builds the Java SDK with its tests, its API reference and its example service. Several suites need
 # the result, and Maven is slow. So they share one run, until a source changes.
 set -euo pipefail
-cd "$(dirname "$0")/../.."
-. tests/clients/tools.sh
+cd "$(dirname "$0")/.."
+. scripts/tools.sh
 mkdir -p sdk/java/target
 if has flock; then
     exec 9>sdk/java/target/lock

@@ -2,7 +2,7 @@
 # Checks all dependencies against deny.toml: deny.sh advisories|bans|licenses|sources...
 set -euo pipefail
 cd "$(dirname "$0")/.."
-. tests/clients/tools.sh
+. scripts/tools.sh
 
 need cargo-deny
 exec cargo-deny --locked check --hide-inclusion-graph "$@"

@@ -1,9 +1,11 @@
 # Puts the tools that install.sh has installed on the PATH, and defines what the suites share.
 # Source it from bash. The tools are outside the clone, so that other clones can use them.
 # shellcheck shell=bash disable=SC2034 # The scripts that source this file use its variables.
-here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 tools=${QUORATE_TOOLS:-${XDG_CACHE_HOME:-$HOME/.cache}/quorate-tools}
 [[ :$PATH: == *":$tools/bin:"* ]] || export PATH=$tools/bin:$PATH
+[[ :${PYTHONPATH:-}: == *":$root/tests/harness:"* ]] ||
+    export PYTHONPATH=$root/tests/harness${PYTHONPATH:+:$PYTHONPATH}
 # etcd 3.5.1 and its etcdctl. Those on the PATH are 3.4.
 etcd35=$tools/etcd-3.5
 
@@ -30,7 +32,7 @@ skip() { # REASON AND REMEDY
 
 # Installs these tools of install.sh. Ends the script if one stays missing.
 need() { # TOOL...
-    "$here/install.sh" "$@" >&2 || exit
+    "$root/scripts/install.sh" "$@" >&2 || exit
 }
 
 # Prints arguments for pytest that leave out the tests in FILE. Each line has a test and, after "#",

@@ -2,7 +2,7 @@
 # Checks the workflows, the alerts, and all of the chart that needs no cluster.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-. tests/clients/tools.sh
+. scripts/tools.sh
 
 need helm actionlint promtool openssl
 

@@ -7,7 +7,7 @@
 # prints the remedy, installs the other tools, and exits with 77. If CI is set, it fails at once.
 set -euo pipefail
 . "$(dirname "$0")/tools.sh"
-sdk=$here/../../sdk
+sdk=$root/sdk
 
 export PIP_QUIET=1 PIP_DISABLE_PIP_VERSION_CHECK=1
 
@@ -21,7 +21,7 @@ main() {
     fi
     # Each tool gets a process, because bash ignores `set -e` in a function before `||`.
     for tool; do
-        "$here/install.sh" "$tool" || status=$?
+        "$root/scripts/install.sh" "$tool" || status=$?
         [[ $status == 0 || $status == 77 ]] || break
     done
     return "$status"
@@ -50,9 +50,9 @@ install_tool() { # TOOL
     python-*) python_environment "${1#python-}" ;;
     aetcd-tests) python_sources clients aetcd 1.0.0 ;;
     etcd3-tests) python_sources etcd3 etcd3 0.12.0 ;;
-    etcd-client-tests) "$here/etcd_client_build.sh" ;;
+    etcd-client-tests) "$root/scripts/etcd_client_build.sh" ;;
     node-packages) node_packages ;;
-    go-client) go_modules "$here/go" ;;
+    go-client) go_modules "$root/tests/clients/go" ;;
     go-sdk) go_modules "$sdk/go" "$sdk/go/gocron" ;;
     libfaketime) libfaketime || missing "apt-get or micromamba, for libfaketime" ;;
 
@@ -158,7 +158,7 @@ etcd_35() {
 etcd_36() {
     need go
     local program
-    program=$("$here/etcd.sh" 3.6) || missing "a Go that compiles etcd 3.6"
+    program=$("$root/scripts/etcd.sh" 3.6) || missing "a Go that compiles etcd 3.6"
     launcher etcd-3.6 "$program"
 }
 
@@ -180,7 +180,7 @@ install_uwsgi() {
     if from_conda "uwsgi=2.0.31 python=3.13.11"; then
         launcher uwsgi env "PYTHONHOME=$tools/conda/uwsgi" "$tools/conda/uwsgi/bin/uwsgi"
     else
-        "$here/install.sh" python-uwsgi || missing "uWSGI with its plugin for Python"
+        "$root/scripts/install.sh" python-uwsgi || missing "uWSGI with its plugin for Python"
         launcher uwsgi "$tools/python-uwsgi/bin/uwsgi"
     fi
 }
@@ -267,15 +267,15 @@ launcher() { # NAME COMMAND...
     mv "$tools/bin/$1.new" "$tools/bin/$1"
 }
 
-# Creates a Python environment with the packages in python/NAME.txt.
+# Creates a Python environment with the packages in requirements/NAME.txt.
 python_environment() { # NAME
-    local list=$here/python/$1.txt into=$tools/python-$1
+    local list=$root/scripts/requirements/$1.txt into=$tools/python-$1
     # An upgrade of Python can remove the interpreter of an environment.
     if cmp -s "$list" "$into/installed.txt" && [ -x "$into/bin/python" ]; then
         return
     fi
     need python
-    echo "installing python/$1.txt into $into"
+    echo "installing requirements/$1.txt into $into"
     rm -rf "$into"
     python3 -m venv "$into"
     "$into/bin/pip" install --no-compile --requirement "$list"
@@ -295,12 +295,12 @@ python_sources() { # ENVIRONMENT NAME VERSION
 node_packages() {
     need node
     local into=$tools/node
-    ! cmp -s "$here/node/package-lock.json" "$into/installed.json" || return 0
+    ! cmp -s "$root/tests/clients/node/package-lock.json" "$into/installed.json" || return 0
     echo "installing node/package.json into $into"
     mkdir -p "$into"
-    cp "$here/node/package.json" "$here/node/package-lock.json" "$into/"
+    cp "$root/tests/clients/node/package.json" "$root/tests/clients/node/package-lock.json" "$into/"
     npm ci --prefix "$into" --silent --ignore-scripts --no-audit --no-fund
-    cp "$here/node/package-lock.json" "$into/installed.json"
+    cp "$root/tests/clients/node/package-lock.json" "$into/installed.json"
 }
 
 go_modules() { # FOLDER...

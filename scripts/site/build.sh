@@ -2,7 +2,7 @@
 # Builds the documentation site, and checks its links and anchors: build.sh FOLDER
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-. tests/clients/tools.sh
+. scripts/tools.sh
 
 need mdbook python
 # mdBook only warns about text that it drops, such as an unclosed HTML tag.
@@ -10,5 +10,5 @@ if ! warnings=$(MDBOOK_LOG=warn mdbook build --dest-dir "$1" 2>&1) || [ -n "$war
     echo "$warnings" >&2
     exit 1
 fi
-tests/site/links.py "$1"
+scripts/site/links.py "$1"
 echo "The site is at $1/index.html"

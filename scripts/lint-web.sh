@@ -3,8 +3,8 @@
 # OpenAPI document with Redocly. With --write, prettier formats the files.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-# shellcheck source=tests/clients/tools.sh
-. tests/clients/tools.sh
+# shellcheck source=scripts/tools.sh
+. scripts/tools.sh
 bin=$tools/node/node_modules/.bin
 
 need node-packages

@@ -7,7 +7,7 @@ if has flock; then
     exec 9<"$0"
     flock 9
 fi
-cd "$here/../.."
+cd "$root"
 
 projects=(sdk/typescript sdk/typescript/tests examples/typescript)
 for project in "${projects[@]}"; do
