@@ -38,7 +38,8 @@ func (c *Client) acquire(caller context.Context, spec claimSpec, o lockOptions) 
 	return held{newHandle(caller, o.holdAtMost, claim), claim}, nil
 }
 
-// claim returns a claim that holds. After an error, it has begun to withdraw whatever it has asked for.
+// claim waits for a grant. If the claim is lost while it waits, a new one joins the wait queue.
+// After an error, the claim's withdrawal may still run in the background.
 func (c *Client) claim(ctx context.Context, spec claimSpec, o lockOptions) (*claim, error) {
 	if err := spec.resource.validate(); err != nil {
 		return nil, err
@@ -74,7 +75,8 @@ func (c *claim) await(ctx context.Context, limit waitLimit) error {
 		if err != nil {
 			return err
 		}
-		// The access token can decide the namespace, so only the members know it.
+		// The client may not know its namespace, because the access token can decide it. But the
+		// claim's key begins with /NAMESPACE/.
 		c.namespace, _, _ = strings.Cut(strings.TrimPrefix(response.Key, "/"), "/")
 		c.session.locked(func() { c.noteResponseLocked(response) })
 		if isHeld, err := c.accept(); isHeld || err != nil {
@@ -113,25 +115,25 @@ func (c *claim) awaitGrant(ctx context.Context, limit waitLimit) (isHeld bool, e
 	s := c.session
 	notify(s.streamWanted)
 	for {
-		isLongWait := false
+		hasTimedOut := false
 		select {
 		case <-c.updated:
 		case <-s.ctx.Done():
 		case <-time.After(min(limit.remaining(), s.currentLease().interval)):
-			isLongWait = true
+			hasTimedOut = true
 		case <-ctx.Done():
 			return false, context.Cause(ctx)
 		}
 		if isHeld, err := c.accept(); isHeld || err != nil || limit.remaining() == 0 {
 			return isHeld, err
 		}
-		if isLongWait && !c.hasWarned && s.hasClaim(c.waitsFor) {
+		if hasTimedOut && !c.hasWarned && s.hasClaim(c.waitsFor) {
 			c.hasWarned = true
 			s.client.observer.logger.Warn(
 				"quorate: still waiting for a lock which this process holds; locks are not reentrant",
 				"resource", c.resource.String())
 		}
-		if isLongWait && !s.isStreaming.Load() {
+		if hasTimedOut && !s.isStreaming.Load() {
 			return false, nil
 		}
 	}

@@ -27,19 +27,17 @@ type claim struct {
 
 	// Only the goroutine that acquires writes these.
 	namespace string
-	mayExist  bool
+	mayExist  bool // A request may have created the claim, so it needs a release.
 	hasWarned bool
 
 	// The client's mutex guards the rest.
-	createRevision   int64 // of the newest response; the token, once the claim holds
-	lastGranted      int64
-	lastLost         int64
-	hasHolder        bool          // The program may work under the claim, also after a loss.
-	heldSince        time.Duration // an uptime
-	loss             error
-	onLoss           func(error)
-	releaseRequest   *string
-	onReleaseRequest func(reason string)
+	createRevision int64         // of the newest response; the token, once the claim holds
+	lastGranted    int64         // the highest create revision for which a grant was reported
+	lastLost       int64         // the same for a loss
+	hasHolder      bool          // The program may work under the claim, also after a loss.
+	heldSince      time.Duration // an uptime
+	loss           error
+	onLoss         func(error)
 }
 
 // addClaim takes over one use of the session. The id enters the table before the first request, so
@@ -77,6 +75,7 @@ func (c *claim) noteResponseLocked(response claimResponse) {
 
 func (c *claim) noteGrantLocked(token int64) {
 	c.lastGranted = max(c.lastGranted, token)
+	// An id has one claim at a time, so a grant shows that all earlier ones with this id are gone.
 	c.noteLossLocked(c.lastGranted-1, "a late request has replaced the claim")
 	notify(c.updated)
 }
@@ -87,13 +86,6 @@ func (c *claim) noteLossLocked(upTo int64, reason string) {
 	if c.createRevision != 0 && c.createRevision <= upTo {
 		c.signalLossLocked(lost(reason))
 		c.dismissHolderLocked()
-	}
-}
-
-func (c *claim) noteReleaseRequestLocked(reason string) {
-	c.releaseRequest = &reason
-	if c.onReleaseRequest != nil {
-		go c.onReleaseRequest(reason)
 	}
 }
 
@@ -164,14 +156,15 @@ func (c *claim) release() {
 		defer cancel()
 		isFinal := isAbsent
 		if c.createRevision == 0 {
-			// What has refused the claim, such as a wrong name, refuses its deletion too. If the claim
-			// exists after all, a keepalive shows it as a stray.
+			// No member has accepted the claim. The reason, such as an invalid name, would make its
+			// deletion fail forever too, so any refusal is final. If the claim exists after all, a
+			// keepalive shows it as a stray.
 			isFinal = func(problem Problem) bool { return problem.Code != "" }
 		}
-		s.confirm(ctx, c.resource.claimRequest("DELETE", c.id, nil), isFinal)
+		s.sendUntilConfirmed(ctx, c.resource.claimRequest("DELETE", c.id, nil), isFinal)
 	}
 	s.locked(func() { delete(s.claims, c.id) })
-	s.unuse()
+	s.endUse()
 	close(c.released)
 }
 

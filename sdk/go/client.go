@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// closeTimeout bounds the wait for the deletion of sessions. Without it, they expire.
+// closeTimeout bounds the wait for the deletion of sessions. Those that are left expire.
 const closeTimeout = 5 * time.Second
 
 // A Client is safe for concurrent use. A program needs only one.
@@ -17,12 +17,12 @@ type Client struct {
 	transport *transport
 	gates     gates
 
-	intake     context.Context // ends when the shutdown begins
-	stopIntake context.CancelCauseFunc
-	life       context.Context // ends after the drain
-	endLife    context.CancelCauseFunc
-	cleanup    context.Context // ends when the shutdown returns
-	endCleanup context.CancelFunc
+	intake      context.Context // ends when the shutdown begins
+	stopIntake  context.CancelCauseFunc
+	lifetime    context.Context // ends after the drain
+	endLifetime context.CancelCauseFunc
+	cleanup     context.Context // ends when the shutdown returns
+	endCleanup  context.CancelFunc
 
 	work         activity // what the drain waits for
 	openSessions activity
@@ -33,7 +33,7 @@ type Client struct {
 	session  *session   // carries all claims, deliveries and reports; nil before the first one
 	reopenAt time.Time  // ends the backoff after a missed deadline
 
-	undeleted []request // deletions of sessions that no member has confirmed within a TTL
+	overdueDeletions []request // deletions of sessions that no member has confirmed within a TTL
 }
 
 // New returns a client, which connects with its first call. It fails if an option is wrong.
@@ -58,8 +58,8 @@ func New(options ...Option) (*Client, error) {
 	}
 	c := &Client{options: o, observer: observer, transport: transport}
 	c.cleanup, c.endCleanup = context.WithCancel(context.Background())
-	c.life, c.endLife = context.WithCancelCause(context.Background())
-	c.intake, c.stopIntake = context.WithCancelCause(c.life)
+	c.lifetime, c.endLifetime = context.WithCancelCause(context.Background())
+	c.intake, c.stopIntake = context.WithCancelCause(c.lifetime)
 	if o.endpointsInOrder {
 		go transport.failBack(c.intake)
 	}
@@ -91,7 +91,7 @@ func (c *Client) Close() {
 		defer panic(value)
 		c.reportPanic(value)
 	}
-	c.endLife(ErrClosed)
+	c.endLifetime(ErrClosed)
 	ctx, cancel := context.WithTimeout(c.cleanup, closeTimeout)
 	defer cancel()
 	if c.openSessions.wait(ctx) != nil {
@@ -109,17 +109,17 @@ func (c *Client) call(ctx context.Context, r request, result any) error {
 }
 
 func (c *Client) callContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	return bindUntil(ctx, c.life, time.Now().Add(c.options.timeout))
+	return bindUntil(ctx, c.lifetime, time.Now().Add(c.options.timeout))
 }
 
-// drainedKey marks the context of a handler or a holder, for which a shutdown waits.
-type drainedKey struct{}
+// holderKey marks the context of a handler or a holder, for which a shutdown waits.
+type holderKey struct{}
 
-// waitScope returns what ends a wait. A shutdown ends it at once, unless that would break the
-// work that it drains.
+// waitScope returns the context that ends a caller's waits. They end when the shutdown begins,
+// except those of handlers and holders, because the drain lets these finish their work.
 func (c *Client) waitScope(ctx context.Context) context.Context {
-	if ctx.Value(drainedKey{}) != nil {
-		return c.life
+	if ctx.Value(holderKey{}) != nil {
+		return c.lifetime
 	}
 	return c.intake
 }

@@ -101,7 +101,7 @@ func Config[T any](ctx context.Context, c *Client, name string, apply func(T) er
 		return nil, invalid("with a token, a cache needs the namespace: set the option or QUORATE_NAMESPACE")
 	}
 	// Handlers still get releases during a drain.
-	following, stop := context.WithCancel(c.life)
+	following, stop := context.WithCancel(c.lifetime)
 	s := &settings[T]{apply: apply, wantsSecrets: o.hasSecrets, stop: stop}
 	s.follower = newFollower(following, c, path, o, s.accept)
 	go s.follower.reporter.run(following)
@@ -147,8 +147,8 @@ func (s *settings[T]) ReportFailure(err error) {
 		return
 	}
 	s.follower.endTrial()
-	s.follower.reporter.setFailed(s.follower.client.life, s.Version(), "", err)
-	s.follower.reporter.flush(s.follower.client.life)
+	s.follower.reporter.setFailed(s.follower.client.lifetime, s.Version(), "", err)
+	s.follower.reporter.flush(s.follower.client.lifetime)
 }
 
 func (s *settings[T]) Close() {

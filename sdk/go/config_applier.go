@@ -43,7 +43,7 @@ type trial struct {
 
 func (a *applier) run() {
 	for await(a.following, a.changed) == nil {
-		next := a.take()
+		next := a.announceNewest()
 		if a.following.Err() != nil {
 			return
 		}
@@ -53,11 +53,11 @@ func (a *applier) run() {
 	}
 }
 
-// take announces the newest release. It returns one that is still the newest after that wait.
-func (a *applier) take() release {
+// announceNewest announces the newest release. It returns one that is still the newest after that wait.
+func (a *applier) announceNewest() release {
 	for {
 		next := *a.newest.Load()
-		if !a.isNews(next) {
+		if !a.isNew(next) {
 			return next
 		}
 		hasReported := a.reporter.announce(a.following, next)
@@ -65,23 +65,24 @@ func (a *applier) take() release {
 			return newest
 		}
 		if hasReported {
-			// Otherwise "applying" would stay after a return to the last release.
+			// The announced release was withdrawn. If the last one has come back, it must be
+			// applied and reported again, or the client would stay listed as "applying".
 			a.last = release{}
 		}
 	}
 }
 
-func (a *applier) isNews(r release) bool { return !r.isAbsent() && !r.isSameAs(a.last) }
+func (a *applier) isNew(r release) bool { return !r.isAbsent() && !r.isSameAs(a.last) }
 
-// offer passes a release to the program, if it is news.
+// offer passes a release to the program, if it is new, and caches it once it is accepted and live.
 func (a *applier) offer(next release) error {
-	isNews, wasLive := a.isNews(next), a.last.isLive()
+	isNew, wasLive := a.isNew(next), a.last.isLive()
 	a.last = next
 	if next.isAbsent() {
 		a.endTrial()
 		return nil
 	}
-	if isNews {
+	if isNew {
 		if err := a.apply(next); err != nil {
 			return err
 		}
@@ -89,7 +90,7 @@ func (a *applier) offer(next release) error {
 	t := a.trial.Load()
 	t.inRollout.Store(next.InRollout)
 	notify(t.changed)
-	if !a.isRefused && next.isLive() && (isNews || !wasLive) {
+	if !a.isRefused && next.isLive() && (isNew || !wasLive) {
 		a.cache.store(next)
 	}
 	return nil
@@ -101,25 +102,27 @@ func (a *applier) apply(r release) error {
 	}
 	t := a.beginTrial(r)
 	err := a.call(t, r)
-	if a.isRefused = err != nil; a.isRefused {
+	a.isRefused = err != nil
+	if a.isRefused {
 		a.reporter.setFailed(t.ctx, t.version, "", err)
 	} else {
-		a.confirm(t)
+		a.reportWhenHealthy(t)
 	}
 	return err
 }
 
-// startFromCache reports no refusal, because that concerns no rollout.
+// startFromCache applies the cached release. A refusal is not reported, because the cache never
+// holds a release that is in a rollout.
 func (a *applier) startFromCache(cached release) error {
 	if a.isRefused {
-		// The report of the refused release stays.
+		// The program has refused a member's release, and that report must stay for its rollout.
 		return a.call(a.trial.Load(), cached)
 	}
 	t := a.beginTrial(cached)
 	err := a.call(t, cached)
 	if err == nil {
 		a.last = cached
-		a.confirm(t)
+		a.reportWhenHealthy(t)
 	}
 	return err
 }
@@ -134,13 +137,14 @@ func (a *applier) call(t *trial, r release) error {
 	})
 	err := a.accept(r)
 	if !timer.Stop() {
-		<-reported // The result must be the later report.
+		// Wait for the report of the timeout, which would otherwise overwrite that of the result.
+		<-reported
 	}
 	return err
 }
 
-// confirm reports a release as applied: at once, or after its first health check has passed.
-func (a *applier) confirm(t *trial) {
+// reportWhenHealthy reports a release as applied: at once, or after its first health check has passed.
+func (a *applier) reportWhenHealthy(t *trial) {
 	if a.health == nil {
 		a.reporter.set(t.ctx, t.version, statusApplied)
 		return

@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"strings"
 	"sync/atomic"
-	"time"
 )
 
 // A follower reads the releases of a configuration, and keeps only the newest for its applier.
@@ -20,12 +19,6 @@ type follower struct {
 	path      string
 	delays    backoff
 	isCurrent atomic.Bool
-}
-
-// A servedRelease is a member's response at the start.
-type servedRelease struct {
-	release
-	endpoint *endpoint
 }
 
 func newFollower(following context.Context, c *Client, path string, o configOptions, accept func(release) error) *follower {
@@ -41,85 +34,6 @@ func newFollower(following context.Context, c *Client, path string, o configOpti
 		changed:       make(chan struct{}, 1),
 	}
 	return &follower{applier: a, path: path, delays: backoff{limit: maxBackgroundBackoff}}
-}
-
-// start applies the current release, or else the newest copy of a member or of the cache.
-func (f *follower) start(ctx context.Context) error {
-	ctx, cancel := bind(ctx, f.client.life)
-	defer cancel()
-	timeout := f.client.options.timeout
-	brief := min(minCallTime, timeout/2)
-	read := f.client.transport.hedge(ctx, f.target(""), brief)
-	defer read.stop()
-	best, err := readBest(ctx, read, brief, func(r release) bool { return !r.isStale })
-	if err != nil && !errors.Is(err, ErrUnavailable) {
-		return err
-	}
-	cached := f.cache.load()
-	var cacheErr error
-	if best != nil {
-		read.stop()
-		f.client.transport.prefer(best.endpoint)
-	}
-	if cached != nil && (best == nil || best.isStale && best.Revision < cached.Revision) {
-		if cacheErr = f.useCache(*cached, err); cacheErr == nil {
-			f.newest.Store(cached)
-			return nil
-		}
-		cached = nil
-	}
-	if best == nil {
-		if best, err = readBest(ctx, read, timeout-brief, func(release) bool { return true }); err != nil {
-			return errors.Join(err, cacheErr)
-		}
-		read.stop()
-		f.client.transport.prefer(best.endpoint)
-	}
-	f.replaceNewest(best.release)
-	f.reporter.announce(ctx, best.release)
-	if err = f.offer(best.release); err == nil {
-		return nil
-	}
-	if cached != nil {
-		if cacheErr = f.useCache(*cached, err); cacheErr == nil {
-			return nil
-		}
-	}
-	return errors.Join(err, cacheErr)
-}
-
-// readBest returns the first response that suffices. After limit, it returns an error, together
-// with the response that has the highest revision, if there is one.
-func readBest(ctx context.Context, read *hedgedRead, limit time.Duration, suffices func(release) bool) (best *servedRelease, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, ErrUnavailable)
-	defer cancel()
-	for {
-		response, endpoint, err := read.next(ctx)
-		if err != nil {
-			return best, err
-		}
-		next := &servedRelease{release{isStale: response.Header.Get("Quorate-Stale") != ""}, endpoint}
-		if err := response.Decode(&next.release); err != nil {
-			return nil, err
-		}
-		if next.isAbsent() {
-			return nil, invalid("the endpoint is not a member of Quorate: its response has no release")
-		}
-		if suffices(next.release) {
-			return next, nil
-		}
-		if best == nil || next.Revision > best.Revision {
-			best = next
-		}
-	}
-}
-
-func (f *follower) useCache(cached release, reason error) error {
-	err := f.startFromCache(cached)
-	if err == nil {
-		f.client.observer.logger.Warn("quorate: started from the cache", "file", f.cacheFile, "reason", reason)
-	}
-	return err
 }
 
 func (f *follower) follow(ctx context.Context) {
@@ -170,7 +84,8 @@ func (f *follower) handle(event Event) error {
 	return nil
 }
 
-// replaceNewest overwrites a release that the program has not taken yet. A stale one takes none back.
+// replaceNewest overwrites a release that the program has not taken yet. A stale release counts
+// only with a higher revision, because a member without a quorum can be behind the client.
 func (f *follower) replaceNewest(next release) {
 	f.isCurrent.Store(!next.isStale)
 	if before := f.newest.Load(); before == nil || !next.isStale || next.Revision > before.Revision {

@@ -43,7 +43,7 @@ func (h *healthChecks) awaitNextCheck(ctx context.Context) bool {
 	return ctx.Err() == nil
 }
 
-// awaitPass reports a failure after limit, and waits on.
+// awaitPass returns when a check has passed. After limit, it reports a failure, but keeps checking.
 func (h *healthChecks) awaitPass(ctx context.Context, limit time.Duration) {
 	results := make(chan error)
 	go h.callUntilPass(ctx, results)

@@ -28,7 +28,7 @@ func (r release) bindRoot(target reflect.Value, wantsSecrets bool) error {
 	if wantsSecrets && len(r.Secrets) > 0 {
 		return fmt.Errorf("%s: %w", strings.Join(r.Secrets, ", "), errHiddenSecret)
 	}
-	// A map keeps the dotted keys.
+	// Unlike a struct, a map gets each item under its full key, such as "pool.size".
 	encoded, err := json.Marshal(r.Values)
 	if err != nil {
 		return err
@@ -48,21 +48,30 @@ func (n node) bind(target reflect.Value) error {
 		return errors.New("the value is null")
 	}
 	target = allocated(target)
+	isObject := value == nil
+	isList := !isObject && value[0] == '['
+	isNumberOrBool := !isObject && !isList && value[0] != '"'
 	switch kind := target.Kind(); {
-	case value != nil && value[0] != '"' && value[0] != '[' && wantsText(target):
+	case isNumberOrBool && wantsText(target):
 		// A file of properties has no types, so password=123456 arrives as a number.
 		return n.redact(json.Unmarshal(fmt.Appendf(nil, `"%s"`, value), target.Addr().Interface()))
 	case hasDecoder(target):
-	case value == nil && kind == reflect.Struct:
+		return n.unmarshal(target)
+	case isObject && kind == reflect.Struct:
 		return n.bindStruct(target)
-	case value == nil && kind == reflect.Map:
+	case isObject && kind == reflect.Map:
 		return n.bindMap(target)
-	case value == nil:
-	case value[0] == '[' && (kind == reflect.Slice || kind == reflect.Array):
+	case isObject:
+		return n.unmarshal(target)
+	case isList && (kind == reflect.Slice || kind == reflect.Array):
 		return n.bindList(target, value)
 	default:
 		return n.redact(bindScalar(target, value))
 	}
+}
+
+// unmarshal leaves the whole node to encoding/json.
+func (n node) unmarshal(target reflect.Value) error {
 	encoded, err := n.MarshalJSON()
 	if err != nil {
 		return err

@@ -74,7 +74,8 @@ func (n node) field(name string) (found node) {
 	for _, entry := range n {
 		found = append(found, entry.find(wanted)...)
 	}
-	// Beside a plain "log", the item "log.level" belongs to another field.
+	// If a release has both log=true and log.level, the field "log" takes only the first. The
+	// second is meant for another field, such as "logLevel".
 	isPlain := func(e nodeEntry) bool { return e.path == "" && !e.isObject() && string(e.value) != "null" }
 	if slices.ContainsFunc(found, isPlain) {
 		return slices.DeleteFunc(found, func(e nodeEntry) bool { return e.path != "" })
@@ -90,6 +91,8 @@ func (n node) redact(err error) error {
 	return err
 }
 
+// find returns the entries whose next segments spell a normalized name. So "poolsize" finds the
+// keys "pool_size" and "pool.size", and also "size" in the object "pool".
 func (e nodeEntry) find(wanted string) (found node) {
 	for key, child := range e.children {
 		rest, isPrefix := strings.CutPrefix(wanted, normalize(key))

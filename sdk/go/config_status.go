@@ -29,7 +29,7 @@ type statusReporter struct {
 	path        string
 	labels      map[string]string
 	hasSecrets  bool
-	replacing   sync.Mutex // joins the check of a context and the write of status
+	replacing   sync.Mutex // makes replace's check of its context and its write atomic
 	status      atomic.Pointer[statusReport]
 	changed     chan struct{}
 	listedName  atomic.Pointer[string]
@@ -92,7 +92,8 @@ func (r *statusReporter) announce(ctx context.Context, next release) bool {
 	isFirst := r.status.Load() == nil
 	isNeeded := next.InRollout && (isFirst || r.hasConflict.Load())
 	if isNeeded {
-		// A start keeps its name, so that a crash loop is one failure.
+		// An urgent report takes a numbered name after a conflict. A start must not, or a rollout
+		// would count each restart in a crash loop as another failed client.
 		r.replace(ctx, newStatusReport(object{"version": next.Version, "status": statusApplying}, !isFirst))
 		r.flush(ctx)
 	}
@@ -120,7 +121,7 @@ func (r *statusReporter) run(ctx context.Context) {
 // runInSession reports each change until a session ends or a member refuses.
 func (r *statusReporter) runInSession(ctx context.Context) error {
 	s := r.client.useSession()
-	defer s.unuse()
+	defer s.endUse()
 	for {
 		if err := r.sendUnderFreeName(ctx, s); err != nil {
 			return err
@@ -128,7 +129,8 @@ func (r *statusReporter) runInSession(ctx context.Context) error {
 		select {
 		case <-r.changed:
 		case <-s.ctx.Done():
-			// The report has ended with the session.
+			// The members delete a report with its session. So it counts as unsent again, and a
+			// flush waits until the next session has sent it.
 			status := r.status.Load()
 			r.status.CompareAndSwap(status, newStatusReport(status.body, status.isUrgent))
 			return context.Cause(s.ctx)

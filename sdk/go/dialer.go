@@ -19,6 +19,8 @@ const (
 	// minShedTime tells an overloaded member, which closes the handshakes that have waited for a
 	// second, from a load balancer without a backend, which closes them at once.
 	minShedTime = 500 * time.Millisecond
+	// noIdleConnections makes an [http.Transport] close each connection after its request.
+	noIdleConnections = -1
 )
 
 var errShed = errors.New("the member is too busy for a TLS handshake")
@@ -57,19 +59,19 @@ func (d *dialer) newClients(locate func(context.Context) (address, error)) (requ
 	streams = requests
 	if d.custom == nil {
 		requests.Transport = d.newPool(locate, maxShortRequests)
-		streams.Transport = d.newPool(locate, -1)
+		streams.Transport = d.newPool(locate, noIdleConnections)
 	}
 	return requests, streams
 }
 
 // newPool speaks HTTP/1.1, because with HTTP/2 one hanging connection would stop all requests. It
-// ignores HTTP_PROXY and its kin: a proxy for other traffic would be a single point of failure.
+// ignores HTTP_PROXY and the other proxy variables: a proxy for other traffic would be a single point of failure.
 func (d *dialer) newPool(locate func(context.Context) (address, error), maxIdle int) *http.Transport {
 	type setup func(context.Context, address, string) (net.Conn, error)
 	dialWith := func(connect setup) func(context.Context, string, string) (net.Conn, error) {
 		return func(ctx context.Context, _, hostPort string) (net.Conn, error) {
 			attempt := ctx.Value(attemptKey{}).(context.Context)
-			if maxIdle < 0 {
+			if maxIdle == noIdleConnections {
 				ctx = attempt // No later request could use the connection.
 			}
 			ctx, cancel := context.WithTimeout(ctx, connectTimeout)
@@ -95,7 +97,8 @@ func (d *dialer) newPool(locate func(context.Context) (address, error), maxIdle 
 	}
 }
 
-// noteSetup returns the error for the attempt.
+// noteSetup tells the pacer how long a setup took. It returns err, or errShed if an overloaded
+// member has closed the handshake.
 func (d *dialer) noteSetup(took time.Duration, err error) error {
 	switch {
 	case err == nil:
@@ -154,5 +157,5 @@ func send(client *http.Client, r *http.Request) (*http.Response, error) {
 
 func isTimeout(err error) bool {
 	var failure net.Error
-	return err == errSilent || errors.As(err, &failure) && failure.Timeout()
+	return err == errNoResponse || errors.As(err, &failure) && failure.Timeout()
 }

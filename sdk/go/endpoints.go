@@ -17,14 +17,14 @@ type endpoints struct {
 	hosts  []*host
 	dialer *dialer
 
-	mu       sync.Mutex // also guards the mutable fields of hosts, endpoints and stays
-	stay     *stay
-	sessions int           // those whose keepalives run
-	resolved chan struct{} // closes, and is replaced, when a name has got its addresses
+	mu        sync.Mutex // also guards the mutable fields of hosts, endpoints and selections
+	selection *selection
+	sessions  int           // those whose keepalives run
+	resolved  chan struct{} // closes, and is replaced, when a name has got its addresses
 }
 
-// A stay is the time for which one endpoint is the current one, until a failover or a failback.
-type stay struct {
+// A selection makes one endpoint the current one. Each failover or failback replaces it.
+type selection struct {
 	endpoint *endpoint
 	detour   *endpoint // gets the requests after a timeout; nil without one
 
@@ -34,26 +34,27 @@ type stay struct {
 	endStreams context.CancelCauseFunc
 }
 
-// A route is the endpoint of one attempt. The attempt's failure cannot end a later stay.
+// A route is the endpoint of one attempt, with the selection under which the attempt began. So a
+// late failure cannot move a client that has already moved.
 type route struct {
 	*endpoint
-	stay *stay
-	use  routeUse
+	selection *selection
+	use       routeUse
 }
 
 type routeUse int
 
 const (
 	forRequest   routeUse = iota // Its timeout begins a detour. The opening of a stream is one too.
-	forEndpoint                  // It is of no use elsewhere: an open stream, or a part of a hedged read.
+	forEndpoint                  // It cannot take a detour: an open stream, or a part of a hedged read.
 	forKeepalive                 // Its timeout moves the client.
 )
 
-func (r route) isAtCurrent() bool { return r.endpoint == r.stay.endpoint }
+func (r route) isAtCurrent() bool { return r.endpoint == r.selection.endpoint }
 
 func newEndpoints(o clientOptions, dialer *dialer) (*endpoints, error) {
 	defaultScheme := "http://"
-	// A transport that wraps another one hides its TLS settings.
+	// The client cannot see whether a custom transport has TLS settings, so it assumes that.
 	if o.hasTLSSetting() || o.roundTripper != nil {
 		defaultScheme = "https://"
 	}
@@ -76,7 +77,7 @@ func newEndpoints(o clientOptions, dialer *dialer) (*endpoints, error) {
 		// The clients of a failed member then move to different ones.
 		shuffle(e.hosts)
 	}
-	e.stay = newStay(e.hosts[0].endpoints[0])
+	e.selection = newSelection(e.hosts[0].endpoints[0])
 	return e, nil
 }
 
@@ -84,8 +85,8 @@ func shuffle[T any](items []T) {
 	rand.Shuffle(len(items), func(i, j int) { items[i], items[j] = items[j], items[i] })
 }
 
-func newStay(at *endpoint) *stay {
-	s := &stay{endpoint: at}
+func newSelection(at *endpoint) *selection {
+	s := &selection{endpoint: at}
 	s.polls, s.endPolls = context.WithCancelCause(context.Background())
 	s.streams, s.endStreams = context.WithCancelCause(s.polls)
 	return s
@@ -114,20 +115,20 @@ func (e *endpoints) describe(target *endpoint) string {
 func (e *endpoints) current() route {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return route{e.stay.endpoint, e.stay, forRequest}
+	return route{e.selection.endpoint, e.selection, forRequest}
 }
 
 // routeTo returns a route to any endpoint. Its failure causes a failover only if that is current.
 func (e *endpoints) routeTo(target *endpoint, use routeUse) route {
-	return route{target, e.current().stay, use}
+	return route{target, e.current().selection, use}
 }
 
 // requestRoute returns the route for a request. last is the error of its previous attempt, or nil.
 func (e *endpoints) requestRoute(last error) route {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.stay.detour != nil {
-		return route{e.stay.detour, e.stay, forRequest}
+	if e.selection.detour != nil {
+		return route{e.selection.detour, e.selection, forRequest}
 	}
 	return e.retryRouteLocked(last)
 }
@@ -143,17 +144,17 @@ func (e *endpoints) streamRoute(last error) route {
 // others. Otherwise it might never leave a member that confirms keepalives, but stalls all else.
 func (e *endpoints) retryRouteLocked(last error) route {
 	var failure *transientError
-	if errors.As(last, &failure) && failure.detour.stay == e.stay && e.sessions > 0 {
+	if errors.As(last, &failure) && failure.detour.selection == e.selection && e.sessions > 0 {
 		return failure.detour
 	}
-	return route{e.stay.endpoint, e.stay, forRequest}
+	return route{e.selection.endpoint, e.selection, forRequest}
 }
 
 // ring returns all endpoints, beginning with the current one. The channel closes when there may be more.
 func (e *endpoints) ring() ([]*endpoint, <-chan struct{}) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.ringLocked(e.stay.endpoint), e.resolved
+	return e.ringLocked(e.selection.endpoint), e.resolved
 }
 
 func (e *endpoints) ringLocked(first *endpoint) []*endpoint {
@@ -190,7 +191,7 @@ func (e *endpoints) beginKeepalives() (end func()) {
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		if e.sessions--; e.sessions == 0 {
-			e.stay.detour = nil
+			e.selection.detour = nil
 		}
 	}
 }
@@ -207,19 +208,20 @@ func (e *endpoints) noteFailure(failed route, err error) (hasMoved bool, detour 
 	next := e.afterLocked(failed.endpoint)
 	isTolerated := errors.Is(err, errShed) || isTimeout(err) && failed.use != forKeepalive
 	if failed.isAtCurrent() && (e.sessions == 0 || !isTolerated) {
-		return e.leaveLocked(failed.stay, next), route{}
+		return e.leaveLocked(failed.selection, next), route{}
 	}
 	if failed.use != forRequest || e.sessions == 0 {
 		return false, route{}
 	}
-	if shared := failed.stay.detour; shared == nil || shared == failed.endpoint {
-		failed.stay.setDetour(next)
+	if shared := failed.selection.detour; shared == nil || shared == failed.endpoint {
+		failed.selection.setDetour(next)
 	}
-	return false, route{next, failed.stay, forRequest}
+	return false, route{next, failed.selection, forRequest}
 }
 
-func (s *stay) setDetour(to *endpoint) {
-	if s.detour = to; to == s.endpoint {
+func (s *selection) setDetour(to *endpoint) {
+	s.detour = to
+	if to == s.endpoint {
 		s.detour = nil
 	}
 }
@@ -228,7 +230,7 @@ func (s *stay) setDetour(to *endpoint) {
 func (e *endpoints) endDetour() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.stay.detour = nil
+	e.selection.detour = nil
 }
 
 // takeDetour sends requests to an endpoint. It returns false if no keepalive would end the detour.
@@ -236,36 +238,36 @@ func (e *endpoints) takeDetour(to *endpoint) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.sessions > 0 {
-		e.stay.setDetour(to)
+		e.selection.setDetour(to)
 	}
 	return e.sessions > 0
 }
 
 // leave moves to an endpoint. It returns false if another move has come first.
-func (e *endpoints) leave(from *stay, to *endpoint) bool {
+func (e *endpoints) leave(from *selection, to *endpoint) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.leaveLocked(from, to)
 }
 
-func (e *endpoints) leaveLocked(from *stay, to *endpoint) bool {
+func (e *endpoints) leaveLocked(from *selection, to *endpoint) bool {
 	defer from.endPolls(errMoved)
 	return e.replaceLocked(from, to)
 }
 
 // returnTo is like leave, but spares the long polls, because their endpoint has not failed.
-func (e *endpoints) returnTo(from *stay, to *endpoint) bool {
+func (e *endpoints) returnTo(from *selection, to *endpoint) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	defer from.endStreams(errMoved)
 	return e.replaceLocked(from, to)
 }
 
-func (e *endpoints) replaceLocked(from *stay, to *endpoint) bool {
-	if e.stay != from {
+func (e *endpoints) replaceLocked(from *selection, to *endpoint) bool {
+	if e.selection != from {
 		return false
 	}
-	e.stay = newStay(to)
+	e.selection = newSelection(to)
 	return true
 }
 

@@ -106,11 +106,11 @@ type stream struct {
 
 // read passes each line to handle while that returns true. A heartbeat is an event without a name.
 func (t *transport) read(ctx context.Context, s stream, handle func(Event) bool) error {
-	ctx, unbind := bind(ctx, s.route.stay.streams)
+	ctx, unbind := bind(ctx, s.route.selection.streams)
 	defer unbind()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	watchdog := time.AfterFunc(s.silence, func() { cancel(errSilent) })
+	watchdog := time.AfterFunc(s.silence, func() { cancel(errNoResponse) })
 	defer watchdog.Stop()
 	header := http.Header{"Accept": {streamType}}
 	if s.cursor != "" {

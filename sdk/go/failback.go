@@ -24,7 +24,7 @@ func (t *transport) failBack(ctx context.Context) {
 		from := t.endpoints.current()
 		earlier := t.endpoints.before(from.host)
 		index := slices.IndexFunc(earlier, isReady)
-		if index >= 0 && t.endpoints.returnTo(from.stay, earlier[index]) {
+		if index >= 0 && t.endpoints.returnTo(from.selection, earlier[index]) {
 			t.observer.logger.Warn("quorate: failback", "to", t.endpoints.describe(earlier[index]))
 		}
 	}

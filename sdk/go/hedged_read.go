@@ -38,12 +38,12 @@ func (t *transport) hedge(ctx context.Context, path string, spread time.Duration
 		cancel()
 		endSpan(h.err)
 	})
-	go t.askInTurn(ctx, r, spread, h.results)
+	go t.askEachEndpoint(ctx, r, spread, h.results)
 	return h
 }
 
-// askInTurn begins to ask each endpoint, also those that the lookup of a name adds meanwhile.
-func (t *transport) askInTurn(ctx context.Context, r request, spread time.Duration, results chan<- hedgedResult) {
+// askEachEndpoint begins to ask each endpoint, also those that the lookup of a name adds meanwhile.
+func (t *transport) askEachEndpoint(ctx context.Context, r request, spread time.Duration, results chan<- hedgedResult) {
 	began := time.Now()
 	var asked []*endpoint
 	for ctx.Err() == nil {
@@ -93,7 +93,8 @@ func (t *transport) askRepeatedly(ctx context.Context, r request, results chan<-
 			}
 		}
 		wasUnauthorized = isUnauthorized
-		// Behind a load balancer, the token of a local login can reach another member.
+		// The token of a local login is valid only at its member, but a load balancer can send the
+		// read to another. So the retry after a 401 uses the ordinary login.
 		r.logsInLocally = !isUnauthorized
 		t.backOff(ctx, &r, &delays, err)
 	}
@@ -103,6 +104,6 @@ func (t *transport) askRepeatedly(ctx context.Context, r request, results chan<-
 // moves, so it is only a detour.
 func (t *transport) prefer(served *endpoint) {
 	if current := t.endpoints.current(); current.endpoint != served && !t.endpoints.takeDetour(served) {
-		t.failOver(current.stay, served, errors.New("another member has served the read"))
+		t.failOver(current.selection, served, errors.New("another member has served the read"))
 	}
 }

@@ -43,10 +43,6 @@ type Handle interface {
 	// directly after a pause of the process.
 	Check() error
 
-	// OnReleaseRequest sets the function that runs, in its own goroutine, when someone asks the
-	// holder to release. The holder may ignore that.
-	OnReleaseRequest(func(reason string))
-
 	// Release lets the next caller in. It returns [ErrLost] if the lock was lost before. It waits
 	// up to a second for a member, and then continues in the background. Further calls do nothing.
 	// Call it after a loss too, or the next holder may wait until the TTL is over.
@@ -88,11 +84,11 @@ func (h heldLocks) Get(name string) Fencer {
 	return nil
 }
 
-// claims hold, and have one holder.
+// claims are the granted claims of one handle.
 type claims []*claim
 
-// eachLocked calls do with the client's mutex locked.
-func (all claims) eachLocked(do func(*claim)) {
+// forEach calls do with the client's mutex locked.
+func (all claims) forEach(do func(*claim)) {
 	for _, claim := range all {
 		claim.session.locked(func() { do(claim) })
 	}
@@ -109,7 +105,7 @@ func (all claims) check() error {
 
 // release waits briefly for the members, unless ctx ends.
 func (all claims) release(ctx context.Context) {
-	all.eachLocked((*claim).dismissHolderLocked)
+	all.forEach((*claim).dismissHolderLocked)
 	end := time.Now().Add(releaseWait)
 	for _, claim := range all {
 		sleep(ctx, time.Until(end), claim.released)
@@ -128,8 +124,8 @@ type handle struct {
 
 func newHandle(caller context.Context, holdAtMost time.Duration, all ...*claim) *handle {
 	h := &handle{claims: all}
-	h.ctx, h.cancel = context.WithCancelCause(context.WithValue(caller, drainedKey{}, true))
-	h.claims.eachLocked(func(c *claim) {
+	h.ctx, h.cancel = context.WithCancelCause(context.WithValue(caller, holderKey{}, true))
+	h.claims.forEach(func(c *claim) {
 		c.onLoss = h.cancel
 		if c.loss != nil {
 			h.cancel(c.loss)
@@ -143,9 +139,9 @@ func newHandle(caller context.Context, holdAtMost time.Duration, all ...*claim) 
 
 // expire tells the holder to stop, and gives it as much time for that as a missed deadline does.
 func (h *handle) expire() {
-	h.claims.eachLocked(func(c *claim) { c.signalLossLocked(errHeldTooLong) })
+	h.claims.forEach(func(c *claim) { c.signalLossLocked(errHeldTooLong) })
 	time.AfterFunc(h.claims[0].session.currentLease().timeToStop(), func() {
-		h.claims.eachLocked((*claim).dismissHolderLocked)
+		h.claims.forEach((*claim).dismissHolderLocked)
 	})
 }
 
@@ -156,15 +152,6 @@ func (h *handle) Check() error {
 		return errReleased
 	}
 	return h.claims.check()
-}
-
-func (h *handle) OnReleaseRequest(callback func(reason string)) {
-	h.claims.eachLocked(func(c *claim) {
-		c.onReleaseRequest = callback
-		if c.releaseRequest != nil {
-			c.noteReleaseRequestLocked(*c.releaseRequest)
-		}
-	})
 }
 
 func (h *handle) Release() error {

@@ -138,14 +138,15 @@ func (e *endpoints) setAddresses(h *host, added []address) {
 	var kept []*endpoint
 	for _, known := range h.endpoints {
 		index := slices.IndexFunc(added, func(a address) bool { return a.ip == known.address.ip || !known.address.ip.IsValid() })
-		if known.hasVanished = index < 0; !known.hasVanished {
+		known.hasVanished = index < 0
+		if !known.hasVanished {
 			known.address = added[index]
 			added = slices.Delete(added, index, index+1)
 		}
-		if !known.hasVanished || known == e.stay.endpoint {
+		if !known.hasVanished || known == e.selection.endpoint {
 			kept = append(kept, known)
 		} else {
-			go known.requests.CloseIdleConnections() // With TLS, that writes.
+			go known.requests.CloseIdleConnections() // Closing TLS writes, so it could block the mutex.
 		}
 	}
 	for _, at := range added {

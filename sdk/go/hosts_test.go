@@ -180,7 +180,7 @@ func TestHangingResolverBlocksNoOtherEndpoint(t *testing.T) {
 	e := q.transport.endpoints
 	// WithEndpointsInOrder would begin probes before the resolver is replaced.
 	slices.SortFunc(e.hosts, func(a, b *host) int { return strings.Compare(b.name, a.name) })
-	e.stay = newStay(e.hosts[0].endpoints[0])
+	e.selection = newSelection(e.hosts[0].endpoints[0])
 	ask(t, q)
 }
 

@@ -88,7 +88,8 @@ func (c *Client) Locks(ctx context.Context, names []string, options ...LockOptio
 		if taken.check() == nil {
 			return heldLocks{newHandle(ctx, o.holdAtMost, taken...)}, nil
 		}
-		// To take only the lost lock again would break the order.
+		// An earlier lock can be lost while the call waits for a later one. Taking only that one
+		// again would break the order that prevents deadlocks, so the call starts over.
 		taken.release(waiting)
 	}
 }

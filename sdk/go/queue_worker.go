@@ -121,7 +121,7 @@ func (w *worker) dispatch(intake context.Context) error {
 	s.holders.begin()
 	finish := func() {
 		s.holders.end()
-		s.unuse()
+		s.endUse()
 		w.freeHandlers.release()
 	}
 	taken, err := w.take(intake, s)
@@ -133,6 +133,7 @@ func (w *worker) dispatch(intake context.Context) error {
 		return nil
 	}
 	defer finish()
+	// A stop has aborted the take, which may still have got a message. Give that back.
 	if intake.Err() != nil && s.isOpened() && s.check() == nil {
 		returned := make(chan struct{})
 		go func() {
@@ -146,14 +147,15 @@ func (w *worker) dispatch(intake context.Context) error {
 
 // take returns nil if no message has come.
 func (w *worker) take(ctx context.Context, s *session) (*delivery, error) {
-	// The timeout below is for the members, and must not cut the backoff short.
+	// After a missed deadline, the next session opens with a backoff. A call with a deadline would
+	// shorten it, but nobody waits for a worker, so this one waits before its call.
 	if err := await(ctx, s.mayOpen); err != nil {
 		return nil, err
 	}
 	inFlight := make(chan struct{})
 	s.locked(func() {
 		s.takes[inFlight] = w.queue
-		s.hasWorked = true
+		s.hasTakenMessages = true
 	})
 	defer close(inFlight)
 	defer s.locked(func() { delete(s.takes, inFlight) })
@@ -188,7 +190,7 @@ func (w *worker) take(ctx context.Context, s *session) (*delivery, error) {
 // handle settles the delivery when the handler returns or is cancelled. It returns only with the
 // handler, so that Workers also bounds handlers that ignore their context.
 func (w *worker) handle(s *session, d delivery) {
-	ctx, cancel := bind(context.WithValue(s.ctx, drainedKey{}, true), w.handling)
+	ctx, cancel := bind(context.WithValue(s.ctx, holderKey{}, true), w.handling)
 	defer cancel()
 	if w.timeout > 0 {
 		ctx, cancel = context.WithTimeoutCause(ctx, w.timeout, errHandlerTimeout)
@@ -208,8 +210,9 @@ func (w *worker) settle(s *session, d delivery, outcome error) {
 		w.report(fmt.Errorf("message %s, attempt %d: %w", d.message.ID, d.message.Attempt, outcome))
 		r = d.id.nack(object{"delay": formatDuration(redeliveryDelay(d.message.Attempt))})
 	}
-	s.confirm(s.ctx, r, isAbsent)
-	// An ended session remembers the delivery, so that it does not return it as unhandled.
+	s.sendUntilConfirmed(s.ctx, r, isAbsent)
+	// If the session has ended, the delivery stays in its table. Otherwise the session's cleanup
+	// would take it for a stray, and return it as a message that no handler has seen.
 	if s.ctx.Err() == nil {
 		s.locked(func() { delete(s.deliveries, d.id) })
 	}

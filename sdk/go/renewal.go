@@ -75,7 +75,8 @@ func (r *renewal) sendUntilConfirmed(ctx context.Context) {
 			s.noteKeepalive(response)
 			if r.isPending() {
 				r.finish()
-				// After an election, all healthy members respond at about the same time.
+				// After an election, all healthy members respond at about the same time. So the
+				// current one gets a little longer before the client leaves it.
 				r.moveIfOvertaken(ctx, number, route, r.hedgeDelay/2)
 			}
 			return
@@ -120,7 +121,7 @@ func (r *renewal) moveIfOvertaken(ctx context.Context, number int, faster route,
 		sleep(ctx, margin, nil)
 	}
 	if r.session.ctx.Err() == nil && r.hasOpenAttemptBefore(number, current) {
-		r.transport.failOver(current.stay, faster.endpoint, errOvertaken)
+		r.transport.failOver(current.selection, faster.endpoint, errOvertaken)
 	}
 }
 

@@ -42,7 +42,7 @@ func (c *Client) Request(ctx context.Context, method, path string, body any, hea
 		return nil, invalid("%v", err)
 	}
 	wait, _ := time.ParseDuration(target.Query().Get("wait")) // Most requests have none.
-	ctx, cancel := bindUntil(ctx, c.life, time.Now().Add(wait+c.options.timeout))
+	ctx, cancel := bindUntil(ctx, c.lifetime, time.Now().Add(wait+c.options.timeout))
 	defer cancel()
 	return c.transport.do(ctx, request{method: method, path: path, body: body, header: header, poll: wait})
 }
@@ -59,7 +59,7 @@ type request struct {
 	isUrgent      bool            // A burst of other requests must not delay it.
 	logsInLocally bool            // The member checks the password alone, so that a read needs no quorum.
 	isUnpaced     bool            // Its retries do not wait for the pacer, because a lock depends on them.
-	hurry         <-chan struct{} // ends a wait for the pacer
+	skipBackoff   <-chan struct{} // ends a wait for the pacer
 
 	// The transport sets the rest.
 	attemptTimeout time.Duration
@@ -84,7 +84,7 @@ func (t *transport) backOff(ctx context.Context, r *request, delays *backoff, er
 	var failure *transientError
 	if errors.As(err, &failure) {
 		delay = max(delay, failure.retryAfter)
-		if failure.error == errSilent {
+		if failure.error == errNoResponse {
 			r.attemptTimeout = min(2*r.attemptTimeout, maxAttemptTimeout)
 		}
 		if !r.isUnpaced {
@@ -93,7 +93,7 @@ func (t *transport) backOff(ctx context.Context, r *request, delays *backoff, er
 	}
 	sleep(ctx, delay, nil)
 	if paced > delay {
-		sleep(ctx, paced-delay, r.hurry)
+		sleep(ctx, paced-delay, r.skipBackoff)
 	}
 }
 

@@ -37,20 +37,20 @@ type session struct {
 	mayOpen      chan struct{} // closes after the backoff that follows a missed deadline
 	opened       chan struct{}
 	closed       chan struct{}
-	hurry        chan struct{} // tells the opening that a caller has used half of its time
+	skipBackoff  chan struct{} // tells the opening that a caller has used half of its time
 	renewalDue   chan struct{}
 	streamWanted chan struct{} // receives when a claim begins to wait, and during a long hold
 	renewed      chan struct{} // tells the stream of a keepalive
 	listed       chan struct{} // tells releaseStrays of a keepalive
 
 	// The client's mutex guards the rest.
-	lease      lease
-	users      int
-	idle       *time.Timer
-	claims     map[string]*claim // by id
-	deliveries map[deliveryID]bool
-	takes      map[chan struct{}]resource // Each channel closes when its request has ended.
-	hasWorked  bool                       // The session may have deliveries.
+	lease            lease
+	users            int
+	idle             *time.Timer
+	claims           map[string]*claim // by id
+	deliveries       map[deliveryID]bool
+	takes            map[chan struct{}]resource // Each channel closes when its request has ended.
+	hasTakenMessages bool                       // The session may have deliveries.
 }
 
 // newSession opens a session in the background. The caller ends it.
@@ -62,7 +62,7 @@ func (c *Client) newSession() *session {
 		mayOpen:      make(chan struct{}),
 		opened:       make(chan struct{}),
 		closed:       make(chan struct{}),
-		hurry:        make(chan struct{}, 1),
+		skipBackoff:  make(chan struct{}, 1),
 		renewalDue:   make(chan struct{}, 1),
 		streamWanted: make(chan struct{}, 1),
 		renewed:      make(chan struct{}, 1),
@@ -71,13 +71,13 @@ func (c *Client) newSession() *session {
 		deliveries:   map[deliveryID]bool{},
 		takes:        map[chan struct{}]resource{},
 	}
-	s.ctx, s.end = context.WithCancelCause(c.life)
+	s.ctx, s.end = context.WithCancelCause(c.lifetime)
 	c.openSessions.begin()
 	go s.run()
 	return s
 }
 
-// useSession returns the shared session, which stays open until the caller calls unuse.
+// useSession returns the shared session, which stays open until the caller calls endUse.
 func (c *Client) useSession() *session {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -88,7 +88,7 @@ func (c *Client) useSession() *session {
 	return c.session
 }
 
-func (s *session) unuse() {
+func (s *session) endUse() {
 	s.locked(func() {
 		s.users--
 		if s.idle == nil {
@@ -135,13 +135,14 @@ func (s *session) locked(change func()) {
 
 func (s *session) isOpened() bool { return isClosed(s.opened) }
 
-// awaitOpening lets no delay of the opening take more than half of the time that ctx has left.
+// awaitOpening waits until the session is open. Whenever half of the time that ctx has left has
+// passed, it ends the opening's backoff, so that time is left for the request itself.
 func (s *session) awaitOpening(ctx context.Context) error {
 	deadline, hasDeadline := ctx.Deadline()
 	for hasDeadline && !s.isOpened() && ctx.Err() == nil {
 		sleep(ctx, max(time.Until(deadline)/2, minBackoff), s.opened)
 		if ctx.Err() == nil {
-			notify(s.hurry)
+			notify(s.skipBackoff)
 		}
 	}
 	return await(ctx, s.opened)
@@ -170,8 +171,8 @@ func (s *session) noteEnd(err error) error {
 	return context.Cause(s.ctx)
 }
 
-// confirm repeats a release until a member confirms it, a refusal is final, or ctx ends.
-func (s *session) confirm(ctx context.Context, r request, isFinal func(Problem) bool) {
+// sendUntilConfirmed repeats a release until a member confirms it, a refusal is final, or ctx ends.
+func (s *session) sendUntilConfirmed(ctx context.Context, r request, isFinal func(Problem) bool) {
 	retry(ctx, s.report, func() error {
 		if err := s.client.transport.fetch(ctx, r.unpaced(), nil); !isFinal(problemIn(err)) {
 			return err
@@ -208,26 +209,26 @@ func (s *session) run() {
 	tasks.Go(func() { repeat(s.ctx, s.report, s.renewWhenDue) })
 	tasks.Go(func() { repeat(s.ctx, s.report, s.releaseStrays) })
 	tasks.Go(s.followEvents)
-	s.tick()
+	s.watchLease()
 	endKeepalives()
 
 	cause := context.Cause(s.ctx)
-	s.eachClaimLocked(func(c *claim) { c.signalLossLocked(cause) })
+	s.forEachClaim(func(c *claim) { c.signalLossLocked(cause) })
 	if errors.Is(cause, ErrLost) {
 		s.client.observer.logger.Warn("quorate: session lost", "session", s.id, "reason", cause)
 		s.client.observer.setState(Lost)
 	}
 	// A deletion would let the successor of a working holder in at once.
 	mayDelete := cause != errSessionEnded && s.awaitHolders()
-	s.eachClaimLocked((*claim).dismissHolderLocked)
+	s.forEachClaim((*claim).dismissHolderLocked)
 	tasks.Wait()
 	if mayDelete {
 		s.delete()
 	}
 }
 
-// eachClaimLocked calls do with the client's mutex locked.
-func (s *session) eachClaimLocked(do func(*claim)) {
+// forEachClaim calls do with the client's mutex locked.
+func (s *session) forEachClaim(do func(*claim)) {
 	s.locked(func() {
 		for _, claim := range s.claims {
 			do(claim)
@@ -238,15 +239,18 @@ func (s *session) eachClaimLocked(do func(*claim)) {
 // awaitHolders reports whether all holders of an ended session have finished. It gives up when the
 // session has expired, or the client closes.
 func (s *session) awaitHolders() bool {
-	ctx, cancel := context.WithTimeout(s.client.life, s.client.options.ttl)
+	ctx, cancel := context.WithTimeout(s.client.lifetime, s.client.options.ttl)
 	defer cancel()
 	err := s.holders.wait(ctx)
+	// A close cancels handlers and the functions of Election.Run, so they should return soon.
+	// Waiting for them is pointless if the program still has a handle, which keeps the session
+	// anyway.
 	if errors.Is(err, ErrClosed) && !s.hasClaim(func(c *claim) bool { return c.hasHolder && !c.isForRun }) {
 		ctx, cancel := context.WithTimeout(context.Background(), cancelWait)
 		defer cancel()
 		err = s.holders.wait(ctx)
 	}
-	if err != nil && s.client.life.Err() != nil {
+	if err != nil && s.client.lifetime.Err() != nil {
 		s.client.observer.logger.Warn("quorate: the drain is over, and holders still work; their session expires by itself")
 	}
 	return err == nil
@@ -260,7 +264,7 @@ func (s *session) open() error {
 	var backoff time.Duration
 	s.locked(func() { backoff = time.Until(s.client.reopenAt) })
 	if backoff > 0 {
-		sleep(s.ctx, backoff, s.hurry)
+		sleep(s.ctx, backoff, s.skipBackoff)
 	}
 	close(s.mayOpen)
 
@@ -271,7 +275,7 @@ func (s *session) open() error {
 		DeadlineMS int64 `json:"client_deadline_ms"`
 	}
 	opening := s.opening()
-	opening.hurry = s.hurry
+	opening.skipBackoff = s.skipBackoff
 	if err := s.client.transport.fetch(s.ctx, opening, &opened); err != nil {
 		return err
 	}
@@ -280,7 +284,8 @@ func (s *session) open() error {
 	}
 	lease.interval = time.Duration(opened.IntervalMS) * time.Millisecond
 	lease.span = time.Duration(opened.DeadlineMS) * time.Millisecond
-	// The lease counts from the first attempt, so a slow opening has used it up.
+	// Any attempt may have opened the session, so the lease counts from the first. After a slow
+	// opening, little of it is left, and the client renews it before anybody relies on it.
 	if lease.untilKeepalive(uptime()) <= 0 {
 		response, err := s.client.transport.do(s.ctx, s.request("POST", "/keepalive", nil).unpaced())
 		if err != nil {
@@ -299,9 +304,9 @@ func (s *session) open() error {
 func (s *session) delete() {
 	ctx, cancel := context.WithTimeout(s.client.cleanup, s.client.options.ttl)
 	defer cancel()
-	var hasWorked bool
-	s.locked(func() { hasWorked = s.hasWorked })
-	if hasWorked {
+	var hasTakenMessages bool
+	s.locked(func() { hasTakenMessages = s.hasTakenMessages })
+	if hasTakenMessages {
 		ctx, cancel := context.WithTimeout(ctx, minCallTime)
 		defer cancel()
 		s.returnAbortedTakes(ctx)
@@ -311,8 +316,9 @@ func (s *session) delete() {
 		query = "?lost=true"
 	}
 	deletion := s.request("DELETE", query, nil)
-	if s.confirm(ctx, deletion, isAbsent); ctx.Err() != nil {
-		s.locked(func() { s.client.undeleted = append(s.client.undeleted, deletion) })
+	s.sendUntilConfirmed(ctx, deletion, isAbsent)
+	if ctx.Err() != nil {
+		s.locked(func() { s.client.overdueDeletions = append(s.client.overdueDeletions, deletion) })
 	}
 }
 
@@ -321,7 +327,7 @@ func (s *session) delete() {
 // its own locks. It runs after an opening, which shows that the members are back.
 func (s *session) deletePredecessors() {
 	var deletions []request
-	s.locked(func() { deletions, s.client.undeleted = s.client.undeleted, nil })
+	s.locked(func() { deletions, s.client.overdueDeletions = s.client.overdueDeletions, nil })
 	for _, deletion := range deletions {
 		// After a refusal, the session expires by itself.
 		_ = s.client.transport.fetch(s.ctx, deletion.unpaced(), nil)

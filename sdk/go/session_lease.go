@@ -61,9 +61,9 @@ func (s *session) checkLocked() error {
 
 func (s *session) hasMissedDeadline() bool { return s.check() == errDeadlineMissed }
 
-// tick returns when the session has ended. It also looks for long holds and for a due keepalive, so
+// watchLease returns when the session has ended. It also looks for long holds and for a due keepalive, so
 // that an idle session needs only one timer.
-func (s *session) tick() {
+func (s *session) watchLease() {
 	for s.check() == nil {
 		if s.hasClaim(isLongHeld) {
 			notify(s.streamWanted)

@@ -93,7 +93,8 @@ func (s *session) readListing(ctx context.Context) (l listing, err error) {
 // returnAbortedTakes gives back the messages that aborted takes have brought. If that fails, and no
 // keepalive follows, such a message loses one attempt.
 func (s *session) returnAbortedTakes(ctx context.Context) {
-	// An aborted take commits before this write. But the write must not renew a lost session.
+	// Writes commit in order, so after repeating the opening, the listing shows all aborted takes.
+	// The client skips that after a missed deadline, because it must not renew a lost session.
 	if !s.hasMissedDeadline() {
 		response, err := s.client.transport.do(ctx, s.opening())
 		if err == nil && response.Status == http.StatusCreated {

@@ -16,7 +16,7 @@ const (
 
 // followEvents opens the session's stream when it is wanted, and then keeps it open.
 //
-// The stream only brings grants, losses and release requests sooner than a keepalive. It costs a
+// The stream only brings grants and losses sooner than a keepalive. It costs a
 // connection, so a session with only short, uncontended locks never opens it.
 func (s *session) followEvents() {
 	if await(s.ctx, s.streamWanted) != nil {
@@ -91,25 +91,23 @@ func (s *session) handleEvent(event Event) error {
 			return err
 		}
 		s.updateClaims(l)
-	case "granted", "lost", "revoke-requested":
-		var news listedClaim
-		if err := json.Unmarshal(event.Data, &news); err != nil {
+	case "granted", "lost":
+		var data listedClaim
+		if err := json.Unmarshal(event.Data, &data); err != nil {
 			return err
 		}
-		s.locked(func() { s.updateClaimLocked(event.Name, news) })
+		s.locked(func() { s.updateClaimLocked(event.Name, data) })
 	}
 	return nil
 }
 
-func (s *session) updateClaimLocked(event string, news listedClaim) {
-	claim := s.claims[news.ID]
+func (s *session) updateClaimLocked(event string, data listedClaim) {
+	claim := s.claims[data.ID]
 	switch {
 	case claim == nil:
 	case event == "granted":
-		claim.noteGrantLocked(news.Token)
+		claim.noteGrantLocked(data.Token)
 	case event == "lost":
-		claim.noteLossLocked(news.CreateRevision, strings.TrimSuffix(news.Reason+": "+news.Detail, ": "))
-	default:
-		claim.noteReleaseRequestLocked(news.Reason)
+		claim.noteLossLocked(data.CreateRevision, strings.TrimSuffix(data.Reason+": "+data.Detail, ": "))
 	}
 }

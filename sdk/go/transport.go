@@ -22,7 +22,7 @@ const (
 	maxProblemBytes     = 1 << 20
 )
 
-var errSilent = errors.New("the endpoint did not respond in time")
+var errNoResponse = errors.New("the endpoint did not respond in time")
 
 // A transport sends requests, and retries them at all endpoints until their context ends.
 type transport struct {
@@ -124,10 +124,10 @@ func (t *transport) attempt(ctx context.Context, r request, body []byte) (*Respo
 		route = t.endpoints.routeTo(r.endpoint, forEndpoint)
 	}
 	call := ctx
-	ctx, cancel := context.WithTimeoutCause(ctx, r.attemptTimeout+r.poll, errSilent)
+	ctx, cancel := context.WithTimeoutCause(ctx, r.attemptTimeout+r.poll, errNoResponse)
 	defer cancel()
 	if r.poll > 0 && route.isAtCurrent() {
-		ctx, cancel = bind(ctx, route.stay.polls)
+		ctx, cancel = bind(ctx, route.selection.polls)
 		defer cancel()
 	}
 	sentAt := uptime()
@@ -135,9 +135,10 @@ func (t *transport) attempt(ctx context.Context, r request, body []byte) (*Respo
 	if now := uptime(); r.poll == 0 && (err == nil || problemIn(err).Code != "") {
 		t.pacer.noteResponse(now-sentAt, now)
 	}
-	// Otherwise callers with short deadlines would stay at a paused member.
+	// The caller's deadline counts as a timeout of the endpoint. Otherwise calls that end before
+	// their first attempt times out would never leave a paused member.
 	if err != nil && call.Err() == context.DeadlineExceeded && uptime()-sentAt > r.poll+slowAttempt {
-		t.noteFailure(route, errSilent)
+		t.noteFailure(route, errNoResponse)
 	}
 	return response, err
 }
@@ -235,7 +236,7 @@ func (t *transport) refusal(ctx context.Context, route route, response *http.Res
 // fail counts a failed attempt against its endpoint, unless the client itself has aborted it.
 func (t *transport) fail(ctx context.Context, route route, err error) *transientError {
 	failure := &transientError{error: cmp.Or(context.Cause(ctx), err)}
-	if ctx.Err() == nil || failure.error == errSilent {
+	if ctx.Err() == nil || failure.error == errNoResponse {
 		failure.detour = t.noteFailure(route, failure.error)
 	}
 	return failure
@@ -244,20 +245,20 @@ func (t *transport) fail(ctx context.Context, route route, err error) *transient
 func (t *transport) noteFailure(failed route, err error) (detour route) {
 	hasMoved, detour := t.endpoints.noteFailure(failed, err)
 	if hasMoved {
-		t.logFailover(failed.stay, err)
+		t.logFailover(failed.selection, err)
 		t.observer.setState(Suspended)
 	}
 	return detour
 }
 
 // failOver moves to an endpoint that has responded, unless another move has come first.
-func (t *transport) failOver(from *stay, to *endpoint, reason error) {
+func (t *transport) failOver(from *selection, to *endpoint, reason error) {
 	if t.endpoints.leave(from, to) {
 		t.logFailover(from, reason)
 	}
 }
 
-func (t *transport) logFailover(from *stay, reason error) {
+func (t *transport) logFailover(from *selection, reason error) {
 	t.observer.logger.Warn("quorate: failover",
 		"from", t.endpoints.describe(from.endpoint),
 		"to", t.endpoints.describe(t.endpoints.current().endpoint),

@@ -72,7 +72,6 @@ func (c *call) hold(held quorate.Held, err error) error {
 func (c *call) keep(held quorate.Handle, event fields) error {
 	c.held.Store(&held)
 	c.emit("held", event)
-	held.OnReleaseRequest(func(reason string) { c.emit("release_requested", fields{"reason": reason}) })
 	context.AfterFunc(held.Context(), func() {
 		if errors.Is(context.Cause(held.Context()), quorate.ErrLost) {
 			c.emit("lost", nil)

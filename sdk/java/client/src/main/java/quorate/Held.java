@@ -1,17 +1,11 @@
 package quorate;
 
-import java.util.function.Consumer;
 
 /**
  * A lock, permit or leadership that this client holds. The handle is its owner, not the thread that
  * has taken it. So you can pass it on, and release it in any thread.
  */
 public interface Held extends Ownership, AutoCloseable {
-  /**
-   * Calls a listener with the reason when another client asks for a release, or has asked already.
-   */
-  void onReleaseRequest(Consumer<String> listener);
-
   /**
    * Returns a value for the header {@code If-Lock}, with which Quorate refuses a write after a
    * loss.

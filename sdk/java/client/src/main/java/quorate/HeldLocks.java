@@ -2,7 +2,6 @@ package quorate;
 
 import java.util.Map;
 import java.util.concurrent.CompletionStage;
-import java.util.function.Consumer;
 
 /**
  * Several locks that this client holds. Each has its own fencing token. Any thread can release
@@ -38,9 +37,6 @@ public interface HeldLocks extends AutoCloseable {
    * until {@link #close}, so that the work can stop first.
    */
   CompletionStage<String> lost();
-
-  /** Calls a listener with the reason when another client asks for the release of a lock. */
-  void onReleaseRequest(Consumer<String> listener);
 
   /**
    * Releases all locks, as {@link Held#close} does.

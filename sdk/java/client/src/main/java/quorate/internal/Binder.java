@@ -33,7 +33,7 @@ final class Binder {
   private static final Map<String, Double> UNIT_NANOS =
       Map.of("ms", 1e6, "s", 1e9, "m", 60e9, "h", 3600e9);
 
-  /** These read a JSON value, and also its text. Null means that it does not fit. */
+  /** Parsers of booleans and numbers, which may also be quoted. Null means an invalid value. */
   private static final Map<Class<?>, Function<String, ?>> LITERAL_PARSERS =
       Map.of(
           Boolean.class, Map.of("true", true, "false", false)::get,
@@ -138,9 +138,9 @@ final class Binder {
       return Optional.of(value instanceof Double number ? toText(number) : value.toString());
     }
     if (type.isEnum() && value instanceof String text) {
-      String wanted = ConfigNode.letters(text);
+      String wanted = ConfigNode.normalize(text);
       return Stream.of(type.getEnumConstants())
-          .filter(each -> ConfigNode.letters(each.toString()).equals(wanted))
+          .filter(each -> ConfigNode.normalize(each.toString()).equals(wanted))
           .findFirst();
     }
     Function<String, ?> parser = LITERAL_PARSERS.get(boxed);

@@ -16,12 +16,13 @@ import quorate.ClosedException;
  */
 record Call(long waitEnd, long deadline, Signal stop) {
   /** The shortest deadline that survives an election of the cluster. */
-  static final long BRIEF_MS = 3000;
+  static final long TIMEOUT_MIN_MS = 3000;
 
   /** How long a caller waits for a release before that continues in the background. */
-  static final long RELEASE_MS = 1000;
+  static final long RELEASE_WAIT_MS = 1000;
 
-  private static final long RESPONSE_MS = 1000;
+  /** How long a call may outlast its wait, so that the member's last response can arrive. */
+  private static final long WAIT_MARGIN_MS = 1000;
 
   static Call within(long timeoutMs, Signal stop) {
     long deadline = Clock.now() + timeoutMs;
@@ -34,7 +35,8 @@ record Call(long waitEnd, long deadline, Signal stop) {
 
   static Call waiting(Duration maxWait, Signal stop) {
     long waitEnd = Clock.after(maxWait);
-    return new Call(waitEnd, Math.max(waitEnd + RESPONSE_MS, Clock.now() + BRIEF_MS), stop);
+    return new Call(
+        waitEnd, Math.max(waitEnd + WAIT_MARGIN_MS, Clock.now() + TIMEOUT_MIN_MS), stop);
   }
 
   /** Restores the thread's interrupt, and returns the exception that reports it. */
@@ -43,10 +45,13 @@ record Call(long waitEnd, long deadline, Signal stop) {
     return new CancellationException("the thread was interrupted");
   }
 
-  /** Waits for cleanup, and returns whether it is done. An interrupt only ends the wait. */
-  static boolean awaitCleanup(CompletableFuture<?> cleanup, long end) {
+  /**
+   * Waits for a future until {@code end}, and returns whether it is done. It never throws: an
+   * interrupt only ends the wait.
+   */
+  static boolean awaitQuietly(CompletableFuture<?> future, long end) {
     try {
-      return until(new Signal()).await(cleanup, end);
+      return until(new Signal()).await(future, end);
     } catch (CancellationException e) {
       return false;
     }

@@ -1,16 +1,13 @@
 package quorate.internal;
 
 import java.time.Duration;
-import java.util.ArrayList;
 import java.util.HexFormat;
-import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicBoolean;
-import java.util.function.Consumer;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 import quorate.LockHeldException;
@@ -20,9 +17,9 @@ import quorate.ProblemException;
 /**
  * One acquisition of a resource, from its first request to its release.
  *
- * <p>No other acquisition has its id, so a late request cannot touch another one. But a withdrawn
- * attempt of this one has, and events can overtake a response. So news count only if they name the
- * {@code create_revision} of the response.
+ * <p>Each acquisition has a new id, which only its own retries reuse, so no late request can touch
+ * another one. But an event can overtake a response, or be about a withdrawn attempt with the same
+ * id. So an event counts only if it has the {@code create_revision} of the response.
  */
 final class Claim {
   private static final Logger LOG = LoggerFactory.getLogger(Claim.class);
@@ -37,12 +34,10 @@ final class Claim {
   private final Core core;
   private final Session session;
   private final Target target;
-  private final List<Consumer<String>> releaseListeners = new ArrayList<>();
   private final AtomicBoolean isReleased = new AtomicBoolean();
-  private CompletableFuture<Void> news = new CompletableFuture<>();
+  private CompletableFuture<Void> decided = new CompletableFuture<>();
   private long newestGrant;
   private long newestLoss;
-  private String releaseRequest;
   private boolean hasLoggedWait;
   private String resourcePath;
   private volatile boolean mayExist;
@@ -78,7 +73,8 @@ final class Claim {
       }
       awaitDecision(call);
     }
-    // Before the check, so that the session cannot be deleted under a holder.
+    // The holder registers before the check. Then a session that ends either fails the check, or
+    // finds the holder and delays its deletion.
     session.addHolder(vacated);
     return session.isAlive() && endReason == null;
   }
@@ -110,12 +106,12 @@ final class Claim {
   }
 
   void release() {
-    release(Clock.now() + Call.RELEASE_MS);
+    release(Clock.now() + Call.RELEASE_WAIT_MS);
   }
 
   /**
    * Releases or withdraws the claim. Until {@code end}, the caller's thread makes the attempts,
-   * which saves a hand-over.
+   * because that is cheaper than a switch of threads. Later ones run in the background.
    */
   void release(long end) {
     if (isReleased.getAndSet(true)) {
@@ -128,7 +124,7 @@ final class Claim {
     boolean wasInterrupted = Thread.interrupted();
     try {
       if (mayExist && session.endReason() == null) {
-        core.transport.confirm(request, new Call(end, end, session.ended));
+        core.transport.sendRelease(request, new Call(end, end, session.ended));
       }
       forget();
     } catch (RuntimeException e) {
@@ -168,7 +164,7 @@ final class Claim {
     signalLoss(reason);
     if (isGranted() && !isReleased.get()) {
       vacated.complete(null);
-      // A read-write lock has several keys, of which some may be left.
+      // The holder may never close its handle, and the claim would then keep the session in use.
       core.background.execute(this::release);
     }
   }
@@ -192,20 +188,7 @@ final class Claim {
     newestGrant = Math.max(newestGrant, token);
     if (token == createRevision && isUndecided()) {
       grantedAt = Clock.now();
-      news.complete(null);
-    }
-  }
-
-  synchronized void onReleaseRequested(String reason) {
-    releaseRequest = reason;
-    releaseListeners.forEach(listener -> core.background.execute(() -> listener.accept(reason)));
-  }
-
-  synchronized void addReleaseListener(Consumer<String> listener) {
-    releaseListeners.add(listener);
-    String reason = releaseRequest;
-    if (reason != null) {
-      core.background.execute(() -> listener.accept(reason));
+      decided.complete(null);
     }
   }
 
@@ -251,7 +234,7 @@ final class Claim {
   /** Returns at the grant or the loss, or when the caller must ask a member again. */
   private void awaitDecision(Call call) {
     long intervalMs = session.lifetime().intervalMs;
-    for (var next = expectNews(); isUndecided(); next = expectNews()) {
+    for (var next = expectDecision(); isUndecided(); next = expectDecision()) {
       session.stream.start();
       boolean isDecided = call.await(next, Math.min(call.waitEnd(), Clock.now() + intervalMs));
       if (isDecided || !call.mayWait()) {
@@ -269,9 +252,9 @@ final class Claim {
   }
 
   /** Each wait needs a new future, because a future keeps its listeners. */
-  private synchronized CompletableFuture<Void> expectNews() {
-    news = new CompletableFuture<>();
-    return news;
+  private synchronized CompletableFuture<Void> expectDecision() {
+    decided = new CompletableFuture<>();
+    return decided;
   }
 
   private LockHeldException heldBy(Json queued) {
@@ -293,7 +276,7 @@ final class Claim {
       return false;
     }
     endReason = reason;
-    news.complete(null);
+    decided.complete(null);
     return true;
   }
 

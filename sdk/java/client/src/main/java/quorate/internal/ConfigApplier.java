@@ -15,7 +15,7 @@ import quorate.Handler;
  * that exceeds its timeout is reported, but not abandoned.
  */
 final class ConfigApplier<T> {
-  record Bound<T>(long version, T values) {}
+  record Versioned<T>(long version, T values) {}
 
   private final Background background;
   private final Function<Release, T> binder;
@@ -25,7 +25,7 @@ final class ConfigApplier<T> {
   private final ConfigReports reports;
   private final Consumer<Throwable> reporter;
   private final Signal stop;
-  private volatile Bound<T> current;
+  private volatile Versioned<T> current;
   private volatile Release newest = Release.absent(0);
   private volatile CompletableFuture<Void> changed = new CompletableFuture<>();
   private volatile Optional<HealthChecks> checks = Optional.empty();
@@ -54,7 +54,7 @@ final class ConfigApplier<T> {
     this.stop = stop;
   }
 
-  Bound<T> current() {
+  Versioned<T> current() {
     return current;
   }
 
@@ -62,22 +62,28 @@ final class ConfigApplier<T> {
   void start(Release release) {
     newest = release;
     announce(release);
-    take(release);
+    applyIfNew(release);
   }
 
-  /** Starts the program with the cached release. A refusal of that one concerns no rollout. */
+  /**
+   * Starts the program with the cached release. A refusal is not reported, because the cache never
+   * holds a release that is in a rollout.
+   */
   void startFromCache(Release cached) {
     long deadline = Clock.after(options.applyTimeout());
     call(cached, deadline);
-    // The report of a refused release stays.
+    // If the program has refused a member's release, that report must stay for its rollout.
     if (!isRefused) {
       newest = cached;
       last = cached;
-      confirm(cached, deadline);
+      reportWhenHealthy(cached, deadline);
     }
   }
 
-  /** Replaces the release that waits for the program. A stale one takes none back. */
+  /**
+   * Replaces the release that waits for the program. A stale release counts only with a higher
+   * revision, because a member without a quorum can be behind the client.
+   */
   void offer(Release release) {
     if (!release.isStale() || release.revision() > newest.revision()) {
       newest = release;
@@ -85,21 +91,22 @@ final class ConfigApplier<T> {
     }
   }
 
-  /** Takes the newest release, and waits for another. */
-  void takeAndWait() {
+  /** Applies the newest release, and waits for another. */
+  void applyNewestAndWait() {
     changed = new CompletableFuture<>();
     Release announced = newest;
-    boolean hasReported = isNews(announced) && announce(announced);
+    boolean hasReported = isNew(announced) && announce(announced);
     // The announcement has waited, and the release may have been withdrawn meanwhile.
     Release release = newest;
     if (release.hasContentOf(announced)) {
       try {
-        take(release);
+        applyIfNew(release);
       } catch (ConfigException e) {
         reporter.accept(e);
       }
     } else if (hasReported) {
-      // Otherwise "applying" would stay after a return to the last release.
+      // The announced release was withdrawn. If the last one has come back, it must be applied and
+      // reported again, or the client would stay listed as "applying".
       last = Release.absent(0);
     }
     Call.until(stop).await(changed, Clock.NEVER);
@@ -109,8 +116,11 @@ final class ConfigApplier<T> {
     checks.ifPresent(HealthChecks::stop);
   }
 
-  /** Without a version, the configuration has no release. The program keeps its values. */
-  private boolean isNews(Release release) {
+  /**
+   * Returns whether the program has not got this release yet. Version 0 means that the
+   * configuration has no release, and the program then keeps its values.
+   */
+  private boolean isNew(Release release) {
     return release.version() != 0 && !release.hasContentOf(last);
   }
 
@@ -118,19 +128,19 @@ final class ConfigApplier<T> {
     return !release.isStale() && reports.announce(release.version(), release.isInRollout());
   }
 
-  private void take(Release release) {
-    boolean isNews = isNews(release);
+  private void applyIfNew(Release release) {
+    boolean isNew = isNew(release);
     boolean wasLive = last.isLive();
     last = release;
     if (release.version() == 0) {
       stopChecks();
       return;
     }
-    if (isNews) {
+    if (isNew) {
       applyAndReport(release);
     }
     checks.ifPresent(running -> running.isInRollout = release.isInRollout());
-    if (!isRefused && release.isLive() && (isNews || !wasLive)) {
+    if (!isRefused && release.isLive() && (isNew || !wasLive)) {
       cache.ifPresent(file -> file.write(release));
     }
   }
@@ -146,7 +156,7 @@ final class ConfigApplier<T> {
       throw e;
     }
     isRefused = false;
-    confirm(release, deadline);
+    reportWhenHealthy(release, deadline);
   }
 
   private void call(Release release, long deadline) {
@@ -163,7 +173,7 @@ final class ConfigApplier<T> {
     } finally {
       alarm.cancel();
     }
-    current = new Bound<>(release.version(), values);
+    current = new Versioned<>(release.version(), values);
   }
 
   private void onTimeout(Release release) {
@@ -173,7 +183,7 @@ final class ConfigApplier<T> {
   }
 
   /** Reports a release as applied: at once, or when its health check has passed. */
-  private void confirm(Release release, long deadline) {
+  private void reportWhenHealthy(Release release, long deadline) {
     if (options.health() == null) {
       reports.applied(release.version());
       return;

@@ -41,7 +41,7 @@ record ConfigNode(String name, List<Entry> entries) {
       if (path.isEmpty()) {
         return new Entry(item, key, child.value).find(wanted);
       }
-      String segment = letters(key);
+      String segment = normalize(key);
       if (segment.isEmpty() || !wanted.startsWith(segment)) {
         return Stream.empty();
       }
@@ -62,7 +62,7 @@ record ConfigNode(String name, List<Entry> entries) {
     return new ConfigNode(name, entries);
   }
 
-  static String letters(String name) {
+  static String normalize(String name) {
     return PUNCTUATION.matcher(name).replaceAll("").toLowerCase(Locale.ROOT);
   }
 
@@ -104,9 +104,10 @@ record ConfigNode(String name, List<Entry> entries) {
   }
 
   ConfigNode field(String field) {
-    String wanted = letters(field);
+    String wanted = normalize(field);
     List<Entry> found = entries.stream().flatMap(entry -> entry.find(wanted)).toList();
-    // Beside a plain "log", the item "log.level" belongs to another field.
+    // If a release has both log=true and log.level, the field "log" takes only the first. The
+    // second is meant for another field, such as "logLevel".
     if (found.stream().anyMatch(entry -> entry.isPlain() && entry.value != null)) {
       found = found.stream().filter(entry -> entry.path.isEmpty()).toList();
     }

@@ -34,7 +34,7 @@ final class ConfigReports implements Runnable {
 
   private static final Logger LOG = LoggerFactory.getLogger(ConfigReports.class);
 
-  /** Causes can form a cycle. */
+  /** Limits the search for a root cause, because causes can form a cycle. */
   private static final int CAUSES_MAX = 32;
 
   private static final long NAME_RETRY_MS = 1000;
@@ -99,7 +99,8 @@ final class ConfigReports implements Runnable {
     boolean isFirst = newest.get() == null;
     boolean isNeeded = isInRollout && (isFirst || hasConflict);
     if (isNeeded) {
-      // A start keeps its name, so that a crash loop is one failure.
+      // An urgent report takes a numbered name after a conflict. A start must not, or a rollout
+      // would count each restart in a crash loop as another failed client.
       set(new Report(version, "applying", null, !isFirst));
       flush();
     }
@@ -114,11 +115,11 @@ final class ConfigReports implements Runnable {
 
   /** Waits briefly until a member has responded to the newest report. */
   void flush() {
-    long end = Clock.now() + Call.BRIEF_MS;
+    long end = Clock.now() + Call.TIMEOUT_MIN_MS;
     Report report = null;
     while (report != newest.get() && !stop.isFired() && Clock.now() < end) {
       report = newest.get();
-      Call.awaitCleanup(report.settled, end);
+      Call.awaitQuietly(report.settled, end);
     }
   }
 

@@ -83,7 +83,7 @@ final class Core {
   }
 
   /** Returns the stop signal for new background work. */
-  Signal newIntake() {
+  Signal newStopSignal() {
     if (closing.isFired()) {
       throw new ClosedException();
     }
@@ -116,21 +116,23 @@ final class Core {
       return;
     }
     closing.fire();
-    // Waiters withdraw also without a drain, because their session may have to stay.
-    long withdrawalEnd = Math.max(drainEnd, Clock.now() + Call.RELEASE_MS);
+    // Waiters get time to withdraw even without a drain. A holder can keep the session from being
+    // deleted, and their claims would then block others until it expires.
+    long withdrawalEnd = Math.max(drainEnd, Clock.now() + Call.RELEASE_WAIT_MS);
     awaitWorkers(drainEnd);
-    locks.acquisitions.forEach(acquisition -> Call.awaitCleanup(acquisition, withdrawalEnd));
-    otherWork.forEach(work -> Call.awaitCleanup(work, drainEnd));
-    locks.handedOut.forEach(claim -> Call.awaitCleanup(claim.vacated, drainEnd));
+    locks.acquisitions.forEach(acquisition -> Call.awaitQuietly(acquisition, withdrawalEnd));
+    otherWork.forEach(work -> Call.awaitQuietly(work, drainEnd));
+    locks.handedOut.forEach(claim -> Call.awaitQuietly(claim.vacated, drainEnd));
     // An interrupt cuts the drain short. Other clients should still not wait for the TTL.
     boolean wasInterrupted = Thread.interrupted();
     sessions.close();
     workers.forEach(worker -> worker.cancelled.fire());
-    // With a handle left, its session stays in any case.
+    // The session can be deleted once the cancelled handlers have returned. Waiting for them is
+    // pointless if the program still has a handle, which keeps the session anyway.
     if (locks.handedOut.stream().allMatch(claim -> claim.vacated.isDone())) {
-      awaitWorkers(Clock.now() + Call.RELEASE_MS);
+      awaitWorkers(Clock.now() + Call.RELEASE_WAIT_MS);
     }
-    Call.awaitCleanup(sessions.pendingDeletions(), Clock.now() + DELETE_SESSIONS_MS);
+    Call.awaitQuietly(sessions.pendingDeletions(), Clock.now() + DELETE_SESSIONS_MS);
     long holders = sessions.holderCount();
     if (holders > 0) {
       LOG.warn(
@@ -143,6 +145,6 @@ final class Core {
   }
 
   private void awaitWorkers(long end) {
-    workers.forEach(worker -> Call.awaitCleanup(worker.done, end));
+    workers.forEach(worker -> Call.awaitQuietly(worker.done, end));
   }
 }

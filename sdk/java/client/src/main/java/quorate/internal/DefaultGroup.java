@@ -14,7 +14,7 @@ record DefaultGroup(Core core, Resource resource) implements Group {
   @Override
   public Membership join(String value) {
     Map<String, String> body = Map.of("value", value);
-    Signal leaving = core.newIntake();
+    Signal leaving = core.newStopSignal();
     Session first;
     try {
       first = enter(body, core.call());
@@ -33,7 +33,7 @@ record DefaultGroup(Core core, Resource resource) implements Group {
             });
     return () -> {
       leaving.fire();
-      Call.awaitCleanup(left, Clock.now() + Call.RELEASE_MS);
+      Call.awaitQuietly(left, Clock.now() + Call.RELEASE_WAIT_MS);
     };
   }
 

@@ -1,10 +1,8 @@
 package quorate.internal;
 
 import java.time.Duration;
-import java.util.Objects;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.atomic.AtomicBoolean;
-import java.util.function.Consumer;
 import quorate.Held;
 
 /** The only owner of a granted claim. It belongs to no thread. */
@@ -44,11 +42,6 @@ class DefaultHeld implements Held {
   }
 
   @Override
-  public void onReleaseRequest(Consumer<String> listener) {
-    claim.addReleaseListener(Objects.requireNonNull(listener));
-  }
-
-  @Override
   public String fence() {
     Resource resource = claim.resource;
     if (!resource.isElection() && !resource.kind().equals("locks")) {
@@ -61,7 +54,7 @@ class DefaultHeld implements Held {
 
   @Override
   public void close() {
-    close(Clock.now() + Call.RELEASE_MS);
+    close(Clock.now() + Call.RELEASE_WAIT_MS);
   }
 
   /** Waits for a member until {@code end} at most. */

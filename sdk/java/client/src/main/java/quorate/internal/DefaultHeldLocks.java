@@ -5,7 +5,6 @@ import java.util.LinkedHashMap;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
-import java.util.function.Consumer;
 import quorate.Held;
 import quorate.HeldLocks;
 import quorate.LockLostException;
@@ -38,13 +37,8 @@ record DefaultHeldLocks(Map<String, DefaultHeld> locks) implements HeldLocks {
   }
 
   @Override
-  public void onReleaseRequest(Consumer<String> listener) {
-    locks.values().forEach(held -> held.onReleaseRequest(listener));
-  }
-
-  @Override
   public void close() {
-    long end = Clock.now() + Call.RELEASE_MS;
+    long end = Clock.now() + Call.RELEASE_WAIT_MS;
     LockLostException loss = null;
     for (DefaultHeld held : locks.values()) {
       try {

@@ -51,7 +51,7 @@ final class DefaultSettings<T> implements Settings<T> {
     cache =
         Optional.ofNullable(options.cache())
             .map(file -> ConfigCache.of(file, core.transport, configuration));
-    stop = core.newIntake();
+    stop = core.newStopSignal();
     reports = new ConfigReports(core, configuration, options, stop);
     applier =
         new ConfigApplier<>(
@@ -70,7 +70,8 @@ final class DefaultSettings<T> implements Settings<T> {
       throw e;
     }
     core.background.execute(() -> core.background.repeat(stop, reporter, this::follow));
-    core.background.execute(() -> core.background.repeat(stop, reporter, applier::takeAndWait));
+    core.background.execute(
+        () -> core.background.repeat(stop, reporter, applier::applyNewestAndWait));
     return this;
   }
 

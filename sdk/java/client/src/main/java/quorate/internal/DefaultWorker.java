@@ -23,7 +23,7 @@ final class DefaultWorker implements Worker {
 
   DefaultWorker(Core core) {
     this.core = core;
-    stopping = core.newIntake();
+    stopping = core.newStopSignal();
   }
 
   /** Runs the work in the background. It must return when it has drained. */
@@ -73,11 +73,11 @@ final class DefaultWorker implements Worker {
     if (core.currentWorker.get() == this) {
       return false;
     }
-    if (Call.awaitCleanup(done, drainEnd)) {
+    if (Call.awaitQuietly(done, drainEnd)) {
       return true;
     }
     cancelled.fire();
-    Call.awaitCleanup(done, Clock.now() + Call.RELEASE_MS);
+    Call.awaitQuietly(done, Clock.now() + Call.RELEASE_WAIT_MS);
     return false;
   }
 }

@@ -92,7 +92,7 @@ final class Endpoints {
   }
 
   /** Returns the current endpoint, and then the others in the order of failovers. */
-  synchronized List<Endpoint> inTurn() {
+  synchronized List<Endpoint> inFailoverOrder() {
     List<Endpoint> all = endpointsOf(names);
     Collections.rotate(all, -positionAfter(current.endpoint(), all));
     all.remove(current.endpoint());
@@ -151,7 +151,7 @@ final class Endpoints {
 
   synchronized void endKeepalives() {
     if (--sessions == 0) {
-      // No keepalive would end it.
+      // A confirmed keepalive ends a detour, so without keepalives it would last forever.
       detour = null;
     }
   }
@@ -174,7 +174,10 @@ final class Endpoints {
     return all;
   }
 
-  /** After an address that has vanished comes the first address of its name. */
+  /**
+   * Returns the index of the next endpoint. If a lookup has removed the given one from the list,
+   * that is the first address of its name.
+   */
   private static int positionAfter(Endpoint endpoint, List<Endpoint> all) {
     int position = all.indexOf(endpoint);
     return position >= 0

@@ -31,7 +31,10 @@ final class EventStream<T> implements Subscription<T>, Iterator<T> {
   private boolean hasConnected;
   private volatile boolean isClosed;
 
-  /** Creates the stream. The decoder gets each event in a list, behind its parts if it has any. */
+  /**
+   * Creates the stream. A watch splits a large event into events named {@code part} and a final
+   * one, and the decoder gets all of them in one list.
+   */
   EventStream(Core core, Request request, Function<List<Json>, List<T>> decoder) {
     this.transport = core.transport;
     this.request = request.header("Accept", Exchange.STREAM_TYPE).kind(Request.Kind.WAITING);
@@ -98,8 +101,8 @@ final class EventStream<T> implements Subscription<T>, Iterator<T> {
     } catch (Transport.AttemptException e) {
       transport.reconnects.await(call, Math.max(e.retryAfterMs, backoff.nextMs()));
     } catch (ProblemException e) {
-      boolean mayPass = e.status() == 401 || e.code().isEmpty();
-      if (!hasConnected || !mayPass) {
+      boolean mayBeTemporary = e.status() == 401 || e.code().isEmpty();
+      if (!hasConnected || !mayBeTemporary) {
         throw e;
       }
       reporter.accept(e);

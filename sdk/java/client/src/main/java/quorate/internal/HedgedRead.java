@@ -22,15 +22,15 @@ final class HedgedRead implements AutoCloseable {
   private final Transport transport;
   private final Supplier<Request> requests;
   private final Call call;
-  private final long briefEnd;
+  private final long quorumWaitEnd;
 
   /** Completes with the first response, or with a final error. */
-  private final CompletableFuture<Void> begun = new CompletableFuture<>();
+  private final CompletableFuture<Void> firstResponse = new CompletableFuture<>();
 
   /** Completes with a current response, or with a final error. */
   private final CompletableFuture<Void> ended = new CompletableFuture<>();
 
-  private Served best;
+  private Served newest;
   private RuntimeException refusal;
 
   /** Begins the read. It ends with the client's timeout, or at the close. */
@@ -38,20 +38,21 @@ final class HedgedRead implements AutoCloseable {
     transport = core.transport;
     this.requests = requests;
     call = core.call(stop.child());
-    long briefMs = Math.min(Call.BRIEF_MS, call.remainingMs() / 2);
-    briefEnd = Clock.now() + briefMs;
-    core.background.execute(Tracing.inContext(() -> askInTurn(core.background, briefMs)));
+    long quorumWaitMs = Math.min(Call.TIMEOUT_MIN_MS, call.remainingMs() / 2);
+    quorumWaitEnd = Clock.now() + quorumWaitMs;
+    core.background.execute(
+        Tracing.inContext(() -> askEachEndpoint(core.background, quorumWaitMs)));
   }
 
   /** Waits up to 3 s for a current release. Otherwise it returns the newest stale one, if any. */
   Optional<Release> awaitCurrent() {
-    call.await(ended, briefEnd);
+    call.await(ended, quorumWaitEnd);
     return choose();
   }
 
   /** Waits for any release, until the timeout. */
   Release awaitAny() {
-    call.await(begun, call.deadline());
+    call.await(firstResponse, call.deadline());
     return choose().orElseThrow(() -> transport.unavailable(requests.get(), false));
   }
 
@@ -65,23 +66,23 @@ final class HedgedRead implements AutoCloseable {
     if (refusal != null) {
       throw refusal;
     }
-    if (best == null) {
+    if (newest == null) {
       return Optional.empty();
     }
     close();
     Route current = transport.endpoints.current();
-    if (current.endpoint() != best.endpoint && !transport.endpoints.detourTo(best.endpoint)) {
-      transport.move(current, best.endpoint, "it has served the configuration");
+    if (current.endpoint() != newest.endpoint && !transport.endpoints.detourTo(newest.endpoint)) {
+      transport.move(current, newest.endpoint, "it has served the configuration");
     }
-    return Optional.of(best.release);
+    return Optional.of(newest.release);
   }
 
   /** Reads the list of endpoints at each step, because a lookup can add addresses meanwhile. */
-  private void askInTurn(Background background, long briefMs) {
+  private void askEachEndpoint(Background background, long quorumWaitMs) {
     Set<Endpoint> asked = new HashSet<>();
     try {
       while (!ended.isDone() && call.remainingMs() > 0) {
-        List<Endpoint> all = transport.endpoints.inTurn();
+        List<Endpoint> all = transport.endpoints.inFailoverOrder();
         boolean isFirst = asked.isEmpty();
         for (Endpoint endpoint : all) {
           if (asked.add(endpoint)) {
@@ -89,7 +90,7 @@ final class HedgedRead implements AutoCloseable {
             break;
           }
         }
-        call.await(ended, Clock.now() + Math.min(HEDGE_DELAY_MAX_MS, briefMs / all.size()));
+        call.await(ended, Clock.now() + Math.min(HEDGE_DELAY_MAX_MS, quorumWaitMs / all.size()));
       }
     } catch (ClosedException e) {
       // The caller has its release, or has given up.
@@ -120,10 +121,10 @@ final class HedgedRead implements AutoCloseable {
   private synchronized void onResponse(Served served) {
     boolean isCurrent = !served.release.isStale();
     boolean isBetter =
-        best == null || isCurrent || served.release.revision() > best.release.revision();
+        newest == null || isCurrent || served.release.revision() > newest.release.revision();
     if (isBetter && !ended.isDone()) {
-      best = served;
-      begun.complete(null);
+      newest = served;
+      firstResponse.complete(null);
       if (isCurrent) {
         ended.complete(null);
       }
@@ -133,7 +134,7 @@ final class HedgedRead implements AutoCloseable {
   private synchronized void onRefusal(RuntimeException error) {
     if (ended.complete(null)) {
       refusal = error;
-      begun.complete(null);
+      firstResponse.complete(null);
     }
   }
 }

@@ -122,6 +122,6 @@ final class Holdings {
 
   private void release(Request request) {
     LOG.debug("Releasing a stray: {}", request);
-    core.transport.confirm(request, core.call(session.ended));
+    core.transport.sendRelease(request, core.call(session.ended));
   }
 }

@@ -52,7 +52,8 @@ final class Locks {
     try {
       while (claims.size() < targets.size()) {
         claims.add(handOut(targets.get(claims.size()), options, call));
-        // To take only the lost lock again would break the order.
+        // An earlier lock can be lost while the call waits for a later one. Taking only that one
+        // again would break the order that prevents deadlocks, so the call starts over.
         if (claims.size() == targets.size() && isAnyLost(claims)) {
           releaseAll(claims);
         }
@@ -125,7 +126,7 @@ final class Locks {
   }
 
   private static void releaseAll(List<Claim> claims) {
-    long end = Clock.now() + Call.RELEASE_MS;
+    long end = Clock.now() + Call.RELEASE_WAIT_MS;
     claims.forEach(claim -> claim.release(end));
     claims.clear();
   }

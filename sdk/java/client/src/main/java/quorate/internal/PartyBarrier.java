@@ -23,7 +23,6 @@ record PartyBarrier(Core core, Resource resource, int parties)
   public long await(Duration maxWait) {
     Call call = core.waitingCall(maxWait);
     // With its generation, a retry cannot count as an arrival in the next round.
-
     Json state = core.transport.send(new Request("GET", resource.path()), call).document();
     Arrival arrival = arrive(call, new Json().put("generation", state.number("generation")));
     arrival.session.end("the party has passed");

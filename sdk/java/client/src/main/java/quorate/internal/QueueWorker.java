@@ -67,7 +67,8 @@ final class QueueWorker {
 
   private Optional<Delivery> take() {
     if (session == null || !session.isAlive()) {
-      // The deadline of the opening must not shorten this backoff, because no caller waits.
+      // After a missed deadline, the next session opens with a backoff. A call with a deadline
+      // would shorten it, but nobody waits for a worker, so this one waits before its call.
       core.transport.reconnects.awaitReopening(
           Call.until(worker.stopping), new CompletableFuture<>());
       session = core.sessions.use(core.call(worker.stopping));

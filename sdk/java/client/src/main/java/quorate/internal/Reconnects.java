@@ -108,9 +108,9 @@ final class Reconnects {
     reopenAt = 0;
   }
 
-  /** Returns when a session may open, or when {@code hurry} completes. */
-  void awaitReopening(Call call, CompletableFuture<?> hurry) {
-    call.await(hurry, reopenAt);
+  /** Returns when a session may open, or when {@code skipBackoff} completes. */
+  void awaitReopening(Call call, CompletableFuture<?> skipBackoff) {
+    call.await(skipBackoff, reopenAt);
   }
 
   private static long randomPart(long millis) {

@@ -56,7 +56,7 @@ final class Renewal implements Runnable {
         core.background.setState(ConnectionState.SUSPENDED);
       }
       core.background.execute(this::sendUntilConfirmed);
-      Call.awaitCleanup(finished, Clock.now() + hedgeDelayMs);
+      Call.awaitQuietly(finished, Clock.now() + hedgeDelayMs);
     }
     finished.join();
   }
@@ -77,7 +77,8 @@ final class Renewal implements Runnable {
         }
         core.background.execute(() -> session.holdings.onKeepalive(response.document()));
         if (hasOvertaken(attempt, endpoints.current())) {
-          // After an election, all healthy members respond at about the same time.
+          // After an election, all healthy members respond at about the same time. So the current
+          // one gets a little longer before the client leaves it.
           call.sleep(hedgeDelayMs / 2);
           moveIfOvertaken(attempt);
         }
@@ -94,14 +95,14 @@ final class Renewal implements Runnable {
           core.background.reporter("A keepalive").accept(e);
         }
       }
-      Call.awaitCleanup(finished, Clock.now() + backoff.nextMs());
+      Call.awaitQuietly(finished, Clock.now() + backoff.nextMs());
     }
   }
 
   /** Chooses an endpoint without an open attempt: the current one, or else the others in turn. */
   private synchronized Attempt beginAttempt() {
     int number = attempts++;
-    List<Endpoint> all = endpoints.inTurn();
+    List<Endpoint> all = endpoints.inFailoverOrder();
     Endpoint choice = all.get(0);
     for (int i = 0; i < all.size() && open.containsValue(choice); i++) {
       choice = all.get((number + i) % all.size());

@@ -42,7 +42,7 @@ final class Request {
   boolean isKeepalive;
 
   /** For the opening of a session: gives a future that ends the next delay of a retry early. */
-  Supplier<CompletableFuture<Void>> hurry;
+  Supplier<CompletableFuture<Void>> skipBackoff;
 
   /** A read that must need neither a quorum nor another member than {@link #endpoint}. */
   boolean isHedged;
@@ -109,7 +109,7 @@ final class Request {
    * late release would block others.
    */
   boolean isPaced() {
-    return hurry != null || kind != Kind.URGENT && !isRelease;
+    return skipBackoff != null || kind != Kind.URGENT && !isRelease;
   }
 
   /** Returns whether the duration of an attempt counts as the members' response time. */

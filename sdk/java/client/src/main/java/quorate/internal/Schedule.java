@@ -23,7 +23,7 @@ record Schedule(Core core, Resource resource, String cron, ZoneId zone) {
             handler,
             options.withMaxAttempts(attempts));
     try {
-      store(Call.within(Call.BRIEF_MS, core.closing));
+      store(Call.within(Call.TIMEOUT_MIN_MS, core.closing));
       return worker.start(call -> {});
     } catch (UnavailableException e) {
       return worker.start(this::store);

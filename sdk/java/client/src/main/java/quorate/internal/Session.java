@@ -21,10 +21,12 @@ import quorate.ProblemException;
  * works any more, because the next holders then start at once. Otherwise it expires by itself.
  */
 final class Session {
-  /** An occasional lock then costs two writes instead of four. */
-  private static final long IDLE_MAX_MS = 60_000;
+  /**
+   * How long an unused session stays open, so that an occasional lock need not open and delete one.
+   */
+  private static final long IDLE_TIMEOUT_MS = 60_000;
 
-  /** A shorter hold is not worth a stream. */
+  /** A hold of this length opens the stream. A shorter one is not worth the connection. */
   private static final long STREAM_AFTER_MS = 1000;
 
   private static final String DEADLINE_MISSED = "no member renewed the session in time";
@@ -51,7 +53,7 @@ final class Session {
   private final CompletableFuture<RuntimeException> opened = new CompletableFuture<>();
 
   /** Completed and replaced when a call cannot wait longer for a delay of the opening. */
-  private final AtomicReference<CompletableFuture<Void>> hurry =
+  private final AtomicReference<CompletableFuture<Void>> skipBackoff =
       new AtomicReference<>(new CompletableFuture<>());
 
   private final AtomicReference<String> endReason = new AtomicReference<>();
@@ -84,12 +86,13 @@ final class Session {
 
   /** Waits for the opening, and returns whether the session is alive. */
   boolean awaitOpen(Call call) {
-    // No delay of the opening may take more than half of the time that the call has left.
+    // Whenever half of the call's remaining time has passed, end the opening's backoff, so that
+    // time is left for the request itself.
     while (!call.await(opened, call.deadline() - call.remainingMs() / 2)) {
       if (call.remainingMs() <= 0) {
         throw core.transport.unavailable("open a session", false);
       }
-      hurry.getAndSet(new CompletableFuture<>()).complete(null);
+      skipBackoff.getAndSet(new CompletableFuture<>()).complete(null);
     }
     if (opened.join() != null) {
       throw opened.join();
@@ -111,7 +114,10 @@ final class Session {
     lastUse = Clock.now();
   }
 
-  /** Delays the deletion until work has stopped. Check the session after this, and then begin. */
+  /**
+   * Delays the session's deletion until {@code stopped} completes. The deletion may have begun
+   * already, so the caller must then check {@link #isAlive} before it works.
+   */
   void addHolder(CompletableFuture<Void> stopped) {
     holders.add(stopped);
     stopped.thenRun(
@@ -121,7 +127,10 @@ final class Session {
         });
   }
 
-  /** Asks each future, because its other listeners can run before the one that removes it. */
+  /**
+   * Counts the holders that still work. The size of the set would be too high, because other
+   * listeners of a completed future can run before the one that removes it.
+   */
   long holderCount() {
     return holders.stream().filter(holder -> !holder.isDone()).count();
   }
@@ -129,7 +138,7 @@ final class Session {
   /** Reads the clock itself, because after a pause no other thread may have noticed the end yet. */
   boolean isAlive() {
     if (lifetime != null && endReason.get() == null && !lifetime.holds()) {
-      // Before the end, because that wakes the waiters who open the next session.
+      // The backoff must be set first, because the end wakes waiters that open the next session.
       core.transport.reconnects.postponeSessions(lifetime.intervalMs);
       lose(DEADLINE_MISSED);
     }
@@ -169,7 +178,7 @@ final class Session {
     core.background.retry(
         ended,
         core.background.reporter(request.toString()),
-        () -> core.transport.confirm(request, Call.until(ended)));
+        () -> core.transport.sendRelease(request, Call.until(ended)));
   }
 
   /** Ends the session if a member has said that it is gone, and returns whether that was so. */
@@ -197,7 +206,7 @@ final class Session {
   /** Ends the session, and waits briefly for its deletion. */
   void close() {
     end("the session was closed");
-    Call.awaitCleanup(deleted, Clock.now() + Call.RELEASE_MS);
+    Call.awaitQuietly(deleted, Clock.now() + Call.RELEASE_WAIT_MS);
   }
 
   /** Sends a keepalive, unless one is on its way. */
@@ -212,8 +221,8 @@ final class Session {
       Call call = Call.until(ended);
       Request request =
           new Request("PUT", path).kind(Request.Kind.URGENT).body(core.options.sessionBody());
-      request.hurry = hurry::get;
-      core.transport.reconnects.awaitReopening(call, hurry.get());
+      request.skipBackoff = skipBackoff::get;
+      core.transport.reconnects.awaitReopening(call, skipBackoff.get());
       // Any attempt may open the session, so its time counts from before the first.
       Moment sent = Moment.now();
       Json session = core.transport.send(request, call).document();
@@ -243,7 +252,7 @@ final class Session {
     Request deletion;
     while (!ended.isFired() && (deletion = core.sessions.overdueDeletions.poll()) != null) {
       try {
-        core.transport.confirm(deletion, call);
+        core.transport.sendRelease(deletion, call);
       } catch (RuntimeException e) {
         LOG.debug("{} failed, so that session expires by itself", deletion, e);
       }
@@ -267,7 +276,7 @@ final class Session {
   }
 
   private synchronized boolean becomesIdle() {
-    isIdle = users == 0 && Clock.now() >= lastUse + IDLE_MAX_MS;
+    isIdle = users == 0 && Clock.now() >= lastUse + IDLE_TIMEOUT_MS;
     return isIdle;
   }
 
@@ -297,7 +306,7 @@ final class Session {
       return;
     }
     if (lifetime == null) {
-      // If it exists at all, it holds nothing.
+      // The opening was never confirmed, so the session holds nothing, and can simply expire.
       deleted.complete(null);
     } else {
       core.background.start(this::delete).thenRun(() -> deleted.complete(null));
@@ -312,7 +321,7 @@ final class Session {
     core.background.retry(
         expired,
         core.background.reporter(request.toString()),
-        () -> core.transport.confirm(request, Call.until(expired)));
+        () -> core.transport.sendRelease(request, Call.until(expired)));
     if (expired.isFired()) {
       core.sessions.overdueDeletions.add(deletion());
     }

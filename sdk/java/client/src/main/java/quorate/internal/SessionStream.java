@@ -67,7 +67,11 @@ final class SessionStream {
     awaitReconnect();
   }
 
-  /** After a failover, the handshakes of many streams must not delay keepalives. */
+  /**
+   * Waits for the next confirmed keepalive, and then for a random time, unless a claim waits. All
+   * clients of a failed member reconnect together, and the handshakes of their streams would delay
+   * their keepalives.
+   */
   private void awaitReconnect() {
     Lifetime lifetime = session.lifetime();
     Moment renewedAt = lifetime.renewedAt();
@@ -80,8 +84,9 @@ final class SessionStream {
         });
   }
 
-  private void sleepUnlessQueued(BooleanSupplier isEarly) {
-    while (isEarly.getAsBoolean() && session.claims.values().stream().noneMatch(Claim::isQueued)) {
+  private void sleepUnlessQueued(BooleanSupplier shouldWait) {
+    while (shouldWait.getAsBoolean()
+        && session.claims.values().stream().noneMatch(Claim::isQueued)) {
       call.sleep(POLL_MS);
     }
   }
@@ -111,8 +116,6 @@ final class SessionStream {
       }
       case "granted" -> claimOf(data).ifPresent(claim -> claim.onGranted(data.number("token")));
       case "lost" -> claimOf(data).ifPresent(claim -> onLost(claim, data));
-      case "revoke-requested" ->
-          claimOf(data).ifPresent(claim -> claim.onReleaseRequested(data.text("reason")));
       default -> backoff.reset();
     }
   }

@@ -10,7 +10,7 @@ import java.util.stream.Stream;
 
 /** Follows an attempt through TCP and TLS, if it needs a new connection. */
 final class Setup {
-  /** An overloaded member has refused a handshake. Like a timeout, that is no sign of its end. */
+  /** An overloaded member has refused a handshake. It counts as a timeout, not as a failure. */
   static final class ShedException extends SocketTimeoutException {
     private static final long serialVersionUID = 1;
 

@@ -67,7 +67,7 @@ final class Transport {
   }
 
   /** Sends a release. It returns only if a member has confirmed that the thing is gone. */
-  void confirm(Request request, Call call) {
+  void sendRelease(Request request, Call call) {
     request.isRelease = true;
     try {
       send(request, call);
@@ -179,8 +179,9 @@ final class Transport {
   private void awaitRetry(Request request, Call call, long backoffMs) {
     long backoffEnd = Clock.now() + backoffMs;
     if (request.isPaced()) {
-      var hurry = request.hurry == null ? new CompletableFuture<Void>() : request.hurry.get();
-      call.await(hurry, Clock.now() + reconnects.retryDelayMs(call));
+      var skipBackoff =
+          request.skipBackoff == null ? new CompletableFuture<Void>() : request.skipBackoff.get();
+      call.await(skipBackoff, Clock.now() + reconnects.retryDelayMs(call));
     }
     call.sleep(backoffEnd - Clock.now());
   }
@@ -201,7 +202,8 @@ final class Transport {
             : execute(request, call, timeoutMs);
     if (exchange.status() == 401) {
       credentials.onRefused(token);
-      // Behind a load balancer, the token of a local login can reach another member.
+      // The token of a local login is valid only at its member, but a load balancer can send the
+      // read to another. So the retry after a 401 uses the ordinary login.
       request.logsInLocally = false;
     }
     return exchange;
@@ -254,7 +256,8 @@ final class Transport {
               || e instanceof Setup.ShedException);
       call.check();
       if (exchange.wasClosedWhileIdle() && !isRepeat) {
-        // That says nothing about the member, but the other idle connections are as old.
+        // A proxy has closed the connection as idle, which is no reason for a failover. The pool's
+        // other connections are at least as old, so the retry takes a new one.
         connections.closeIdle();
         return execute(request, route, call, timeoutMs, /* isRepeat= */ true);
       }

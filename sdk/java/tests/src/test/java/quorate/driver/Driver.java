@@ -289,14 +289,12 @@ public final class Driver {
     keep(command, held);
     command.emit("held", "token", held.token());
     held.lost().thenRun(() -> command.emit("lost"));
-    held.onReleaseRequest(reason -> command.emit("release_requested", "reason", reason));
   }
 
   private void holdAll(Command command, HeldLocks all) {
     keep(command, all);
     command.emit("held", "tokens", all.tokens());
     all.lost().thenRun(() -> command.emit("lost"));
-    all.onReleaseRequest(reason -> command.emit("release_requested", "reason", reason));
   }
 
   private void lockJobs(Command command) {

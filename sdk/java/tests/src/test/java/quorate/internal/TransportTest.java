@@ -98,7 +98,7 @@ class TransportTest {
     failOnce(transport, GENEROUS_MS);
     setRecords("127.0.0.1");
     assertEquals(name, new String(transport.send(request(), call).body(), UTF_8));
-    assertEquals(1, transport.endpoints.inTurn().size());
+    assertEquals(1, transport.endpoints.inFailoverOrder().size());
   }
 
   @Test
@@ -134,7 +134,7 @@ class TransportTest {
     setRecords("::1", "127.0.0.1");
     var transport = transport(name, host -> records);
     assertEquals(name, hostOfAttempt(transport));
-    assertEquals(1, transport.endpoints.inTurn().size());
+    assertEquals(1, transport.endpoints.inFailoverOrder().size());
   }
 
   @Test

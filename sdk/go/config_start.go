@@ -1,0 +1,127 @@
+package quorate
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// A servedRelease is a member's response at the start.
+type servedRelease struct {
+	release
+	endpoint *endpoint
+}
+
+// start applies the first release. It has two sources, the members and the cache. It tries the one
+// with the newer release first, and the other one if that fails.
+func (f *follower) start(ctx context.Context) error {
+	ctx, cancel := bind(ctx, f.client.lifetime)
+	defer cancel()
+	read := f.client.transport.hedge(ctx, f.target(""), f.quorumWait())
+	defer read.stop()
+
+	// Without a quorum, this times out, and served is stale or nil.
+	served, readErr := readNewest(ctx, read, f.quorumWait())
+	if readErr != nil && !errors.Is(readErr, ErrUnavailable) {
+		return readErr
+	}
+	if served != nil {
+		f.finishRead(read, served)
+	}
+
+	cached := f.cache.load()
+	switch {
+	case cached == nil:
+		return f.useMember(ctx, read, served)
+	case served == nil || served.isStale && served.Revision < cached.Revision:
+		cacheErr := f.useCache(*cached, readErr)
+		if cacheErr == nil {
+			f.newest.Store(cached)
+			return nil
+		}
+		return joinIfBothFailed(f.useMember(ctx, read, served), cacheErr)
+	default:
+		refusal := f.useMember(ctx, read, served)
+		if refusal == nil {
+			return nil
+		}
+		// A bad release must not keep the service from restarting.
+		return joinIfBothFailed(refusal, f.useCache(*cached, refusal))
+	}
+}
+
+// quorumWait is how long a start waits for a current release, before it settles for an older one.
+func (f *follower) quorumWait() time.Duration { return min(minCallTime, f.client.options.timeout/2) }
+
+// useMember applies a member's release. If served is nil, it waits for any response during the rest
+// of the client's timeout.
+func (f *follower) useMember(ctx context.Context, read *hedgedRead, served *servedRelease) (err error) {
+	if served == nil {
+		ctx, cancel := context.WithTimeoutCause(ctx, f.client.options.timeout-f.quorumWait(), ErrUnavailable)
+		defer cancel()
+		if served, err = readNext(ctx, read); err != nil {
+			return err
+		}
+		f.finishRead(read, served)
+	}
+	f.replaceNewest(served.release)
+	f.reporter.announce(ctx, served.release)
+	return f.offer(served.release)
+}
+
+func (f *follower) useCache(cached release, reason error) error {
+	err := f.startFromCache(cached)
+	if err == nil {
+		f.client.observer.logger.Warn("quorate: started from the cache", "file", f.cacheFile, "reason", reason)
+	}
+	return err
+}
+
+// finishRead stops asking, and sends later requests to the member that has responded.
+func (f *follower) finishRead(read *hedgedRead, served *servedRelease) {
+	read.stop()
+	f.client.transport.prefer(served.endpoint)
+}
+
+// readNewest returns the first current response. After the timeout, it returns ErrUnavailable,
+// together with the stale response that has the highest revision, if there is one.
+func readNewest(ctx context.Context, read *hedgedRead, timeout time.Duration) (*servedRelease, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, ErrUnavailable)
+	defer cancel()
+	var newest *servedRelease
+	for {
+		next, err := readNext(ctx, read)
+		if err != nil {
+			return newest, err
+		}
+		if !next.isStale {
+			return next, nil
+		}
+		if newest == nil || next.Revision > newest.Revision {
+			newest = next
+		}
+	}
+}
+
+func readNext(ctx context.Context, read *hedgedRead) (*servedRelease, error) {
+	response, endpoint, err := read.next(ctx)
+	if err != nil {
+		return nil, err
+	}
+	next := release{isStale: response.Header.Get("Quorate-Stale") != ""}
+	if err := response.Decode(&next); err != nil {
+		return nil, err
+	}
+	if next.isAbsent() {
+		return nil, invalid("the endpoint is not a member of Quorate: its response has no release")
+	}
+	return &servedRelease{next, endpoint}, nil
+}
+
+// joinIfBothFailed returns nil if either source has started the program, and otherwise both errors.
+func joinIfBothFailed(memberErr, cacheErr error) error {
+	if memberErr == nil || cacheErr == nil {
+		return nil
+	}
+	return errors.Join(memberErr, cacheErr)
+}
