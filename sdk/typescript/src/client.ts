@@ -1,6 +1,21 @@
 // The client: the entry to all recipes.
 
 import {
+    checkDurations,
+    checkHandler,
+    checkOptionNames,
+} from "./base/checks.js";
+import { drainLimit, withDefaults } from "./base/defaults.js";
+import { LockHeld } from "./base/errors.js";
+import type {
+    CallOptions,
+    ClientOptions,
+    DrainOptions,
+} from "./base/options.js";
+import { relativePath, segment } from "./base/paths.js";
+import type { RawResponse, RequestOptions, StreamEvent } from "./base/raw.js";
+import { within } from "./base/time.js";
+import {
     type Barrier,
     barrier,
     type CyclicBarrier,
@@ -9,30 +24,21 @@ import {
     doubleBarrier,
     type Latch,
     latch,
-} from "./barrier.js";
+} from "./recipes/barrier.js";
 import {
     type ConfigOptions,
     Follower,
     publish,
     type PublishOptions,
     type Settings,
-} from "./config.js";
-import { Context } from "./core/context.js";
-import { withDefaults } from "./core/defaults.js";
-import { relativePath, segment } from "./core/endpoints.js";
-import { Request } from "./core/request.js";
-import { follow } from "./core/stream.js";
-import { DRAIN_MS, within } from "./core/time.js";
-import {
-    checkDurations,
-    checkHandler,
-    checkOptionNames,
-} from "./core/values.js";
-import { type Counter, counter } from "./counter.js";
-import { type Election, election } from "./election.js";
-import { LockHeld } from "./errors.js";
-import { type Group, group } from "./group.js";
-import { type KV, kv } from "./kv.js";
+} from "./recipes/config/config.js";
+import type { Model, Values } from "./recipes/config/model.js";
+import { HANDLER_OPTIONS } from "./recipes/consumer.js";
+import { Core } from "./recipes/core.js";
+import { type Counter, counter } from "./recipes/counter.js";
+import { type Election, election } from "./recipes/election.js";
+import { type Group, group } from "./recipes/group.js";
+import { type KV, kv } from "./recipes/kv.js";
 import {
     type AcquireOptions,
     type Held,
@@ -44,13 +50,13 @@ import {
     rwLock,
     type Semaphore,
     semaphore,
-} from "./lock.js";
-import type { Model, Values } from "./model.js";
-import type { CallOptions, ClientOptions, DrainOptions } from "./options.js";
-import { type Queue, queue } from "./queue.js";
-import type { RawResponse, RequestOptions, StreamEvent } from "./raw.js";
-import { Schedule, type ScheduleOptions } from "./schedule.js";
-import type { Handler, Worker } from "./worker.js";
+} from "./recipes/lock.js";
+import { type Queue, queue } from "./recipes/queue.js";
+import { Schedule, type ScheduleOptions } from "./recipes/schedule.js";
+import type { Handler, Worker } from "./recipes/worker.js";
+import { Context } from "./transport/context.js";
+import { Request } from "./transport/request.js";
+import { follow } from "./transport/stream.js";
 
 const TRY_LOCK_OPTIONS = ["holdAtMostMs", "meta", "signal"] as const;
 
@@ -66,10 +72,12 @@ export class Quorate implements AsyncDisposable {
     /** Keys and watches. */
     readonly kv: KV;
     readonly #context: Context;
+    readonly #core: Core;
 
     /** Checks the options. The client connects on its first use. */
     constructor(options: ClientOptions = {}) {
         this.#context = new Context(withDefaults(options));
+        this.#core = new Core(this.#context);
         this.kv = kv(this.#context);
     }
 
@@ -85,7 +93,7 @@ export class Quorate implements AsyncDisposable {
             throw new TypeError("to run a function, use withLock");
         checkOptionNames(options, [...TRY_LOCK_OPTIONS, "waitMs"]);
         const body = { meta: options?.meta };
-        return hold(this.#context, `locks/${segment(name)}`, body, options);
+        return hold(this.#core.claims, `locks/${segment(name)}`, body, options);
     }
 
     /**
@@ -128,22 +136,22 @@ export class Quorate implements AsyncDisposable {
         names: readonly string[],
         options?: AcquireOptions,
     ): Promise<HeldLocks> {
-        return holdAll(this.#context, names, options);
+        return holdAll(this.#core.claims, names, options);
     }
 
     /** Returns the read-write lock of this name. */
     rwLock(name: string): ReadWriteLock {
-        return rwLock(this.#context, name);
+        return rwLock(this.#core.claims, name);
     }
 
     /** Returns the semaphore of this name. Only a new one gets this limit. */
     semaphore(name: string, limit: number): Semaphore {
-        return semaphore(this.#context, name, limit);
+        return semaphore(this.#core.claims, name, limit);
     }
 
     /** Returns the election of this name. */
     election(name: string): Election {
-        return election(this.#context, name);
+        return election(this.#core, name);
     }
 
     /** Returns the barrier of this name. */
@@ -153,12 +161,12 @@ export class Quorate implements AsyncDisposable {
 
     /** Returns the double barrier of this name. */
     doubleBarrier(name: string, parties: number): DoubleBarrier {
-        return doubleBarrier(this.#context, name, parties);
+        return doubleBarrier(this.#core.sessions, name, parties);
     }
 
     /** Returns the cyclic barrier of this name. */
     cyclicBarrier(name: string, parties: number): CyclicBarrier {
-        return cyclicBarrier(this.#context, name, parties);
+        return cyclicBarrier(this.#core.sessions, name, parties);
     }
 
     /** Returns the latch of this name. All clients give the same count. */
@@ -173,12 +181,12 @@ export class Quorate implements AsyncDisposable {
 
     /** Returns the group of this name. */
     group(name: string): Group {
-        return group(this.#context, name);
+        return group(this.#core, name);
     }
 
     /** Returns the queue of this name. */
     queue(name: string): Queue {
-        return queue(this.#context, name);
+        return queue(this.#core, name);
     }
 
     /**
@@ -195,19 +203,8 @@ export class Quorate implements AsyncDisposable {
         handler: Handler,
         options?: ScheduleOptions,
     ): Promise<Worker> {
-        checkOptionNames(options, [
-            "timeZone",
-            "maxAttempts",
-            "timeoutMs",
-            "onError",
-        ]);
-        const schedule = new Schedule(
-            this.#context,
-            name,
-            cron,
-            handler,
-            options,
-        );
+        checkOptionNames(options, ["timeZone", ...HANDLER_OPTIONS]);
+        const schedule = new Schedule(this.#core, name, cron, handler, options);
         return schedule.storeAndStart();
     }
 
@@ -223,7 +220,7 @@ export class Quorate implements AsyncDisposable {
         name: string,
         options: ConfigOptions<M> = {},
     ): Promise<Settings<Values<M>>> {
-        return new Follower(this.#context, name, options).loadAndStart();
+        return new Follower(this.#core, name, options).loadAndStart();
     }
 
     /**
@@ -278,10 +275,7 @@ export class Quorate implements AsyncDisposable {
      * stay taken until the session expires, so that they have time to stop.
      */
     async close(options: DrainOptions = {}): Promise<void> {
-        checkOptionNames(options, ["drainMs"]);
-        const { drainMs = DRAIN_MS } = options;
-        checkDurations({ drainMs });
-        await this.#context.close(drainMs);
+        await this.#core.close(drainLimit(options));
     }
 
     /** Calls {@link close}. */

@@ -6,20 +6,24 @@
  * @module
  */
 export { Quorate } from "./client.js";
-export * from "./errors.js";
-export type * from "./options.js";
+export * from "./base/errors.js";
+export type * from "./base/options.js";
 export type {
     Barrier,
     CyclicBarrier,
     DoubleBarrier,
     Latch,
     Party,
-} from "./barrier.js";
-export type { ConfigOptions, PublishOptions, Settings } from "./config.js";
-export type { Counter } from "./counter.js";
-export type { Election, Leader } from "./election.js";
-export type { Group, GroupMember, Membership } from "./group.js";
-export type { Change, Entry, KV, WriteOptions } from "./kv.js";
+} from "./recipes/barrier.js";
+export type {
+    ConfigOptions,
+    PublishOptions,
+    Settings,
+} from "./recipes/config/config.js";
+export type { Counter } from "./recipes/counter.js";
+export type { Election, Leader } from "./recipes/election.js";
+export type { Group, GroupMember, Membership } from "./recipes/group.js";
+export type { Change, Entry, KV, WriteOptions } from "./recipes/kv.js";
 export type {
     AcquireOptions,
     Held,
@@ -27,11 +31,16 @@ export type {
     LockOptions,
     ReadWriteLock,
     Semaphore,
-} from "./lock.js";
-export { Message } from "./message.js";
-export { toMilliseconds } from "./model.js";
-export type { FieldTypes, Model, Schema, Values } from "./model.js";
-export type { Queue, SendOptions } from "./queue.js";
-export type { RawResponse, RequestOptions, StreamEvent } from "./raw.js";
-export type { ScheduleOptions } from "./schedule.js";
-export type { Handler, Worker, WorkOptions } from "./worker.js";
+} from "./recipes/lock.js";
+export { Message } from "./recipes/message.js";
+export { toMilliseconds } from "./recipes/config/model.js";
+export type {
+    FieldTypes,
+    Model,
+    Schema,
+    Values,
+} from "./recipes/config/model.js";
+export type { Queue, SendOptions } from "./recipes/queue.js";
+export type { RawResponse, RequestOptions, StreamEvent } from "./base/raw.js";
+export type { ScheduleOptions } from "./recipes/schedule.js";
+export type { Handler, Worker, WorkOptions } from "./recipes/worker.js";

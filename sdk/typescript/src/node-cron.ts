@@ -3,10 +3,10 @@
  * @module
  */
 
+import { segment } from "./base/paths.js";
+import { formatDuration } from "./base/values.js";
 import type { Quorate } from "./client.js";
-import { segment } from "./core/endpoints.js";
-import { formatDuration } from "./core/values.js";
-import type { GroupMember } from "./group.js";
+import type { GroupMember } from "./recipes/group.js";
 
 /**
  * For each run, the replicas join a group `cron/…` in the client's namespace, and
@@ -19,7 +19,8 @@ import type { GroupMember } from "./group.js";
 export function runCoordinator(q: Pick<Quorate, "request">) {
     return {
         async shouldRun(key: string, ttlMs: number): Promise<boolean> {
-            // A lock would not fit: the members log its expiry as a failure.
+            // This is a group and not a lock, because the membership is meant to
+            // expire, and the members log the expiry of a lock as a failure.
             const path = `groups/${segment(`cron/${key}`)}`;
             const joined = await q.request("POST", `${path}/members`, {
                 body: { ttl: formatDuration(ttlMs) },

@@ -8,9 +8,9 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
+import type { ClientOptions } from "./base/options.js";
+import { segment } from "./base/paths.js";
 import { Quorate } from "./client.js";
-import { segment } from "./core/endpoints.js";
-import type { ClientOptions } from "./options.js";
 
 /**
  * A member on a free port of 127.0.0.1. Its methods use the namespace `default`.

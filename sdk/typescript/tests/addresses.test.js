@@ -6,7 +6,7 @@ const http = require("node:http");
 const net = require("node:net");
 const { networkInterfaces } = require("node:os");
 const { Quorate } = require("..");
-const { Pacing } = require("../dist/core/pacing.js");
+const { Pacing } = require("../dist/transport/pacing.js");
 
 const logger = { warn: jest.fn() };
 const cleanups = [];

@@ -20,8 +20,8 @@ test.each(CASES)("$name", ({ ttl_ms, steps }) => {
   jest.spyOn(Date, "now").mockImplementation(() => wall);
   // The clock remembers its readings, so each case needs its own.
   jest.resetModules();
-  const { Deadline } = require("../dist/core/deadline.js");
-  const { clock } = require("../dist/core/time.js");
+  const { Deadline } = require("../dist/session/deadline.js");
+  const { clock } = require("../dist/base/time.js");
   const deadline = new Deadline(
     clock(),
     Math.floor(ttl_ms / 3),

@@ -130,9 +130,6 @@ class Command {
     made.set(this.id, held);
     this.emit("held", { token: held.token, tokens: held.tokens });
     held.signal.addEventListener("abort", () => this.emit("lost"));
-    held.onReleaseRequest((reason) =>
-      this.emit("release_requested", { reason }),
-    );
   }
 
   async lock({ name }) {

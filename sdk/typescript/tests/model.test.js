@@ -1,7 +1,7 @@
 // Typed settings with models that the shared table lacks.
 
 const { z } = require("zod");
-const { bind } = require("../dist/model.js");
+const { bind } = require("../dist/recipes/config/model.js");
 
 const release = {
   values: { db: { "max-conns": "9", host: "a" } },

@@ -1,7 +1,7 @@
 // Options of security that the drivers of sdk/tests cannot pass.
 
 const { Quorate } = require("..");
-const { withDefaults } = require("../dist/core/defaults.js");
+const { withDefaults } = require("../dist/base/defaults.js");
 
 const tls = { minVersion: "TLSv1.3" };
 

@@ -1,6 +1,6 @@
 // The window of reconnects and the timeout of requests follow the members' load.
 
-const { Pacing } = require("../dist/core/pacing.js");
+const { Pacing } = require("../dist/transport/pacing.js");
 
 test.each([
   [[], [], 1000],

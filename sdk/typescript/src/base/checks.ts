@@ -1,0 +1,49 @@
+// Checks of arguments, because no compiler checks the callers in JavaScript.
+
+import { types } from "node:util";
+
+/** Refuses an unknown option, which JavaScript would otherwise ignore. */
+export function checkOptionNames<T extends object>(
+    options: T | undefined,
+    known: readonly (keyof T)[],
+): void {
+    if (options === undefined) return;
+    if (typeof options !== "object") {
+        throw new TypeError(`expected options, not a ${typeof options}`);
+    }
+    for (const name of Object.keys(options)) {
+        if (!known.includes(name as keyof T)) {
+            throw new TypeError(
+                `unknown option ${name}: expected one of ${known.join(", ")}`,
+            );
+        }
+    }
+}
+
+export function checkDurations(
+    values: Record<string, number | undefined>,
+): void {
+    for (const [name, ms] of Object.entries(values)) {
+        if (ms !== undefined && !(typeof ms === "number" && ms >= 0)) {
+            throw new RangeError(
+                `${name} must be a number of at least 0, not ${ms}`,
+            );
+        }
+    }
+}
+
+export function checkCounts(values: Record<string, number | undefined>): void {
+    for (const [name, count] of Object.entries(values)) {
+        if (count !== undefined && !(Number.isInteger(count) && count >= 1)) {
+            throw new RangeError(
+                `${name} must be a positive integer, not ${count}`,
+            );
+        }
+    }
+}
+
+export function checkHandler(handler: unknown): void {
+    if (typeof handler !== "function" || types.isGeneratorFunction(handler)) {
+        throw new TypeError("a handler must be a function, and no generator");
+    }
+}

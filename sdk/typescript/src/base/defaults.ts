@@ -1,0 +1,117 @@
+// Checks the options of a client and of a drain, and fills in their defaults.
+
+import { readFileSync } from "node:fs";
+import { hostname } from "node:os";
+import { checkDurations, checkOptionNames } from "./checks.js";
+import type { ClientOptions, DrainOptions, Logger } from "./options.js";
+import { segment } from "./paths.js";
+import { type Limit, within } from "./time.js";
+
+export interface Options extends ClientOptions {
+    urls: URL[];
+    /** The path of the namespace. Without one, the access token decides. */
+    base: string;
+    name: string;
+    ttlMs: number;
+    timeoutMs: number;
+    logger: Logger;
+}
+
+const CLIENT_OPTIONS = [
+    "endpoints",
+    "endpointsInOrder",
+    "namespace",
+    "token",
+    "user",
+    "password",
+    "caFile",
+    "tls",
+    "name",
+    "ttlMs",
+    "timeoutMs",
+    "onState",
+    "onError",
+    "logger",
+] as const;
+
+export function withDefaults(options: ClientOptions): Options {
+    if (typeof options !== "object" || Array.isArray(options)) {
+        throw new TypeError("write new Quorate({ endpoints })");
+    }
+    checkOptionNames(options, CLIENT_OPTIONS);
+    if (options.token && options.user) {
+        throw new TypeError("give only one of token and user");
+    }
+    if (options.user === "") {
+        throw new TypeError("user is empty; fill it in, or leave it out");
+    }
+    const { ttlMs = 30_000, timeoutMs = 30_000 } = options;
+    checkDurations({ ttlMs, timeoutMs });
+    const { env } = process;
+    const namespace = options.namespace || env.QUORATE_NAMESPACE;
+    const caFile = options.caFile || env.QUORATE_CA_FILE;
+    const token =
+        options.token ?? (options.user ? undefined : env.QUORATE_TOKEN);
+    if (typeof token === "string" && !token.trim()) {
+        throw new TypeError(
+            "token or QUORATE_TOKEN is empty; fill it in, or unset it",
+        );
+    }
+    const inOrder = env.QUORATE_ENDPOINTS_IN_ORDER || "false";
+    if (inOrder !== "true" && inOrder !== "false") {
+        throw new TypeError("QUORATE_ENDPOINTS_IN_ORDER must be true or false");
+    }
+    return {
+        ...options,
+        urls: parseEndpoints(
+            options.endpoints ?? (env.QUORATE || "127.0.0.1:2379"),
+            Boolean(caFile || options.tls),
+        ),
+        endpointsInOrder: options.endpointsInOrder ?? inOrder === "true",
+        base: namespace ? `/v1/ns/${segment(namespace)}` : "/v1",
+        token,
+        tls: { ca: caFile ? readFileSync(caFile) : undefined, ...options.tls },
+        name: options.name || hostname(),
+        ttlMs,
+        timeoutMs,
+        logger: options.logger ?? console,
+    };
+}
+
+/** Checks the options of `close` or `stop`, and returns the end of the drain. */
+export function drainLimit(options: DrainOptions = {}): Limit {
+    checkOptionNames(options, ["drainMs"]);
+    const { drainMs = 30_000 } = options;
+    checkDurations({ drainMs });
+    return within(drainMs);
+}
+
+/** With a TLS setting, no endpoint may get requests in clear text. */
+function parseEndpoints(
+    endpoints: string | readonly string[],
+    hasTls: boolean,
+): URL[] {
+    const texts =
+        typeof endpoints === "string" ? endpoints.split(",") : endpoints;
+    if (texts.length === 0)
+        throw new TypeError("the list of endpoints is empty");
+    return texts.map((text) => parseEndpoint(text.trim(), hasTls));
+}
+
+function parseEndpoint(text: string, hasTls: boolean): URL {
+    const scheme = hasTls ? "https" : "http";
+    const url = text.includes("://") ? text : `${scheme}://${text}`;
+    if (!/^https?:\/\/[^@]+$/i.test(url) || !URL.canParse(url)) {
+        throw new TypeError(
+            `"${text}" is not an endpoint, such as http://n1:2379`,
+        );
+    }
+    const endpoint = new URL(url);
+    if (hasTls && endpoint.protocol === "http:") {
+        throw new TypeError(
+            `"${text}" is not encrypted, but the client has a TLS setting; ` +
+                "write https://, or remove caFile, tls and QUORATE_CA_FILE",
+        );
+    }
+    return endpoint;
+}

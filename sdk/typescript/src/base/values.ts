@@ -1,0 +1,43 @@
+// Durations and values, as the REST API writes them.
+
+import { types } from "node:util";
+
+export interface Encoded {
+    value: string;
+    encoding?: string;
+}
+
+export function formatDuration(ms: number | undefined): string | undefined {
+    return ms === undefined ? undefined : `${Math.ceil(ms)}ms`;
+}
+
+/** Turns the API's seconds, such as `"1.5s"`, into milliseconds. */
+export function parseDuration(seconds: unknown): number {
+    return parseFloat(String(seconds)) * 1000;
+}
+
+export function encode(value: unknown): { bytes: Buffer; mediaType: string } {
+    const view = types.isAnyArrayBuffer(value) ? new Uint8Array(value) : value;
+    if (ArrayBuffer.isView(view)) {
+        const bytes = Buffer.from(
+            view.buffer,
+            view.byteOffset,
+            view.byteLength,
+        );
+        return { bytes, mediaType: "application/octet-stream" };
+    }
+    if (typeof value === "string") {
+        return {
+            bytes: Buffer.from(value),
+            mediaType: "text/plain; charset=utf-8",
+        };
+    }
+    return {
+        bytes: Buffer.from(JSON.stringify(value)),
+        mediaType: "application/json",
+    };
+}
+
+export function decode({ value, encoding }: Encoded): Buffer {
+    return Buffer.from(value, encoding === "base64" ? "base64" : "utf8");
+}

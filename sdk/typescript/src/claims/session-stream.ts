@@ -1,0 +1,109 @@
+// The event stream of a session, which tells its claims of grants and losses.
+//
+// Keepalives also find each loss, and a waiter can repeat its PUT, so the stream only
+// brings these sooner. It therefore opens only when a claim waits or is held for
+// long, and a short hold of a free lock costs no extra connection.
+
+import type { StreamEvent } from "../base/raw.js";
+import { Backoff, clock, pause } from "../base/time.js";
+import type { Session } from "../session/session.js";
+import { Request } from "../transport/request.js";
+import type { ClaimTable, Holdings, ListedClaim } from "./table.js";
+
+const LONG_HOLD_MS = 1000;
+const LONGEST_SILENCE_MS = 20_000;
+
+interface ClaimEvent extends ListedClaim {
+    reason?: string;
+    detail?: string;
+}
+
+export class SessionStream {
+    /** Whether the current connection has delivered an event or a heartbeat. */
+    isUp = false;
+    readonly #backoff = new Backoff(1000);
+    #state: "unused" | "open" | "down" = "unused";
+    #request?: Request;
+    /** The delay before the next connection, once it has begun. */
+    #delay?: { isOver: boolean };
+
+    constructor(
+        private readonly session: Session,
+        readonly table: ClaimTable,
+    ) {
+        session.on("tick", () => this.connectIfDue());
+        session.on("keepalive", () => this.#scheduleReconnect());
+    }
+
+    connectIfDue(): void {
+        if (this.#state === "open" || !this.#isDue()) return;
+        this.#state = "open";
+        this.session.context.diagnostics.spawn(() => this.#follow());
+    }
+
+    /**
+     * Starts the delay after which a stream that is down reconnects. That happens
+     * only after a confirmed keepalive, so that the stream's TLS handshake cannot
+     * hold one up.
+     */
+    #scheduleReconnect(): void {
+        if (this.#state !== "down" || this.#delay) return;
+        const { session } = this;
+        const delay = { isOver: false };
+        this.#delay = delay;
+        session.context.diagnostics.spawn(async () => {
+            await session.context.transport.pacing.waitToReconnect((ms) =>
+                pause(ms, session.signal),
+            );
+            delay.isOver = true;
+        });
+    }
+
+    #isDue(): boolean {
+        if (this.#delay?.isOver) return true;
+        const now = clock();
+        return [...this.table.claims.values()].some(
+            ({ isQueued, heldSince }) =>
+                isQueued ||
+                (this.#state === "unused" && now >= heldSince + LONG_HOLD_MS),
+        );
+    }
+
+    async #follow(): Promise<void> {
+        const { session } = this;
+        const { context, path, deadline, signal } = session;
+        this.#request ??= new Request("GET", `${path}/events`, {
+            pollMs: Math.min(deadline.spanMs, LONGEST_SILENCE_MS),
+            isBackground: true,
+        });
+        const lines = context.transport.stream(this.#request, signal);
+        try {
+            for await (const line of lines) {
+                this.isUp = true;
+                this.#backoff.reset();
+                if (line && session.isAlive()) this.#handle(line);
+            }
+        } catch (error) {
+            session.handleError(error);
+        }
+        this.isUp = false;
+        await pause(this.#backoff.next(), signal);
+        this.#state = "down";
+        this.#delay = undefined;
+        if (session.isAlive()) this.connectIfDue();
+    }
+
+    #handle({ event, data }: StreamEvent): void {
+        const { session, table } = this;
+        if (event === "ended") return session.lose("a member ended it");
+        if (event === "session") return table.updateClaims(data as Holdings);
+        const { id, create_revision, reason = "", detail } = data as ClaimEvent;
+        const claim = table.claims.get(id);
+        if (event === "granted") {
+            claim?.handleGrant(create_revision);
+        } else if (event === "lost") {
+            const text = detail ? `${reason}: ${detail}` : reason;
+            claim?.handleGone(create_revision, text);
+        }
+    }
+}

@@ -1,0 +1,85 @@
+// The cache file of a configuration. It never contains secrets. An error in reading
+// or writing it is only logged, because the client also works without a cache.
+
+import { randomUUID } from "node:crypto";
+import { mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { dirname } from "node:path";
+import { messageOf } from "../../base/caught.js";
+import type { Context } from "../../transport/context.js";
+import type { Release } from "./release.js";
+
+export class Cache {
+    private readonly source: string;
+
+    constructor(
+        private readonly context: Context,
+        private readonly path: string,
+        config: string,
+    ) {
+        const { urls, base, token } = context.options;
+        // The file names its namespace, so that no other client starts from it. In an
+        // outage, no member could tell the client which namespace its token has.
+        if (token && base === "/v1") {
+            throw new TypeError(
+                "with a token, a cache needs the namespace: set the option or QUORATE_NAMESPACE",
+            );
+        }
+        this.source = `${urls.map(String).sort().join()} ${base}/${config}`;
+    }
+
+    async load(): Promise<Release | undefined> {
+        try {
+            const { source, version, values, secrets, revision } = JSON.parse(
+                await readFile(this.path, "utf8"),
+            );
+            const hasValues =
+                values && typeof values === "object" && !Array.isArray(values);
+            const isRelease =
+                Number.isInteger(version) &&
+                Number.isInteger(revision) &&
+                hasValues &&
+                Array.isArray(secrets);
+            if (isRelease && source === this.source)
+                return { version, values, secrets, revision, stale: true };
+            throw new Error(`it is not a release of ${this.source}`);
+        } catch (error) {
+            if (Object(error).code !== "ENOENT") this.#warn("read", error);
+            return undefined;
+        }
+    }
+
+    async store(release: Release): Promise<void> {
+        const { version, values, secrets, revision } = release;
+        const plain = Object.entries(values).filter(
+            ([key]) => !secrets.includes(key),
+        );
+        const document = {
+            source: this.source,
+            version,
+            values: Object.fromEntries(plain),
+            secrets,
+            revision,
+        };
+        await this.#replace(JSON.stringify(document)).catch((error) =>
+            this.#warn("write", error),
+        );
+    }
+
+    async #replace(text: string): Promise<void> {
+        await mkdir(dirname(this.path), { recursive: true });
+        // The name is unique, so processes can share the cache.
+        const temporary = `${this.path}.${randomUUID()}`;
+        try {
+            await writeFile(temporary, text, { mode: 0o600 });
+            await rename(temporary, this.path);
+        } finally {
+            await rm(temporary, { force: true });
+        }
+    }
+
+    #warn(action: string, error: unknown): void {
+        this.context.diagnostics.warn(
+            `cannot ${action} the cache ${this.path}: ${messageOf(error)}`,
+        );
+    }
+}

@@ -1,0 +1,101 @@
+// Calls the program's health function for one release, and reports each change.
+
+import { messageOf } from "../../base/caught.js";
+import { ConfigError } from "../../base/errors.js";
+import {
+    clock,
+    Condition,
+    type Limit,
+    notifyIfLate,
+    sleep,
+    within,
+} from "../../base/time.js";
+import type { Reporter } from "./reporter.js";
+
+const INTERVAL_MS = 1000;
+/** How long calls may fail after a pass. One lost request must not cause a rollback. */
+const TOLERANCE_MS = 10_000;
+const UNHEALTHY = "the health check did not pass: ";
+
+export class HealthChecks {
+    readonly #stopping = new AbortController();
+    readonly #changed = new Condition();
+    #isInRollout = false;
+    #status?: "applying" | "applied" | "failed";
+    #error: unknown;
+
+    constructor(
+        private readonly reporter: Reporter,
+        private readonly version: number,
+        private readonly health: () => unknown,
+        private readonly applyTimeoutMs: number,
+    ) {}
+
+    /** Checks until the first pass, which is due by `passBy`, and then during a rollout. */
+    async run(passBy: number): Promise<void> {
+        const { signal } = this.#stopping;
+        let limit: Limit = { deadline: passBy, signal };
+        if (clock() >= passBy) {
+            // A slow `apply` has used up the time. The first check gets one interval,
+            // so that it does not count as failed before it has run.
+            this.#status = "applying";
+            limit = within(INTERVAL_MS, signal);
+        }
+        while (!signal.aborted) {
+            this.#error = "it did not return";
+            await notifyIfLate(this.#untilPass(), limit, () => this.#fail());
+            await sleep(INTERVAL_MS, signal);
+            await this.#changed.waitFor(
+                () => this.#isInRollout || signal.aborted,
+                within(Infinity, signal),
+            );
+            limit = within(Math.min(TOLERANCE_MS, this.applyTimeoutMs), signal);
+        }
+    }
+
+    setInRollout(isInRollout = false): void {
+        this.#isInRollout = isInRollout;
+        this.#changed.notify();
+    }
+
+    /** Ends the checks, and ignores the result of one that is still running. */
+    stop(): void {
+        this.#stopping.abort();
+    }
+
+    async #untilPass(): Promise<void> {
+        const { signal } = this.#stopping;
+        while (!signal.aborted) {
+            if (await this.#passes()) return this.#report("applied");
+            if (!this.#status) this.#report("applying");
+            await sleep(INTERVAL_MS, signal);
+        }
+    }
+
+    async #passes(): Promise<boolean> {
+        const { health } = this;
+        try {
+            if ((await health()) !== false) return true;
+            this.#error = "it returned false";
+        } catch (error) {
+            this.#error = error;
+        }
+        return false;
+    }
+
+    #report(status: "applying" | "applied"): void {
+        if (this.#stopping.signal.aborted || status === this.#status) return;
+        this.#status = status;
+        this.reporter[status](this.version);
+    }
+
+    #fail(): void {
+        const cause = this.#error;
+        this.#status = "failed";
+        this.reporter.failed(this.version, cause, UNHEALTHY);
+        this.reporter.logError(
+            new ConfigError(UNHEALTHY + messageOf(cause), { cause }),
+            `${this.reporter.config}: release ${this.version}`,
+        );
+    }
+}

@@ -1,0 +1,163 @@
+// The first read of a configuration. It asks one endpoint after the other without
+// giving up on the earlier ones, so silent members cannot use up its time.
+
+import { hasStatus } from "../../base/caught.js";
+import {
+    Backoff,
+    clock,
+    Condition,
+    type Limit,
+    sleep,
+    within,
+} from "../../base/time.js";
+import type { Context } from "../../transport/context.js";
+import type { Endpoint } from "../../transport/endpoint.js";
+import { ATTEMPT_MS } from "../../transport/pacing.js";
+import { AttemptFailed, Request } from "../../transport/request.js";
+import { traced } from "../../transport/tracing.js";
+import { type Release, releaseOf } from "./release.js";
+
+/** A healthy member responds sooner, so the usual read is one request. */
+const HEDGE_DELAY_MS = 500;
+
+export class HedgedRead {
+    /** A current response, or else the stale one with the highest revision. */
+    #best?: { release: Release; endpoint: Endpoint };
+    #failure?: { error: unknown };
+    readonly #changed = new Condition();
+    readonly #stopping = new AbortController();
+
+    /** Asks the current endpoint at once, and all others within `briefMs`. */
+    constructor(
+        private readonly context: Context,
+        path: string,
+        hedgeWithinMs: number,
+        private readonly limit: Limit,
+    ) {
+        const read = new Request("GET", path);
+        void traced(read, () => this.#askAll(read, hedgeWithinMs)).catch(
+            () => {},
+        );
+    }
+
+    /** Waits for a current release. At the limit, it returns the best stale one, if any. */
+    async current(limit: Limit): Promise<Release | undefined> {
+        await this.#changed.waitFor(() => this.#stopping.signal.aborted, limit);
+        if (this.#failure) throw this.#failure.error;
+        return this.#take();
+    }
+
+    /** Waits for any release, until the deadline of the read. */
+    async first(): Promise<Release> {
+        await this.#changed.waitFor(
+            () => this.#best ?? this.#failure,
+            this.limit,
+        );
+        const release = this.#take();
+        if (release) return release;
+        throw this.#failure?.error ?? this.context.transport.unavailable();
+    }
+
+    stop(): void {
+        this.#stopping.abort();
+        this.#changed.notify();
+    }
+
+    /**
+     * Starts the reads of all endpoints, one after the other. It keeps running until
+     * the read ends, because a DNS lookup can add endpoints.
+     */
+    async #askAll(
+        { path, headers }: Request,
+        hedgeWithinMs: number,
+    ): Promise<void> {
+        const { endpoints } = this.context.transport;
+        const { signal } = this.#stopping;
+        const began = clock();
+        const asked: Endpoint[] = [];
+        const unasked = () =>
+            endpoints.list().find((each) => !asked.includes(each));
+        for (;;) {
+            await endpoints.changed.waitFor(
+                () => signal.aborted || unasked(),
+                within(Infinity, signal),
+            );
+            if (signal.aborted) break;
+            const endpoint = unasked();
+            if (!endpoint) continue;
+            const request = new Request("GET", path, { headers, endpoint });
+            // All requests share the ordinary login, so one that hangs at a silent
+            // member would block them all. Each hedge therefore logs in at its own
+            // endpoint.
+            request.logsInLocally = asked.length > 0;
+            asked.at(-1)?.name.refresh();
+            asked.push(endpoint);
+            this.#repeat(request, endpoint).catch((error) => {
+                this.#failure = { error };
+                this.stop();
+            });
+            const stepMs = Math.min(
+                HEDGE_DELAY_MS,
+                hedgeWithinMs / endpoints.list().length,
+            );
+            await sleep(began + asked.length * stepMs - clock(), signal);
+        }
+        // Callers get the error from `current` or `first`. This throw marks the span.
+        if (this.#failure) throw this.#failure.error;
+    }
+
+    /** Ends the read with its best response, and prefers that endpoint. */
+    #take(): Release | undefined {
+        if (!this.#best) return undefined;
+        const { release, endpoint } = this.#best;
+        const { transport } = this.context;
+        this.stop();
+        if (endpoint !== transport.current)
+            transport.prefer(endpoint, "another member has served the read");
+        return release;
+    }
+
+    /** Asks one endpoint again after each failure, and after a stale response. */
+    async #repeat(request: Request, endpoint: Endpoint): Promise<void> {
+        const { transport, checkOpen } = this.context;
+        const { signal } = this.#stopping;
+        const backoff = new Backoff(1000);
+        let timeoutMs = ATTEMPT_MS;
+        let wasUnauthorized = false;
+        while (!signal.aborted && clock() < this.limit.deadline) {
+            checkOpen();
+            let delayMs = backoff.next();
+            let isUnauthorized = false;
+            try {
+                const response = await transport.attempt(
+                    request,
+                    timeoutMs,
+                    signal,
+                );
+                const isStale = "quorate-stale" in response.headers;
+                this.#record(releaseOf(response.json(), isStale), endpoint);
+            } catch (error) {
+                if (signal.aborted) return;
+                isUnauthorized = hasStatus(error, 401);
+                if (error instanceof AttemptFailed) {
+                    if (error.timedOut) timeoutMs *= 2;
+                    delayMs = Math.max(delayMs, error.retryAfterMs);
+                } else if (!isUnauthorized || wasUnauthorized) throw error;
+            }
+            wasUnauthorized = isUnauthorized;
+            // Behind a load balancer, the token of a local login can reach another
+            // member, which refuses it. So the retry after a 401 uses the ordinary
+            // login.
+            request.logsInLocally = !isUnauthorized;
+            await sleep(delayMs, signal);
+        }
+    }
+
+    #record(release: Release, endpoint: Endpoint): void {
+        const bestRevision = this.#best?.release.revision ?? -1;
+        if (!release.stale || release.revision > bestRevision)
+            this.#best = { release, endpoint };
+        if (release.stale) this.#changed.notify();
+        else this.stop();
+    }
+}

@@ -1,0 +1,245 @@
+// Reads a release into typed fields.
+
+import { ConfigError } from "../../base/errors.js";
+import { ItemNode } from "./items.js";
+import type { Release } from "./release.js";
+
+/** The names of simple types in a {@link Model}. */
+export interface FieldTypes {
+    string: string;
+    number: number;
+    integer: number;
+    boolean: boolean;
+    /** Text such as `"30s"`, as milliseconds. */
+    duration: number;
+}
+
+/** A validator that follows Standard Schema, such as those of Zod. */
+export interface Schema<T = unknown> {
+    readonly "~standard": {
+        readonly types?: { readonly output: T } | undefined;
+        validate(value: unknown): unknown;
+    };
+}
+
+/**
+ * The fields of a configuration, or an object schema of Zod 4. The item
+ * `pool.size` fills `poolSize`, or `size` in a nested `pool`. Inside a union, and
+ * inside the schema of another library, names must match exactly.
+ * @example
+ * { poolSize: "integer", hosts: z.array(z.string()).default([]) }
+ */
+export type Model = Schema<object> | Record<string, keyof FieldTypes | Schema>;
+
+/** The values of a release: the fields of a model, or else all items by key. */
+export type Values<M extends Model = Model> = Model extends M
+    ? Readonly<Record<string, unknown>>
+    : M extends Schema<infer T>
+      ? Readonly<T>
+      : {
+            readonly [Field in keyof M]: M[Field] extends keyof FieldTypes
+                ? FieldTypes[M[Field]]
+                : M[Field] extends Schema<infer T>
+                  ? T
+                  : unknown;
+        };
+
+interface Validation {
+    value?: unknown;
+    issues?: Issue[];
+}
+
+interface Issue {
+    message: string;
+    path?: unknown[];
+    /** The name of the type, as Zod gives it. */
+    expected?: unknown;
+}
+
+/** What Zod 4 tells libraries about a schema. */
+interface Definition {
+    type?: string;
+    shape?: Record<string, Schema>;
+    element?: Schema;
+    items?: Schema[];
+    valueType?: Schema;
+    entries?: Record<string, unknown>;
+    innerType?: Schema;
+    in?: Schema;
+    out?: Schema;
+    left?: Schema;
+    right?: Schema;
+    getter?: () => Schema;
+}
+
+type FieldType = keyof FieldTypes | Schema;
+
+const UNIT_MS: Record<string, number> = {
+    ms: 1,
+    s: 1000,
+    m: 60_000,
+    h: 3_600_000,
+};
+const DURATION_PART = /(\d+(?:\.\d+)?)(ms|s|m|h)/gy;
+const DURATION_FORMS = 'a duration in ms, s, m or h, such as "30s" or "1h30m"';
+const BOOLEAN_FORMS = "true or false";
+const NUMBER = /^-?(0|[1-9]\d*)(\.\d+)?(e[+-]?\d+)?$/i;
+
+/**
+ * Reads a duration such as `"1m30s"`. For all else, it returns NaN, and tells
+ * Zod's `context` the accepted forms.
+ * @example
+ * z.preprocess(toMilliseconds, z.number())
+ */
+export function toMilliseconds(
+    text: unknown,
+    context?: { addIssue(message: string): void },
+): number {
+    if (!text || typeof text !== "string" || text.replace(DURATION_PART, "")) {
+        context?.addIssue(`expected ${DURATION_FORMS}`);
+        return NaN;
+    }
+    let total = 0;
+    for (const [, amount, unit] of text.matchAll(DURATION_PART)) {
+        total += Number(amount) * UNIT_MS[unit!]!;
+    }
+    return total;
+}
+
+/** @internal */
+export async function bind(model: Model, release: Release): Promise<unknown> {
+    const root = ItemNode.root(release);
+    if ("~standard" in model) {
+        const { value, issues } = await validate(root, model as Schema);
+        if (issues) throw refusal(root, [], issues[0]!);
+        return value;
+    }
+    const values: Record<string, unknown> = {};
+    for (const [field, type] of Object.entries(model)) {
+        const { value, issues } = await validate(root.field(field), type);
+        if (issues) throw refusal(root, [field], issues[0]!);
+        values[field] = value;
+    }
+    return values;
+}
+
+function refusal(root: ItemNode, prefix: string[], issue: Issue): ConfigError {
+    const path = [...prefix, ...(issue.path ?? [])];
+    const names = path.map((step) => String(Object(step).key ?? step));
+    const node = names[0] ? root.field(names[0]) : root;
+    if (!node)
+        return new ConfigError(`the release has no item for ${names[0]}`);
+    // A validator may quote the value, and errors are reported to the server.
+    if (node.hasSecret()) return new ConfigError(`${node.name} is invalid`);
+    const forms = issue.expected === "boolean" ? ` (${BOOLEAN_FORMS})` : "";
+    return new ConfigError(
+        `${[root.name, ...names].join(".")}: ${issue.message}${forms}`,
+    );
+}
+
+async function validate(
+    node: ItemNode | undefined,
+    type: FieldType,
+): Promise<Validation> {
+    const value = node && inputFor(node, type);
+    if (typeof type !== "string") {
+        return (await type["~standard"].validate(value)) as Validation;
+    }
+    const fits = {
+        string: typeof value === "string",
+        boolean: typeof value === "boolean",
+        number: Number.isFinite(value),
+        duration: Number.isFinite(value),
+        integer: Number.isSafeInteger(value),
+    }[type];
+    const message = `expected ${type === "duration" ? DURATION_FORMS : type}`;
+    return fits ? { value } : { issues: [{ message, expected: type }] };
+}
+
+/** Gives the items the names and the types that a validator expects. */
+function inputFor(node: ItemNode, expected?: FieldType): unknown {
+    const definition = definitionOf(expected);
+    const { type, shape, element, items, valueType } = definition;
+    if (type === "intersection") {
+        return merge(
+            inputFor(node, definition.left),
+            inputFor(node, definition.right),
+            // If one side has converted text to a number or a boolean, keep that
+            // result.
+            (left, right) => (typeof left === "string" ? right : left),
+        );
+    }
+    if (definitionOf(definition.in).type === "transform") {
+        // The function of `z.preprocess` may read members that its schema lacks. So
+        // it gets the published members as well as the converted ones.
+        const published = node.value();
+        return isContainer(published)
+            ? merge(
+                  published,
+                  inputFor(node, definition.out),
+                  (_, converted) => converted,
+              )
+            : published;
+    }
+    const inner =
+        definition.innerType ?? definition.in ?? definition.getter?.();
+    if (inner) return inputFor(node, inner);
+    if (node.isObject()) {
+        if (!shape)
+            return node.mapMembers((member) => inputFor(member, valueType));
+        const fields = Object.entries(shape).flatMap(([name, schema]) => {
+            const field = node.field(name);
+            return field ? [[name, inputFor(field, schema)]] : [];
+        });
+        return Object.fromEntries(fields);
+    }
+    const value = node.value();
+    if (Array.isArray(value)) {
+        return value.map((each, index) =>
+            inputFor(node.element(each), element ?? items?.[index]),
+        );
+    }
+    if (type === "duration") return toMilliseconds(value);
+    if (type === "boolean" && (value === "true" || value === "false"))
+        return value === "true";
+    const isChoice = Object.values(definition.entries ?? {}).includes(
+        String(value),
+    );
+    if ((type === "string" || isChoice) && hasExactText(value))
+        return String(value);
+    const isNumeric = type === "number" || type === "integer";
+    return isNumeric && NUMBER.test(String(value)) ? Number(value) : value;
+}
+
+/** Whether `String(value)` is exact. Parsing a huge integer may have lost digits. */
+function hasExactText(value: unknown): boolean {
+    return typeof value === "number"
+        ? Math.abs(value) <= Number.MAX_SAFE_INTEGER
+        : typeof value === "boolean";
+}
+
+function definitionOf(type?: FieldType): Definition {
+    return typeof type === "string" ? { type } : (Object(type)._zod?.def ?? {});
+}
+
+/** Joins two inputs that come from the same items. `choose` picks one of two simple values. */
+function merge(
+    first: unknown,
+    second: unknown,
+    choose: (first: unknown, second: unknown) => unknown,
+): unknown {
+    if (first === undefined) return second;
+    if (!isContainer(first) || !isContainer(second))
+        return choose(first, second);
+    const members = new Map(Object.entries(first));
+    for (const [key, value] of Object.entries(second)) {
+        members.set(key, merge(members.get(key), value, choose));
+    }
+    return Array.isArray(first)
+        ? [...members.values()]
+        : Object.fromEntries(members);
+}
+
+function isContainer(value: unknown): value is object {
+    return typeof value === "object" && value !== null;
+}

@@ -1,0 +1,167 @@
+// Tells the server which release a client runs. Rollouts depend on that.
+
+import { hasCode, messageOf } from "../../base/caught.js";
+import { Problem } from "../../base/errors.js";
+import { segment } from "../../base/paths.js";
+import { clock, SHORTEST_CALL_MS, within } from "../../base/time.js";
+import type { Session } from "../../session/session.js";
+import type { Sessions } from "../../session/sessions.js";
+import { Use } from "../../session/use.js";
+import { Request } from "../../transport/request.js";
+import { Service } from "../service.js";
+
+const NAME_RETRY_MS = 1000;
+/** Replaces the program's errors in reports, which all readers of the configuration see. */
+const HIDDEN = "see the log of this client; the error could quote a secret";
+
+interface Result {
+    version: number;
+    status: "applying" | "applied" | "failed";
+    error?: string;
+}
+
+/**
+ * Reports the newest result, and again in each new session.
+ *
+ * Another session may have the client's name. If that is this service before a
+ * restart, it ends within a TTL. So the reporter takes a numbered name only
+ * after two TTLs, or for an urgent result: one that a rollout must get.
+ */
+export class Reporter extends Service {
+    name = this.context.options.name;
+    readonly #use: Use;
+    #result?: Result;
+    #isUrgent = false;
+    #hasConflict = false;
+    /** The last result that a member has stored or refused in this session. */
+    #settled?: Result;
+
+    constructor(
+        sessions: Sessions,
+        readonly config: string,
+        private readonly labels?: Record<string, string>,
+        private readonly hasSecrets = false,
+    ) {
+        super(sessions.context, `${config}/clients`);
+        this.#use = new Use(sessions);
+    }
+
+    applying(version: number): void {
+        this.#record({ version, status: "applying" });
+    }
+
+    applied(version: number): void {
+        this.#record({ version, status: "applied" });
+    }
+
+    /** Reports an error of the program or of the binding. */
+    failed(version: number, error: unknown, prefix = ""): void {
+        const text = prefix + (this.hasSecrets ? HIDDEN : messageOf(error));
+        this.#record({ version, status: "failed", error: text.slice(0, 1000) });
+    }
+
+    /**
+     * Reports a timeout. Its message is never hidden, because it cannot quote a
+     * secret.
+     */
+    timedOut(version: number, message: string): void {
+        this.#record({ version, status: "failed", error: message });
+    }
+
+    /**
+     * Makes sure that a rollout knows this client before it applies the release, so
+     * that a crash counts as a failure. Returns whether it has reported `applying`
+     * for that.
+     */
+    async announce(version: number, isInRollout = false): Promise<boolean> {
+        await this.flush();
+        const isFirst = !this.#result;
+        if (!isInRollout || !(isFirst || this.#hasConflict)) return false;
+        // The first report is not urgent, so it takes no numbered name. Otherwise a
+        // process in a crash loop would count as a new failed client at each start.
+        this.#record({ version, status: "applying" }, !isFirst);
+        await this.flush();
+        return true;
+    }
+
+    /** Waits briefly until a member has responded to the newest result. */
+    async flush(): Promise<void> {
+        await this.#use.changed.waitFor(
+            () => this.#settled === this.#result || this.signal.aborted,
+            within(SHORTEST_CALL_MS, this.signal),
+        );
+    }
+
+    protected async step(): Promise<void> {
+        const { changed } = this.#use;
+        await changed.waitFor(() => this.#result, this.untilStopped);
+        await this.#use.backOff(this.untilStopped);
+        try {
+            const session = await this.#use.attach(this.context.limit(this));
+            if (!(await this.#put(session, this.name)))
+                await this.#resolveConflict(session);
+            await changed.waitFor(
+                () => this.#settled !== this.#result || session.ended.isSet,
+                this.untilStopped,
+            );
+            this.#settled = undefined;
+        } catch (error) {
+            if (error instanceof Problem) this.#settle(this.#result);
+            throw error;
+        }
+    }
+
+    protected override async finish(): Promise<void> {
+        this.#use.detach();
+    }
+
+    #record(result: Result, isUrgent = result.status === "failed"): void {
+        this.#isUrgent = isUrgent;
+        this.#result = result;
+        this.#use.changed.notify();
+    }
+
+    #settle(result?: Result): void {
+        this.#settled = result;
+        this.#use.changed.notify();
+    }
+
+    async #resolveConflict(session: Session): Promise<void> {
+        const { name, ttlMs } = this.context.options;
+        const renameAt = clock() + 2 * ttlMs;
+        while (clock() < renameAt && !this.#isUrgent) {
+            await this.#use.changed.waitFor(
+                () => this.#isUrgent,
+                within(NAME_RETRY_MS, this.signal),
+            );
+            if (await this.#put(session, this.name)) return;
+        }
+        let number = 2;
+        while (!(await this.#put(session, `${name}-${number}`))) number++;
+    }
+
+    /** Returns false if another session has the name. */
+    async #put(session: Session, name: string): Promise<boolean> {
+        const result = this.#result;
+        const request = new Request("PUT", `${this.path}/${segment(name)}`, {
+            body: { session: session.id, labels: this.labels, ...result },
+        });
+        try {
+            await session.send(request, this.context.limit(this));
+        } catch (error) {
+            if (!hasCode(error, "client-conflict")) throw error;
+            if (!this.#hasConflict) {
+                this.context.diagnostics.warn(
+                    `another session reports under the name ${name}; unless this is a restart, give each process its own "name"`,
+                );
+            }
+            this.#hasConflict = true;
+            if (!this.#isUrgent) this.#settle(result);
+            return false;
+        }
+        this.#hasConflict = false;
+        this.name = name;
+        this.#settle(result);
+        return true;
+    }
+}

@@ -1,0 +1,58 @@
+// Counters.
+
+import { checkOptionNames } from "../base/checks.js";
+import type { CallOptions } from "../base/options.js";
+import { segment } from "../base/paths.js";
+import type { Context } from "../transport/context.js";
+
+/**
+ * An integer that many clients change. It starts at 0. A value beyond
+ * `Number.MAX_SAFE_INTEGER` throws a RangeError.
+ * @example
+ * const number = await q.counter("invoices").add(1);
+ */
+export interface Counter {
+    /** Adds `by`, once in spite of retries, and returns the new value. */
+    add(by: number, options?: CallOptions): Promise<number>;
+    /** Returns the value. */
+    get(options?: CallOptions): Promise<number>;
+    /** Replaces the value. */
+    set(value: number, options?: CallOptions): Promise<void>;
+}
+
+interface CounterDocument {
+    value: number;
+}
+
+/** @internal */
+export function counter(context: Context, name: string): Counter {
+    const path = `counters/${segment(name)}`;
+    return {
+        async add(by, options) {
+            checkOptionNames(options, ["signal"]);
+            const { value } = await context.call<CounterDocument>(
+                "POST",
+                `${path}/increments`,
+                options,
+                { body: { by: exact(by) } },
+            );
+            return exact(value);
+        },
+        async get(options) {
+            checkOptionNames(options, ["signal"]);
+            const { value } = await context.get<CounterDocument>(path, options);
+            return exact(value);
+        },
+        async set(value, options) {
+            checkOptionNames(options, ["signal"]);
+            await context.call("PUT", path, options, {
+                body: { value: exact(value) },
+            });
+        },
+    };
+}
+
+function exact(value: number): number {
+    if (Number.isSafeInteger(value)) return value;
+    throw new RangeError(`${value} is not a safe integer`);
+}

@@ -1,0 +1,119 @@
+// Groups: lists of the clients that are running.
+
+import { checkOptionNames } from "../base/checks.js";
+import type { CallOptions } from "../base/options.js";
+import { segment } from "../base/paths.js";
+import { type Limit, SHORTEST_CALL_MS, within } from "../base/time.js";
+import { decode, type Encoded } from "../base/values.js";
+import type { Session } from "../session/session.js";
+import { Use } from "../session/use.js";
+import { Request } from "../transport/request.js";
+import { follow } from "../transport/stream.js";
+import type { Core } from "./core.js";
+import { Service } from "./service.js";
+
+/** A member of a group: the value with which it joined, and its session. */
+export interface GroupMember {
+    value: string;
+    session: string;
+}
+
+/**
+ * The clients that are running, for service discovery.
+ * @example
+ * await q.group("api").join("10.0.0.7:8080");
+ */
+export interface Group {
+    /** Joins with a value such as an address, and again after a lost session. */
+    join(value: string, options?: CallOptions): Promise<Membership>;
+    /** Returns the members, in the order in which they joined. */
+    members(options?: CallOptions): Promise<GroupMember[]>;
+    /** Yields the members now and after each change, until the client closes. */
+    observe(options?: CallOptions): AsyncGenerator<GroupMember[], void>;
+}
+
+/** Keeps a client in a group, until `leave` or the client's `close`. */
+export interface Membership extends AsyncDisposable {
+    /** Leaves the group. In an outage, the client retries in the background. */
+    leave(): Promise<void>;
+}
+
+interface GroupDocument {
+    members: (GroupMember & Encoded)[];
+}
+
+/** @internal */
+export function group(core: Core, name: string): Group {
+    const { context, sessions } = core;
+    const path = `groups/${segment(name)}`;
+    return {
+        async join(value, options) {
+            checkOptionNames(options, ["signal"]);
+            const use = new Use(sessions, "dedicated");
+            const presence = new Presence(use, path, value);
+            try {
+                await presence.join(context.limit(options));
+                const leave = async () => void (await worker.stop());
+                const worker = core.start(presence);
+                return { leave, [Symbol.asyncDispose]: leave };
+            } catch (error) {
+                use.detach();
+                throw error;
+            }
+        },
+        async members(options) {
+            checkOptionNames(options, ["signal"]);
+            return membersOf(await context.get(path, options));
+        },
+        async *observe(options) {
+            checkOptionNames(options, ["signal"]);
+            const events = follow<GroupDocument>(
+                context,
+                `${path}/events`,
+                options,
+            );
+            for await (const { event, data } of events) {
+                if (event === "members") yield membersOf(data);
+            }
+        },
+    };
+}
+
+/** Joins the group in each new session. */
+class Presence extends Service {
+    #joined?: Session;
+
+    constructor(
+        private readonly use: Use,
+        path: string,
+        private readonly value: string,
+    ) {
+        super(use.sessions.context, path);
+    }
+
+    async join(limit: Limit): Promise<void> {
+        const session = await this.use.attach(limit);
+        const path = `${this.path}/members/${session.id}`;
+        const body = { value: this.value };
+        await session.send(new Request("PUT", path, { body }), limit);
+        this.#joined = session;
+    }
+
+    protected async step(): Promise<void> {
+        await this.#joined?.ended.wait(this.untilStopped);
+        await this.use.backOff(this.untilStopped);
+        await this.join(this.context.limit(this));
+    }
+
+    protected override async finish(): Promise<void> {
+        this.use.detach();
+        await this.#joined?.deleted.wait(within(SHORTEST_CALL_MS));
+    }
+}
+
+function membersOf({ members }: GroupDocument): GroupMember[] {
+    return members.map((member) => ({
+        value: decode(member).toString(),
+        session: member.session,
+    }));
+}

@@ -1,0 +1,62 @@
+// Work queues.
+
+import { checkDurations, checkOptionNames } from "../base/checks.js";
+import type { CallOptions } from "../base/options.js";
+import { segment, withQuery } from "../base/paths.js";
+import { formatDuration } from "../base/values.js";
+import { Consumer, HANDLER_OPTIONS } from "./consumer.js";
+import type { Core } from "./core.js";
+import type { Handler, Worker, WorkOptions } from "./worker.js";
+
+/** Options of a message. */
+export interface SendOptions extends CallOptions {
+    /** The time before the first delivery: from a second to a week. */
+    delayMs?: number;
+    /**
+     * For 24 hours, calls with this key send one message. The client's own
+     * retries are safe without it.
+     */
+    idempotencyKey?: string;
+}
+
+/**
+ * Gives each message to one worker at a time, at least once.
+ * @example
+ * await q.queue("emails").send("ann@example.com");
+ * q.queue("emails").work(sendEmail, { workers: 4, maxAttempts: 5 });
+ */
+export interface Queue {
+    /**
+     * Sends a message, and returns its id.
+     * @param value Bytes stay as they are, a string becomes UTF-8, all else JSON.
+     */
+    send(value: unknown, options?: SendOptions): Promise<string>;
+    /** Handles messages in the background, also after an outage. */
+    work(handler: Handler, options?: WorkOptions): Worker;
+}
+
+/** @internal */
+export function queue(core: Core, name: string): Queue {
+    const path = `queues/${segment(name)}`;
+    return {
+        async send(body, options = {}) {
+            checkOptionNames(options, ["delayMs", "idempotencyKey", "signal"]);
+            const { delayMs, idempotencyKey, signal } = options;
+            if (body === undefined)
+                throw new TypeError("a message needs a value");
+            checkDurations({ delayMs });
+            const delay = formatDuration(delayMs || undefined);
+            const sent = await core.context.call<{ message: string }>(
+                "POST",
+                withQuery(`${path}/messages`, { delay }),
+                { signal },
+                { body, headers: { "idempotency-key": idempotencyKey } },
+            );
+            return sent.message;
+        },
+        work(handler, options = {}) {
+            checkOptionNames(options, ["workers", ...HANDLER_OPTIONS]);
+            return core.start(new Consumer(core, path, handler, options));
+        },
+    };
+}

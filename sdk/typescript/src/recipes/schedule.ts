@@ -1,0 +1,59 @@
+// Schedules. The server sends each tick to the queue of the same name.
+
+import { Unavailable } from "../base/errors.js";
+import { segment } from "../base/paths.js";
+import { type Limit, SHORTEST_CALL_MS, within } from "../base/time.js";
+import { Consumer } from "./consumer.js";
+import type { Core } from "./core.js";
+import type { Handler, Worker, WorkOptions } from "./worker.js";
+
+/** Options of a schedule. `maxAttempts` is 3 by default. */
+export interface ScheduleOptions extends Omit<WorkOptions, "workers"> {
+    /** An IANA name, such as `Europe/Berlin`. Default: UTC. */
+    timeZone?: string;
+}
+
+/** @internal A consumer that stores its schedule first. */
+export class Schedule extends Consumer {
+    readonly #schedule: string;
+    readonly #body: object;
+    #isStored = false;
+
+    constructor(
+        core: Core,
+        name: string,
+        cron: string,
+        handler: Handler,
+        { timeZone, maxAttempts = 3, ...options }: ScheduleOptions = {},
+    ) {
+        super(core, `queues/${segment(name)}`, handler, {
+            ...options,
+            maxAttempts,
+        });
+        this.#schedule = `schedules/${segment(name)}`;
+        this.#body = { cron, time_zone: timeZone };
+    }
+
+    /** Throws if a member rejects the schedule, but not in an outage. */
+    async storeAndStart(): Promise<Worker> {
+        try {
+            await this.#store(within(SHORTEST_CALL_MS));
+        } catch (error) {
+            if (!(error instanceof Unavailable)) throw error;
+            this.logError(error, this.#schedule);
+        }
+        return this.core.start(this);
+    }
+
+    protected override async step(): Promise<void> {
+        if (!this.#isStored) await this.#store(this.context.limit(this));
+        await super.step();
+    }
+
+    async #store(limit: Limit): Promise<void> {
+        await this.context.call("PUT", this.#schedule, limit, {
+            body: this.#body,
+        });
+        this.#isStored = true;
+    }
+}

@@ -1,0 +1,155 @@
+// One renewal of a session. A slow keepalive is hedged: it stays open, and further
+// attempts go to other members.
+//
+// No attempt has a timeout before the session's deadline. A timeout would close a
+// connection, and the handshakes of many clients would make a slow member slower.
+
+import { EventEmitter } from "node:events";
+import { hasStatus } from "../base/caught.js";
+import type { RawResponse } from "../base/raw.js";
+import {
+    Backoff,
+    clock,
+    Condition,
+    inBackground,
+    pause,
+} from "../base/time.js";
+import type { Context } from "../transport/context.js";
+import type { Endpoint } from "../transport/endpoint.js";
+import { Request } from "../transport/request.js";
+import type { Deadline } from "./deadline.js";
+
+const PARALLEL_ATTEMPTS = 3;
+
+/** Emits `failed` for each failed attempt, and `confirmed` for the first success. */
+export class Renewal extends EventEmitter<{
+    confirmed: [RawResponse];
+    failed: [unknown];
+}> {
+    readonly #hedgeDelayMs: number;
+    readonly #changed = new Condition();
+    /** The endpoint of each open attempt, by its number. */
+    readonly #open = new Map<number, Endpoint>();
+    #attempts = 0;
+    #isConfirmed = false;
+
+    /** `signal` aborts at the end of the session. */
+    constructor(
+        private readonly context: Context,
+        private readonly sessionPath: string,
+        private readonly deadline: Deadline,
+        private readonly signal: AbortSignal,
+    ) {
+        super();
+        this.#hedgeDelayMs = (deadline.lostAt - clock()) / PARALLEL_ATTEMPTS;
+    }
+
+    /** Returns at the first confirmation. The other attempts continue. */
+    async run(): Promise<void> {
+        const { diagnostics, transport } = this.context;
+        for (
+            let count = 0;
+            count < PARALLEL_ATTEMPTS && !this.#isOver();
+            count++
+        ) {
+            if (count > 0) {
+                transport.current.name.refresh();
+                diagnostics.setState("suspended");
+            }
+            diagnostics.spawn(() => this.#sendUntilConfirmed());
+            await this.#changed.waitFor(
+                () => this.#isOver(),
+                inBackground(this.#hedgeDelayMs, this.signal),
+            );
+        }
+    }
+
+    #isOver(): boolean {
+        return this.#isConfirmed || this.#isTooLate();
+    }
+
+    #isTooLate(): boolean {
+        return this.signal.aborted || this.deadline.hasPassed();
+    }
+
+    async #sendUntilConfirmed(): Promise<void> {
+        const backoff = new Backoff(500);
+        while (!this.#isOver()) {
+            const number = this.#attempts++;
+            const endpoint = this.#chooseEndpoint(number);
+            try {
+                const response = await this.#attempt(number, endpoint);
+                if (this.#isOver()) return;
+                this.#isConfirmed = true;
+                this.#changed.notify();
+                this.context.transport.endDetour();
+                this.emit("confirmed", response);
+                // After an election, all healthy members respond at about the same time.
+                // The margin keeps such a narrow lead from causing a failover.
+                const marginMs = this.#hedgeDelayMs / 2;
+                return await this.#moveIfOvertaken(number, endpoint, marginMs);
+            } catch (error) {
+                // A 401 calls for a new login, which goes to the current endpoint. If
+                // that is silent, move to this member, which has just responded.
+                if (hasStatus(error, 401))
+                    await this.#moveIfOvertaken(number, endpoint, 0);
+                this.emit("failed", error);
+            }
+            await pause(backoff.next(), this.signal);
+        }
+    }
+
+    /** Returns an endpoint without an open attempt: the current one, if possible. */
+    #chooseEndpoint(number: number): Endpoint {
+        const { transport } = this.context;
+        const busy = new Set(this.#open.values());
+        const candidates = [
+            transport.current,
+            ...transport.endpoints.list(number),
+        ];
+        return candidates.find((each) => !busy.has(each)) ?? transport.current;
+    }
+
+    async #attempt(number: number, endpoint: Endpoint): Promise<RawResponse> {
+        const { sessionPath, deadline, signal } = this;
+        const { transport } = this.context;
+        const request = new Request("POST", `${sessionPath}/keepalive`, {
+            endpoint,
+            isBackground: true,
+        });
+        request.isMeasured = false;
+        request.isHedge = this.#open.size > 0;
+        const timeoutMs = Math.max(deadline.lostAt - clock(), 1);
+        this.#open.set(number, endpoint);
+        try {
+            const response = await transport.attempt(
+                request,
+                timeoutMs,
+                signal,
+            );
+            deadline.confirm(request.sentAt);
+            return response;
+        } finally {
+            this.#open.delete(number);
+        }
+    }
+
+    /**
+     * Fails over to `faster` if an earlier attempt at the current endpoint still has
+     * no response after `marginMs`.
+     */
+    async #moveIfOvertaken(
+        number: number,
+        faster: Endpoint,
+        marginMs: number,
+    ): Promise<void> {
+        const { transport } = this.context;
+        const isOvertaken = () =>
+            [...this.#open].some(
+                ([other, at]) => other < number && at === transport.current,
+            );
+        if (isOvertaken()) await pause(marginMs, this.signal);
+        if (isOvertaken() && !this.#isTooLate())
+            transport.moveTo(faster, "a later keepalive was faster");
+    }
+}

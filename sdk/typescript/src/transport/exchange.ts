@@ -1,0 +1,156 @@
+// One HTTP request. `fetch` would cost about three times the CPU of node:http.
+
+import type http from "node:http";
+import type { Socket } from "node:net";
+import type { TLSSocket } from "node:tls";
+import { RawResponse } from "../base/raw.js";
+import { clock, onAbort } from "../base/time.js";
+import type { Endpoint } from "./endpoint.js";
+import type { Pacing } from "./pacing.js";
+import type { Request } from "./request.js";
+
+const CONNECTION_CLOSED = ["ECONNRESET", "EPIPE"];
+
+export class Exchange {
+    /** Why the client ended the exchange, if it did. */
+    endReason?: "timeout" | "abort";
+    readonly response: Promise<http.IncomingMessage>;
+    readonly #unsubscribe: () => void;
+    #outgoing!: http.ClientRequest;
+    #timer?: NodeJS.Timeout;
+    #isComplete = false;
+    /** When the connection's setup began. It is set only during the TLS handshake. */
+    #handshakeSince?: number;
+
+    constructor(
+        readonly endpoint: Endpoint,
+        readonly request: Request,
+        private readonly path: string,
+        private readonly timeoutMs: number,
+        private readonly pacing: Pacing,
+        readonly signal?: AbortSignal,
+    ) {
+        signal?.throwIfAborted();
+        request.sentAt = clock();
+        this.response = this.#send().catch((error) => this.#resend(error));
+        this.#startTimer();
+        this.#unsubscribe = onAbort(signal, () => this.end("abort"));
+    }
+
+    get hasBadCertificate(): boolean {
+        return Boolean(
+            (this.#outgoing.socket as TLSSocket | null)?.authorizationError,
+        );
+    }
+
+    /** How long the setup took, if the peer has closed it during the TLS handshake. */
+    closedHandshakeMs(error: unknown): number | undefined {
+        if (this.endReason || this.#handshakeSince === undefined)
+            return undefined;
+        const wasClosed = CONNECTION_CLOSED.includes(Object(error).code);
+        return wasClosed ? clock() - this.#handshakeSince : undefined;
+    }
+
+    async read(): Promise<RawResponse> {
+        const response = await this.response;
+        const chunks: Buffer[] = [];
+        await new Promise((resolve, reject) => {
+            if (response.destroyed) reject(new Error("the connection broke"));
+            response
+                .on("data", (chunk) => chunks.push(chunk))
+                .on("end", resolve)
+                .on("error", reject);
+        });
+        if (this.endReason) throw new Error("the body may be incomplete");
+        this.#isComplete = true;
+        return new RawResponse(
+            response.statusCode ?? 0,
+            response.headers,
+            Buffer.concat(chunks),
+        );
+    }
+
+    /**
+     * Yields the lines of the body. The timeout applies to each wait for data, and is
+     * stopped while the caller handles a line, so a slow caller causes no reconnect.
+     */
+    async *lines(): AsyncGenerator<string> {
+        let rest = "";
+        for await (const chunk of (await this.response).setEncoding("utf8")) {
+            clearTimeout(this.#timer);
+            // A line can have megabytes, so only the new chunk is searched.
+            const lines: string[] = chunk.split("\n");
+            lines[0] = rest + lines[0];
+            rest = lines.pop() ?? "";
+            yield* lines;
+            this.#startTimer();
+        }
+    }
+
+    end(endReason: "timeout" | "abort"): void {
+        this.endReason ??= endReason;
+        // `destroy` gets no error. After a complete response, Node would emit that
+        // error on a socket that has no listener, and so end the process.
+        this.#outgoing.destroy();
+    }
+
+    close(): void {
+        clearTimeout(this.#timer);
+        this.#unsubscribe();
+        if (!this.#isComplete) this.#outgoing.destroy();
+    }
+
+    #send(): Promise<http.IncomingMessage> {
+        const { endpoint, request, path } = this;
+        const { method, headers } = request;
+        const outgoing = endpoint.open(request.pool, { method, path, headers });
+        this.#outgoing = outgoing;
+        outgoing.on("socket", (socket) => {
+            if (request.isBackground) socket.unref();
+            if (socket.connecting) this.#timeSetup(socket);
+        });
+        return new Promise((resolve, reject) => {
+            outgoing
+                .on("response", resolve)
+                .on("error", reject)
+                .end(request.body);
+        });
+    }
+
+    #timeSetup(socket: Socket): void {
+        let began = clock();
+        const finish = () => {
+            this.#handshakeSince = undefined;
+            this.pacing.onConnected(clock() - began);
+        };
+        socket.once("lookup", () => (began = clock()));
+        if ("encrypted" in socket) {
+            socket.once("connect", () => (this.#handshakeSince = began));
+            socket.once("secureConnect", finish);
+        } else {
+            socket.once("connect", finish);
+        }
+    }
+
+    /**
+     * A proxy may close an idle connection just when it is reused. That says
+     * nothing about the member, so it gets the request once more.
+     */
+    #resend(error: unknown): Promise<http.IncomingMessage> {
+        const wasClosed =
+            this.#outgoing.reusedSocket &&
+            CONNECTION_CLOSED.includes(Object(error).code);
+        if (!wasClosed || this.endReason || this.endpoint.isClosed) throw error;
+        this.request.outcomeUnknown = true;
+        this.endpoint.closeIdle(this.request.pool);
+        return this.#send();
+    }
+
+    #startTimer(): void {
+        this.#timer = setTimeout(
+            () => this.end("timeout"),
+            Math.ceil(this.timeoutMs),
+        );
+        if (this.request.isBackground) this.#timer.unref();
+    }
+}

@@ -1,0 +1,43 @@
+// A FIFO semaphore.
+
+import { Flag, type Limit } from "../base/time.js";
+import { AttemptFailed } from "./request.js";
+
+export class Permits {
+    readonly #queue = new Set<Flag>();
+
+    constructor(private free: number) {}
+
+    async run<T>(limit: Limit, task: () => Promise<T>): Promise<T> {
+        if (this.free > 0) this.free--;
+        else await this.#wait(limit);
+        try {
+            return await task();
+        } finally {
+            this.#release();
+        }
+    }
+
+    async #wait(limit: Limit): Promise<void> {
+        const granted = new Flag();
+        this.#queue.add(granted);
+        try {
+            if (!(await granted.wait(limit))) {
+                throw new AttemptFailed("earlier requests are still open");
+            }
+        } catch (error) {
+            if (!this.#queue.delete(granted)) this.#release();
+            throw error;
+        }
+    }
+
+    #release(): void {
+        const [next] = this.#queue;
+        if (next) {
+            this.#queue.delete(next);
+            next.set();
+        } else {
+            this.free++;
+        }
+    }
+}

@@ -1,0 +1,98 @@
+// The endpoints of a client, in the order of failover.
+//
+// Each address of a name is an endpoint. A name begins as one endpoint without an
+// address, so a name that does not resolve fails like a member that is down.
+
+import { randomInt } from "node:crypto";
+import type { Options } from "../base/defaults.js";
+import { Condition } from "../base/time.js";
+import { Endpoint } from "./endpoint.js";
+import { HostName } from "./host-name.js";
+
+/** Owns the current endpoint. */
+export class Rotation {
+    /** Notified after each lookup, because that can add endpoints. */
+    readonly changed = new Condition();
+    readonly #names: HostName[];
+    readonly #endpoints = new Set<Endpoint>();
+    #current: Endpoint;
+
+    constructor({ urls, endpointsInOrder, tls }: Options) {
+        const onResolved = (name: HostName) => this.#update(name);
+        // The clients of a failed member should move to different ones.
+        const ordered = endpointsInOrder ? urls : shuffled(urls);
+        this.#names = ordered.map((url) => new HostName(url, tls, onResolved));
+        for (const name of this.#names) this.#endpoints.add(new Endpoint(name));
+        this.#current = [...this.#endpoints][0]!;
+    }
+
+    get current(): Endpoint {
+        return this.#current;
+    }
+
+    /** Lists all endpoints, from `offset` positions after the current one. */
+    list(offset = 0): Endpoint[] {
+        const all = this.#names.flatMap((name) => this.#at(name));
+        const first = (all.indexOf(this.current) + offset) % all.length;
+        return [...all.slice(first), ...all.slice(0, first)];
+    }
+
+    has(endpoint: Endpoint): boolean {
+        return this.#endpoints.has(endpoint);
+    }
+
+    after(endpoint: Endpoint): Endpoint {
+        const all = this.list();
+        return all[all.indexOf(endpoint) + 1] ?? this.current;
+    }
+
+    /** The targets of a failback: the endpoints of all names before the current one. */
+    preferred(): Endpoint[] {
+        const end = this.#names.indexOf(this.current.name);
+        return this.#names.slice(0, end).flatMap((name) => this.#at(name));
+    }
+
+    moveTo(endpoint: Endpoint): void {
+        // A lookup may have dropped the endpoint while its response was on the way.
+        this.#endpoints.add(endpoint);
+        this.#current = endpoint;
+        this.#dropVanished();
+    }
+
+    #at(name: HostName): Endpoint[] {
+        return [...this.#endpoints].filter((each) => each.name === name);
+    }
+
+    /** Gives each address an endpoint. The first one fills the name's placeholder. */
+    #update(name: HostName): void {
+        for (const [ip, fallbackIp] of shuffled([...name.addresses])) {
+            const endpoint =
+                this.#at(name).find((each) => !each.ip || each.ip === ip) ??
+                new Endpoint(name);
+            endpoint.ip = ip;
+            endpoint.fallbackIp = fallbackIp;
+            this.#endpoints.add(endpoint);
+        }
+        this.#dropVanished();
+        this.changed.notify();
+    }
+
+    /** Drops addresses that left the DNS, except the current one: it may still work. */
+    #dropVanished(): void {
+        for (const endpoint of this.#endpoints) {
+            const { addresses } = endpoint.name;
+            if (addresses.size === 0 || addresses.has(endpoint.ip)) continue;
+            if (endpoint === this.current) continue;
+            endpoint.closeIdle("short");
+            endpoint.closeIdle("long");
+            this.#endpoints.delete(endpoint);
+        }
+    }
+}
+
+function shuffled<T>(items: readonly T[]): T[] {
+    const result: T[] = [];
+    for (const item of items)
+        result.splice(randomInt(result.length + 1), 0, item);
+    return result;
+}
