@@ -56,7 +56,7 @@ impl Group {
     pub async fn join(&self, value: impl AsRef<[u8]>) -> Result<Membership> {
         let body = value_body(value.as_ref());
         let session = self.register(&body).await?;
-        let stop = self.client.context.intake.child_token();
+        let stop = self.client.context.closing.child_token();
         let task = tokio::spawn(self.clone().stay(session, body, stop.clone()));
         Ok(Membership {
             stop: stop.drop_guard(),

@@ -53,7 +53,7 @@ impl Held {
             end: uptime().saturating_add(at_most.unwrap_or(Duration::MAX)),
         };
         if at_most.is_some() {
-            tokio::spawn(grant.clone().end_in_time());
+            tokio::spawn(grant.clone().enforce_hold_at_most());
         }
         Self { guard, grant }
     }
@@ -121,16 +121,6 @@ impl Grant {
         expiry.min(self.forced_release()).saturating_sub(uptime())
     }
 
-    /// Waits until someone asks for the release, and returns the reason. The holder may ignore it.
-    pub async fn release_requested(&self) -> String {
-        let mut requests = self.claim.state.release_request.subscribe();
-        let reason = requests.wait_for(Option::is_some).await;
-        reason
-            .ok()
-            .and_then(|reason| reason.clone())
-            .unwrap_or_default()
-    }
-
     /// Returns the value for the header `If-Lock`. Semaphores and read-write locks have none.
     pub fn fence(&self) -> Option<String> {
         let resource = &self.claim.state.resource;
@@ -139,7 +129,8 @@ impl Grant {
             "elections" => r#";kind="election""#,
             _ => return None,
         };
-        // The access token can decide the namespace, so only the members know it.
+        // The client may not know its namespace, because the access token can decide it. But the
+        // claim's key begins with `/NAMESPACE/`.
         let namespace = self.key.split('/').nth(1)?;
         let name = escape(&resource.name);
         Some(format!(
@@ -149,7 +140,7 @@ impl Grant {
     }
 
     /// Signals the end of `hold_at_most`, and releases the claim if the holder does not stop.
-    async fn end_in_time(self) {
+    async fn enforce_hold_at_most(self) {
         let state = &self.claim.state;
         timeout_at_uptime(self.end, state.unused.cancelled()).await;
         state.ending.end(Error::lost(HELD_TOO_LONG));
@@ -157,7 +148,8 @@ impl Grant {
         state.unused.cancel();
     }
 
-    /// The uptime at which the time to stop after `hold_at_most` is over.
+    /// Returns the uptime at which the client releases the claim of a holder that has ignored the
+    /// end of `hold_at_most`.
     fn forced_release(&self) -> Duration {
         self.end
             .saturating_add(self.claim.session.lease.lock().time_to_stop())
@@ -197,12 +189,6 @@ impl HeldLocks {
     pub async fn lost(&self) -> Error {
         let losses = self.0.iter().map(|held| Box::pin(held.lost()));
         select_all(losses).await.0
-    }
-
-    /// Waits until someone asks for the release of any lock, and returns the reason.
-    pub async fn release_requested(&self) -> String {
-        let requests = self.0.iter().map(|held| Box::pin(held.release_requested()));
-        select_all(requests).await.0
     }
 
     /// Releases all locks, as [`Held::release`] does.

@@ -72,7 +72,7 @@ impl Quorate {
 pub struct Acquire<T = Held> {
     client: Quorate,
     targets: Vec<Target>,
-    /// Gets a guard for each target.
+    /// Builds the call's result from the guards, of which each target has one.
     output: fn(Vec<Held>) -> T,
     wait: Duration,
     hold_at_most: Option<Duration>,
@@ -136,7 +136,8 @@ impl<T> Acquire<T> {
                     return Err(error);
                 }
             }
-            // Taking only the lost lock again would break the order.
+            // An earlier lock can be lost while the call waits for a later one. Taking only that
+            // one again would break the order that prevents deadlocks, so the call starts over.
             if taken.iter().any(|granted| granted.guard.0.check().is_err()) {
                 release_all(&mut taken).await;
             }
@@ -151,8 +152,8 @@ impl<T> Acquire<T> {
                 acquire(&self.client.context, target, limit).await,
                 &self.semaphore,
             ) {
-                (Err(error), Some(absent)) if error.code() == Some("semaphore-not-found") => {
-                    absent.create().await?;
+                (Err(error), Some(semaphore)) if error.code() == Some("semaphore-not-found") => {
+                    semaphore.create().await?;
                 }
                 (result, _) => return result,
             }

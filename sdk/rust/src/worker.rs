@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::client::{DRAIN, Quorate};
 use crate::error::{Error, Result};
-use crate::protocol::context::DRAINED;
+use crate::protocol::context::IN_HANDLER;
 use crate::protocol::time::RELEASE_WAIT;
 
 /// Handles a queue, a schedule or an election. After a drop, it continues until the client closes.
@@ -38,8 +38,8 @@ impl Worker {
         let context = &client.context;
         context.check_open()?;
         let signals = Signals {
-            stop: context.intake.child_token(),
-            abort: context.life.child_token(),
+            stop: context.closing.child_token(),
+            abort: context.drain_ended.child_token(),
         };
         let task = context.workers.spawn(run(signals.clone()));
         Ok(Self { signals, task })
@@ -77,7 +77,7 @@ impl<T> Handler<T> {
 
     /// Turns a panic into an error. Otherwise one bad message would end each replica's worker.
     pub(crate) async fn call(&self, input: T) -> Result<()> {
-        let call = DRAINED.scope((), async { (self.0)(input).await });
+        let call = IN_HANDLER.scope((), async { (self.0)(input).await });
         AssertUnwindSafe(call)
             .catch_unwind()
             .await

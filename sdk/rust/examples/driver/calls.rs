@@ -164,16 +164,11 @@ impl Call {
 
     async fn keep(&mut self, c: &Command, held: impl Guard) -> Result<()> {
         let mut is_lost = false;
-        let mut is_requested = false;
         loop {
             tokio::select! {
                 _ = held.lost(), if !is_lost => {
                     is_lost = true;
                     c.say("lost");
-                }
-                reason = held.release_requested(), if !is_requested => {
-                    is_requested = true;
-                    c.emit("release_requested", json!({ "reason": reason }));
                 }
                 verb = self.follow_ups.recv() => match (verb.as_deref(), held.check()) {
                     (Some("check"), Ok(())) => c.say("holds"),

@@ -5,7 +5,6 @@ use quorate_client::{Error, Grant, Held, HeldLocks, Result};
 pub(crate) trait Guard {
     fn check(&self) -> Result<()>;
     async fn lost(&self) -> Error;
-    async fn release_requested(&self) -> String;
     async fn release(self) -> Result<()>;
 }
 
@@ -16,10 +15,6 @@ impl Guard for Held {
 
     async fn lost(&self) -> Error {
         Grant::lost(self).await
-    }
-
-    async fn release_requested(&self) -> String {
-        Grant::release_requested(self).await
     }
 
     async fn release(self) -> Result<()> {
@@ -34,10 +29,6 @@ impl Guard for HeldLocks {
 
     async fn lost(&self) -> Error {
         HeldLocks::lost(self).await
-    }
-
-    async fn release_requested(&self) -> String {
-        HeldLocks::release_requested(self).await
     }
 
     async fn release(self) -> Result<()> {

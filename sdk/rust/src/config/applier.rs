@@ -29,7 +29,7 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 pub(super) type Accept = Box<dyn FnMut(&Release) -> Result<(), String> + Send>;
 
 /// How the program takes its releases.
-pub(super) struct Handling {
+pub(super) struct ApplyOptions {
     pub(super) health: Option<Health>,
     pub(super) timeout: Duration,
     pub(super) spread: Duration,
@@ -39,7 +39,7 @@ pub(super) struct Handling {
 pub(super) struct Applier {
     context: Arc<Context>,
     name: String,
-    handling: Handling,
+    options: ApplyOptions,
     accept: Arc<Mutex<Accept>>,
     reporter: Option<Arc<Reporter>>,
     cache: Option<Cache>,
@@ -60,16 +60,16 @@ impl Applier {
     pub(super) fn new(
         context: Arc<Context>,
         name: String,
-        handling: Handling,
+        options: ApplyOptions,
         accept: Accept,
         reporter: Option<Arc<Reporter>>,
         cache: Option<Cache>,
     ) -> Self {
         Self {
-            end_of_checks: context.intake.child_token(),
+            end_of_checks: context.closing.child_token(),
             context,
             name,
-            handling,
+            options,
             accept: Arc::new(Mutex::new(accept)),
             reporter,
             cache,
@@ -86,15 +86,16 @@ impl Applier {
         self.cache.clone()?.load().await
     }
 
-    /// Starts the program with the cached release. A refusal of it concerns no rollout.
-    pub(super) async fn start_from(&mut self, cached: Arc<Release>) -> Result<(), String> {
-        let limit = Limit::after(self.handling.timeout);
+    /// Starts the program with the cached release. A refusal is not reported, because the cache
+    /// never holds a release that is in a rollout.
+    pub(super) async fn start_from_cache(&mut self, cached: Arc<Release>) -> Result<(), String> {
+        let limit = Limit::after(self.options.timeout);
         self.call(&cached).await?;
         tracing::warn!(name = self.name, "started from the cache");
-        // The report of a refused release stays.
+        // If the program has refused a member's release, that report must stay for its rollout.
         if !self.is_refused {
             self.last = cached;
-            self.confirm(limit);
+            self.report_when_healthy(limit);
         }
         self.started.cancel();
         Ok(())
@@ -108,20 +109,21 @@ impl Applier {
                     Ok(()) => false,
                     Err(_) => return,
                 },
-                () = sleep(retry_delay), if self.handling.retries && self.is_refused => true,
+                () = sleep(retry_delay), if self.options.retries && self.is_refused => true,
             };
-            let is_news = self.is_news(&newest.borrow());
-            if is_news {
+            let is_new = self.is_new(&newest.borrow());
+            if is_new {
                 retry_delay = RETRY_DELAY_MIN;
-                // The spread keeps enough processes serving. Only a healthy one does that.
+                // The random delay keeps the processes of a service from all pausing at once. An
+                // unhealthy one serves nobody, so it takes the release without a delay.
                 if self.is_healthy.load(Ordering::Relaxed) {
-                    sleep(self.handling.spread.mul_f64(rand::random())).await;
+                    sleep(self.options.spread.mul_f64(rand::random())).await;
                 }
             } else if is_retry {
                 retry_delay = RETRY_DELAY_MAX.min(retry_delay * 2);
                 self.last = Arc::default();
             }
-            let release = self.take(&mut newest).await;
+            let release = self.announce_newest(&mut newest).await;
             if let Err(error) = self.offer(release).await {
                 self.context.report(&self.name, &error);
             }
@@ -129,10 +131,13 @@ impl Applier {
     }
 
     /// Announces the newest release. Returns one that is still the newest after that wait.
-    async fn take(&mut self, newest: &mut watch::Receiver<Arc<Release>>) -> Arc<Release> {
+    async fn announce_newest(
+        &mut self,
+        newest: &mut watch::Receiver<Arc<Release>>,
+    ) -> Arc<Release> {
         loop {
             let release = Arc::clone(&newest.borrow_and_update());
-            if !self.is_news(&release) {
+            if !self.is_new(&release) {
                 return release;
             }
             let has_reported = self.announce(&release).await;
@@ -141,7 +146,8 @@ impl Applier {
                 return current;
             }
             if has_reported {
-                // Otherwise `applying` would stay after a return to the last release.
+                // The announced release was withdrawn. If the last one has come back, it must be
+                // applied and reported again, or the client would stay listed as `applying`.
                 self.last = Arc::default();
             }
         }
@@ -157,14 +163,15 @@ impl Applier {
         }
     }
 
-    /// Without a version, the configuration has no release. The program keeps its values.
-    fn is_news(&self, release: &Release) -> bool {
+    /// Whether the program has not got this release yet. Version 0 means that the configuration has
+    /// no release, and the program then keeps its values.
+    fn is_new(&self, release: &Release) -> bool {
         release.version != 0 && !release.has_content_of(&self.last)
     }
 
-    /// Passes a release to the program, if it is news.
+    /// Passes a release to the program, if it is new, and caches it once it is accepted and live.
     pub(super) async fn offer(&mut self, release: Arc<Release>) -> Result<()> {
-        let is_news = self.is_news(&release);
+        let is_new = self.is_new(&release);
         let before = replace(&mut self.last, release.clone());
         self.in_rollout.send_replace(release.in_rollout);
         if release.version == 0 {
@@ -172,14 +179,14 @@ impl Applier {
             self.is_refused = false;
             return Ok(());
         }
-        if is_news {
+        if is_new {
             self.apply(&release).await.map_err(Error::Config)?;
         }
         if self.is_refused {
             return Ok(());
         }
         if release.is_live()
-            && (is_news || !before.is_live())
+            && (is_new || !before.is_live())
             && let Some(cache) = self.cache.clone()
         {
             cache.store(Release::clone(&release)).await;
@@ -193,11 +200,11 @@ impl Applier {
             tracing::warn!(name = self.name, "no quorum: the release may be stale");
         }
         drop(self.checks.take());
-        let limit = Limit::after(self.handling.timeout);
+        let limit = Limit::after(self.options.timeout);
         let result = self.call(release).await;
         self.is_refused = result.is_err();
         match &result {
-            Ok(()) => self.confirm(limit),
+            Ok(()) => self.report_when_healthy(limit),
             Err(error) => self.report(release.version, Outcome::Refused(error)),
         }
         result
@@ -209,10 +216,10 @@ impl Applier {
             let mut accept = accept.lock();
             (*accept)(&own)
         });
-        let result = match timeout(self.handling.timeout, &mut call).await {
+        let result = match timeout(self.options.timeout, &mut call).await {
             Ok(result) => result,
             Err(_) => {
-                let outcome = Outcome::TimedOut(self.handling.timeout);
+                let outcome = Outcome::TimedOut(self.options.timeout);
                 self.report(release.version, outcome);
                 self.context
                     .report(&self.name, &Error::Config(outcome.error(false)));
@@ -223,10 +230,10 @@ impl Applier {
     }
 
     /// Reports the last release as applied: at once, or after its first health check has passed.
-    fn confirm(&mut self, limit: Limit) {
+    fn report_when_healthy(&mut self, limit: Limit) {
         // A new flag, because the checks of the release before may still write theirs.
-        self.is_healthy = Arc::new(AtomicBool::new(self.handling.health.is_none()));
-        let Some(health) = self.handling.health.clone() else {
+        self.is_healthy = Arc::new(AtomicBool::new(self.options.health.is_none()));
+        let Some(health) = self.options.health.clone() else {
             self.report(self.last.version, Outcome::Applied);
             return;
         };
@@ -237,7 +244,7 @@ impl Applier {
             name: self.name.clone(),
             version: self.last.version,
             health,
-            apply_timeout: self.handling.timeout,
+            apply_timeout: self.options.timeout,
             is_healthy: self.is_healthy.clone(),
             stop: stop.clone(),
         };
@@ -271,7 +278,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_release_that_is_replaced_during_the_spread_is_never_applied() {
         let context = Arc::new(Context::new(Options::new(|_| None)).unwrap());
-        let handling = Handling {
+        let options = ApplyOptions {
             health: None,
             timeout: APPLY_TIMEOUT,
             spread: Duration::from_secs(86_400),
@@ -284,7 +291,7 @@ mod tests {
                 .map_err(|error| error.to_string())
         };
         let name = "shop/prod".to_owned();
-        let mut applier = Applier::new(context, name, handling, Box::new(accept), None, None);
+        let mut applier = Applier::new(context, name, options, Box::new(accept), None, None);
         applier.offer(release(1)).await.unwrap();
         let newest = watch::Sender::new(release(1));
         tokio::spawn(applier.run(newest.subscribe()));

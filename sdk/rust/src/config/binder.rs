@@ -1,4 +1,8 @@
-//! Reads a release into the program's type, with serde.
+//! Reads a release into the program's type.
+//!
+//! The type's `Deserialize` implementation says what it expects at each position, and a [`Node`] is
+//! the deserializer that supplies it. Unlike `serde_json`, it matches field names loosely, converts
+//! between text and numbers, and keeps secrets out of errors.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,15 +14,13 @@ use serde::de::{
 use serde::{Deserializer, forward_to_deserialize_any};
 use serde_json::{Value, json};
 
-use super::node::{Mismatch, Node, letters};
+use super::node::{Mismatch, Node, normalize};
 use super::release::Release;
 
-type Bound<T> = Result<T, Mismatch>;
-
-/// Stands for the key of a map in errors. The key could be a part of a secret.
+/// What errors show in place of a map's key, because the key could be a part of a secret.
 const MAP_ENTRY: &str = "an entry";
 
-const NO_DURATION: &str = r#"expected a duration in ms, s, m or h, such as "30s" or "1h30m""#;
+const EXPECTED_DURATION: &str = r#"expected a duration in ms, s, m or h, such as "30s" or "1h30m""#;
 
 pub(super) fn bind<T: DeserializeOwned>(
     release: &Release,
@@ -31,7 +33,8 @@ pub(super) fn bind<T: DeserializeOwned>(
     T::deserialize(root).map_err(|error| Node::root(release).redact(error))
 }
 
-/// The whole release. As a map, it keeps its dotted keys.
+/// Deserializes the whole release. A struct gets nested fields, but a map gets each item under its
+/// full key, such as `pool.size`.
 struct Root<'de> {
     release: &'de Release,
     wants_secrets: bool,
@@ -40,7 +43,7 @@ struct Root<'de> {
 impl<'de> Deserializer<'de> for Root<'de> {
     type Error = Mismatch;
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Bound<V::Value> {
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
         if self.wants_secrets && !self.release.secrets.is_empty() {
             return Err(Mismatch::hidden(&self.release.secrets.join(", ")));
         }
@@ -54,7 +57,7 @@ impl<'de> Deserializer<'de> for Root<'de> {
         name: &'static str,
         fields: &'static [&'static str],
         visitor: V,
-    ) -> Bound<V::Value> {
+    ) -> Result<V::Value, Mismatch> {
         Node::root(self.release).deserialize_struct(name, fields, visitor)
     }
 
@@ -67,8 +70,8 @@ impl<'de> Deserializer<'de> for Root<'de> {
 /// Defines methods that also accept a number or a boolean as text.
 macro_rules! also_from_text {
     ($($method:ident)*) => {$(
-        fn $method<V: Visitor<'de>>(self, visitor: V) -> Bound<V::Value> {
-            let text = self.single()?.and_then(Value::as_str);
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
+            let text = self.single_value()?.and_then(Value::as_str);
             match text.and_then(|text| text.parse::<Value>().ok()) {
                 Some(value) => value.$method(visitor).map_err(Mismatch::custom),
                 None => self.deserialize_any(visitor),
@@ -80,8 +83,8 @@ macro_rules! also_from_text {
 impl<'de> Deserializer<'de> for Node<'de> {
     type Error = Mismatch;
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Bound<V::Value> {
-        match self.single()? {
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
+        match self.single_value()? {
             None | Some(Value::Object(_)) => {
                 visitor.visit_map(Members::new(self.members()?, Some(MAP_ENTRY)))
             }
@@ -98,25 +101,27 @@ impl<'de> Deserializer<'de> for Node<'de> {
         name: &'static str,
         fields: &'static [&'static str],
         visitor: V,
-    ) -> Bound<V::Value> {
-        if let ("Duration", ["secs", "nanos"], Some(value)) = (name, fields, self.single()?) {
+    ) -> Result<V::Value, Mismatch> {
+        // serde treats a `Duration` as a struct, but people write it as text, such as "30s".
+        if let ("Duration", ["secs", "nanos"], Some(value)) = (name, fields, self.single_value()?) {
             let duration = humantime::parse_duration(value.as_str().unwrap_or_default())
-                .map_err(|_| Mismatch::new(NO_DURATION))?;
+                .map_err(|_| Mismatch::new(EXPECTED_DURATION))?;
             let parts = json!([duration.as_secs(), duration.subsec_nanos()]);
             return parts.deserialize_any(visitor).map_err(Mismatch::custom);
         }
-        // Refuses all but objects.
+        // Only the error matters here: a number or a list cannot fill a struct.
         self.members()?;
-        // An alias can have the same letters as its field.
-        let names: BTreeMap<_, _> = fields.iter().map(|name| (letters(name), *name)).collect();
+        // `fields` also lists aliases. If `pool_size` has the alias `poolSize`, both match the same
+        // item, and serde would fail with a duplicate field. So keep one name per normalized form.
+        let names: BTreeMap<_, _> = fields.iter().map(|name| (normalize(name), *name)).collect();
         let found = names
             .into_iter()
             .filter_map(|(wanted, name)| Some((name, self.field(&wanted)?)));
         visitor.visit_map(Members::new(found.collect(), None))
     }
 
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Bound<V::Value> {
-        match self.single()? {
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
+        match self.single_value()? {
             Some(Value::Null) => visitor.visit_none(),
             _ => visitor.visit_some(self),
         }
@@ -126,7 +131,7 @@ impl<'de> Deserializer<'de> for Node<'de> {
         self,
         _name: &'static str,
         visitor: V,
-    ) -> Bound<V::Value> {
+    ) -> Result<V::Value, Mismatch> {
         visitor.visit_newtype_struct(self)
     }
 
@@ -135,8 +140,8 @@ impl<'de> Deserializer<'de> for Node<'de> {
         _name: &'static str,
         _variants: &'static [&'static str],
         visitor: V,
-    ) -> Bound<V::Value> {
-        if let Some(Value::String(variant)) = self.single()? {
+    ) -> Result<V::Value, Mismatch> {
+        if let Some(Value::String(variant)) = self.single_value()? {
             return visitor.visit_enum(StrDeserializer::<Mismatch>::new(variant));
         }
         let members = self.members()?;
@@ -146,17 +151,18 @@ impl<'de> Deserializer<'de> for Node<'de> {
         visitor.visit_enum(MapAccessDeserializer::new(Members::new(members, None)))
     }
 
-    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Bound<V::Value> {
-        let value = self.single()?.and_then(|value| match value {
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
+        let value = self.single_value()?.and_then(|value| match value {
             Value::String(text) => text.trim().parse().ok(),
             other => other.as_bool(),
         });
         visitor.visit_bool(value.ok_or_else(|| Mismatch::new("expected true or false"))?)
     }
 
-    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Bound<V::Value> {
-        match self.single()? {
-            // `config apply` publishes `password=123456` as a number.
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
+        match self.single_value()? {
+            // `config apply` publishes `password=123456` as a number, which must still fill a
+            // string.
             Some(value @ (Value::Number(_) | Value::Bool(_))) => {
                 visitor.visit_string(value.to_string())
             }
@@ -164,7 +170,7 @@ impl<'de> Deserializer<'de> for Node<'de> {
         }
     }
 
-    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Bound<V::Value> {
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
         self.deserialize_str(visitor)
     }
 
@@ -187,7 +193,8 @@ impl<'de> IntoDeserializer<'de, Mismatch> for Node<'de> {
     }
 }
 
-/// The fields of a struct, or the entries of a map. Unlike serde's errors, its own name the field.
+/// The fields of a struct, or the entries of a map. It replaces serde's `MapDeserializer`, whose
+/// errors do not say which field is wrong.
 struct Members<'de> {
     remaining: BTreeMap<&'de str, Node<'de>>,
     /// Replaces the keys in errors.
@@ -203,7 +210,10 @@ impl<'de> Members<'de> {
 impl<'de> MapAccess<'de> for Members<'de> {
     type Error = Mismatch;
 
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Bound<Option<K::Value>> {
+    fn next_key_seed<K: DeserializeSeed<'de>>(
+        &mut self,
+        seed: K,
+    ) -> Result<Option<K::Value>, Mismatch> {
         let Some(&key) = self.remaining.keys().next() else {
             return Ok(None);
         };
@@ -213,7 +223,7 @@ impl<'de> MapAccess<'de> for Members<'de> {
             .map_err(Mismatch::custom)
     }
 
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Bound<V::Value> {
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Mismatch> {
         let (key, node) = self.remaining.pop_first().unwrap_or_default();
         let label = self.label.unwrap_or(key);
         seed.deserialize(node.clone())
@@ -221,7 +231,8 @@ impl<'de> MapAccess<'de> for Members<'de> {
     }
 }
 
-/// Lets `serde_json` read a key, because it also converts keys to numbers.
+/// Reads the first key of a JSON object. A map such as `HashMap<u16, _>` needs its keys parsed from
+/// text, and `serde_json` does that only for the keys of an object.
 struct FirstKey<K>(K);
 
 impl<'de, K: DeserializeSeed<'de>> Visitor<'de> for FirstKey<K> {

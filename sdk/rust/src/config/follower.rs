@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use http::Method;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::applier::{Accept, Applier, Handling};
+use super::applier::{Accept, Applier, ApplyOptions};
 use super::cache::Cache;
 use super::release::{Release, path_of};
 use super::status::Reporter;
@@ -61,7 +62,7 @@ impl Follower {
     pub(super) async fn spawn(
         context: Arc<Context>,
         selection: Selection,
-        handling: Handling,
+        apply_options: ApplyOptions,
         accept: Accept,
     ) -> Result<Following> {
         context.check_open()?;
@@ -71,13 +72,13 @@ impl Follower {
         let mut applier = Applier::new(
             context.clone(),
             follower.selection.name.clone(),
-            handling,
+            apply_options,
             accept,
             follower.reporter.clone(),
             cache.transpose()?,
         );
         // Handlers still get releases during a drain.
-        let stop = context.life.child_token();
+        let stop = context.drain_ended.child_token();
         let following = Following {
             is_stale: follower.is_stale.clone(),
             reporter: follower.reporter.clone(),
@@ -125,6 +126,7 @@ impl Follower {
                 return Err(error);
             }
             tracing::warn!(name = self.selection.name, %error, "waiting for the first release");
+            // Reading again would give the same result. The stream brings the next release.
             if needs_release {
                 break;
             }
@@ -132,61 +134,81 @@ impl Follower {
         Ok(())
     }
 
-    /// Applies the current release, or else the newest copy of a member or of the cache.
+    /// Starts the program with the current release, or else with the newest copy that a member or
+    /// the cache has.
     async fn load(&self, applier: &mut Applier) -> Result<()> {
         let mut cached = applier.load_cache().await.map(Arc::new);
         let context = &self.context;
         let timeout = context.options().timeout;
-        let brief = CALL_TIME_MIN.min(timeout / 2);
-        let mut read = HedgedRead::new(&context.transport, self.request(""), brief);
-        let mut best = None;
-        let current = Box::pin(read_until_current(&mut read, &mut best));
-        match context.within(brief, current).await {
-            Ok(()) | Err(Error::Unavailable { .. }) => {}
-            Err(error) => return Err(error),
-        }
-        let is_newest = |cached: &mut Arc<Release>| {
-            best.as_ref()
-                .is_none_or(|(_, best)| best.stale && best.revision < cached.revision)
-        };
-        let mut refusal = None;
-        if let Some(cached) = cached.take_if(is_newest) {
-            refusal = applier.start_from(cached.clone()).await.err();
-            if refusal.is_none() {
-                if let Some((endpoint, _)) = best {
-                    context.transport.move_to(endpoint);
+        let quorum_wait = CALL_TIME_MIN.min(timeout / 2);
+        let mut read = HedgedRead::new(&context.transport, self.request(""), quorum_wait);
+        let served = self.read_newest(&mut read, quorum_wait).await?;
+
+        let mut cache_refusal = None;
+        if let Some(cached) = cached.take_if(|cached| is_cache_newer(cached, served.as_ref())) {
+            match applier.start_from_cache(cached.clone()).await {
+                Ok(()) => {
+                    if let Some((endpoint, _)) = served {
+                        context.transport.prefer(endpoint);
+                    }
+                    self.replace_newest(cached);
+                    return Ok(());
                 }
-                self.replace_newest(cached);
-                return Ok(());
+                Err(refusal) => cache_refusal = Some(refusal),
             }
         }
-        let mut served = match best {
-            Some(best) => Ok(best),
-            None => {
-                let first = Box::pin(read_next(&mut read));
-                context.within(timeout.saturating_sub(brief), first).await
-            }
+
+        let served = match served {
+            Some(served) => served,
+            // There is nothing to start with yet, so any response within the timeout will do.
+            None => context
+                .within(timeout - quorum_wait, Box::pin(read_next(&mut read)))
+                .await
+                .map_err(|error| add_cache_refusal(error, cache_refusal))?,
         };
         drop(read);
-        if let (Err(Error::Unavailable { reason, .. }), Some(refusal)) = (&mut served, refusal) {
-            *reason += &format!("; the cache is unusable: {refusal}");
+        self.start_from_member(applier, served, cached).await
+    }
+
+    /// Returns the first current response within `time`, or else the newest stale one, if any.
+    async fn read_newest(
+        &self,
+        read: &mut HedgedRead<'_>,
+        time: Duration,
+    ) -> Result<Option<Served>> {
+        let mut newest = None;
+        let reading = Box::pin(read_until_current(read, &mut newest));
+        let result = self.context.within(time, reading).await;
+        match result {
+            Ok(()) | Err(Error::Unavailable { .. }) => Ok(newest),
+            Err(error) => Err(error),
         }
-        let (endpoint, release) = served?;
-        context.transport.move_to(endpoint);
+    }
+
+    /// Applies a member's release. If the program refuses it, the cached one is the fallback, so
+    /// that a bad release does not keep a service from restarting.
+    async fn start_from_member(
+        &self,
+        applier: &mut Applier,
+        (endpoint, release): Served,
+        cached: Option<Arc<Release>>,
+    ) -> Result<()> {
+        self.context.transport.prefer(endpoint);
         let release = Arc::new(release);
         self.replace_newest(release.clone());
         applier.announce(&release).await;
         let result = applier.offer(release).await;
         if let (Err(error), Some(cached)) = (&result, cached)
-            && applier.start_from(cached).await.is_ok()
+            && applier.start_from_cache(cached).await.is_ok()
         {
-            context.report(&self.selection.name, error);
+            self.context.report(&self.selection.name, error);
             return Ok(());
         }
         result
     }
 
-    /// Overwrites a release that the program has not taken yet. A stale one takes none back.
+    /// Overwrites a release that the program has not taken yet. A stale one counts only with a
+    /// higher revision, because a member without a quorum can be behind the client.
     fn replace_newest(&self, release: Arc<Release>) {
         self.is_stale.store(release.stale, Ordering::Relaxed);
         if !release.stale || release.revision > self.newest.borrow().revision {
@@ -210,7 +232,7 @@ impl Follower {
         let transport = self.context.transport.clone();
         let request = self.request("/events");
         let path = request.path.clone();
-        let left = transport.departure();
+        let left = transport.next_move();
         let open = Lines::open(&transport, request, SILENCE_MAX, retries);
         let Some(mut lines) = left.run_until_cancelled(open).await.transpose()? else {
             return Ok(());
@@ -254,13 +276,25 @@ impl Follower {
     }
 }
 
-/// Keeps the stale response with the highest revision in `best`, until a current one comes.
-async fn read_until_current(read: &mut HedgedRead<'_>, best: &mut Option<Served>) -> Result<()> {
-    while best.as_ref().is_none_or(|(_, best)| best.stale) {
+fn is_cache_newer(cached: &Release, served: Option<&Served>) -> bool {
+    served.is_none_or(|(_, release)| release.stale && release.revision < cached.revision)
+}
+
+/// Adds to the error of an outage why the cache could not bridge it.
+fn add_cache_refusal(mut error: Error, refusal: Option<String>) -> Error {
+    if let (Error::Unavailable { reason, .. }, Some(refusal)) = (&mut error, refusal) {
+        *reason += &format!("; the cache is unusable: {refusal}");
+    }
+    error
+}
+
+/// Keeps the stale response with the highest revision in `newest`, until a current one comes.
+async fn read_until_current(read: &mut HedgedRead<'_>, newest: &mut Option<Served>) -> Result<()> {
+    while newest.as_ref().is_none_or(|(_, newest)| newest.stale) {
         let (endpoint, release) = read_next(read).await?;
-        let is_better = |(_, best): &Served| !release.stale || release.revision > best.revision;
-        if best.as_ref().is_none_or(is_better) {
-            *best = Some((endpoint, release));
+        let is_better = |(_, newest): &Served| !release.stale || release.revision > newest.revision;
+        if newest.as_ref().is_none_or(is_better) {
+            *newest = Some((endpoint, release));
         }
     }
     Ok(())

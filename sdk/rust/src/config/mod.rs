@@ -22,7 +22,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
-use self::applier::{APPLY_TIMEOUT, Handling};
+use self::applier::{APPLY_TIMEOUT, ApplyOptions};
 use self::binder::bind;
 use self::follower::{Follower, Following, Selection};
 pub use self::publish::Publish;
@@ -51,7 +51,7 @@ impl Quorate {
                 name: name.to_owned(),
                 ..Selection::default()
             },
-            handling: Handling {
+            apply_options: ApplyOptions {
                 health: None,
                 timeout: APPLY_TIMEOUT,
                 spread: Duration::ZERO,
@@ -67,7 +67,7 @@ impl Quorate {
 pub struct Follow<T> {
     client: Quorate,
     selection: Selection,
-    handling: Handling,
+    apply_options: ApplyOptions,
     apply: Apply<T>,
 }
 
@@ -102,27 +102,27 @@ impl<T> Follow<T> {
     where
         F: Future<Output = Result<(), BoxError>> + Send + 'static,
     {
-        self.handling.health = Some(Arc::new(move || check().boxed()));
+        self.apply_options.health = Some(Arc::new(move || check().boxed()));
         self
     }
 
     /// Sets the time for `apply` and the first pass of [`Self::health`]. The default is 60 seconds.
     /// Then the client reports the release as failed. It applies no other until `apply` returns.
     pub fn apply_timeout(mut self, timeout: Duration) -> Self {
-        self.handling.timeout = timeout;
+        self.apply_options.timeout = timeout;
         self
     }
 
     /// Delays each change by a random time of up to `spread`, so that the processes of a service do
     /// not all pause at once. A process that has not passed [`Self::health`] does not wait.
     pub fn spread(mut self, spread: Duration) -> Self {
-        self.handling.spread = spread;
+        self.apply_options.spread = spread;
         self
     }
 
     /// Passes a refused release to `apply` again, with a backoff from 1 to 60 seconds.
     pub fn retry(mut self) -> Self {
-        self.handling.retries = true;
+        self.apply_options.retries = true;
         self
     }
 
@@ -176,7 +176,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> IntoFuture for Follow<T> {
         let Self {
             client,
             selection,
-            handling,
+            apply_options,
             mut apply,
         } = self;
         let current = Arc::new(Mutex::new(None));
@@ -190,7 +190,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> IntoFuture for Follow<T> {
         };
         Box::pin(async move {
             let following =
-                Follower::spawn(client.context, selection, handling, Box::new(accept)).await?;
+                Follower::spawn(client.context, selection, apply_options, Box::new(accept)).await?;
             Ok(Settings {
                 current,
                 following: Arc::new(following),

@@ -19,6 +19,7 @@ pub(super) struct Mismatch {
 #[derive(Clone, Default)]
 pub(super) struct Node<'a>(Vec<Entry<'a>>);
 
+/// An item of the release, or a part of its value.
 #[derive(Clone, Copy)]
 struct Entry<'a> {
     item: &'a str,
@@ -68,7 +69,7 @@ impl<'a> Node<'a> {
     }
 
     /// Returns the value, unless it is spread over several keys.
-    pub(super) fn single(&self) -> Result<Option<&'a Value>, Mismatch> {
+    pub(super) fn single_value(&self) -> Result<Option<&'a Value>, Mismatch> {
         match self.0[..] {
             [entry] if entry.path.is_empty() => entry.revealed().map(Some),
             _ => Ok(None),
@@ -97,13 +98,14 @@ impl<'a> Node<'a> {
         Ok(members)
     }
 
-    /// Returns the field of a struct whose name has these [`letters`].
+    /// Returns the field of a struct. `wanted` is its name after [`normalize`].
     pub(super) fn field(&self, wanted: &str) -> Option<Self> {
         let mut found = Vec::new();
         for entry in &self.0 {
             entry.find(wanted, &mut found);
         }
-        // Beside a plain `log`, the item `log.level` belongs to another field.
+        // If a release has both `log = true` and `log.level`, the field `log` takes only the first.
+        // The second is meant for another field, such as `log_level`.
         if found.iter().any(Entry::is_plain) {
             found.retain(|entry| entry.path.is_empty());
         }
@@ -137,6 +139,8 @@ impl<'a> Entry<'a> {
         }
     }
 
+    /// Collects the entries whose next segments spell `wanted`. So `poolsize` finds the keys
+    /// `pool_size` and `pool.size`, and also `size` in the object `pool`.
     fn find(self, wanted: &str, found: &mut Vec<Self>) {
         if self.path.is_empty() {
             for (key, value) in self.value.and_then(Value::as_object).into_iter().flatten() {
@@ -147,7 +151,7 @@ impl<'a> Entry<'a> {
             return;
         }
         let (segment, rest) = self.split();
-        let segment = letters(segment);
+        let segment = normalize(segment);
         match wanted.strip_prefix(segment.as_str()) {
             Some("") => found.push(rest),
             Some(wanted) if !segment.is_empty() => rest.find(wanted, found),
@@ -177,7 +181,7 @@ impl<'a> Entry<'a> {
 }
 
 /// Returns the letters and digits of a name, in lower case.
-pub(super) fn letters(name: &str) -> String {
+pub(super) fn normalize(name: &str) -> String {
     name.chars()
         .filter(|letter| letter.is_alphanumeric())
         .flat_map(char::to_lowercase)

@@ -143,7 +143,8 @@ impl Reporter {
         let is_needed = in_rollout && (is_first || has_conflict);
         if is_needed {
             self.replace(Status {
-                // A start keeps its name, so that a crash loop is one failure.
+                // An urgent report takes a numbered name after a conflict. A start must not, or a
+                // rollout would count each restart in a crash loop as another failed client.
                 is_urgent: !is_first,
                 ..self.status_of(version, Outcome::Applying)
             });

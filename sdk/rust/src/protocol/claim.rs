@@ -34,8 +34,8 @@ pub(crate) struct Claim {
     id: String,
     pub(crate) session: Arc<Session>,
     pub(crate) state: Arc<ClaimState>,
-    /// The number of attempts that may have created the claim at the members. The refusal of a
-    /// retry says nothing about the attempt before it.
+    /// The number of attempts that may have created the claim, so that it needs a release. A flag
+    /// would not do, because an attempt can have succeeded although its retry is refused.
     effects: Arc<AtomicI32>,
 }
 
@@ -73,7 +73,8 @@ impl Drop for ClaimGuard {
     }
 }
 
-/// The path of all locks, permits and leaderships.
+/// Waits until the members grant a lock, a permit or a leadership. If the claim is lost while it
+/// waits, a new one joins the wait queue.
 pub(crate) async fn acquire(context: &Context, target: &Target, limit: Limit) -> Result<Granted> {
     target.resource.validate()?;
     let _pass = if limit.is_over() {
@@ -101,7 +102,8 @@ pub(crate) async fn acquire(context: &Context, target: &Target, limit: Limit) ->
     }
 }
 
-/// A drop cannot wait for its release. So a single try does, or it would meet the dropped claim.
+/// Waits briefly for this client's releases of the resource that are in flight. A dropped guard
+/// releases in the background, so a `try_lock` right after it would otherwise find the lock held.
 async fn wait_for_releases(context: &Context, resource: &Resource) {
     let releases = context.shared_session().ledger.lock().releases(resource);
     let all = join_all(releases.iter().map(|release| release.cancelled()));
@@ -117,7 +119,8 @@ impl Claim {
             state: Arc::new(ClaimState::new(resource.clone())),
             effects: Arc::default(),
         });
-        // Before the first request, so that no list shows the claim as a stray.
+        // The claim enters the ledger before its first request. Otherwise a keepalive could list it
+        // first, and the client would delete it as a stray.
         session
             .ledger
             .lock()
@@ -139,7 +142,7 @@ impl Claim {
 
     /// Returns the newest response when the claim holds.
     async fn wait(&self, body: &Value, limit: Limit) -> Result<ClaimResponse> {
-        let mut is_logged = false;
+        let mut has_warned = false;
         loop {
             let is_last_try = limit.is_over();
             let response = self.put(body, is_last_try).await?;
@@ -150,11 +153,12 @@ impl Claim {
                     return Err(Error::LockHeld(response.leader));
                 }
                 self.session.queued.notify_one();
-                if !self.wait_for_event(limit, &mut is_logged).await? {
+                if !self.wait_for_event(limit, &mut has_warned).await? {
                     continue;
                 }
             }
-            // After `accept_grant`, so that a session that ends later waits for this holder.
+            // This check must follow `accept_grant`. Then a session that ends either fails the
+            // check, or finds a holder and waits for it.
             self.check()?;
             return Ok(response);
         }
@@ -162,7 +166,7 @@ impl Claim {
 
     /// Waits on the session's stream, so it needs no connection. Returns false if the caller must
     /// ask a member: at the limit, and after each keepalive interval in which the stream is down.
-    async fn wait_for_event(&self, limit: Limit, is_logged: &mut bool) -> Result<bool> {
+    async fn wait_for_event(&self, limit: Limit, has_warned: &mut bool) -> Result<bool> {
         let interval = self.session.lease.lock().interval();
         loop {
             tokio::select! {
@@ -176,8 +180,8 @@ impl Claim {
                 return Ok(false);
             }
             let resource = &self.state.resource;
-            if !*is_logged && self.session.ledger.lock().holds(resource) {
-                *is_logged = true;
+            if !*has_warned && self.session.ledger.lock().holds(resource) {
+                *has_warned = true;
                 tracing::warn!(
                     "still waiting for {resource}, which this process holds; locks are not reentrant"
                 );
@@ -215,7 +219,7 @@ impl Claim {
             if let Error::LockLost(reason) = &cause {
                 tracing::warn!("{} is lost: {reason}", state.resource);
             }
-            // The holder may still work, so nobody may get in.
+            // The holder may still be working, and a release would let the next one in.
             if !session.has_ended_at_members() {
                 state.unused.cancelled().await;
             }

@@ -19,7 +19,7 @@ use super::request::{Request, Response};
 use super::session::{Session, SessionUse};
 use super::stream::{Event, Subscription, Updates};
 use super::time::{DEADLINE, Limit, RELEASE_WAIT};
-use super::transport::{SILENT, Transport};
+use super::transport::{NO_RESPONSE, Transport};
 use crate::error::{Error, Result};
 
 /// How long a shutdown tries to delete the sessions. Otherwise they expire.
@@ -27,17 +27,18 @@ const CLEANUP_MAX: Duration = Duration::from_secs(10);
 
 tokio::task_local! {
     /// Marks handlers and leaders. A shutdown waits for them, so it must not end their waits.
-    pub(crate) static DRAINED: ();
+    pub(crate) static IN_HANDLER: ();
 }
 
 pub(crate) struct Context {
     pub(crate) transport: Arc<Transport>,
     /// Cancelled when the shutdown begins.
-    pub(crate) intake: CancellationToken,
+    pub(crate) closing: CancellationToken,
     /// Cancelled when the drain is over.
-    pub(crate) life: CancellationToken,
-    /// The drain waits for these two.
+    pub(crate) drain_ended: CancellationToken,
+    /// The tasks of workers and leaders. The drain waits for them.
     pub(crate) workers: TaskTracker,
+    /// The task of each claim, which ends after its release. The drain waits for these too.
     pub(super) claims: TaskTracker,
     pub(super) gates: Gates,
     /// The session of all claims, deliveries and configuration reports.
@@ -48,11 +49,11 @@ pub(crate) struct Context {
 
 impl Context {
     pub(crate) fn new(options: Options) -> Result<Self> {
-        let intake = CancellationToken::new();
+        let closing = CancellationToken::new();
         Ok(Self {
-            transport: Arc::new(Transport::new(options, intake.clone())?),
-            intake,
-            life: CancellationToken::new(),
+            transport: Arc::new(Transport::new(options, closing.clone())?),
+            closing,
+            drain_ended: CancellationToken::new(),
             workers: TaskTracker::new(),
             claims: TaskTracker::new(),
             gates: Gates::default(),
@@ -70,7 +71,7 @@ impl Context {
     }
 
     pub(crate) fn check_open(&self) -> Result<()> {
-        if self.intake.is_cancelled() {
+        if self.closing.is_cancelled() {
             Err(Error::Closed)
         } else {
             Ok(())
@@ -102,12 +103,13 @@ impl Context {
         let deadline = Limit::after(time.min(Limit::of_call().remaining()));
         tokio::select! {
             biased;
-            () = self.life.cancelled() => return Err(Error::Closed),
+            () = self.drain_ended.cancelled() => return Err(Error::Closed),
             result = DEADLINE.scope(deadline, steps) => return result,
             () = sleep(time) => {}
         }
-        // Otherwise callers with short deadlines would stay at a paused member.
-        self.transport.time_out(&route, SILENT);
+        // The deadline counts as a timeout of the endpoint. Otherwise calls that end before their
+        // first attempt times out would never leave a paused member.
+        self.transport.time_out(&route, NO_RESPONSE);
         Err(Error::Unavailable {
             reason: self.transport.failure_since(began),
             outcome_unknown: true,
@@ -127,11 +129,15 @@ impl Context {
             .ok_or(Error::Closed)?
     }
 
+    /// Returns the signal at which the running task's waits fail with [`Error::Closed`].
     fn end_of_waits(&self) -> &CancellationToken {
-        DRAINED.try_with(|()| &self.life).unwrap_or(&self.intake)
+        IN_HANDLER
+            .try_with(|()| &self.drain_ended)
+            .unwrap_or(&self.closing)
     }
 
-    /// Follows a stream. `decode` gets each event together with its parts.
+    /// Follows a stream. A watch splits a large event into events named `part` and a final one, and
+    /// `decode` gets all of them in one call.
     pub(crate) fn follow<T: Send + 'static>(
         self: &Arc<Self>,
         request: Request,
@@ -164,7 +170,8 @@ impl Context {
         let mut shared = self.shared_session.lock();
         if let Some(session) = &*shared {
             let mut ledger = session.ledger.lock();
-            // An unused session ends under this lock.
+            // The idle timeout takes this lock too, so it cannot end the session between the check
+            // and the new use.
             if session.check().is_ok() {
                 return SessionUse::new(session, &mut ledger);
             }
@@ -174,7 +181,8 @@ impl Context {
         session
     }
 
-    /// Returns a session whose end withdraws its only user, which no late request undoes.
+    /// Returns a session for one barrier party or group member. Deleting the session withdraws that
+    /// user for good, because a late request cannot register it again without its session.
     pub(crate) fn dedicated_session(&self) -> SessionUse {
         let mut session = Session::new(self.transport.clone());
         session.is_dedicated = true;
@@ -197,12 +205,12 @@ impl Context {
         let mut sessions = self.sessions.lock();
         sessions.retain(|session| !session.closed.is_cancelled());
         sessions.push(session.clone());
-        tokio::spawn(session.run(self.life.clone()));
+        tokio::spawn(session.run(self.drain_ended.clone()));
         first_use
     }
 
     pub(crate) async fn close(&self, drain: Duration) {
-        self.intake.cancel();
+        self.closing.cancel();
         self.workers.close();
         self.claims.close();
         let drained = async {
@@ -211,12 +219,12 @@ impl Context {
             self.claims.wait().await;
         };
         let _ = timeout(drain, drained).await;
-        self.life.cancel();
+        self.drain_ended.cancel();
         let sessions = self.sessions.lock().clone();
         for session in &sessions {
             session.ending.end(Error::Closed);
         }
-        // The workers now drop their handlers, and with them the guards of these.
+        // The workers now drop their handlers, which drops the guards that those handlers own.
         let _ = timeout(RELEASE_WAIT, self.workers.wait()).await;
         let deletions = sessions.iter().map(|session| wait_for_deletion(session));
         let _ = timeout(CLEANUP_MAX, join_all(deletions)).await;

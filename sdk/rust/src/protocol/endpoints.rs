@@ -44,10 +44,10 @@ pub(super) struct Endpoints {
     resolver: Resolver,
     /// The latest lookup of each name by its URL, and when it began.
     lookups: Mutex<HashMap<String, (Lookup, Instant)>>,
-    choice: Mutex<Choice>,
+    routing: Mutex<Routing>,
 }
 
-struct Choice {
+struct Routing {
     /// Each name has at least one endpoint, and the endpoints of a name are adjacent.
     all: Vec<Arc<Endpoint>>,
     /// Its address may have vanished from `all`.
@@ -59,7 +59,7 @@ struct Choice {
 }
 
 /// Exists while the keepalives of a session run.
-pub(super) struct Keepalives<'a>(&'a Endpoints);
+pub(super) struct KeepaliveGuard<'a>(&'a Endpoints);
 
 impl Endpoints {
     pub(super) fn new(options: &Options) -> Result<Self> {
@@ -82,7 +82,7 @@ impl Endpoints {
             reconnects: Reconnects::default(),
             resolver: options.resolver.clone(),
             lookups: Mutex::default(),
-            choice: Mutex::new(Choice {
+            routing: Mutex::new(Routing {
                 all,
                 current: Route::new(first),
                 detour: None,
@@ -93,25 +93,25 @@ impl Endpoints {
     }
 
     pub(super) fn current(&self) -> Arc<Route> {
-        self.choice.lock().current.clone()
+        self.routing.lock().current.clone()
     }
 
     /// Returns the route for a new request: the detour, if there is one.
     pub(super) fn for_requests(&self) -> Arc<Route> {
-        let choice = self.choice.lock();
-        choice.detour.as_ref().unwrap_or(&choice.current).clone()
+        let routing = self.routing.lock();
+        routing.detour.as_ref().unwrap_or(&routing.current).clone()
     }
 
     /// Returns a route to `endpoint`: the current one, if it leads there.
     pub(super) fn route_to(&self, endpoint: &Arc<Endpoint>) -> Arc<Route> {
-        self.choice.lock().route_to(endpoint)
+        self.routing.lock().route_to(endpoint)
     }
 
     /// Returns the current endpoint, and then the others in the order of failovers.
-    pub(super) fn in_turn(&self) -> Vec<Arc<Endpoint>> {
-        let choice = self.choice.lock();
-        let current = &choice.current.endpoint;
-        let (before, after) = choice.all.split_at(choice.position_after(current));
+    pub(super) fn in_failover_order(&self) -> Vec<Arc<Endpoint>> {
+        let routing = self.routing.lock();
+        let current = &routing.current.endpoint;
+        let (before, after) = routing.all.split_at(routing.position_after(current));
         let others = after.iter().chain(before);
         std::iter::once(current)
             .chain(others.filter(|other| !Arc::ptr_eq(other, current)))
@@ -120,76 +120,76 @@ impl Endpoints {
     }
 
     pub(super) fn after(&self, endpoint: &Arc<Endpoint>) -> Arc<Endpoint> {
-        let choice = self.choice.lock();
-        choice.all[choice.position_after(endpoint)].clone()
+        let routing = self.routing.lock();
+        routing.all[routing.position_after(endpoint)].clone()
     }
 
     pub(super) fn last_failure(&self) -> String {
-        self.choice.lock().last_failure.clone()
+        self.routing.lock().last_failure.clone()
     }
 
-    pub(super) fn begin_keepalives(&self) -> Keepalives<'_> {
-        self.choice.lock().sessions += 1;
-        Keepalives(self)
+    pub(super) fn begin_keepalives(&self) -> KeepaliveGuard<'_> {
+        self.routing.lock().sessions += 1;
+        KeepaliveGuard(self)
     }
 
     pub(super) fn has_keepalives(&self) -> bool {
-        self.choice.lock().sessions > 0
+        self.routing.lock().sessions > 0
     }
 
     /// Returns the route for the retry of a request that has failed on `route`, and sends later
     /// requests there too. There is none without keepalives, or if the client has moved meanwhile.
     pub(super) fn detour_after(&self, route: &Route, reason: &str) -> Option<Arc<Route>> {
-        let mut choice = self.choice.lock();
-        if choice.sessions == 0 || route.left.is_cancelled() {
+        let mut routing = self.routing.lock();
+        if routing.sessions == 0 || route.left.is_cancelled() {
             return None;
         }
-        choice.last_failure = format!("{}: {reason}", route.endpoint);
-        let next = choice.route_to(&choice.all[choice.position_after(&route.endpoint)]);
-        let in_use = choice.detour.as_ref().unwrap_or(&choice.current);
+        routing.last_failure = format!("{}: {reason}", route.endpoint);
+        let next = routing.route_to(&routing.all[routing.position_after(&route.endpoint)]);
+        let in_use = routing.detour.as_ref().unwrap_or(&routing.current);
         if Arc::ptr_eq(&in_use.endpoint, &route.endpoint) {
-            choice.detour = Some(next.clone());
+            routing.detour = Some(next.clone());
         }
         Some(next)
     }
 
     /// Sends requests to `endpoint`. Returns false without keepalives.
     pub(super) fn detour_to(&self, endpoint: &Arc<Endpoint>) -> bool {
-        let mut choice = self.choice.lock();
-        choice.detour = (choice.sessions > 0).then(|| choice.route_to(endpoint));
-        choice.detour.is_some()
+        let mut routing = self.routing.lock();
+        routing.detour = (routing.sessions > 0).then(|| routing.route_to(endpoint));
+        routing.detour.is_some()
     }
 
     pub(super) fn end_detour(&self) {
-        self.choice.lock().detour = None;
+        self.routing.lock().detour = None;
     }
 
     /// Moves to the endpoint `to`. Returns false unless `route` is the current one.
     pub(super) fn leave(&self, route: &Route, to: Arc<Endpoint>, reason: &str) -> bool {
-        let mut choice = self.choice.lock();
-        if !std::ptr::eq(route, Arc::as_ptr(&choice.current)) {
+        let mut routing = self.routing.lock();
+        if !std::ptr::eq(route, Arc::as_ptr(&routing.current)) {
             return false;
         }
         route.endpoint.close_idle();
-        choice.last_failure = format!("{}: {reason}", route.endpoint);
-        choice.move_to(to);
+        routing.last_failure = format!("{}: {reason}", route.endpoint);
+        routing.move_to(to);
         route.failed.cancel();
         true
     }
 
     /// Returns the endpoints of the names that are listed before that of `route`.
     pub(super) fn before(&self, route: &Route) -> Vec<Arc<Endpoint>> {
-        let choice = self.choice.lock();
-        choice.all[..choice.position_of(&route.endpoint.name)].to_vec()
+        let routing = self.routing.lock();
+        routing.all[..routing.position_of(&route.endpoint.name)].to_vec()
     }
 
     /// Moves to an earlier endpoint. Returns false if a failover has come first.
     pub(super) fn return_to(&self, earlier: Arc<Endpoint>, from: &Route) -> bool {
-        let mut choice = self.choice.lock();
+        let mut routing = self.routing.lock();
         if from.left.is_cancelled() {
             return false;
         }
-        choice.move_to(earlier);
+        routing.move_to(earlier);
         from.left.cancel();
         true
     }
@@ -235,7 +235,7 @@ impl Endpoints {
                 return Err("the name has no address".to_owned());
             }
             if let Some(endpoints) = endpoints.upgrade() {
-                endpoints.choice.lock().update(&url, &groups);
+                endpoints.routing.lock().update(&url, &groups);
             }
             Ok(())
         };
@@ -257,7 +257,7 @@ impl Route {
     }
 }
 
-impl Choice {
+impl Routing {
     fn move_to(&mut self, endpoint: Arc<Endpoint>) {
         self.current = Route::new(endpoint);
         self.detour = None;
@@ -274,7 +274,8 @@ impl Choice {
         })
     }
 
-    /// After an address that has vanished comes the first address of its name.
+    /// Returns the index of the next endpoint. If a lookup has removed `endpoint` from the list,
+    /// that is the first address of its name.
     fn position_after(&self, endpoint: &Arc<Endpoint>) -> usize {
         match self.all.iter().position(|one| Arc::ptr_eq(one, endpoint)) {
             Some(position) => (position + 1) % self.all.len(),
@@ -287,7 +288,8 @@ impl Choice {
         self.all.iter().position(has_name).unwrap_or_default()
     }
 
-    /// Replaces the endpoints of each name with this URL. Two can differ only in their paths.
+    /// Replaces the endpoints of each name with this URL. Several names share a URL if they differ
+    /// only in their path prefixes.
     fn update(&mut self, url: &str, groups: &[Vec<SocketAddr>]) {
         let mut all = Vec::new();
         for known in self.all.chunk_by(|a, b| Arc::ptr_eq(&a.name, &b.name)) {
@@ -321,13 +323,13 @@ fn merge(known: &[Arc<Endpoint>], groups: &[Vec<SocketAddr>]) -> Vec<Arc<Endpoin
     merged
 }
 
-impl Drop for Keepalives<'_> {
+impl Drop for KeepaliveGuard<'_> {
     fn drop(&mut self) {
-        let mut choice = self.0.choice.lock();
-        choice.sessions -= 1;
-        if choice.sessions == 0 {
-            // No keepalive would end it.
-            choice.detour = None;
+        let mut routing = self.0.routing.lock();
+        routing.sessions -= 1;
+        if routing.sessions == 0 {
+            // A confirmed keepalive ends a detour, so without keepalives it would last forever.
+            routing.detour = None;
         }
     }
 }

@@ -67,7 +67,7 @@ impl<'a> HedgedRead<'a> {
 
     /// Reads the list of endpoints each time, because a lookup can add addresses during the read.
     fn ask_another(&mut self) {
-        let all = self.transport.endpoints.in_turn();
+        let all = self.transport.endpoints.in_failover_order();
         let count = u32::try_from(all.len()).unwrap_or(u32::MAX);
         self.next_hedge = Instant::now() + HEDGE_DELAY_MAX.min(self.time / count);
         let is_asked = |endpoint| self.asked.iter().any(|asked| Arc::ptr_eq(asked, endpoint));
@@ -105,7 +105,8 @@ impl Attempts<'_> {
             let result = Box::pin(self.transport.attempt_at(&route, &mut self.request)).await;
             let is_unauthenticated =
                 matches!(&result, Err(Failure::Final(error)) if error.is_unauthenticated());
-            // Behind a load balancer, the token of a local login can reach another member.
+            // The token of a local login is valid only at its member, but a load balancer can send
+            // the read to another. So the retry after a 401 uses the ordinary login.
             self.request.logs_in_locally = !is_unauthenticated;
             match result {
                 Ok(response) => return Ok(response),

@@ -17,7 +17,8 @@ impl Session {
     pub(crate) fn check(&self) -> Result<()> {
         self.ending.check()?;
         if self.opened.is_cancelled() && !self.lease.lock().holds(uptime()) {
-            // Before the end, because that wakes the waiters who open the next session.
+            // The backoff must be set first, because the end wakes waiters that open the next
+            // session.
             let reconnects = &self.transport.endpoints.reconnects;
             reconnects.postpone_sessions(self.lease.lock().interval());
             self.ending.end(Error::lost(MISSED));
@@ -34,7 +35,7 @@ impl Session {
     pub(super) async fn keep_alive(&self) -> Result<()> {
         let _keepalives = self.transport.endpoints.begin_keepalives();
         loop {
-            let due = self.lease.lock().renewal();
+            let due = self.lease.lock().keepalive_due();
             sleep_until_uptime(due).await;
             self.check()?;
             Renewal::run(self).await;

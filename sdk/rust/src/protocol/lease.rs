@@ -43,13 +43,13 @@ impl Lease {
     }
 
     /// When the next keepalive is due.
-    pub(super) fn renewal(self) -> Duration {
+    pub(super) fn keepalive_due(self) -> Duration {
         self.sent.saturating_add(self.interval())
     }
 
     /// When the client gives up. In the time until the expiry, holders stop their work.
     pub(super) fn deadline(self) -> Duration {
-        self.sent.saturating_add(self.span())
+        self.sent.saturating_add(self.time_to_deadline())
     }
 
     /// When a member can end the session.
@@ -66,12 +66,12 @@ impl Lease {
         Duration::from_millis(self.lifetime.keepalive_interval_ms)
     }
 
-    /// Members send at least two lines in this time.
+    /// The read timeout of the session's stream. Members send at least two heartbeats in this time.
     pub(super) fn silence_max(self) -> Duration {
-        self.span().min(SILENCE_MAX)
+        self.time_to_deadline().min(SILENCE_MAX)
     }
 
-    fn span(self) -> Duration {
+    fn time_to_deadline(self) -> Duration {
         Duration::from_millis(self.lifetime.client_deadline_ms)
     }
 }
@@ -126,7 +126,9 @@ mod tests {
                     Step::Send(number) => _ = sent.insert(number, uptime),
                     Step::Confirm(number) => lease.confirm(sent[&number], uptime),
                     Step::Holds(holds) => assert_eq!(lease.holds(uptime), holds, "{label}"),
-                    Step::Due(is_due) => assert_eq!(uptime >= lease.renewal(), is_due, "{label}"),
+                    Step::Due(is_due) => {
+                        assert_eq!(uptime >= lease.keepalive_due(), is_due, "{label}")
+                    }
                 }
             }
         }

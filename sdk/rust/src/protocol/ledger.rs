@@ -1,4 +1,5 @@
-//! What the program has in a session.
+//! The client's own record of a session's claims and deliveries. `listing.rs` compares it with that
+//! of the members.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use http::Method;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::request::{Request, Resource};
@@ -18,6 +19,7 @@ use crate::error::Error;
 
 #[derive(Default)]
 pub(crate) struct Ledger {
+    /// The number of `SessionUse` values, which keep the session open.
     pub(super) users: usize,
     /// The uptime at which a use of the session last ended.
     pub(super) last_use: Duration,
@@ -74,10 +76,11 @@ pub(crate) struct ClaimState {
     pub(super) granted: Notify,
     /// Tells the holder to stop.
     pub(crate) ending: Ending,
-    /// Cancelled when nothing is left to protect, so that the release may begin.
+    /// Cancelled when the release may begin: the holder has stopped, its time to stop is over, or
+    /// the members no longer have the claim.
     pub(crate) unused: CancellationToken,
+    /// Cancelled when the release has finished.
     pub(super) released: CancellationToken,
-    pub(crate) release_request: watch::Sender<Option<String>>,
 }
 
 /// Events can overtake a response, or be about a withdrawn attempt with the same id. So an event
@@ -85,7 +88,9 @@ pub(crate) struct ClaimState {
 #[derive(Default)]
 struct Progress {
     create_revision: Option<u64>,
+    /// The highest `create_revision` for which the members have reported a grant, or 0.
     last_granted: u64,
+    /// The highest `create_revision` for which they have reported a loss, or 0.
     last_lost: u64,
     /// The uptime at which the caller accepted the grant.
     held_since: Option<Duration>,
@@ -100,7 +105,6 @@ impl ClaimState {
             ending: Ending::default(),
             unused: CancellationToken::new(),
             released: CancellationToken::new(),
-            release_request: watch::Sender::default(),
         }
     }
 

@@ -17,7 +17,8 @@ use super::request::{Pacing, Request, Resource};
 use super::session::{Session, is_absent};
 use crate::error::Result;
 
-/// Lets the members notice that a take was aborted.
+/// How long the client waits after an aborted take before it looks for strays. Until a member
+/// notices the abort, it can still deliver a message.
 const ABORT_DELAY: Duration = Duration::from_secs(1);
 
 /// The claims and deliveries of a session, in a keepalive's response or in its document.
@@ -36,7 +37,7 @@ struct ListedClaim {
     id: String,
     resource: Resource,
     create_revision: u64,
-    /// Of a claim that holds. A keepalive does not tell.
+    /// The fencing token, if the claim is granted. A keepalive's response never has it.
     token: Option<u64>,
 }
 
@@ -71,6 +72,7 @@ impl Session {
                 _ = listings.changed() => listings.borrow_and_update().clone(),
                 () = self.take_aborted.notified() => {
                     sleep(ABORT_DELAY).await;
+                    // An incomplete listing makes `release_strays` read a new one.
                     Listing::default()
                 }
             };
@@ -101,7 +103,8 @@ impl Session {
         response.map_err(|error| self.note_end(error))?.json()
     }
 
-    /// Returns the deliveries that no handler has, and that no take in flight brings.
+    /// Gives back to their queues the listed deliveries that no handler has. It first waits for the
+    /// takes in flight, because the response to one of them may still bring the delivery.
     pub(super) async fn return_stray_deliveries(&self, mut listing: Listing) {
         let is_unknown = |delivery: &Delivery| !self.ledger.lock().deliveries.contains(delivery);
         let takes = self.ledger.lock().takes.clone();
@@ -119,7 +122,7 @@ impl Session {
         }
     }
 
-    /// After a refusal, the next keepalive lists the stray again.
+    /// Only reports a refusal, because the next keepalive lists the stray again.
     async fn release_stray(&self, request: Request) {
         tracing::debug!(path = request.path, "releasing a stray");
         match self.transport.send(request.paced(Pacing::Never)).await {

@@ -12,7 +12,7 @@ pub(crate) struct Options {
     pub(crate) endpoints: Vec<String>,
     pub(crate) endpoints_in_order: bool,
     pub(super) resolver: Resolver,
-    /// The builder returns this error of a variable.
+    /// An error if an environment variable is invalid. It is kept until the client is built.
     pub(crate) validity: Result<()>,
     pub(crate) tls: Option<Tls>,
     pub(crate) user: Option<Credentials>,

@@ -98,7 +98,7 @@ impl<'a> Renewal<'a> {
         let mut attempts = self.attempts.lock();
         let number = attempts.count;
         attempts.count += 1;
-        let all = endpoints.in_turn();
+        let all = endpoints.in_failover_order();
         let is_open = |endpoint| {
             attempts
                 .open
@@ -125,6 +125,7 @@ impl<'a> Renewal<'a> {
         self.session.listing.send_replace(listing);
         self.session.renewed.notify_waiters();
         let current = transport.endpoints.current();
+        // Whether an earlier attempt at the current endpoint still has no response.
         let is_overtaken = || {
             let attempts = self.attempts.lock();
             let mut earlier = attempts.open.range(..number);
@@ -135,7 +136,8 @@ impl<'a> Renewal<'a> {
             transport.endpoints.end_detour();
             return;
         }
-        // After an election, all healthy members respond at about the same time.
+        // After an election, all healthy members respond at about the same time. So the current one
+        // gets a little longer before the client leaves it.
         sleep(self.hedge_delay / 2).await;
         if is_overtaken() {
             let winner = route.endpoint.clone();

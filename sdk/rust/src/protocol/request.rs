@@ -105,7 +105,8 @@ impl Display for Resource {
 pub(crate) enum Pacing {
     /// Half of the time that the call has left.
     Call,
-    /// The signal of the calls that wait for a session, whose opening runs in another task.
+    /// The request opens a session, in a task without a deadline. A call that waits for the session
+    /// ends the delay with this signal.
     Opening(Arc<Notify>),
     /// There is no delay, because a late keepalive loses locks, and a late release blocks others.
     Never,
@@ -118,7 +119,7 @@ pub(crate) struct Request {
     pub(crate) path: String,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
-    /// The transport returns this error of an argument.
+    /// An error if an argument is invalid. Sending returns it, so that building cannot fail.
     pub(crate) validity: Result<()>,
     /// How long the member may wait.
     pub(crate) poll: Duration,
@@ -126,7 +127,7 @@ pub(crate) struct Request {
     pub(crate) attempt_timeout: Option<Duration>,
     /// When the present attempt began, if its duration shows the members' response time.
     pub(crate) measured_from: Option<Instant>,
-    /// A burst of other requests must not delay this one.
+    /// The request skips the limit on concurrent requests, so that a burst cannot delay it.
     pub(crate) is_urgent: bool,
     pub(crate) is_keepalive: bool,
     pub(crate) pacing: Pacing,

@@ -29,8 +29,8 @@ use crate::error::{Error, Problem, Result};
 
 /// How long an unused session waits for the next call.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Keeps a call from spinning just before its deadline.
-const HURRY_MIN: Duration = Duration::from_millis(10);
+/// The shortest wait in `wait_until_open`, which would otherwise spin just before a deadline.
+const OPENING_WAIT_MIN: Duration = Duration::from_millis(10);
 pub(super) const ENDED: &str = "the members have ended the session";
 
 pub(crate) struct Session {
@@ -51,8 +51,9 @@ pub(crate) struct Session {
     pub(super) queued: Notify,
     pub(super) take_aborted: Notify,
     pub(super) is_streaming: AtomicBool,
-    /// A call cannot wait longer for a delay of the opening.
-    hurry: Arc<Notify>,
+    /// Ends a backoff of the opening early, because a call that needs the session is running out of
+    /// time.
+    skip_backoff: Arc<Notify>,
     pub(super) opened: CancellationToken,
     /// The session is open and its predecessors are deleted, so its users may send requests.
     ready: CancellationToken,
@@ -74,7 +75,7 @@ impl Session {
             queued: Notify::new(),
             take_aborted: Notify::new(),
             is_streaming: AtomicBool::new(false),
-            hurry: Arc::default(),
+            skip_backoff: Arc::default(),
             opened: CancellationToken::new(),
             ready: CancellationToken::new(),
             closed: CancellationToken::new(),
@@ -90,18 +91,19 @@ impl Session {
             response.await
         };
         self.ending
-            .bound(when_open)
+            .run_until_ended(when_open)
             .await
             .map_err(|error| self.note_end(error))
     }
 
-    /// Lets no delay of the opening take more than half of the time that the call has left.
+    /// Waits until the session is ready. Whenever half of the call's remaining time has passed, it
+    /// ends the opening's backoff, so that time is left for the request itself.
     async fn wait_until_open(&self) {
         let deadline = Limit::of_call();
         while !self.ready.is_cancelled() {
-            let half = (deadline.remaining() / 2).max(HURRY_MIN);
+            let half = (deadline.remaining() / 2).max(OPENING_WAIT_MIN);
             if timeout(half, self.ready.cancelled()).await.is_err() {
-                self.hurry.notify_waiters();
+                self.skip_backoff.notify_waiters();
             }
         }
     }
@@ -120,7 +122,7 @@ impl Session {
     }
 
     /// Repeats a release until a member confirms it.
-    async fn confirm(&self, request: Request) {
+    async fn send_until_confirmed(&self, request: Request) {
         let request = request.paced(Pacing::Never);
         let mut backoff = Backoff::background();
         while let Err(error) = self.transport.send(request.clone()).await
@@ -131,13 +133,13 @@ impl Session {
         }
     }
 
-    /// The same as [`Self::confirm`], until the session ends.
+    /// Repeats a release or an acknowledgement until a member confirms it, or the session ends.
     pub(crate) async fn settle(&self, request: Request) -> Result<()> {
         let confirmed = Box::pin(async {
-            self.confirm(request).await;
+            self.send_until_confirmed(request).await;
             Ok(())
         });
-        self.ending.bound(confirmed).await
+        self.ending.run_until_ended(confirmed).await
     }
 
     pub(super) fn report(&self, error: &Error) {
@@ -153,15 +155,15 @@ impl Session {
         }
     }
 
-    /// Opens the session, keeps it until it ends or `life` is cancelled, and deletes it.
-    pub(super) async fn run(self: Arc<Self>, life: CancellationToken) {
+    /// Opens the session, keeps it alive until it or the client's drain ends, and deletes it.
+    pub(super) async fn run(self: Arc<Self>, drain_ended: CancellationToken) {
         let _closed = self.closed.drop_guard_ref();
         tokio::select! {
             biased;
             _ = self.ending.wait() => {}
-            () = life.cancelled() => self.ending.end(Error::Closed),
+            () = drain_ended.cancelled() => self.ending.end(Error::Closed),
             () = self.end_when_unused() => {}
-            Err(error) = Box::pin(self.keep()) => self.ending.end(error),
+            Err(error) = Box::pin(self.open_and_maintain()) => self.ending.end(error),
         }
         if !self.opened.is_cancelled() {
             return;
@@ -181,16 +183,17 @@ impl Session {
         }
     }
 
-    async fn keep(&self) -> Result<()> {
+    async fn open_and_maintain(&self) -> Result<()> {
         tokio::select! {
             () = self.transport.wait_to_reopen() => {}
-            () = self.hurry.notified() => {}
+            () = self.skip_backoff.notified() => {}
         }
         let first_attempt = uptime();
-        let lifetime = self.put(Pacing::Opening(self.hurry.clone())).await?;
+        let lifetime = self.put(Pacing::Opening(self.skip_backoff.clone())).await?;
         let mut lease = Lease::new(lifetime, first_attempt);
-        // The lease counts from the first attempt, so a slow opening has used it up.
-        if uptime() > lease.renewal() {
+        // Any attempt may have opened the session, so the lease counts from the first. After a slow
+        // opening, little of it is left, and the client renews it before anybody relies on it.
+        if uptime() > lease.keepalive_due() {
             lease = Lease::new(lifetime, self.renew().await?);
         }
         *self.lease.lock() = lease;
@@ -242,18 +245,19 @@ impl Session {
 
     /// Deletes the session, so that other clients need not wait until it expires.
     async fn delete(&self) {
-        let has_worked = !self.ledger.lock().takes.is_empty();
-        // If this fails, a message that no handler saw loses one attempt.
-        if has_worked {
+        let has_taken_messages = !self.ledger.lock().takes.is_empty();
+        // An aborted take may have got a message that no handler has seen. The deletion would count
+        // that as a failed attempt, so the client first tries to return it as unhandled.
+        if has_taken_messages {
             if matches!(self.ending.check(), Err(Error::Closed)) {
-                // An aborted take commits before this write.
+                // Writes commit in order, so after this one the listing shows all aborted takes.
                 let _ = self.put(Pacing::Never).await;
             }
             if let Ok(listing) = self.read_listing().await {
                 self.return_stray_deliveries(listing).await;
             }
         }
-        self.confirm(self.deletion()).await;
+        self.send_until_confirmed(self.deletion()).await;
     }
 
     fn deletion(&self) -> Request {

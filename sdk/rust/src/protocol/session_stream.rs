@@ -1,8 +1,9 @@
-//! The stream of a session. It brings grants, losses and release requests sooner than a keepalive.
+//! The stream of a session. It brings grants and losses sooner than a keepalive.
 //!
 //! It costs a connection, so a session with only short, uncontended locks never opens it.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use http::Method;
 use serde::Deserialize;
 use tokio::time::timeout;
 
+use super::ledger::ClaimState;
 use super::request::parse;
 use super::session::{ENDED, Session};
 use super::stream::{Event, Lines, Retries};
@@ -21,7 +23,7 @@ use crate::error::{Error, Result};
 /// A hold of this length opens the stream.
 const LONG_HOLD: Duration = Duration::from_secs(1);
 /// How often the session looks for a long hold, so that no lock needs a timer.
-const TICK: Duration = Duration::from_millis(500);
+const LONG_HOLD_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const RECONNECT_BACKOFF_MAX: Duration = Duration::from_millis(500);
 
 #[derive(Deserialize)]
@@ -35,10 +37,10 @@ struct ClaimEvent {
 impl Session {
     /// Opens the stream when it is needed, and then keeps it open.
     pub(super) async fn follow_events(&self) -> Infallible {
-        while !self.has_long_hold() && timeout(TICK, self.queued.notified()).await.is_err() {}
+        self.until_stream_is_needed().await;
         let mut retries = Retries::new(Backoff::up_to(RECONNECT_BACKOFF_MAX));
         loop {
-            let left = self.transport.departure();
+            let left = self.transport.next_move();
             let ended = left
                 .run_until_cancelled(self.read_events(&mut retries))
                 .await;
@@ -50,6 +52,17 @@ impl Session {
             tokio::select! {
                 () = self.until_a_claim_waits() => {}
                 () = self.spread_reconnect() => {}
+            }
+        }
+    }
+
+    async fn until_stream_is_needed(&self) {
+        while !self.has_long_hold() {
+            if timeout(LONG_HOLD_CHECK_INTERVAL, self.queued.notified())
+                .await
+                .is_ok()
+            {
+                return;
             }
         }
     }
@@ -69,7 +82,8 @@ impl Session {
         }
     }
 
-    /// The handshakes of all clients of a failed member must not delay their keepalives.
+    /// Waits for the next confirmed keepalive, and then for a random time. All clients of a failed
+    /// member reconnect together, and the handshakes of their streams would delay their keepalives.
     async fn spread_reconnect(&self) {
         self.renewed.notified().await;
         self.transport.endpoints.reconnects.wait().await;
@@ -93,23 +107,25 @@ impl Session {
         match event.name.as_str() {
             "ended" => self.ending.end(Error::lost(ENDED)),
             "session" => self.update_claims(&parse(&event.data)?),
-            "granted" | "lost" | "revoke-requested" => {
-                self.update_claim(&event.name, parse(&event.data)?);
+            "granted" => {
+                let grant: ClaimEvent = parse(&event.data)?;
+                if let Some(claim) = self.find_claim(&grant.id) {
+                    claim.note_grant(grant.create_revision);
+                }
+            }
+            "lost" => {
+                let loss: ClaimEvent = parse(&event.data)?;
+                if let Some(claim) = self.find_claim(&loss.id) {
+                    let reasons: Vec<_> = loss.reason.into_iter().chain(loss.detail).collect();
+                    claim.note_loss(loss.create_revision, &reasons.join(": "));
+                }
             }
             _ => {}
         }
         Ok(())
     }
 
-    fn update_claim(&self, name: &str, event: ClaimEvent) {
-        let Some(claim) = self.ledger.lock().claims.get(&event.id).cloned() else {
-            return;
-        };
-        let reasons: Vec<_> = event.reason.into_iter().chain(event.detail).collect();
-        match name {
-            "granted" => claim.note_grant(event.create_revision),
-            "lost" => claim.note_loss(event.create_revision, &reasons.join(": ")),
-            _ => drop(claim.release_request.send_replace(Some(reasons.join(": ")))),
-        }
+    fn find_claim(&self, id: &str) -> Option<Arc<ClaimState>> {
+        self.ledger.lock().claims.get(id).cloned()
     }
 }

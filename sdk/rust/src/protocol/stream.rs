@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::endpoints::Route;
 use super::request::Request;
 use super::time::Backoff;
-use super::transport::{Failure, SILENT, Transport};
+use super::transport::{Failure, NO_RESPONSE, Transport};
 use crate::error::Result;
 
 /// Members send a line every ten seconds.
@@ -64,7 +64,8 @@ pub(crate) struct Lines {
     route: Arc<Route>,
     body: Incoming,
     buffer: Vec<u8>,
-    /// So many bytes of the buffer have no newline. A line can have many megabytes.
+    /// The length of the buffer's prefix that is known to have no newline. A line can have many
+    /// megabytes, so searching it again for each frame would be slow.
     searched: usize,
     silence_max: Duration,
 }
@@ -93,7 +94,7 @@ impl Lines {
         });
         let response = timeout(silence_max, open)
             .await
-            .unwrap_or_else(|_| Err(transport.time_out(&route, SILENT)));
+            .unwrap_or_else(|_| Err(transport.time_out(&route, NO_RESPONSE)));
         if let Err(Failure::Detour(next)) = &response {
             retries.detour = Some(next.clone());
         }
@@ -127,7 +128,7 @@ impl Lines {
             self.searched = self.buffer.len();
             let frame = timeout(self.silence_max, self.body.frame())
                 .await
-                .map_err(|_| transport.time_out_in_place(&self.route, SILENT))?
+                .map_err(|_| transport.time_out_in_place(&self.route, NO_RESPONSE))?
                 .ok_or(Failure::Transient(Duration::ZERO))?
                 .map_err(|error| transport.fail(&self.route, error))?;
             self.buffer

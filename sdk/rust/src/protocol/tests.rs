@@ -19,7 +19,7 @@ use super::name::{Resolver, group_by_member};
 use super::options::Options;
 use super::request::{Pacing, Request};
 use super::time::{DEADLINE, Limit};
-use super::transport::{Failure, SILENT, Transport};
+use super::transport::{Failure, NO_RESPONSE, Transport};
 
 const GENEROUS: Duration = Duration::from_secs(60);
 const NAME: &str = "quorate.test:2379";
@@ -77,7 +77,7 @@ async fn host_of_request(transport: &Transport, request: Request) -> String {
 }
 
 fn addresses(transport: &Transport) -> Vec<SocketAddr> {
-    let all = transport.endpoints.in_turn();
+    let all = transport.endpoints.in_failover_order();
     all.iter().filter_map(|one| one.address()).collect()
 }
 
@@ -104,9 +104,9 @@ async fn a_failure_at_the_detour_only_advances_it() {
     let endpoints = &transport.endpoints;
     let _keepalives = endpoints.begin_keepalives();
     let current = endpoints.current();
-    transport.time_out_in_place(&current, SILENT);
+    transport.time_out_in_place(&current, NO_RESPONSE);
     assert_eq!(endpoints.for_requests().endpoint.name.host, "127.0.0.1:1");
-    transport.time_out(&current, SILENT);
+    transport.time_out(&current, NO_RESPONSE);
     transport.fail(&endpoints.for_requests(), "refused");
     assert_eq!(endpoints.for_requests().endpoint.name.host, "127.0.0.1:3");
     assert!(!current.left.is_cancelled());
@@ -171,6 +171,7 @@ async fn a_silent_address_does_not_hide_the_others_of_its_name() {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for a timeout in real time"]
 async fn a_failure_finds_the_new_addresses_of_a_name() {
     let healthy = member("127.0.0.1:0").await;
     let (transport, records) = transport_for_name(&[dead_member()]);

@@ -14,7 +14,7 @@ pub(crate) const POLL_MAX: Duration = Duration::from_secs(5);
 pub(crate) const RELEASE_WAIT: Duration = Duration::from_secs(1);
 /// Lets a single try survive the election of the cluster's leader.
 pub(crate) const CALL_TIME_MIN: Duration = Duration::from_secs(3);
-/// The time for the last response of a wait.
+/// How long a call may outlast its wait, so that the member's last response can arrive.
 const WAIT_MARGIN: Duration = Duration::from_secs(1);
 
 tokio::task_local! {
@@ -58,7 +58,8 @@ impl Limit {
         self.remaining().min(POLL_MAX)
     }
 
-    /// Returns how long a withdrawal may take. The call's deadline must not hide its result.
+    /// Returns how long a caller whose wait is over may wait for its withdrawal. That ends before
+    /// the call's deadline, which would replace the call's own error with `Unavailable`.
     pub(crate) fn cleanup_time(self) -> Duration {
         let overdue = self.0.map_or(Duration::ZERO, |end| end.elapsed());
         (WAIT_MARGIN / 2).saturating_sub(overdue)
@@ -125,7 +126,10 @@ impl Ending {
     }
 
     /// Runs `work`, or returns the cause if the end comes first.
-    pub(crate) async fn bound<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+    pub(crate) async fn run_until_ended<T>(
+        &self,
+        work: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
         tokio::select! {
             biased;
             cause = self.wait() => Err(cause),

@@ -28,12 +28,12 @@ use super::request::{Pacing, Request, Response, parse, unexpected};
 use super::time::{Backoff, Limit};
 use crate::error::{Error, Problem, Result};
 
-pub(super) const SILENT: &str = "the endpoint did not respond in time";
+pub(super) const NO_RESPONSE: &str = "the endpoint did not respond in time";
 const LOCAL_LOGIN: &str = "grpc-metadata-quorate-local-login";
 const ATTEMPT_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// A refusal after a longer pause begins a new series.
-const SERIES_GAP: Duration = Duration::from_secs(60);
+/// A repeated 429 is logged again only after this time without one.
+const THROTTLE_LOG_GAP: Duration = Duration::from_secs(60);
 
 /// Why an attempt failed.
 pub(crate) enum Failure {
@@ -55,10 +55,11 @@ pub(crate) struct Transport {
     pub(super) endpoints: Arc<Endpoints>,
     /// The deletions of sessions that no member has confirmed within a TTL.
     pub(super) overdue_deletions: Mutex<Vec<Request>>,
-    /// The first failover starts the task, because a client can be built outside a runtime.
+    /// Starts the failback task at the first failover. The constructor cannot, because it may run
+    /// outside a runtime.
     failback: Once,
     /// Cancelled when the shutdown begins.
-    intake: CancellationToken,
+    closing: CancellationToken,
     short_requests: Semaphore,
     /// The access token, until a member refuses it. It is empty without credentials.
     token: Mutex<Option<String>>,
@@ -69,12 +70,12 @@ pub(crate) struct Transport {
 }
 
 impl Transport {
-    pub(super) fn new(options: Options, intake: CancellationToken) -> Result<Self> {
+    pub(super) fn new(options: Options, closing: CancellationToken) -> Result<Self> {
         Ok(Self {
             endpoints: Arc::new(Endpoints::new(&options)?),
             overdue_deletions: Mutex::default(),
             failback: Once::new(),
-            intake,
+            closing,
             options,
             short_requests: Semaphore::new(SHORT_REQUESTS_MAX),
             token: Mutex::default(),
@@ -122,7 +123,7 @@ impl Transport {
         let delay = self.endpoints.reconnects.retry_delay();
         match &request.pacing {
             Pacing::Call => sleep(delay.min(Limit::of_call().remaining() / 2)).await,
-            Pacing::Opening(hurry) => drop(timeout(delay, hurry.notified()).await),
+            Pacing::Opening(skip_backoff) => drop(timeout(delay, skip_backoff.notified()).await),
             Pacing::Never => {}
         }
     }
@@ -167,7 +168,7 @@ impl Transport {
         };
         result.unwrap_or_else(|_elapsed| {
             request.attempt_timeout = Some((time * 2).min(ATTEMPT_TIMEOUT_MAX));
-            Err(self.time_out(route, SILENT))
+            Err(self.time_out(route, NO_RESPONSE))
         })
     }
 
@@ -275,7 +276,8 @@ impl Transport {
         let again = connection.is_reused.then(|| outgoing.clone());
         request.count_effects(1);
         let mut result = connection.sender.send_request(outgoing).await;
-        // A proxy that closes an idle connection says nothing about the member.
+        // A proxy may have closed the pooled connection as idle. That says nothing about the
+        // member, so the request gets a new connection to it instead of a failover.
         if let (Err(_), Some(again)) = (&result, again) {
             let dialed = self.endpoints.dial(&route.endpoint).await;
             *connection = dialed.map_err(|error| self.fail_to_connect(route, request, &error))?;
@@ -288,7 +290,7 @@ impl Transport {
             return Ok(response);
         }
         let (head, body) = response.into_parts();
-        let failure = self.refusal(route, request, &head, &self.read(route, body).await?);
+        let failure = self.classify_response(route, request, &head, &self.read(route, body).await?);
         if matches!(failure, Failure::Final(_)) {
             request.count_effects(-1);
         }
@@ -303,7 +305,7 @@ impl Transport {
         Ok(body.to_bytes())
     }
 
-    fn refusal(
+    fn classify_response(
         &self,
         route: &Route,
         request: &Request,
@@ -339,7 +341,8 @@ impl Transport {
         };
         if document["retryable"] == true {
             self.note_problem(route, &problem);
-            // A retry after a member's response takes the shared detour, which this advances.
+            // After a 5xx, the client leaves this member. The retry needs no route of its own,
+            // because it goes wherever new requests go.
             if head.status.is_server_error() {
                 self.fail(route, problem);
             }
@@ -352,15 +355,15 @@ impl Transport {
         }
     }
 
-    /// Keeps a retryable problem for the text of a timeout. A call without a limit has no timeout,
-    /// so the log gets the first of a series of refusals by a rate or a quota.
+    /// Remembers a retryable problem, so that a call that times out can name it. A call without a
+    /// deadline would be throttled unnoticed, so the first of a series of 429s is logged too.
     fn note_problem(&self, route: &Route, problem: &Problem) {
         let text = format!("{}: {problem}", route.endpoint.name.url);
         let last = self
             .last_problem
             .lock()
             .replace((Instant::now(), text.clone()));
-        let is_new = last.is_none_or(|(at, last)| last != text || at.elapsed() > SERIES_GAP);
+        let is_new = last.is_none_or(|(at, last)| last != text || at.elapsed() > THROTTLE_LOG_GAP);
         if is_new && problem.status == 429 {
             tracing::warn!(target: "quorate::throttled", "{text}; retrying");
         }
@@ -375,7 +378,7 @@ impl Transport {
     }
 
     /// Returns a token that is cancelled when the client leaves its current endpoint.
-    pub(crate) fn departure(&self) -> CancellationToken {
+    pub(crate) fn next_move(&self) -> CancellationToken {
         self.endpoints.current().left.clone()
     }
 
@@ -388,7 +391,8 @@ impl Transport {
         self.detour_after(route, &reason.to_string())
     }
 
-    /// The same for a silent stream or a shed keepalive, which start no detour.
+    /// Handles a silent stream or the shed handshake of a keepalive. It is like [`Self::time_out`],
+    /// but starts no detour.
     pub(super) fn time_out_in_place(&self, route: &Route, reason: impl ToString) -> Failure {
         if !self.endpoints.has_keepalives() {
             return self.fail(route, reason);
@@ -413,7 +417,7 @@ impl Transport {
     }
 
     /// Prefers the endpoint that has served a hedged read. While keepalives run, it is a detour.
-    pub(crate) fn move_to(&self, endpoint: Arc<Endpoint>) {
+    pub(crate) fn prefer(&self, endpoint: Arc<Endpoint>) {
         let current = self.endpoints.current();
         if !Arc::ptr_eq(&current.endpoint, &endpoint) && !self.endpoints.detour_to(&endpoint) {
             self.fail_over(&current, endpoint, "another member has served the read");
@@ -429,7 +433,7 @@ impl Transport {
         if self.options.endpoints_in_order {
             self.failback.call_once(|| {
                 let task = failback::run(Arc::downgrade(&self.endpoints));
-                tokio::spawn(self.intake.clone().run_until_cancelled_owned(task));
+                tokio::spawn(self.closing.clone().run_until_cancelled_owned(task));
             });
         }
         true
@@ -461,7 +465,8 @@ impl Transport {
     async fn log_in(&self, route: &Route, request: Request) -> Result<String, Failure> {
         let mut connection = self.connect(route, &request).await?;
         let response = match self.open_as("", route, &mut connection, &request).await {
-            // Clients get their passwords before the cluster requires them.
+            // An operator gives the clients their passwords before enabling authentication. Until
+            // then, they work without a token.
             Err(Failure::Final(Error::Problem(problem)))
                 if problem.detail.contains("authentication is not enabled") =>
             {

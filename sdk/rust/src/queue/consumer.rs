@@ -165,7 +165,8 @@ impl Work {
 
     async fn take(&self) -> Result<Option<Job>> {
         let context = &self.client.context;
-        // The deadline of a take must not shorten this backoff, because no caller waits.
+        // After a missed deadline, the next session opens with a backoff. A call with a deadline
+        // would shorten it, but nobody waits for a worker, so this one waits before its call.
         context.transport.wait_to_reopen().await;
         let mut session = context.shared_session();
         let _in_flight = session.ledger.lock().begin_take(&self.queue).drop_guard();
@@ -233,7 +234,8 @@ impl Work {
                 delivery.nack(&json!({ "delay": millis(delay) }))
             }
         };
-        // An ended session remembers the delivery, so that it does not return it as unhandled.
+        // If the session ends first, the delivery stays in the ledger. Otherwise the session's
+        // cleanup would take it for a stray, and return it as a message that no handler has seen.
         if session.settle(request).await.is_ok() {
             session.ledger.lock().deliveries.remove(&delivery);
         }
