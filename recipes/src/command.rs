@@ -7,7 +7,7 @@
 //! Tags are never reused. They come in ranges: locks and sessions 1 to 19, elections 20 to 24,
 //! other recipes 25 to 49, configuration 50 to 69, HTTP 70 to 79.
 //! A gap within a range is a retired tag, such as 51 and 52. The tags of stored outcomes are
-//! separate, and `stored_outcome.rs` uses 10.
+//! separate: 6 is retired, and `stored_outcome.rs` uses 10.
 
 use bytes::Bytes;
 use model::{CodecError, LeaseId, Right, Wire, wire};
@@ -30,9 +30,7 @@ use crate::lock::{
 };
 use crate::queue::{Send, SendOutcome, Settle, SettleOutcome, Take, TakeOutcome};
 use crate::schedule::{ScheduleOutcome, SetSchedule, Tick};
-use crate::session::{
-    Notify, NotifyOutcome, OpenChosenSession, OpenSession, Session, SessionOutcome, StoredSession,
-};
+use crate::session::{OpenChosenSession, OpenSession, Session, SessionOutcome, StoredSession};
 use crate::stored_outcome::{StoresOutcome, stored_outcomes};
 use crate::{
     Idempotent, IdempotentOutcome, Invalid, Ledger, PutExpiring, PutExpiringOutcome, Remove,
@@ -199,12 +197,10 @@ recipes! {
     4 Claim -> ClaimOutcome, Ordinary, Party;
     /// Gives up a claim.
     5 Withdraw -> WithdrawOutcome, Frees, Safe;
-    /// Changes a claim.
+    /// Replaces the description of a claim.
     6 Amend -> AmendOutcome, Ordinary, Safe;
     /// Sets the limit of a semaphore.
     7 SetLimit needs Participate -> LimitOutcome, Ordinary, Safe;
-    /// Notifies a session about one of its claims.
-    8 Notify needs Participate -> NotifyOutcome, Ordinary, Stored(6);
     /// Opens a session whose id a client chose.
     9 OpenChosenSession needs Participate -> SessionOutcome, Ordinary, Safe;
     /// Gives up a claim for a client.

@@ -69,11 +69,9 @@ pub enum Work<'a> {
 pub enum Records<'a> {
     /// None, apart from the record of a session that it opens.
     None,
-    /// A notice to a session.
-    Notice,
     /// The record of a claim on a read-write lock.
     Claim,
-    /// Both of these.
+    /// That record, and the notice to the session of a broken claim.
     ClaimAndNotice,
     /// Keys below `_meta/KIND/` that also have this prefix.
     Metadata(ResourceKind, &'a Bytes),
@@ -95,7 +93,7 @@ impl Records<'_> {
     #[must_use]
     pub const fn has_notice(self) -> bool {
         match self {
-            Self::Notice | Self::ClaimAndNotice => true,
+            Self::ClaimAndNotice => true,
             Self::None | Self::Claim | Self::Metadata(..) => false,
         }
     }
@@ -106,7 +104,7 @@ impl Records<'_> {
         match self {
             Self::Claim | Self::ClaimAndNotice => kind == ResourceKind::RwLocks,
             Self::Metadata(own, prefix) => own == kind && key.starts_with(prefix),
-            Self::None | Self::Notice => false,
+            Self::None => false,
         }
     }
 }

@@ -260,7 +260,7 @@ mod tests {
             "/default/locks/a/xyz",
             "/other/locks/a/1",
             "/default/locks/a/b/1",
-            "/default/rw-locks/a/shared/1f",
+            "/default/rw-locks/a/other/1f",
             "/default/semaphores/a/1f",
             "/default/_meta/rw-locks/a/1f",
             "/default/_meta/elections/a/1f",

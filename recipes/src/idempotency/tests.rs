@@ -8,9 +8,9 @@ use crate::config::{ControlRollout, EditDraft, Plan, Publish, RolloutAction, Sco
 use crate::counter::Increment;
 use crate::election::Campaign;
 use crate::group::Join;
-use crate::lock::{Claim, ClaimOutcome, ClaimTarget, Enqueue, Notice, Suffix};
+use crate::lock::{Claim, ClaimOutcome, ClaimTarget, Enqueue, Suffix};
 use crate::queue::{Send, Settle, Take, TakeOutcome, Verdict};
-use crate::session::{Notify, OpenSession, Session, SessionRecord};
+use crate::session::{OpenSession, Session, SessionRecord};
 use crate::testing::MemoryLedger;
 
 const RECORDS: &str = "/ns/_requests/";
@@ -77,7 +77,6 @@ fn send(delay: Option<OpenSession>) -> Command {
 fn store() -> MemoryLedger {
     let mut ledger = MemoryLedger::default();
     assert!(ledger.grant(SESSION, 10));
-    ledger.put_all([("l/1".into(), "".into(), SESSION)]);
     ledger.apply(&Command::SetLatch(SetLatch {
         key: "c".into(),
         parties: "p/".into(),
@@ -123,10 +122,6 @@ fn commands() -> Vec<Command> {
         conditions: vec![],
         draft: None,
     };
-    let notice = Notice {
-        key: "notice".into(),
-        value: "please".into(),
-    };
     let pause = ControlRollout {
         set: "s/".into(),
         version: 1,
@@ -146,11 +141,6 @@ fn commands() -> Vec<Command> {
         increment(9),
         send(None),
         take(Session::Existing(SESSION)),
-        Command::Notify(Notify {
-            record: "l/1".into(),
-            token: None,
-            notice,
-        }),
         Command::EditDraft(edit),
         publish(),
         Command::ControlRollout(pause),

@@ -196,20 +196,21 @@ impl Claim {
                 ClaimOutcome::SessionExpired
             });
         }
-        let Some(target) = self.target_in(&known) else {
+        if !self.matches(&known) {
             return Ok(ClaimOutcome::OtherClaim);
-        };
+        }
+        let target = &self.target;
         ledger.permit_participation(&record.key)?;
         let key = target.key(self.id());
         let Some(kv) = ledger.get(&key)?.filter(|kv| kv.lease == record.lease) else {
             return Ok(ClaimOutcome::Broken);
         };
-        ledger.permit_claim(&key, || kv.lease == lease && kind_of(&target).admits(&key))?;
+        ledger.permit_claim(&key, || kv.lease == lease && kind_of(target).admits(&key))?;
         let token = kv.create_revision;
         let status = target.status(ledger, token, &key)?;
         let holder = match status {
             ClaimStatus::Granted => None,
-            ClaimStatus::Queued { .. } => first_of(&target, ledger)?,
+            ClaimStatus::Queued { .. } => first_of(target, ledger)?,
         };
         let value = record.value;
         // Rewriting the same value raises the record's version. The first request may have lost its
@@ -232,20 +233,12 @@ impl Claim {
         })
     }
 
-    /// The target of the existing claim, if it is the one that this command requests.
-    fn target_in(&self, known: &ClaimRecord) -> Option<ClaimTarget> {
-        let target = match (&self.target, &known.shared) {
-            // A downgraded writer holds the lock in shared mode, but keeps its writer's key. So it
-            // matches a request for a reader, and no longer one for a writer.
-            (ClaimTarget::Reader { prefix }, Some(_)) => ClaimTarget::Writer {
-                prefix: prefix.clone(),
-            },
-            (ClaimTarget::Writer { .. }, Some(_)) => return None,
-            (target, _) => target.clone(),
-        };
+    /// Whether the existing claim has the permits and the mode that this command requests.
+    fn matches(&self, known: &ClaimRecord) -> bool {
         let same_permits = self.permits().is_none() || known.permits == self.permits();
-        let same_key = self.record.is_none() || known.key == Some(listed(&target.key(self.id())));
-        (same_permits && same_key).then_some(target)
+        let same_key =
+            self.record.is_none() || known.key == Some(listed(&self.target.key(self.id())));
+        same_permits && same_key
     }
 
     /// Creates a claim, if session and wait queue allow.
@@ -351,7 +344,7 @@ impl Claim {
 }
 
 /// A key as a record lists it.
-pub(super) fn listed(key: &[u8]) -> String {
+fn listed(key: &[u8]) -> String {
     String::from_utf8_lossy(key).into_owned()
 }
 

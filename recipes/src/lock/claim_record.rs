@@ -2,7 +2,7 @@
 //!
 //! The record of a claim is the claim's own key, except in a read-write lock, whose order depends
 //! on keys that are never rewritten. There it is a separate key on the same lease, below
-//! `/<namespace>/_meta/rw-locks/`, and lists the claim's other keys.
+//! `/<namespace>/_meta/rw-locks/`, and lists the claim's key in the wait queue.
 //!
 //! Clients of the etcd API can write any value to these keys, and a command must not fail because
 //! of that. So an unreadable value counts as an empty record.
@@ -16,7 +16,7 @@ use crate::RecordBound;
 use crate::names::META;
 use crate::stored_json::number_after;
 
-/// Bound of a record. The largest one has two keys with escaped names, and 4096 bytes of `meta`.
+/// Bound of a record. The largest one has a key with an escaped name, and 4096 bytes of `meta`.
 pub(crate) const CLAIM_BOUND: RecordBound = RecordBound {
     bytes: 64 * 1024,
     values: 4096,
@@ -48,9 +48,6 @@ pub struct ClaimRecord {
     /// The claim's key in the wait queue, if the record is separate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
-    /// The key by which a writer lets readers in.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub shared: Option<String>,
     /// Description of the claimant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub meta: Option<Value>,
@@ -77,7 +74,6 @@ impl ClaimRecord {
         } else {
             Self {
                 key: None,
-                shared: None,
                 ..record
             }
         }
@@ -125,10 +121,9 @@ mod tests {
             held_at: Some(7),
             queued_at: None,
             key: Some("k\"".into()),
-            shared: Some("s".into()),
             meta: Some(serde_json::json!({"pod": "a"})),
         };
-        let written = r#"{"permits":3,"held_at":7,"key":"k\"","shared":"s","meta":{"pod":"a"}}"#;
+        let written = r#"{"permits":3,"held_at":7,"key":"k\"","meta":{"pod":"a"}}"#;
         assert_eq!(record.write(), written);
         assert_eq!(ClaimRecord::read(&record.write()), record);
         for foreign in [

@@ -14,10 +14,7 @@
 //! <https://github.com/etcd-io/etcd/blob/main/client/v3/concurrency/mutex.go> and
 //! <https://github.com/etcd-io/etcd/blob/main/client/v3/experimental/recipes/rwmutex.go>.
 //!
-//! etcd's clients order a read-write lock by mod revision, so its keys are never rewritten. A
-//! writer that lets readers in keeps its key, and so its position before waiting writers. A
-//! separate key `<prefix>shared/<id>` marks it. etcd's readers still see a writer: they wait longer
-//! than necessary, which is safe.
+//! etcd's clients order a read-write lock by mod revision, so its keys are never rewritten.
 //!
 //! In every kind of wait queue the holders are at the front: no position behind a waiting one
 //! holds.
@@ -27,7 +24,7 @@ use model::{Revision, wire};
 
 use crate::invalid::{Invalid, check_key};
 use crate::lock::{ClaimId, SemaphoreLimit};
-use crate::{Contender, Ledger, WaitQueue};
+use crate::{Ledger, WaitQueue};
 
 /// What a claim asks for: a mutex, one side of a read-write lock, or permits of a semaphore.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -123,12 +120,6 @@ pub fn readers(prefix: &[u8]) -> Bytes {
     [prefix, b"read/"].concat().into()
 }
 
-/// Prefix of the keys by which writers let readers in.
-#[must_use]
-pub fn sharers(prefix: &[u8]) -> Bytes {
-    [prefix, b"shared/"].concat().into()
-}
-
 impl ClaimTarget {
     /// Prefix of all keys of the wait queue.
     #[must_use]
@@ -157,7 +148,7 @@ impl ClaimTarget {
         match self {
             Self::Mutex { prefix } | Self::Permits { prefix, .. } => vec![prefix.clone()],
             Self::Writer { prefix } | Self::Reader { prefix } => {
-                vec![prefix.clone(), writers(prefix), sharers(prefix)]
+                vec![prefix.clone(), writers(prefix)]
             }
         }
     }
@@ -174,18 +165,18 @@ impl ClaimTarget {
         key: &[u8],
     ) -> Result<ClaimStatus, L::Fault> {
         let ahead = match self {
-            Self::Mutex { prefix } => wait_queues
+            Self::Mutex { prefix } | Self::Writer { prefix } => wait_queues
                 .wait_queue(prefix)?
                 .ahead_of(create_revision, key),
-            Self::Writer { prefix } => rank(wait_queues, prefix, create_revision, key)?,
-            Self::Reader { prefix } => match barring_writer(wait_queues, prefix)? {
-                Some(writer)
-                    if (writer.create_revision, &writer.key[..]) < (create_revision, key) =>
-                {
-                    rank(wait_queues, prefix, create_revision, key)?
+            Self::Reader { prefix } => {
+                let writers = wait_queues.wait_queue(&writers(prefix))?;
+                if writers.ahead_of(create_revision, key) == 0 {
+                    return Ok(ClaimStatus::Granted);
                 }
-                Some(_) | None => 0,
-            },
+                wait_queues
+                    .wait_queue(prefix)?
+                    .ahead_of(create_revision, key)
+            }
             Self::Permits {
                 prefix,
                 limit,
@@ -224,30 +215,25 @@ impl ClaimTarget {
     ) -> Result<ClaimCounts, L::Fault> {
         match self {
             Self::Mutex { prefix } => {
-                let targets = wait_queues.wait_queue(prefix)?.len();
+                let positions = wait_queues.wait_queue(prefix)?.len();
                 Ok(ClaimCounts {
-                    targets,
-                    holders: targets.min(1),
+                    positions,
+                    holders: positions.min(1),
                 })
             }
             Self::Writer { prefix } | Self::Reader { prefix } => {
-                let targets = wait_queues.wait_queue(prefix)?.len()
-                    - wait_queues.wait_queue(&sharers(prefix))?.len();
-                // All claims before the first exclusive writer hold. If there are none, that writer
-                // holds alone.
-                let holders = match barring_writer(wait_queues, prefix)? {
-                    None => targets,
-                    Some(writer) => {
-                        rank(wait_queues, prefix, writer.create_revision, &writer.key)?.max(1)
-                    }
-                };
-                Ok(ClaimCounts { targets, holders })
+                let positions = wait_queues.wait_queue(prefix)?.len();
+                // All readers before the first writer hold. If there are none, that writer holds
+                // alone.
+                let holders = ahead_of_first_writer(wait_queues, prefix)?
+                    .map_or(positions, |readers| readers.max(1));
+                Ok(ClaimCounts { positions, holders })
             }
             Self::Permits { prefix, limit, .. } => {
                 let limit = wait_queues.limit(limit)?.unwrap_or_default();
                 let wait_queue = wait_queues.wait_queue(prefix)?;
                 Ok(ClaimCounts {
-                    targets: wait_queue.len(),
+                    positions: wait_queue.len(),
                     holders: limit.holders(wait_queue),
                 })
             }
@@ -297,7 +283,7 @@ impl ClaimTarget {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClaimCounts {
     /// All positions.
-    pub targets: usize,
+    pub positions: usize,
     /// Those that hold, at the front of the wait queue.
     pub holders: usize,
 }
@@ -306,43 +292,20 @@ impl ClaimCounts {
     /// Number of waiting positions.
     #[must_use]
     pub const fn waiting(self) -> usize {
-        self.targets - self.holders
+        self.positions - self.holders
     }
 }
 
-/// Number of positions before this one in the wait queue of a read-write lock. The keys by which
-/// writers let readers in are not positions.
-fn rank<L: Contenders>(
+/// Number of positions before the first writer of a read-write lock; `None` without a writer.
+fn ahead_of_first_writer<L: Contenders>(
     wait_queues: &mut L,
     prefix: &Bytes,
-    create_revision: Revision,
-    key: &[u8],
-) -> Result<usize, L::Fault> {
-    let keys = wait_queues
-        .wait_queue(prefix)?
-        .ahead_of(create_revision, key);
-    let others = wait_queues
-        .wait_queue(&sharers(prefix))?
-        .ahead_of(create_revision, key);
-    Ok(keys - others)
-}
-
-/// The first writer of a read-write lock that does not let in the readers behind it.
-fn barring_writer<L: Contenders>(
-    wait_queues: &mut L,
-    prefix: &Bytes,
-) -> Result<Option<Contender>, L::Fault> {
-    let sharers = sharers(prefix);
-    let writers = writers(prefix);
-    let sharer = wait_queues
-        .wait_queue(&sharers)?
-        .head()
-        .map(|sharer| sharer.key.slice(sharers.len()..));
-    let wait_queue = wait_queues.wait_queue(&writers)?;
-    // Only a holder can downgrade, so only the first writer can have a marker. If it has one, the
-    // readers are barred by the second writer instead.
-    let shares = wait_queue
-        .head()
-        .is_some_and(|first| Some(&first.key[writers.len()..]) == sharer.as_deref());
-    Ok(wait_queue.nth(usize::from(shares)).cloned())
+) -> Result<Option<usize>, L::Fault> {
+    let Some(writer) = wait_queues.wait_queue(&writers(prefix))?.head().cloned() else {
+        return Ok(None);
+    };
+    let wait_queue = wait_queues.wait_queue(prefix)?;
+    Ok(Some(
+        wait_queue.ahead_of(writer.create_revision, &writer.key),
+    ))
 }

@@ -2,9 +2,7 @@
 
 use model::KeyRange;
 
-use super::{
-    Amend, Amendment, CancelClaim, Claim, ClaimTarget, SetLimit, Unlock, Withdraw, WithdrawExtent,
-};
+use super::{Amend, CancelClaim, Claim, ClaimTarget, SetLimit, Unlock, Withdraw, WithdrawExtent};
 use crate::facts::{Facts, Proposer, Records, Work};
 
 fn wait_queues(target: &ClaimTarget) -> Vec<KeyRange> {
@@ -72,21 +70,11 @@ impl CancelClaim {
 }
 
 impl Amend {
-    pub(crate) fn facts(&self) -> Facts<'_> {
+    pub(crate) const fn facts(&self) -> Facts<'_> {
         Facts {
             work: Work::Short,
-            ranges: match &self.change {
-                Amendment::Meta(_) => Vec::new(),
-                Amendment::Downgrade(prefix) | Amendment::Upgrade(prefix) => {
-                    wait_queues(&ClaimTarget::Writer {
-                        prefix: prefix.clone(),
-                    })
-                }
-            },
-            wait_queues: match &self.change {
-                Amendment::Meta(_) => Vec::new(),
-                Amendment::Downgrade(prefix) | Amendment::Upgrade(prefix) => vec![prefix],
-            },
+            ranges: Vec::new(),
+            wait_queues: Vec::new(),
             records: Records::Claim,
             proposer: Proposer::Client,
         }

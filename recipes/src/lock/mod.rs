@@ -12,16 +12,14 @@ mod facts;
 mod guard;
 mod semaphore;
 mod unlock;
-pub(crate) mod withdraw;
+mod withdraw;
 
 pub use crate::names::contender_key;
-pub use amend::{Amend, AmendOutcome, Amendment};
+pub use amend::{Amend, AmendOutcome};
 pub use claim::{Claim, ClaimOutcome, Claimed, Enqueue};
 pub use claim_id::{ClaimId, Suffix};
 pub use claim_record::{ClaimRecord, lists_keys, weight_of};
-pub use claim_target::{
-    ClaimCounts, ClaimStatus, ClaimTarget, Contenders, readers, sharers, writers,
-};
+pub use claim_target::{ClaimCounts, ClaimStatus, ClaimTarget, Contenders, readers, writers};
 pub use claimable::Claimable;
 pub use delay::{LOCK_DELAY_SECONDS_MAX, LockDelay, ended, is_ended};
 pub use guard::{GUARDS_MAX, Guard, broken_guard, decode_guards, encode_guards, guarded_ranges};

@@ -90,8 +90,8 @@ wire! { WithdrawExtent:
     6 revision => IfUnchangedSince(revision),
 }
 
-/// Notification of a session: a key on its lease, which its streams follow. A lease without a
-/// session gets none.
+/// Tells a session that its claim was broken: a key on its lease, which its streams read. A lease
+/// without a session gets none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
     /// Its key.
@@ -154,7 +154,8 @@ impl Withdraw {
         };
         ledger.permit_claim(&kv.key, || is_record(&kv))?;
         let record = ClaimRecord::from_kv(&kv);
-        let token = token_of(&kv, &record, ledger)?;
+        // A record whose position is gone must still be withdrawn. Both were created together.
+        let token = token_of(&kv, &record, ledger)?.unwrap_or(kv.create_revision);
         if self.token.is_some_and(|meant| meant != token) {
             return Ok(WithdrawOutcome::Stale { current: token });
         }
@@ -226,7 +227,7 @@ impl CancelClaim {
 }
 
 impl Notice {
-    pub(crate) fn check(&self, record: &Bytes) -> Result<(), Invalid> {
+    fn check(&self, record: &Bytes) -> Result<(), Invalid> {
         if self.key == *record {
             return Err(Invalid::RecordMisplaced);
         }
@@ -236,7 +237,7 @@ impl Notice {
     /// Notifies the session of `lease`, if the key is its notice. The caller has checked the
     /// client's right to the claim. The recipe acts as a member here, because a right to write
     /// notices would let the client forge them.
-    pub(crate) fn write<L: Ledger>(&self, lease: LeaseId, ledger: &mut L) -> Result<(), L::Fault> {
+    fn write<L: Ledger>(&self, lease: LeaseId, ledger: &mut L) -> Result<(), L::Fault> {
         let Some(record) = notified_session(&self.key, lease).filter(|_| lease.is_some()) else {
             return Ok(());
         };
@@ -254,32 +255,31 @@ impl Notice {
 }
 
 /// Whether a key can be the record of a session's claim.
-pub(crate) fn is_record(kv: &KeyValue) -> bool {
+pub(super) fn is_record(kv: &KeyValue) -> bool {
     use ResourceKind::{Elections, Locks, Semaphores};
-    let is_target = [Locks, Semaphores, Elections]
+    let is_position = [Locks, Semaphores, Elections]
         .iter()
         .any(|kind| kind.admits(&kv.key));
-    kv.lease.is_some() && (is_target || lists_keys(&kv.key))
+    kv.lease.is_some() && (is_position || lists_keys(&kv.key))
 }
 
-/// The claim's token: the create revision of its key in the wait queue. If another client has
-/// deleted that key, it is the record's create revision.
-pub(crate) fn token_of<L: Ledger>(
+/// The claim's token: the create revision of its key in the wait queue. `None` if the record is
+/// separate, and another client has deleted that key.
+pub(super) fn token_of<L: Ledger>(
     kv: &KeyValue,
     record: &ClaimRecord,
     ledger: &L,
-) -> Result<Revision, L::Fault> {
-    let position = match &record.key {
-        Some(key) => ledger.get(key.as_bytes())?,
-        None => None,
+) -> Result<Option<Revision>, L::Fault> {
+    let Some(key) = &record.key else {
+        return Ok(Some(kv.create_revision));
     };
-    Ok(position
+    Ok(ledger
+        .get(key.as_bytes())?
         .filter(|position| position.lease == kv.lease)
-        .map_or(kv.create_revision, |position| position.create_revision))
+        .map(|position| position.create_revision))
 }
 
-/// Whether the claim `id` waits; `None` if it has no position at this target, because it has been
-/// upgraded.
+/// Whether the claim `id` waits; `None` if it has no position at this target.
 fn waits<L: Ledger>(
     target: &ClaimTarget,
     id: ClaimId,
@@ -299,13 +299,12 @@ fn keys_of<L: Ledger>(
     ledger: &L,
 ) -> Result<Vec<Bytes>, L::Fault> {
     let mut keys = vec![kv.key.clone()];
-    for key in record.key.iter().chain(&record.shared) {
-        let other = ledger.get(key.as_bytes())?;
-        if let Some(other) = other.filter(|other| belongs_to(other, kv))
-            && !keys.contains(&other.key)
-        {
-            keys.push(other.key);
-        }
+    if let Some(key) = &record.key
+        && let Some(position) = ledger.get(key.as_bytes())?
+        && position.key != kv.key
+        && belongs_to(&position, kv)
+    {
+        keys.push(position.key);
     }
     Ok(keys)
 }
@@ -332,7 +331,7 @@ mod tests {
     use crate::{Command, Outcome};
 
     /// One command for each kind of position other than locks, and the key of the position.
-    fn targets(lease: LeaseId) -> [(Command, &'static str); 4] {
+    fn positions(lease: LeaseId) -> [(Command, &'static str); 4] {
         let session = || Session::Existing(lease);
         let campaign = |prefix: &'static str, media_type: &'static str| {
             let about = Some(ValueMetadata {
@@ -370,7 +369,7 @@ mod tests {
     /// The client repeats its request over another connection, then closes the first.
     #[test]
     fn a_position_that_another_request_has_returned_is_not_given_up() {
-        for (command, key) in targets(LeaseId::new(7)) {
+        for (command, key) in positions(LeaseId::new(7)) {
             let mut ledger = MemoryLedger::default();
             ledger.grant(LeaseId::new(7), 10);
             let hang_up = Command::Withdraw(Withdraw {

@@ -1,8 +1,8 @@
 //! The facts and the stored outcomes of the commands of sessions.
 
-use model::{LeaseId, Revision, wire};
+use model::{LeaseId, wire};
 
-use super::{Notify, NotifyOutcome, OpenChosenSession, OpenSession, SessionOutcome};
+use super::{OpenChosenSession, OpenSession, SessionOutcome};
 use crate::Ledger;
 use crate::facts::{Facts, Proposer, Records, Work};
 use crate::stored_outcome::StoresOutcome;
@@ -26,18 +26,6 @@ impl OpenChosenSession {
             ranges: Vec::new(),
             wait_queues: Vec::new(),
             records: Records::None,
-            proposer: Proposer::Client,
-        }
-    }
-}
-
-impl Notify {
-    pub(crate) const fn facts(&self) -> Facts<'_> {
-        Facts {
-            work: Work::Short,
-            ranges: Vec::new(),
-            wait_queues: Vec::new(),
-            records: Records::Notice,
             proposer: Proposer::Client,
         }
     }
@@ -73,29 +61,5 @@ impl StoresOutcome for OpenSession {
 
     fn lease(&self) -> Option<LeaseId> {
         Some(self.lease)
-    }
-}
-
-impl StoresOutcome for Notify {
-    type Outcome = NotifyOutcome;
-    type Stored = Revision;
-
-    fn store(outcome: &NotifyOutcome) -> Option<Revision> {
-        let NotifyOutcome::Notified { token } = outcome else {
-            return None;
-        };
-        Some(*token)
-    }
-
-    fn restore<L: Ledger>(token: Revision, _: &L) -> Result<NotifyOutcome, L::Fault> {
-        Ok(NotifyOutcome::Notified { token })
-    }
-
-    fn fits(&self, _: &Revision) -> bool {
-        true
-    }
-
-    fn lease(&self) -> Option<LeaseId> {
-        None
     }
 }

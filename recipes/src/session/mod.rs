@@ -1,13 +1,11 @@
 //! Sessions: a session is a lease, with a record on it.
 
 mod facts;
-mod notify;
 mod open;
 
 pub use crate::keys::NoSession;
 pub use crate::lock::delay::{SESSION_BOUND, is_session_record};
 pub use crate::names::SESSION_RECORDS;
 pub(crate) use facts::StoredSession;
-pub use notify::{Notify, NotifyOutcome};
 pub(crate) use open::check_lease;
 pub use open::{OpenChosenSession, OpenSession, Session, SessionOutcome, SessionRecord};

@@ -21,7 +21,7 @@ pub fn claim(store: &mut MemoryLedger, claim: &Claim) -> ClaimOutcome {
     let key = target.key(claim.id());
     let record_key = claim.record.clone().unwrap_or_else(|| key.clone());
     if let Some(record) = read(store, &record_key) {
-        return repeat(store, claim.clone(), &record);
+        return repeat(store, claim, &record);
     }
     match &claim.session {
         Session::Existing(lease) if store.lease_ttl(*lease).is_none() => {
@@ -74,18 +74,12 @@ pub fn claim(store: &mut MemoryLedger, claim: &Claim) -> ClaimOutcome {
 }
 
 /// The outcome if the claim with this record exists.
-fn repeat(store: &mut MemoryLedger, mut claim: Claim, record: &KeyValue) -> ClaimOutcome {
+fn repeat(store: &mut MemoryLedger, claim: &Claim, record: &KeyValue) -> ClaimOutcome {
     let known = ClaimRecord::read(&record.value);
-    if known.shared.is_some() {
-        let ClaimTarget::Reader { prefix } = claim.target.clone() else {
-            return ClaimOutcome::OtherClaim;
-        };
-        claim.target = ClaimTarget::Writer { prefix };
-    }
     let key = claim.target.key(claim.id());
     let listed = known.key.as_ref().is_some_and(|known| key == *known);
     if (claim.record.is_some() && !listed)
-        || permits_of(&claim).is_some_and(|permits| known.permits != Some(permits))
+        || permits_of(claim).is_some_and(|permits| known.permits != Some(permits))
     {
         return ClaimOutcome::OtherClaim;
     }
@@ -95,7 +89,7 @@ fn repeat(store: &mut MemoryLedger, mut claim: Claim, record: &KeyValue) -> Clai
     if record.version == 1 {
         store.put_all([(record.key.clone(), record.value.clone(), record.lease)]);
     }
-    state(store, &claim, &record.key, false)
+    state(store, claim, &record.key, false)
 }
 
 /// Does the same as [`Withdraw`].
@@ -127,12 +121,7 @@ pub fn withdraw(store: &mut MemoryLedger, withdraw: &Withdraw) -> WithdrawOutcom
             .filter(|other| other.lease == kv.lease)
             .map(|other| other.key)
     };
-    let mut keys: Vec<Bytes> = record
-        .key
-        .iter()
-        .chain(&record.shared)
-        .filter_map(own)
-        .collect();
+    let mut keys: Vec<Bytes> = record.key.iter().filter_map(own).collect();
     keys.push(kv.key);
     store.delete_all(&keys);
     WithdrawOutcome::Gone { token }
@@ -145,25 +134,11 @@ pub fn holders(store: &MemoryLedger, target: &ClaimTarget) -> Vec<KeyValue> {
     let count = match target {
         ClaimTarget::Mutex { .. } => wait_queue.len().min(1),
         ClaimTarget::Writer { prefix } | ClaimTarget::Reader { prefix } => {
-            let part =
-                |kv: &KeyValue, part: &str| kv.key[prefix.len()..].starts_with(part.as_bytes());
-            let sharer = read_all(store, prefix)
-                .into_iter()
-                .find(|kv| part(kv, "shared/"));
-            let shares = |kv: &KeyValue| {
-                sharer.as_ref().is_some_and(|sharer| {
-                    sharer.key.rsplit(|b| *b == b'/').next() == kv.key.rsplit(|b| *b == b'/').next()
-                })
-            };
-            let first_writer = wait_queue.iter().position(|kv| part(kv, "write/"));
-            let bars = |(at, kv): &(usize, &KeyValue)| {
-                part(kv, "write/") && !(Some(*at) == first_writer && shares(kv))
-            };
+            let is_writer = |kv: &KeyValue| kv.key[prefix.len()..].starts_with(b"write/");
             wait_queue
                 .iter()
-                .enumerate()
-                .find(bars)
-                .map_or(wait_queue.len(), |(at, _)| at.max(1))
+                .position(is_writer)
+                .map_or(wait_queue.len(), |at| at.max(1))
         }
         ClaimTarget::Permits { limit, .. } => {
             let limit = read(store, limit)
@@ -203,11 +178,7 @@ fn read_all(store: &MemoryLedger, prefix: &Bytes) -> Vec<KeyValue> {
 
 /// The positions of a wait queue, oldest first.
 fn wait_queue(store: &MemoryLedger, target: &ClaimTarget) -> Vec<KeyValue> {
-    let prefix = target.wait_queue();
-    let mut wait_queue = read_all(store, prefix);
-    if let ClaimTarget::Writer { .. } | ClaimTarget::Reader { .. } = target {
-        wait_queue.retain(|kv| !kv.key[prefix.len()..].starts_with(b"shared/"));
-    }
+    let mut wait_queue = read_all(store, target.wait_queue());
     wait_queue.sort_by_key(|kv| kv.create_revision);
     wait_queue
 }

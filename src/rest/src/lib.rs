@@ -65,7 +65,7 @@ static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         queue::table(),
         schedule::table(),
         config::table(),
-        lists::routes::table(),
+        lists::resources::table(),
         kv::routes::table(),
         middleware::stream_ticket::table(),
         cluster::table(),

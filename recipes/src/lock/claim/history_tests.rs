@@ -3,14 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use model::KeyRange;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{Config, RngSeed, TestRunner};
 
 use super::*;
-use crate::lock::{Amend, Amendment, SetLimit, Withdraw, WithdrawExtent};
+use crate::lock::{SetLimit, Withdraw, WithdrawExtent};
 use crate::testing::{MemoryLedger, plain_claims};
 
 /// Number of sessions. It is small, so that they compete for the same locks.
@@ -24,7 +23,6 @@ const LIMIT: &str = "limit";
 enum Step {
     Claim(Claim),
     Withdraw(Bytes, WithdrawExtent),
-    Amend(ClaimId, bool),
     Limit(u32),
     Grant(LeaseId),
     Revoke(LeaseId),
@@ -103,7 +101,6 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         12 => claim().prop_map(Step::Claim),
         6 => withdraw,
-        3 => (claim_id(), any::<bool>()).prop_map(|(id, down)| Step::Amend(id, down)),
         2 => (0..6_u32).prop_map(Step::Limit),
         4 => lease().prop_map(Step::Grant),
         1 => lease().prop_map(Step::Revoke),
@@ -135,20 +132,6 @@ impl Twins {
                 };
                 let expected = plain_claims::withdraw(&mut self.twin, &withdraw);
                 assert_eq!(self.store.run(withdraw), expected);
-            }
-            Step::Amend(id, down) => {
-                let prefix = Bytes::from(RW);
-                let change = if down {
-                    Amendment::Downgrade(prefix)
-                } else {
-                    Amendment::Upgrade(prefix)
-                };
-                let amend = Amend {
-                    record: id.key_in(RECORDS),
-                    token: None,
-                    change,
-                };
-                self.both(|store| drop(store.run(amend.clone())));
             }
             Step::Limit(limit) => {
                 let set = SetLimit {
@@ -209,13 +192,8 @@ impl Twins {
             .filter(|(key, _)| key.starts_with(b"/n/rw/write/"))
             .count();
         assert!(writers <= 1, "two writers hold");
-        let shares = self
-            .twin
-            .range(&KeyRange::prefix("/n/rw/shared/".into()))
-            .count()
-            > 0;
         assert!(
-            writers == 0 || shares || self.held[&1].len() == 1,
+            writers == 0 || self.held[&1].len() == 1,
             "a writer is not alone"
         );
     }

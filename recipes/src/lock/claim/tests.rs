@@ -4,8 +4,10 @@ use model::KeyRange;
 
 use super::*;
 use crate::Command;
-use crate::lock::{LimitOutcome, Notice, SetLimit, Withdraw, WithdrawExtent, WithdrawOutcome};
-use crate::session::{Notify, NotifyOutcome, OpenSession, SessionRecord};
+use crate::lock::{
+    Amend, LimitOutcome, Notice, SetLimit, Withdraw, WithdrawExtent, WithdrawOutcome,
+};
+use crate::session::{OpenSession, SessionRecord};
 use crate::testing::MemoryLedger;
 
 const LOCK: &str = "/ns/locks/orders/";
@@ -414,29 +416,25 @@ fn a_claim_in_pieces_is_not_taken_for_whole() {
 
 #[test]
 fn a_record_reaches_no_keys_but_those_of_its_own_lease() {
-    let mut ledger = with_leases(2);
-    let keys = ClaimRecord {
-        key: Some("theirs".into()),
-        shared: Some("mine".into()),
-        ..ClaimRecord::default()
-    };
-    ledger.put_all([
-        ("theirs".into(), Bytes::new(), lease(2)),
-        ("mine".into(), Bytes::new(), lease(1)),
-        ("/ns/_meta/rw-locks/a/1".into(), keys.write(), lease(1)),
-    ]);
-    let forged = Withdraw {
-        record: "/ns/_meta/rw-locks/a/1".into(),
-        token: None,
-        extent: WithdrawExtent::Whole,
-    };
-    ledger.run(forged);
-    let left: Vec<_> = ledger
-        .range(&KeyRange::prefix("".into()))
-        .map(|kv| kv.key.clone())
-        .collect();
-    assert!(left.is_empty() || left == ["theirs"], "{left:?}");
-    assert!(ledger.get(b"theirs").unwrap().is_some() && ledger.get(b"mine").unwrap().is_none());
+    for (owner, stays) in [(lease(1), false), (lease(2), true)] {
+        let mut ledger = with_leases(2);
+        let record = "/ns/_meta/rw-locks/a/1";
+        let forged = ClaimRecord {
+            key: Some("listed".into()),
+            ..ClaimRecord::default()
+        };
+        ledger.put_all([
+            ("listed".into(), Bytes::new(), owner),
+            (record.into(), forged.write(), lease(1)),
+        ]);
+        ledger.run(Withdraw {
+            record: record.into(),
+            token: None,
+            extent: WithdrawExtent::Whole,
+        });
+        assert_eq!(ledger.get(record.as_bytes()).unwrap(), None);
+        assert_eq!(ledger.get(b"listed").unwrap().is_some(), stays);
+    }
 }
 
 /// Clients can campaign under any other name below `_meta/`, with a value of their choice.
@@ -473,7 +471,6 @@ fn the_value_of_a_position_names_neither_its_token_nor_other_keys() {
         let token = claimed(&mut ledger, &mine).token;
         let forged = ClaimRecord {
             key: Some(older.into()),
-            shared: Some(older.into()),
             ..ClaimRecord::default()
         };
         ledger.put_all([(mine.record_key(), forged.write(), lease(1))]);
@@ -496,14 +493,14 @@ fn the_session_of_a_broken_claim_is_notified_and_keeps_its_other_claims() {
         key: "/ns/_notices/1".into(),
         value: "why".into(),
     };
-    let notify = Notify {
-        record: mine.record_key(),
-        token: Some(token),
-        notice: notice.clone(),
-    };
     assert_eq!(
-        ledger.run(notify.clone()),
-        NotifyOutcome::Notified { token }
+        withdraw(
+            &mut ledger,
+            &mine,
+            None,
+            WithdrawExtent::Broken(notice.clone())
+        ),
+        WithdrawOutcome::Gone { token }
     );
     assert_eq!(
         ledger.get(b"/ns/_notices/1").unwrap(),
@@ -511,28 +508,14 @@ fn the_session_of_a_broken_claim_is_notified_and_keeps_its_other_claims() {
         "the lease has no session"
     );
     ledger.put_all([("/ns/_sessions/1".into(), "{}".into(), lease(1))]);
-    assert_eq!(
-        ledger.run(notify.clone()),
-        NotifyOutcome::Notified { token }
-    );
+    let token = claimed(&mut ledger, &mine).token;
     assert_eq!(
         withdraw(&mut ledger, &mine, None, WithdrawExtent::Broken(notice)),
         WithdrawOutcome::Gone { token }
     );
     let notice = ledger.get(b"/ns/_notices/1").unwrap().unwrap();
-    assert_eq!((notice.lease, notice.version), (lease(1), 2));
+    assert_eq!((notice.lease, notice.version), (lease(1), 1));
     assert_eq!(claimed(&mut ledger, &other).status, ClaimStatus::Granted);
-    let of_record = Notify {
-        record: "/ns/_sessions/1".into(),
-        token: None,
-        ..notify.clone()
-    };
-    assert_eq!(
-        ledger.run(of_record),
-        NotifyOutcome::NotHeld,
-        "the record of a session is no claim"
-    );
-    assert_eq!(ledger.run(notify), NotifyOutcome::NotHeld);
 }
 
 #[test]
@@ -544,26 +527,24 @@ fn a_notice_for_an_earlier_claim_does_not_reach_the_session() {
     withdraw(&mut ledger, &mine, None, WithdrawExtent::Whole);
     let current = claimed(&mut ledger, &mine).token;
     let before = ledger.clone();
-    let notify = Notify {
-        record: mine.record_key(),
-        token: Some(earlier),
-        notice: Notice {
-            key: "/ns/_notices/1".into(),
-            value: "why".into(),
-        },
-    };
-    assert_eq!(ledger.run(notify), NotifyOutcome::Stale { current });
+    let broken = WithdrawExtent::Broken(Notice {
+        key: "/ns/_notices/1".into(),
+        value: "why".into(),
+    });
+    assert_eq!(
+        withdraw(&mut ledger, &mine, Some(earlier), broken),
+        WithdrawOutcome::Stale { current }
+    );
     assert_eq!(ledger, before);
 }
 
 #[test]
-fn a_key_that_a_record_lists_twice_is_deleted_once() {
+fn a_record_that_lists_itself_is_deleted_once() {
     let mut ledger = with_leases(1);
     let mine = claim(1, &writer());
     let token = claimed(&mut ledger, &mine).token;
     let forged = ClaimRecord {
-        key: Some(format!("{RW}write/1")),
-        shared: Some(format!("{RW}write/1")),
+        key: Some(listed(&mine.record_key())),
         ..ClaimRecord::default()
     };
     ledger.put_all([(mine.record_key(), forged.write(), lease(1))]);
@@ -571,7 +552,7 @@ fn a_key_that_a_record_lists_twice_is_deleted_once() {
         withdraw(&mut ledger, &mine, None, WithdrawExtent::Whole),
         WithdrawOutcome::Gone { token }
     );
-    assert_eq!(ledger.range(&KeyRange::From("/".into())).count(), 0);
+    assert_eq!(ledger.get(&mine.record_key()).unwrap(), None);
 }
 
 #[test]
@@ -685,7 +666,7 @@ fn the_binary_forms_are_fixed() {
         &b"\x05\x01\0\0\0r\0\x02"[..]
     );
     assert_eq!(
-        withdraw(WithdrawExtent::Broken(notice.clone())),
+        withdraw(WithdrawExtent::Broken(notice)),
         &b"\x05\x01\0\0\0r\0\x03\x01\0\0\0n\x01\0\0\0v"[..]
     );
     assert_eq!(
@@ -706,13 +687,13 @@ fn the_binary_forms_are_fixed() {
         Command::SetLimit(limit).encode(),
         &b"\x07\x02\0\0\0s/\x01\0\0\0l\x03\0\0\0\0"[..]
     );
-    let notify = Notify {
+    let amend = Amend {
         record: "r".into(),
         token: Some(Revision::new(5)),
-        notice,
+        meta: "{}".into(),
     };
     assert_eq!(
-        Command::Notify(notify).encode(),
-        &b"\x08\x01\0\0\0r\x01\x05\0\0\0\0\0\0\0\x01\0\0\0n\x01\0\0\0v"[..]
+        Command::Amend(amend).encode(),
+        &b"\x06\x01\0\0\0r\x01\x05\0\0\0\0\0\0\0\x02\0\0\0{}"[..]
     );
 }

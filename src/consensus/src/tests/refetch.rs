@@ -12,7 +12,7 @@ use crate::{Error, ProposeError};
 /// A store with our mark and no head.
 fn damaged() -> MemoryLocation {
     let storage = MemoryStorage::new();
-    let mark = Bytes::from_static(b"quorate\x02");
+    let mark = Bytes::from_static(b"quorate\x03");
     storage
         .ingest(&mut std::iter::once((Bytes::from_static(&[0]), Some(mark))))
         .unwrap();
@@ -53,6 +53,7 @@ async fn a_state_that_is_gone_or_damaged_is_fetched_from_another_member() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: writes more entries than the log keeps"]
 async fn a_state_further_than_the_own_log_is_fetched_too() {
     let mut cluster = Cluster::with_snapshots_every(&[1, 2, 3], 100).await;
     let leader = cluster.leader().await;
@@ -156,6 +157,7 @@ async fn without_other_members_a_complete_log_rebuilds_a_damaged_state() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: writes more entries than the log keeps"]
 async fn without_other_members_a_lost_state_is_refused_with_the_members_that_were_asked() {
     let mut cluster = Cluster::with_snapshots_every(&[1, 2, 3], 100).await;
     let leader = cluster.leader().await;

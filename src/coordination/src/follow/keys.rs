@@ -12,7 +12,7 @@ use crate::read_at::bytes_of;
 
 /// Maximum number of keys of a snapshot. It needs a limit because the read of each part also counts
 /// the rest of the range, so the total work grows with the square of the number of parts.
-pub const SNAPSHOT_KEYS_MAX: usize = 50_000;
+const SNAPSHOT_KEYS_MAX: usize = 50_000;
 
 /// Maximum number of keys of a part.
 const PART_KEYS_MAX: i64 = 500;
@@ -62,7 +62,7 @@ pub struct SnapshotPart {
 /// Reason why a snapshot cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
-    /// The range has more than [`SNAPSHOT_KEYS_MAX`] keys. The client must watch a smaller one.
+    /// The range has too many keys for a snapshot. The client must watch a smaller one.
     #[error("the watch covers {keys} keys; a snapshot has at most {max}", max = SNAPSHOT_KEYS_MAX)]
     TooLarge {
         /// Number of keys in the range.

@@ -1,12 +1,10 @@
-//! Followers for the event streams of clients, and the resumable watch below all followers.
+//! The follower for a client's stream of keys, and the resumable watch below all followers.
 //!
-//! A stream uses [`KeyWatch`] and [`ListWatch`] in two steps. `next_event` may read the store, so
-//! it must run to its end. When it returns `None`, the stream waits in `changed`, which is cancel
-//! safe, so that a heartbeat can interrupt it.
+//! A stream uses [`KeyWatch`] in two steps. `next_event` may read the store, so it must run to its
+//! end. When it returns `None`, the stream waits in `changed`, which is cancel safe, so that a
+//! heartbeat can interrupt it.
 
 mod keys;
-mod list;
 pub(crate) mod resumable;
 
-pub use keys::{KeyEvent, KeyWatch, SNAPSHOT_KEYS_MAX, SnapshotError, SnapshotPart};
-pub use list::{ListEvent, ListWatch, entry_name};
+pub use keys::{KeyEvent, KeyWatch, SnapshotError, SnapshotPart};

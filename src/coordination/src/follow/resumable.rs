@@ -62,13 +62,9 @@ impl ResumableWatch {
     /// Watches another range too; call it before the first update. The hub orders the changes only
     /// within each range, so a watch of several ranges can wake its owner, but cannot be resumed.
     pub(crate) async fn add_range(&self, range: KeyRange) {
-        let request = WatchRequest::new(range).starting_at(self.revision().next());
+        let start = self.delivered.lock().next();
+        let request = WatchRequest::new(range).starting_at(start);
         self.stream.create(request).await;
-    }
-
-    /// The revision up to which all changes were delivered. A new watch can resume after it.
-    pub(crate) fn revision(&self) -> Revision {
-        *self.delivered.lock()
     }
 
     /// Counts the changes that come from the history for another tenant.

@@ -8,7 +8,7 @@ use consensus::block_in_place;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, Revision};
 use node::Error;
 use node::privileged::KEYS_AT_ONCE;
-use recipes::lock::{ClaimTarget, Contenders, SemaphoreLimit, readers, sharers};
+use recipes::lock::{ClaimTarget, Contenders, SemaphoreLimit, readers};
 use recipes::{Contender, WaitQueue};
 
 use crate::coordinator::Coordinator;
@@ -22,7 +22,7 @@ pub struct ClaimCounts {
     pub last_holder: Revision,
     /// Weight of the claims that hold; for a semaphore, the permits in use.
     pub held: u64,
-    /// Whether a read-write lock is held by readers, or by a writer that lets readers in.
+    /// Whether a read-write lock is held by readers.
     pub is_shared: bool,
 }
 
@@ -127,16 +127,10 @@ impl ClaimCounts {
         };
         let Ok(counts) = target.claim_counts(&mut contenders);
         let Ok(wait_queue) = contenders.wait_queue(target.wait_queue());
-        // The marker key of a downgraded writer lies below the same prefix but is no claim, so skip
-        // it.
-        let sharers = sharers(target.wait_queue());
-        let mut targets = wait_queue
-            .iter()
-            .filter(|contender| !contender.key.starts_with(&sharers));
         let last = counts
             .holders
             .checked_sub(1)
-            .and_then(|ahead| targets.nth(ahead));
+            .and_then(|ahead| wait_queue.nth(ahead));
         let Some(last) = last else {
             return Self {
                 counts,
@@ -150,8 +144,7 @@ impl ClaimCounts {
             last_holder: last.create_revision,
             held: wait_queue.weight_ahead_of(last.create_revision, &last.key)
                 + u64::from(last.weight),
-            is_shared: last.key.starts_with(&readers(target.wait_queue()))
-                || wait_queue.len() > counts.targets,
+            is_shared: last.key.starts_with(&readers(target.wait_queue())),
         }
     }
 }

@@ -7,9 +7,6 @@
 //! the difference to the last known state. After a gap in the changes, it reads all claims. So it
 //! misses only claims that appeared and disappeared within the gap.
 //!
-//! A request to release a claim is stored. So a stream that opens later, or has a gap, still sends
-//! the last one, as long as its claim exists.
-//!
 //! If the wait queue of a claim exceeds a limit of the member, the member cannot tell whether the
 //! claim holds, so the claim has the state `unknown`. The stream reads it again after a backoff,
 //! and follows the others meanwhile.
@@ -28,9 +25,9 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use model::{Identity, Rejection, Revision};
 use node::{Error, LeaseInfo, MemoryReservation};
+use recipes::Resource;
 use recipes::lock::ClaimId;
 use recipes::names::{Namespace, SessionId};
-use recipes::{Resource, ResourceKind};
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
 use tokio::time::sleep;
@@ -40,7 +37,7 @@ use crate::lock::outcome::Claim;
 use crate::lock::status::wait_until_decided;
 use crate::session::claims::{CLAIMS_MAX, ClaimState, SessionClaim, claims_among, find_claim};
 use crate::session::feed::{FeedEvent, SessionFeed};
-use crate::session::notice::{Notice, NoticeKind};
+use crate::session::notice::Notice;
 use crate::session::open::{find_own, find_record, follow};
 use crate::session::record::SessionRecord;
 
@@ -62,8 +59,6 @@ pub enum Event {
         /// Why it has ended.
         loss: Loss,
     },
-    /// Another client asks for the release of a claim.
-    RevokeRequested(Notice),
     /// The session has a new [TTL](Events::ttl).
     TtlChanged,
     /// The session has ended. No event follows.
@@ -231,7 +226,6 @@ impl Events {
         // The first read has queued an event for each claim. The snapshot has the same claims, so
         // discard those events.
         events.ready = VecDeque::new();
-        events.replay_notice().await;
         let claims = events.claims.values().map(|known| known.claim.clone());
         let snapshot = Snapshot {
             record,
@@ -339,7 +333,6 @@ impl Events {
                     return self.end();
                 }
                 self.read_claims(|_| true).await;
-                self.replay_notice().await;
             }
             Err(_stopped) => self.stop(),
         }
@@ -370,11 +363,7 @@ impl Events {
         let mut changes = Vec::new();
         for event in events {
             match event {
-                FeedEvent::Changed(change) => {
-                    let notice = change.notice(&self.namespace.notice_key(self.id));
-                    self.push_notice(notice.and_then(Notice::read));
-                    changes.push(change);
-                }
+                FeedEvent::Changed(change) => changes.push(change),
                 FeedEvent::TtlChanged => self.ready.push_back(Event::TtlChanged),
                 FeedEvent::Ended => return self.end(),
             }
@@ -385,37 +374,6 @@ impl Events {
         let is_touched = |key: &Bytes| changes.iter().any(|change| change.touches(key));
         self.read_claims(|known| known.keys.iter().any(is_touched))
             .await;
-    }
-
-    /// Sends the stored request to release a claim, if that claim still exists.
-    async fn replay_notice(&mut self) {
-        let notice = find_notice(&self.coordinator, &self.namespace, self.id).await;
-        let is_current =
-            |notice: &Notice| self.claims.values().any(|known| known.is_named_by(notice));
-        let notice = notice.filter(is_current);
-        self.push_notice(notice);
-    }
-
-    /// Sends a notice, if it is a request to release a claim.
-    fn push_notice(&mut self, notice: Option<Notice>) {
-        if let Some(notice) = notice
-            && notice.kind == NoticeKind::RevokeRequested
-            && self.may_use_session()
-        {
-            self.ready.push_back(Event::RevokeRequested(notice));
-        }
-    }
-
-    /// Whether the client may still use the session, and so may see its notices. A notice names a
-    /// claim, and is read without the client's rights. Since the stream opened, the session may
-    /// have got claims that this client may not read, so the rights are checked for each notice.
-    fn may_use_session(&self) -> bool {
-        self.coordinator
-            .handle
-            .auth()
-            .permit_renewal(&self.caller, self.id.lease())
-            .is_ok()
-            && !self.has_ended()
     }
 
     /// Whether the session has ended, even if another client has opened one with its id.
@@ -466,16 +424,7 @@ impl Events {
                 self.claims.insert(name, known);
                 continue;
             }
-            let mut found = find_claim(&self.coordinator, &self.caller, &resource, id).await;
-            // An upgrade replaces the reader's key by a writer's key. If that happens between the
-            // reads of the record and of the key, the claim seems to be gone. A claim's key is
-            // replaced at most once, so a second read settles it.
-            if known.is_some()
-                && resource.kind == ResourceKind::RwLocks
-                && matches!(found, Ok(None))
-            {
-                found = find_claim(&self.coordinator, &self.caller, &resource, id).await;
-            }
+            let found = find_claim(&self.coordinator, &self.caller, &resource, id).await;
             match (known, found) {
                 (known, Ok(Some((claim, state)))) => {
                     self.update_claim(&resource, known, claim, state);
@@ -551,9 +500,7 @@ impl Events {
             return;
         }
         let loss = match find_notice(&self.coordinator, &self.namespace, self.id).await {
-            Some(notice) if notice.kind == NoticeKind::Broken && known.is_named_by(&notice) => {
-                Loss::Broken(notice.reason)
-            }
+            Some(notice) if known.is_named_by(&notice) => Loss::Broken(notice.reason),
             Some(_) | None => Loss::Released,
         };
         let claim = known.claim;

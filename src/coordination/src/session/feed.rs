@@ -8,23 +8,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::{AppliedBatch, Change, Event, EventKind, LeaseChange, LeaseId, namespace_of};
-use recipes::RecordBound;
-use recipes::names::NOTICES;
+use model::{AppliedBatch, Change, EventKind, LeaseChange, LeaseId};
 use tokio::sync::mpsc;
 
 /// Maximum number of events in one feed that its reader has not taken.
 const EVENTS_MAX: usize = 256;
 
-/// Maximum memory of the keys of one event, in bytes. A notice of this size is large.
+/// Maximum memory of the keys of one event, in bytes.
 const EVENT_BYTES_MAX: usize = 4096;
 
 /// Memory of a key besides its bytes.
 const KEY_BYTES: usize = 32;
-
-/// A feed ends if a large notice arrives while this many events are unread. That bounds the memory
-/// that a slow reader can hold.
-const LARGE_EVENTS_MAX: usize = 8;
 
 /// An event of a session.
 #[derive(Clone, Debug)]
@@ -45,8 +39,6 @@ pub(crate) struct SessionChange {
     keys: Vec<Bytes>,
     /// Memory of all changed keys.
     bytes: usize,
-    /// Key and value of the first notice.
-    notice: Option<(Bytes, Bytes)>,
 }
 
 impl SessionChange {
@@ -57,38 +49,11 @@ impl SessionChange {
         self.bytes > EVENT_BYTES_MAX || self.keys.iter().any(|key| key.starts_with(prefix))
     }
 
-    /// The value of the notice that was written at this key.
-    #[must_use]
-    pub(crate) fn notice(&self, key: &[u8]) -> Option<&[u8]> {
-        self.notice
-            .as_ref()
-            .filter(|(written, _)| **written == *key)
-            .map(|(_, value)| &value[..])
-    }
-
-    fn add(&mut self, lease: LeaseId, event: &Event) {
-        let key = &event.kv.key;
-        let value = &event.kv.value;
+    fn add(&mut self, key: &[u8]) {
         self.bytes += KEY_BYTES + key.len();
         if self.bytes <= EVENT_BYTES_MAX {
             self.keys.push(Bytes::copy_from_slice(key));
         }
-        // Any writer of the namespace can forge the key of a notice. A real notice is attached to
-        // the session's lease, so only such a put counts.
-        let is_notice = event.kind == EventKind::Put
-            && event.kv.lease == lease
-            && namespace_of(key).is_some_and(|(_, rest)| rest.starts_with(NOTICES.as_bytes()))
-            && key.len() <= EVENT_BYTES_MAX
-            && value.len() <= RecordBound::SMALL.bytes;
-        if is_notice && self.notice.is_none() {
-            self.notice = Some((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
-        }
-    }
-
-    fn has_large_notice(&self) -> bool {
-        self.notice
-            .as_ref()
-            .is_some_and(|(key, value)| key.len() + value.len() >= EVENT_BYTES_MAX)
     }
 }
 
@@ -105,9 +70,9 @@ pub(crate) struct SessionFeeds {
 impl SessionFeeds {
     /// Opens a feed of the events from now on.
     pub(crate) fn open(&mut self, lease: LeaseId) -> SessionFeed {
-        let (sender, apply_events) = mpsc::channel(EVENTS_MAX);
+        let (sender, receiver) = mpsc::channel(EVENTS_MAX);
         self.by_lease.entry(lease).or_default().push(sender);
-        apply_events
+        receiver
     }
 
     pub(crate) fn follow(&mut self, batch: &AppliedBatch) {
@@ -140,7 +105,7 @@ impl SessionFeeds {
                 .chain(now)
                 .filter(|lease| self.by_lease.contains_key(lease))
             {
-                by_lease.entry(lease).or_default().add(lease, event);
+                by_lease.entry(lease).or_default().add(&event.kv.key);
             }
         }
         for (lease, change) in by_lease {
@@ -150,12 +115,8 @@ impl SessionFeeds {
 
     /// Sends an event to all feeds of a lease. A feed that is full or has no reader ends.
     fn notify(&mut self, lease: LeaseId, event: &FeedEvent) {
-        let is_large = matches!(event, FeedEvent::Changed(change) if change.has_large_notice());
         if let Some(feeds) = self.by_lease.get_mut(&lease) {
-            feeds.retain(|feed| {
-                let is_full = is_large && EVENTS_MAX - feed.capacity() >= LARGE_EVENTS_MAX;
-                !is_full && feed.try_send(event.clone()).is_ok()
-            });
+            feeds.retain(|feed| feed.try_send(event.clone()).is_ok());
         }
     }
 
@@ -175,7 +136,7 @@ impl SessionFeeds {
 
 #[cfg(test)]
 mod tests {
-    use model::{KeyValue, LogId, Revision};
+    use model::{Event, KeyValue, LogId, Revision};
 
     use super::*;
 
@@ -247,10 +208,9 @@ mod tests {
     fn a_feed_keeps_little_of_a_large_change() {
         let mut feeds = SessionFeeds::default();
         let mut feed = feeds.open(LeaseId::new(7));
-        let mut events: Vec<Event> = (0..1000)
+        let events: Vec<Event> = (0..1000)
             .map(|nth| put_at(&nth.to_string(), 100, 7))
             .collect();
-        events.push(put_at("/a/_notices/7", 3, 7));
         let large = batch(events, vec![]);
         feeds.follow(&large);
         assert_eq!(Arc::strong_count(&large.changes[0].events), 1);
@@ -258,40 +218,6 @@ mod tests {
             panic!("a change")
         };
         assert!(change.keys.len() <= EVENT_BYTES_MAX / KEY_BYTES && change.touches(b"999"));
-        assert_eq!(change.notice(b"/a/_notices/7").map(<[u8]>::len), Some(3));
-        assert_eq!(change.notice(b"/b/_notices/7"), None);
-    }
-
-    #[test]
-    fn a_put_that_takes_the_notice_off_the_lease_is_no_notice() {
-        let mut feeds = SessionFeeds::default();
-        let mut feed = feeds.open(LeaseId::new(7));
-        let previous = Some(put_at("/a/_notices/7", 3, 7).kv);
-        feeds.follow(&batch(
-            vec![Event {
-                previous,
-                ..put_at("/a/_notices/7", 3, 0)
-            }],
-            vec![],
-        ));
-        let Ok(FeedEvent::Changed(change)) = feed.try_recv() else {
-            panic!("a change")
-        };
-        assert_eq!(change.notice(b"/a/_notices/7"), None);
-    }
-
-    #[test]
-    fn a_feed_keeps_few_large_notices() {
-        let mut feeds = SessionFeeds::default();
-        let feed = feeds.open(LeaseId::new(7));
-        for _ in 0..=LARGE_EVENTS_MAX {
-            feeds.follow(&batch(
-                vec![put_at("/a/_notices/7", EVENT_BYTES_MAX, 7)],
-                vec![],
-            ));
-        }
-        assert!(feed.is_closed());
-        assert_eq!(feed.len(), LARGE_EVENTS_MAX);
     }
 
     #[tokio::test]

@@ -138,8 +138,6 @@ pub fn has_outlived_its_claim(
         return false;
     };
     let positions = read_write_keys_of(record);
-    // Check all keys in one look at the lease. An upgrade replaces the reader's key by the
-    // writer's, so two separate looks could miss both.
     let has_claim = coordinator
         .reader()
         .with_lease_keys(session.lease(), |keys| {

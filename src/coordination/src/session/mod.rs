@@ -14,7 +14,7 @@ pub use claims::{ClaimState, ListedClaim, SessionClaim};
 pub use deliveries::Delivery;
 pub use events::{Event, Events, Loss, Snapshot};
 pub use holdings::{Holdings, has_outlived_its_claim, list_holdings, read_holdings};
-pub use notice::{Notice, NoticeKind};
+pub use notice::Notice;
 pub use open::{
     Session, SessionRequest, find_own, find_record, find_to_close, is_open, open, record, resolve,
 };

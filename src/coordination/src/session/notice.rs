@@ -1,16 +1,14 @@
-//! Notices to a session about its claims. A notice is a key on the session's lease, one for each
-//! session and namespace. The session's streams follow it, and it ends with the session. Each
-//! notice replaces the one before.
+//! Notices of broken claims. A notice is a key on the session's lease, one for each session and
+//! namespace, so each replaces the one before. When a claim is gone, the session's streams read the
+//! notice to tell a break from a release.
 
 use recipes::RecordBound;
 use recipes::names::{Namespace, SessionId};
 use serde::{Deserialize, Serialize};
 
-/// A notice to a session about one claim.
+/// A notice to a session that another client has broken one of its claims.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notice {
-    /// Kind of the notice.
-    pub kind: NoticeKind,
     /// Path of the lock or the election.
     pub resource: String,
     /// Id of the claim.
@@ -23,16 +21,6 @@ pub struct Notice {
     /// User of the other client; empty while authentication is off.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub by: String,
-}
-
-/// Kind of a notice.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum NoticeKind {
-    /// Another client broke the claim.
-    Broken,
-    /// Another client asks for the release of the claim.
-    RevokeRequested,
 }
 
 impl Notice {

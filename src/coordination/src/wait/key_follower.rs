@@ -230,31 +230,6 @@ impl Coordinator {
         self.read_keys(caller, RangeRequest::new(range)).await
     }
 
-    /// Counts the keys of `range` linearizably. Returns the number and the revision.
-    ///
-    /// # Errors
-    ///
-    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
-    /// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
-    /// member.
-    pub async fn count(
-        &self,
-        caller: &Identity,
-        range: KeyRange,
-    ) -> Result<(usize, Revision), Error> {
-        let read = self
-            .handle
-            .range(
-                caller,
-                RangeRequest {
-                    count_only: true,
-                    ..RangeRequest::new(range)
-                },
-            )
-            .await?;
-        Ok((usize::try_from(read.count).unwrap_or(0), read.revision))
-    }
-
     async fn read_keys(&self, caller: &Identity, read: RangeRequest) -> Result<Keys, Error> {
         let read = self.handle.range(caller, read).await?;
         let bytes = read.kvs.iter().map(bytes_of).sum();

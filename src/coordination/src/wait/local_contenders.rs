@@ -24,7 +24,7 @@ use model::{Event, EventKind, KeyRange, RangeRequest, Revision};
 use node::privileged::{check_wait_queues, followed_memory, has_few_keys};
 use node::{Error, namespace_or_folder};
 use recipes::WaitQueue;
-use recipes::lock::{ClaimId, ClaimTarget, SemaphoreLimit, sharers};
+use recipes::lock::{ClaimId, ClaimTarget, SemaphoreLimit};
 use state::{DataSize, PrefixSearch, ReadError, Reader};
 
 /// Memory that counts for each unit of [weight](DataSize::weight). A small key takes less, but its
@@ -328,9 +328,7 @@ impl LocalContenders {
             if revision > wait_queue.as_of {
                 wait_queue.weight += DataSize::step(event).weight();
                 wait_queue.count_memory(prefix, &mut self.excess);
-                // A new key usually moves no claim. But a writer's marker below `shared/` lets the
-                // readers behind it in, so it counts as a change too.
-                if wait_queue.follow(event) || key.starts_with(&sharers(prefix)) {
+                if wait_queue.follow(event) {
                     touched.insert(prefix.clone());
                 }
             }

@@ -287,10 +287,10 @@ impl Keeper {
     fn resync(&mut self) {
         let applied = self.context.reader.applied().map(|applied| applied.index);
         self.apply_events.known(applied);
-        let apply_events: Vec<_> = self.context.reader.leases();
+        let stored = self.context.reader.leases();
         // In the missed batches, a lease may have ended and a new one may have got its id. Remove
         // the old entry, because the new lease would otherwise inherit its deadline.
-        for (id, ..) in &apply_events {
+        for (id, ..) in &stored {
             if self
                 .context
                 .reader
@@ -300,7 +300,7 @@ impl Keeper {
                 self.table.remove(*id);
             }
         }
-        self.table.reconcile(&apply_events, Instant::now());
+        self.table.reconcile(&stored, Instant::now());
         self.applied_index = applied.unwrap_or_default().max(self.applied_index);
     }
 

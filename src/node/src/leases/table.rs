@@ -348,10 +348,10 @@ impl LeaseTable {
         }
     }
 
-    /// Makes the table equal to `apply_events` (id, TTL, checkpoint), after changes were missed.
+    /// Makes the table equal to `stored` (id, TTL, checkpoint), after changes were missed.
     /// The time of a checkpoint's proposal is then unknown, so it counts from now.
-    pub(crate) fn reconcile(&mut self, apply_events: &[(LeaseId, i64, i64)], now: Instant) {
-        let alive: BTreeSet<LeaseId> = apply_events.iter().map(|(id, ..)| *id).collect();
+    pub(crate) fn reconcile(&mut self, stored: &[(LeaseId, i64, i64)], now: Instant) {
+        let alive: BTreeSet<LeaseId> = stored.iter().map(|(id, ..)| *id).collect();
         let gone: Vec<LeaseId> = self
             .leases
             .keys()
@@ -361,7 +361,7 @@ impl LeaseTable {
         for id in &gone {
             self.remove(*id);
         }
-        for (id, ttl, remaining) in apply_events {
+        for (id, ttl, remaining) in stored {
             // A lease with another TTL is a new one with the same id, or its TTL was changed, which
             // also renews it. Either way its clock starts again.
             if self.leases.get(id).is_none_or(|known| known.ttl != *ttl) {

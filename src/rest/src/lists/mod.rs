@@ -3,9 +3,7 @@
 //! A resource exists only through its keys: the list has those with at least one key. It skips keys
 //! that belong to no resource.
 
-pub(crate) mod events;
 pub(crate) mod resources;
-pub(crate) mod routes;
 
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -223,7 +221,7 @@ pub(crate) const fn start_of(entry: &Entry) -> &Bytes {
 
 /// Unescapes a name in a key. Each name has one valid spelling; `None` for others, which this API
 /// never writes.
-pub(crate) fn name_of(escaped: &[u8]) -> Option<String> {
+fn name_of(escaped: &[u8]) -> Option<String> {
     let name = percent_decode_str(std::str::from_utf8(escaped).ok()?)
         .decode_utf8()
         .ok()?;

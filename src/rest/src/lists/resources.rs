@@ -22,12 +22,14 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::config::set::set_url;
 use crate::lists::{Listing, resource_of, start_of};
+use crate::operation::Target;
 use crate::problem::Problem;
 use crate::request::caller::Caller;
 use crate::request::page::{Page, PageParams, PageSize, PageToken};
 use crate::request::path::NamespacePath;
 use crate::request::query::Query;
 use crate::request::reply::reply;
+use crate::routes::{Route, routes};
 use crate::session::list::session_of;
 use crate::state::Rest;
 
@@ -141,6 +143,14 @@ pub(crate) struct SearchParams {
     /// Only names that contain this text, in upper or lower case
     #[serde(rename = "match")]
     pattern: Option<String>,
+}
+
+/// The route of the search.
+pub(crate) fn table() -> Vec<Route> {
+    routes! {
+        Target::Lists;
+        list: Readers, Read, Nothing, scope "read", audit Read;
+    }
 }
 
 /// List resources of all kinds. These are locks, elections, queues and the like, configurations,

@@ -3,7 +3,7 @@
 use coordination::session::SessionRecord;
 use coordination::{Coordinator, ReadAt, lock};
 use model::{Identity, KeyValue};
-use recipes::lock::{ClaimId, ClaimRecord, sharers};
+use recipes::lock::{ClaimId, ClaimRecord};
 use recipes::names::{Namespace, SessionId};
 use recipes::{Resource, ResourceKind};
 use serde::Serialize;
@@ -67,8 +67,6 @@ impl Holder {
         let is_alone = permits.is_none() && mode != Some(Mode::Shared);
         let first_since =
             lock::first_since(coordinator, wait_queue, kv.create_revision).filter(|_| is_alone);
-        let is_downgraded = mode == Some(Mode::Exclusive)
-            && admits_readers(coordinator.latest(caller), &whole, kv).await;
         Self {
             id: id_of(kv),
             session,
@@ -77,7 +75,7 @@ impl Holder {
             since: first_since.or(record.held_at).and_then(Timestamp::from_ms),
             expires_in: None,
             session_ended: record.ended,
-            mode: is_downgraded.then_some(Mode::Shared).or(mode),
+            mode,
             permits,
             meta: record.meta.filter(Value::is_object),
         }
@@ -133,12 +131,6 @@ fn mode_of(kind: ResourceKind, kv: &KeyValue) -> Option<Mode> {
             Mode::Exclusive
         }
     })
-}
-
-/// Whether the writer of a read-write lock has downgraded its claim. Its own key does not show it.
-async fn admits_readers(at: ReadAt<'_>, prefix: &[u8], writer: &KeyValue) -> bool {
-    let marker = ClaimId::from_kv(writer).key_in(&sharers(prefix));
-    at.key(marker).await.is_ok_and(|kv| kv.is_some())
 }
 
 fn permits_of(kind: ResourceKind, record: &ClaimRecord) -> Option<u32> {

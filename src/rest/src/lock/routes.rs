@@ -18,8 +18,6 @@ macro_rules! claims {
             $claims::claim: Owners, Write, Waiter, scope "acquire", audit Routine;
             $claims::show: Readers, Read, Waiter, scope "read", audit Read;
             $claims::amend: Owners, Write, Nothing, scope "acquire", audit Routine;
-            $claims::request_revocation:
-                Participants, Write, Nothing, scope "acquire", audit Routine;
         }
     };
 }

@@ -7,7 +7,7 @@ use axum::response::Response;
 use coordination::ReadAt;
 use coordination::lock::{self, ClaimCounts};
 use model::{Identity, Revision};
-use recipes::lock::{ClaimTarget, SemaphoreLimit, SetLimit, sharers};
+use recipes::lock::{ClaimTarget, SemaphoreLimit, SetLimit};
 use recipes::{Resource, ResourceKind};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -199,9 +199,6 @@ async fn show(
     let mut used = 0;
     while let Some(kv) = claims.kvs.get(used).filter(|_| !size.is_full()) {
         used += 1;
-        if kv.key.starts_with(&sharers(&prefix)) {
-            continue;
-        }
         if kv.create_revision <= last_holder {
             holders.push(size.count(Holder::new(&rest.coordinator, caller, resource, kv).await));
         } else {

@@ -292,7 +292,7 @@ mod tests {
         ("GET /v1/watch?key=a", "kv:read a"),
         ("POST /v1/sessions", "locks:acquire /pay/_sessions/"),
         (
-            "GET /v1/events?kind=elections",
+            "GET /v1/resources?kind=elections",
             "elections:read /pay/elections/",
         ),
         ("GET /v1/ns/shop/resources", "locks:read /shop/_sessions/"),
@@ -307,7 +307,7 @@ mod tests {
         }
         for request in [
             "GET /problems",
-            "GET /v1/events?kind=events",
+            "GET /v1/resources?kind=events",
             "PUT /v1/namespaces/a/quota",
         ] {
             assert_eq!(required(request), None, "{request}");

@@ -7,7 +7,7 @@ use crate::problem::Kind;
 use crate::routes::operations;
 
 /// The shared bodies of requests.
-const BODIES: [&str; 3] = ["ClaimRequest", "ClaimWithSession", "ClaimPatch"];
+const BODIES: [&str; 2] = ["ClaimRequest", "ClaimWithSession"];
 
 /// The fields of only one kind, and the word for that kind in the names of its schemas.
 const FIELDS: [(&str, ResourceKind, &str); 2] = [
@@ -16,10 +16,9 @@ const FIELDS: [(&str, ResourceKind, &str); 2] = [
 ];
 
 /// The errors of only one kind. A description lists such an error last, after a comma.
-const ERRORS: [(Kind, ResourceKind); 3] = [
+const ERRORS: [(Kind, ResourceKind); 2] = [
     (Kind::SemaphoreNotFound, ResourceKind::Semaphores),
     (Kind::PermitsExceedLimit, ResourceKind::Semaphores),
-    (Kind::UpgradeNotPossible, ResourceKind::RwLocks),
 ];
 
 /// Narrows the document of one operation to `kind`.
@@ -52,7 +51,7 @@ fn narrow_body(api: &mut OpenApi, kind: ResourceKind) -> Option<String> {
         for (field, owner, word) in FIELDS {
             if owner != kind {
                 object.properties.remove(field);
-            } else if object.properties.contains_key(field) {
+            } else {
                 name = name.replace("Claim", &format!("{word}Claim"));
             }
         }

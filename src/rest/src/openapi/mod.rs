@@ -32,12 +32,11 @@ use crate::events::framing::{AuthExpired, Goaway};
 use crate::events::resume::{CursorReset, Progress};
 use crate::kv::changes::{Changes, KeyChange};
 use crate::kv::watch_stream::{Reset, Snapshot};
-use crate::lists::events::{ListChange, ListPart};
 use crate::lock::events::{LockFree, LockHeld, LockQueue};
 use crate::operation::Facts;
 use crate::problem::{self, ProblemDocument};
 use crate::routes::{Route, operations};
-use crate::session::events::{LostClaim, RevokeRequested, SessionEnded};
+use crate::session::events::{LostClaim, SessionEnded};
 
 /// Name of the security scheme.
 const BEARER: &str = "bearer";
@@ -53,8 +52,8 @@ const INTRODUCTION: &str = include_str!("introduction.md");
 #[openapi(
     components(schemas(
         Changes, KeyChange, Snapshot, Reset, Progress, LostClaim, Candidates, NoLeader,
-        LockFree, LockHeld, LockQueue, CursorReset, ListPart, ListChange, Goaway, AuthExpired,
-        RevokeRequested, SessionEnded, ProblemDocument, ConfigAbsent, RefetchEvent
+        LockFree, LockHeld, LockQueue, CursorReset, Goaway, AuthExpired,
+        SessionEnded, ProblemDocument, ConfigAbsent, RefetchEvent
     )),
     tags(
         (

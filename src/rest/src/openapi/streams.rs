@@ -27,7 +27,7 @@ const OF_ELECTIONS: &[Event] = &[
 ];
 
 /// The events of each operation that responds with a stream, the first event first.
-const EVENTS: [(&str, &[Event]); 8] = [
+const EVENTS: [(&str, &[Event]); 7] = [
     (
         "watchKeys",
         &[
@@ -36,16 +36,6 @@ const EVENTS: [(&str, &[Event]); 8] = [
             ("progress", "Progress"),
             ("reset", "Reset"),
             ("part", "Changes"),
-        ],
-    ),
-    (
-        "followList",
-        &[
-            ("snapshot", "ListPart"),
-            ("change", "ListChange"),
-            ("progress", "Progress"),
-            ("reset", "CursorReset"),
-            ("part", "ListPart"),
         ],
     ),
     ("followElection", OF_ELECTIONS),
@@ -87,7 +77,6 @@ const EVENTS: [(&str, &[Event]); 8] = [
             ("queued", "SessionClaim"),
             ("unknown", "SessionClaim"),
             ("lost", "LostClaim"),
-            ("revoke-requested", "RevokeRequested"),
             ("ended", "SessionEnded"),
         ],
     ),

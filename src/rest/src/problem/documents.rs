@@ -51,7 +51,7 @@ pub(crate) struct Holder {
 pub(crate) enum Mode {
     /// One writer alone.
     Exclusive,
-    /// Readers, and a writer that admits readers.
+    /// Any number of readers.
     Shared,
 }
 

@@ -93,14 +93,7 @@ problems! {
          Try again with an open session.";
     ClaimConflict("claim-conflict", CONFLICT, "Another claim has this id"):
         "The claim with this id has another mode, or another number of permits. Nothing was \
-         written. Use a new id for each acquisition, or change the mode of this claim with PATCH.";
-    UpgradeNotPossible(
-        "upgrade-not-possible",
-        CONFLICT,
-        "The claim cannot change to this mode now"
-    ):
-        "Only the single holder of a read-write lock can become its writer, and a reader only \
-         while no claim waits. Only a holding claim can admit readers. Nothing was written.";
+         written. Neither can change, so release the claim, and acquire again with a new id.";
     SemaphoreNotFound("semaphore-not-found", NOT_FOUND, "The semaphore has no limit"):
         "A semaphore exists when it has a limit. Set one with PUT /semaphores/{name}.";
     PermitsExceedLimit(

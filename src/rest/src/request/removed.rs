@@ -13,6 +13,10 @@ pub(crate) fn advice_for_field(name: &str) -> Option<&'static str> {
              pass the claim to nested code instead of acquiring the lock again",
         ),
         "locks" => Some(SORTED_LOCKS),
+        "mode" => Some(
+            "only a new claim on a read-write lock takes a mode, and there is no upgrade or \
+             downgrade: release the claim, and acquire the lock again in the other mode",
+        ),
         "disconnect_grace" => Some(
             "a session does not end with its event stream: choose a shorter ttl, and close the \
              session when the client stops",
@@ -32,5 +36,16 @@ pub(crate) fn advice_for_path(path: &str) -> Option<&'static str> {
         "ns" => segments.nth(1)?,
         folder => folder,
     };
-    (folder == "lock-sets").then_some(SORTED_LOCKS)
+    match (folder, segments.next_back()) {
+        ("lock-sets", _) => Some(SORTED_LOCKS),
+        ("events", None) => Some(
+            "lists have no event streams: poll the list, such as /v1/locks, or follow one \
+             resource, such as /v1/locks/{name}/events",
+        ),
+        (_, Some("revocation-requests")) => Some(
+            "a holder cannot be asked to release: wait for the lock, or break the claim with \
+             DELETE …/claims/{id}?force=true",
+        ),
+        _ => None,
+    }
 }

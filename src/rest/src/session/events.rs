@@ -50,22 +50,6 @@ pub(crate) enum LossReason {
     Broken,
 }
 
-/// A request of another client to release a claim.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct RevokeRequested {
-    /// Id of the claim or the candidacy.
-    #[schema(examples("694d805f7877a227.3f1c9a7e5b1d4c58"))]
-    pub(crate) id: String,
-    /// Path of the lock or the election.
-    #[schema(examples("/v1/locks/nightly"))]
-    pub(crate) resource: String,
-    /// Revision at which the claim was made. It is the fencing token once the claim holds.
-    pub(crate) create_revision: i64,
-    /// Reason of the request.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) reason: Option<String>,
-}
-
 /// The end of the session. It is the last event.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct SessionEnded {
@@ -76,12 +60,11 @@ pub(crate) struct SessionEnded {
 /// Follow a session. The stream reports its claims and candidacies.
 ///
 /// Events: `session` is the first one, with all current `claims`; a claim that is missing there is
-/// lost. After changes: `queued`, `granted`, `lost` and `revoke-requested`. `ended` is the last
-/// one. The stream sends a blank line every third of the TTL, and at least every 10 s. It follows
-/// at most 6,000 claims. With authentication, only root can exceed that number.
+/// lost. After changes: `queued`, `granted` and `lost`. `ended` is the last one. The stream sends a
+/// blank line every third of the TTL, and at least every 10 s. It follows at most 6,000 claims.
+/// With authentication, only root can exceed that number.
 ///
-/// Events name a claim by its `id` and its `create_revision`. A stream that opens after a request
-/// to release a claim still gets the session's last `revoke-requested`, so that event can repeat.
+/// Events name a claim by its `id` and its `create_revision`.
 ///
 /// The event `unknown` means that the queue of a claim exceeds a limit of the member. The stream
 /// reads this claim again every 5 s. When the queue is short enough, it sends `queued` or
@@ -208,15 +191,6 @@ impl SessionStream {
                     detail,
                 };
                 Frame::event("lost", &lost)
-            }
-            Event::RevokeRequested(notice) => {
-                let request = RevokeRequested {
-                    id: notice.id,
-                    resource: notice.resource,
-                    create_revision: notice.token,
-                    reason: notice.reason,
-                };
-                Frame::event("revoke-requested", &request)
             }
             Event::TtlChanged => {
                 self.set_interval();

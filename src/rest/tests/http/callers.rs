@@ -132,9 +132,6 @@ impl Trial {
         if matches!(path, "/v1/kv" | "/v1/watch") {
             url += "?prefix=/default/kv/";
         }
-        if path == "/v1/events" {
-            url += "?kind=locks";
-        }
         let mut headers = Vec::new();
         if proclaims {
             headers.push(("if-match", "\"1\"".to_owned()));

@@ -3,7 +3,7 @@
 
 use http::Method;
 use model::{Identity, LeaseId};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::support::{Client, Events, KEEP, RestMember, SUFFIX, joined};
 
@@ -76,34 +76,6 @@ async fn two_callers_of_one_session_never_hold_together() {
 }
 
 #[tokio::test]
-async fn a_reader_cannot_upgrade_past_another_reader_of_its_session() {
-    let member = RestMember::start().await;
-    let client = member.client;
-    let [one, other] =
-        two_ids(&client.session().await).map(|id| format!("/v1/rw-locks/a/claims/{id}"));
-    let change = async |path: &str, mode: &str| {
-        let headers = [("content-type", "application/json")];
-        let body = json!({"mode": mode}).to_string();
-        client.call(Method::PATCH, path, &headers, body).await
-    };
-    let shared = r#"{"mode":"shared","keep_position":true}"#;
-    let read = client.put(&one, shared).await.expect(201);
-    client.put(&other, shared).await.expect(201);
-    change(&one, "exclusive")
-        .await
-        .problem(409, "upgrade-not-possible");
-    client.delete(&other).await.expect(204);
-    let written = change(&one, "exclusive").await.expect(200);
-    assert_eq!(written["id"], read["id"]);
-    assert!(written["create_revision"].as_i64() > read["create_revision"].as_i64());
-
-    client.put(&other, shared).await.expect(202);
-    change(&one, "shared").await.expect(200);
-    assert_eq!(client.get(&other).await.expect(200)["state"], "held");
-    member.stop().await;
-}
-
-#[tokio::test]
 async fn a_candidacy_leaves_no_key_in_its_session() {
     let member = RestMember::start().await;
     let client = member.client;
@@ -121,30 +93,6 @@ async fn a_candidacy_leaves_no_key_in_its_session() {
         member.handle().leases().keys(lease),
         [format!("/default/_sessions/{session}")]
     );
-    member.stop().await;
-}
-
-#[tokio::test]
-async fn a_stream_that_opens_late_gets_the_request_to_release_a_claim_that_still_exists() {
-    let member = RestMember::start().await;
-    let client = member.client;
-    let session = client.session().await;
-    let [one, other] = two_ids(&session).map(|id| format!("{ORDERS}/claims/{id}"));
-    let held = client.put(&one, "").await.expect(201);
-    let requests = format!("{one}/revocation-requests");
-    let asked = client.post(&requests, r#"{"reason":"please"}"#).await;
-    assert_eq!(asked.expect(202)["id"], held["id"]);
-    let mut events = follow(client, &session).await;
-    let request = events.expect("revoke-requested").await.data;
-    assert_eq!(name_of(&request), name_of(&held));
-    assert_eq!(request["reason"], "please");
-
-    // A later claim with the same id is another claim.
-    client.delete(&one).await.expect(204);
-    client.put(&one, "").await.expect(201);
-    let mut events = follow(client, &session).await;
-    client.put(&other, KEEP).await.expect(202);
-    events.expect("queued").await;
     member.stop().await;
 }
 
@@ -207,54 +155,5 @@ async fn a_claim_of_an_etcd_client_excludes_the_other_claims_of_its_lease() {
     let busy = client.put(&path, "").await.problem(409, "lock-held");
     assert_eq!(busy["holder"]["id"], session.as_str());
     drop(handle);
-    member.stop().await;
-}
-
-#[tokio::test]
-async fn a_request_for_what_was_removed_learns_what_to_do_instead() {
-    let member = RestMember::start().await;
-    let client = member.client;
-    let session = client.session().await;
-    let revision = member.handle().revision();
-    let old = format!("{ORDERS}/claims/{session}");
-    let claim = format!("{old}.{SUFFIX}");
-    let candidacy = format!("/v1/elections/a/candidates/{session}");
-    let grace = r#"{"ttl":"5m","disconnect_grace":"0s"}"#;
-    for (response, status, advice) in [
-        (client.put(&old, "").await, 400, ".SUFFIX"),
-        (client.put(&candidacy, "").await, 400, ".SUFFIX"),
-        (client.put(&format!("{old}.1"), "").await, 400, "16 to 36"),
-        (
-            client.put(&claim, r#"{"hold":"a"}"#).await,
-            400,
-            "not reentrant",
-        ),
-        (
-            client.delete(&format!("{claim}?hold=a")).await,
-            400,
-            "not reentrant",
-        ),
-        (
-            client.put(&claim, r#"{"locks":["a"]}"#).await,
-            400,
-            "one by one",
-        ),
-        (client.get("/v1/lock-sets").await, 404, "one by one"),
-        (
-            client.post("/v1/ns/a/lock-sets/b/claims", "").await,
-            404,
-            "one by one",
-        ),
-        (client.post("/v1/sessions", grace).await, 400, "shorter ttl"),
-        (
-            client.post("/v1/locks/a/claims", grace).await,
-            400,
-            "shorter ttl",
-        ),
-    ] {
-        let detail = response.expect(status)["detail"].to_string();
-        assert!(detail.contains(advice), "{detail}");
-    }
-    assert_eq!(member.handle().revision(), revision, "nothing was written");
     member.stop().await;
 }

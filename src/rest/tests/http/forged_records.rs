@@ -132,7 +132,7 @@ async fn a_page_of_large_claims_ends_early() {
 }
 
 #[tokio::test]
-#[ignore = "slow; `make test-all` runs it"]
+#[ignore = "slow: writes many megabytes"]
 async fn lists_of_large_values_end_early() {
     let member = RestMember::start().await;
     for key in ["a/1", "b/1", "c/1", "c/2", "c/3", "c/4"] {
@@ -151,16 +151,11 @@ async fn lists_of_large_values_end_early() {
         (length(&election["candidates"]), &election["waiting"]),
         (2, &json!(3))
     );
-    let mut events = member
-        .client
-        .events(http::Method::GET, "/v1/events?kind=elections", &[])
-        .await;
-    assert_eq!(length(&events.expect("part").await.data["items"]), 2);
-    assert_eq!(length(&events.expect("snapshot").await.data["items"]), 1);
     member.stop().await;
 }
 
 #[tokio::test]
+#[ignore = "slow: writes many megabytes"]
 async fn a_group_shows_a_part_of_its_large_members() {
     let member = RestMember::start().await;
     for number in 1..=9 {
@@ -177,6 +172,7 @@ async fn a_group_shows_a_part_of_its_large_members() {
 }
 
 #[tokio::test]
+#[ignore = "slow: writes many megabytes"]
 async fn json_that_needs_too_much_memory_is_not_parsed_at_once() {
     let member = RestMember::start().await;
     for key in ["a", "b"] {

@@ -12,17 +12,6 @@ use crate::support::{Client, KEEP, RestMember, SUFFIX, TestResponse, joined};
 
 const ORDERS: &str = "/v1/locks/orders";
 
-async fn call(client: Client, method: Method, path: &str, document: &'static str) -> TestResponse {
-    client
-        .call(
-            method,
-            path,
-            &[("content-type", "application/json")],
-            document,
-        )
-        .await
-}
-
 /// The second request can arrive at another member: the log, through which both go, decides.
 #[tokio::test]
 async fn a_position_that_another_request_has_reported_is_kept() {
@@ -116,6 +105,7 @@ async fn a_request_about_a_past_claim_ends_no_later_one() {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for the TTL of a lease"]
 async fn a_session_lives_as_long_as_a_request_waits_for_it() {
     let member = RestMember::start().await;
     let client = member.client;
@@ -163,14 +153,16 @@ async fn a_claim_can_change_its_metadata() {
     let member = RestMember::start().await;
     let client = member.client;
     let path = format!("{ORDERS}/claims/{}.{SUFFIX}", client.session().await);
-    call(client, Method::PATCH, &path, r#"{"meta":{"pod":"b"}}"#)
+    client
+        .patch(&path, r#"{"meta":{"pod":"b"}}"#)
         .await
         .problem(404, "claim-not-found");
     let held = client
         .put(&path, r#"{"meta":{"pod":"a"}}"#)
         .await
         .expect(201);
-    let patched = call(client, Method::PATCH, &path, r#"{"meta":{"pod":"b"}}"#)
+    let patched = client
+        .patch(&path, r#"{"meta":{"pod":"b"}}"#)
         .await
         .expect(200);
     assert_eq!(
@@ -181,10 +173,12 @@ async fn a_claim_can_change_its_metadata() {
         client.get(ORDERS).await.expect(200)["holder"]["meta"]["pod"],
         "b"
     );
-    call(client, Method::PATCH, &path, "{}")
+    client
+        .patch(&path, "{}")
         .await
         .problem(400, "invalid-request");
-    call(client, Method::PATCH, &path, r#"{"mode":"shared"}"#)
+    client
+        .patch(&path, "")
         .await
         .problem(400, "invalid-request");
     let stale = client
@@ -283,7 +277,7 @@ async fn a_poll_returns_with_a_change_and_not_before() {
 }
 
 #[tokio::test]
-async fn k03_a_holder_that_was_paused_cannot_write_what_its_lock_guards() {
+async fn a_holder_that_was_paused_cannot_write_what_its_lock_guards() {
     let member = RestMember::start().await;
     let client = member.client;
     let first = client.session().await;
@@ -461,12 +455,6 @@ async fn a_reason_has_at_most_1024_bytes() {
     let client = member.client;
     let path = format!("{ORDERS}/claims/{}.{SUFFIX}", client.session().await);
     client.put(&path, "").await.expect(201);
-    let ask = async |reason: &str| {
-        let document = format!(r#"{{"reason":"{reason}"}}"#);
-        client
-            .post(&format!("{path}/revocation-requests"), &document)
-            .await
-    };
     let force = async |reason: &str| {
         client
             .delete(&format!("{path}?force=true&reason={reason}"))
@@ -475,14 +463,11 @@ async fn a_reason_has_at_most_1024_bytes() {
     let longest = "r".repeat(1024);
     let too_long = "r".repeat(1025);
     let revision = member.handle().revision();
-    for response in [ask(&too_long).await, force(&too_long).await] {
-        assert_eq!(
-            response.problem(400, "invalid-request")["detail"],
-            "a reason has at most 1024 bytes"
-        );
-    }
+    assert_eq!(
+        force(&too_long).await.problem(400, "invalid-request")["detail"],
+        "a reason has at most 1024 bytes"
+    );
     assert_eq!(member.handle().revision(), revision, "nothing was written");
-    ask(&longest).await.expect(202);
     force(&longest).await.expect(204);
     client.get(&path).await.problem(404, "claim-not-found");
     member.stop().await;

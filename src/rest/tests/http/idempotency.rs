@@ -11,7 +11,7 @@ use recipes::queue::{Take, TakeOutcome};
 use recipes::session::Session;
 use serde_json::json;
 
-use crate::support::{Client, RestMember, SUFFIX, TestResponse};
+use crate::support::{Client, RestMember, TestResponse};
 
 /// Sends a POST with an idempotency key.
 async fn post(client: Client, key: &str, path: &str, document: &str) -> TestResponse {
@@ -123,11 +123,6 @@ async fn a_repeated_request_has_one_effect_and_one_response() {
         .put("/v1/configs/shop/prod/draft/a", "")
         .await
         .expect(201);
-    let session = client.session().await;
-    client
-        .put(&format!("/v1/locks/orders/claims/{session}.{SUFFIX}"), "")
-        .await
-        .expect(201);
     let plan = r#"{"rollout":{"steps":[{"percent":10,"min_acks":1}]}}"#;
     let requests = [
         ("/v1/sessions", r#"{"name":"worker"}"#),
@@ -136,10 +131,6 @@ async fn a_repeated_request_has_one_effect_and_one_response() {
         ("/v1/ns/shop/counters/stock/increments", r#"{"by":5}"#),
         ("/v1/queues/jobs/messages", "work"),
         ("/v1/queues/jobs/claims", r#"{"ttl":"60s","wait":"10s"}"#),
-        (
-            &format!("/v1/locks/orders/claims/{session}.{SUFFIX}/revocation-requests"),
-            r#"{"reason":"upgrade"}"#,
-        ),
         ("/v1/configs/shop/prod/releases", plan),
         ("/v1/configs/shop/prod/rollout/pause", ""),
         ("/v1/configs/shop/prod/rollout/abort", ""),

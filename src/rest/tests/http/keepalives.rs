@@ -62,14 +62,9 @@ async fn a_keepalive_lists_claims_and_deliveries_until_they_end() {
     let force = format!("{}?force=true", path("locks/job/claims"));
     client.delete(&force).await.expect(204);
     claims.remove(2);
-    let headers = [("content-type", "application/json")];
-    let reader = path("rw-locks/a/claims");
-    let upgrade = r#"{"mode":"exclusive"}"#;
-    let writer = client.call(Method::PATCH, &reader, &headers, upgrade).await;
-    claims[2] = listed(&writer.expect(200));
     let renewed = keep_alive(client, &session).await.expect(200);
     assert_eq!(renewed["claims"], json!(claims));
-    assert_eq!(renewed["revision"], claims[2]["create_revision"]);
+    assert_eq!(renewed["revision"], member.handle().revision().get());
     member.stop().await;
 }
 

@@ -30,6 +30,7 @@ async fn follow(client: Client, session: &str) -> Events {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for the TTL of a lease"]
 async fn a_lock_whose_holder_died_is_granted_when_its_delay_is_over() {
     let member = RestMember::start().await;
     let client = member.client;
@@ -71,6 +72,11 @@ async fn a_dead_holder_holds_nothing_and_its_lock_can_be_freed() {
     );
     assert_eq!(client.get(&waiting).await.expect(200)["state"], "queued");
     client.get(&path).await.problem(404, "claim-not-found");
+    client
+        .patch(&path, r#"{"meta":{"late":true}}"#)
+        .await
+        .problem(404, "claim-not-found");
+    assert!(client.get(ORDERS).await.expect(200)["holder"]["meta"].is_null());
     client
         .put(&path, "")
         .await

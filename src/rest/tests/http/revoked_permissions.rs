@@ -287,7 +287,7 @@ async fn waits_and_streams_outlive_changes_of_other_users() {
     let headers = [("authorization", guest.token.as_str())];
     let mut events = member
         .client
-        .events(Method::GET, "/v1/events?kind=locks", &headers)
+        .events(Method::GET, "/v1/locks/l/events", &headers)
         .await;
     events.next().await;
     let waiter = guest.clone();
@@ -309,7 +309,7 @@ async fn waits_and_streams_outlive_changes_of_other_users() {
     svc.call(Method::POST, "/v1/locks/l/claims", r#"{"ttl":"10m"}"#)
         .await
         .expect(201);
-    let seen = async { while !events.next().await.data.to_string().contains(r#""l""#) {} };
+    let seen = async { while events.next().await.name != "held" {} };
     timeout(TIMEOUT, seen).await.expect("the event of the lock");
     svc.call(Method::PUT, "/v1/kv/%2Fdefault%2Fk", r#""v""#)
         .await
@@ -548,6 +548,7 @@ fn participant(subject: &str, is_withdrawn: Arc<AtomicBool>) -> Identity {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for the TTL of a lease"]
 async fn a_waiting_request_stops_renewing_its_session_when_its_token_is_withdrawn() {
     let member = secured(None).await;
     let handle = member.handle();

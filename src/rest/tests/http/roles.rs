@@ -157,8 +157,8 @@ async fn a_refusal_names_all_that_a_role_has_to_grant() {
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 
-    // A request to release a lock writes a note to the holder's session. The holder can continue
-    // with that session.
+    // Breaking a claim writes a notice to the holder's session. The holder has no right to that
+    // key, and can still continue with the session.
     let root = log_in(client, "root").await;
     let alice = log_in(client, "alice").await;
     let locks = "/v1/ns/n0/locks";
@@ -182,18 +182,16 @@ async fn a_refusal_names_all_that_a_role_has_to_grant() {
     .await
     .expect(200);
     assert_eq!(read["token"], claim["token"]);
-    let request = format!("{locks}/ab/claims/{session}/revocation-requests");
-    call(client, &root, Method::POST, &request, "{}")
+    let second = format!("{locks}/ac/claims/{session}.0123456789abcdef");
+    call(client, &alice, Method::PUT, &second, "")
         .await
-        .expect(202);
-    call(
-        client,
-        &alice,
-        Method::PUT,
-        &format!("{locks}/ac/claims/{session}.0123456789abcdef"),
-        "",
-    )
-    .await
-    .expect(201);
+        .expect(201);
+    let force = format!("{second}?force=true");
+    call(client, &root, Method::DELETE, &force, "")
+        .await
+        .expect(204);
+    call(client, &alice, Method::PUT, &second, "")
+        .await
+        .expect(201);
     member.stop().await;
 }

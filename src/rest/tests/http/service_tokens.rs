@@ -246,7 +246,7 @@ async fn a_revocation_ends_streams_and_waits_and_the_next_token_keeps_the_lock()
     for path in [
         "/v1/sessions/a1/events",
         "/v1/watch?prefix=/pay/kv/",
-        "/v1/events?kind=locks",
+        "/v1/locks/l/events",
     ] {
         streams.push(member.client.events(Method::GET, path, &headers).await);
     }

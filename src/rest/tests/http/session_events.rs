@@ -64,7 +64,7 @@ async fn many_known_claims_count_for_the_user() {
 }
 
 #[tokio::test]
-#[ignore = "slow; `make test-all` runs it"]
+#[ignore = "slow: fills a session with claims"]
 async fn a_session_shows_as_many_claims_as_a_user_can_attach() {
     let member = RestMember::start().await;
     let client = member.client;
@@ -102,7 +102,7 @@ async fn a_session_shows_as_many_claims_as_a_user_can_attach() {
 }
 
 #[tokio::test]
-#[ignore = "slow; `make test-all` runs it"]
+#[ignore = "slow: fills a wait queue beyond its limit"]
 async fn a_claim_in_an_overlong_queue_is_unknown_and_the_stream_follows_the_others() {
     let member = RestMember::start().await;
     let client = member.client;
@@ -243,18 +243,6 @@ async fn a_session_stream_has_all_its_claims() {
 
     let claim = format!("/v1/locks/orders/claims/{mine}.{SUFFIX}");
     client
-        .post(
-            &format!("{claim}/revocation-requests"),
-            r#"{"reason":"please"}"#,
-        )
-        .await
-        .expect(202);
-    let request = events.expect("revoke-requested").await.data;
-    assert_eq!(
-        (&request["resource"], &request["reason"]),
-        (&"/v1/locks/orders".into(), &"please".into())
-    );
-    client
         .delete(&format!("{claim}?force=true"))
         .await
         .expect(204);
@@ -329,12 +317,12 @@ async fn delete_key(member: &RestMember, key: String) {
 }
 
 #[tokio::test]
-async fn a_read_write_lock_is_lost_with_any_of_its_keys_and_not_with_its_mode() {
+async fn a_read_write_lock_is_lost_with_any_of_its_keys() {
     let member = RestMember::start().await;
     let client = member.client;
     for (base, folder) in [
         ("/v1", "/default/_meta/rw-locks/file"),
-        ("/v1/ns/pay", "/pay/rw-locks/file/write"),
+        ("/v1/ns/pay", "/pay/rw-locks/file/read"),
     ] {
         let opened = client
             .post(&format!("{base}/sessions"), r#"{"ttl":"60s"}"#)
@@ -349,31 +337,14 @@ async fn a_read_write_lock_is_lost_with_any_of_its_keys_and_not_with_its_mode() 
         let claim = format!("{lock}/claims/{mine}.{SUFFIX}");
         client.put(&claim, r#"{"mode":"shared"}"#).await.expect(201);
         events.expect("granted").await;
-        for (step, mode) in ["exclusive", "shared", "exclusive"].into_iter().enumerate() {
-            let body = json!({"mode": mode}).to_string();
-            client
-                .call(
-                    Method::PATCH,
-                    &claim,
-                    &[("content-type", "application/json")],
-                    body,
-                )
-                .await
-                .expect(200);
-            if step == 0 {
-                assert_eq!(
-                    events.expect("granted").await.data["resource"],
-                    lock,
-                    "the reader gets a new token"
-                );
-            }
-            let next = format!("{base}/locks/step{step}");
-            client
-                .put(&format!("{next}/claims/{mine}.{SUFFIX}"), "")
-                .await
-                .expect(201);
-            assert_eq!(events.expect("granted").await.data["resource"], next);
-        }
+        // A new `meta` rewrites the record, but causes no event: the next one is of another lock.
+        client.patch(&claim, r#"{"meta":{}}"#).await.expect(200);
+        let next = format!("{base}/locks/next");
+        client
+            .put(&format!("{next}/claims/{mine}.{SUFFIX}"), "")
+            .await
+            .expect(201);
+        assert_eq!(events.expect("granted").await.data["resource"], next);
         delete_key(&member, format!("{folder}/{mine}.{SUFFIX}")).await;
         assert_eq!(events.expect("lost").await.data["resource"], lock);
     }

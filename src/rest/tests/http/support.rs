@@ -182,24 +182,22 @@ impl Client {
 
     /// Sends a document.
     pub(crate) async fn put(self, path: &str, document: &str) -> TestResponse {
-        self.call(
-            Method::PUT,
-            path,
-            &[("content-type", "application/json")],
-            document.to_owned(),
-        )
-        .await
+        self.call_with_json(Method::PUT, path, document).await
     }
 
     /// Sends a document.
     pub(crate) async fn post(self, path: &str, document: &str) -> TestResponse {
-        self.call(
-            Method::POST,
-            path,
-            &[("content-type", "application/json")],
-            document.to_owned(),
-        )
-        .await
+        self.call_with_json(Method::POST, path, document).await
+    }
+
+    /// Sends a document.
+    pub(crate) async fn patch(self, path: &str, document: &str) -> TestResponse {
+        self.call_with_json(Method::PATCH, path, document).await
+    }
+
+    async fn call_with_json(self, method: Method, path: &str, document: &str) -> TestResponse {
+        let headers = [("content-type", "application/json")];
+        self.call(method, path, &headers, document.to_owned()).await
     }
 
     pub(crate) async fn call(

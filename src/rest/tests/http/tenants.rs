@@ -319,11 +319,11 @@ async fn a_client_does_not_mistake_the_claim_of_a_session_with_its_former_id_for
             other.call(Method::GET, &path, "").await.expect(200);
         }
     }
-    let upgrade = r#"{"mode":"exclusive"}"#;
-    svc.call(Method::PATCH, claim, upgrade)
+    let change = r#"{"meta":{}}"#;
+    svc.call(Method::PATCH, claim, change)
         .await
         .problem(404, "claim-not-found");
-    other.call(Method::PATCH, claim, upgrade).await.expect(200);
+    other.call(Method::PATCH, claim, change).await.expect(200);
     member.stop().await;
 }
 
@@ -711,25 +711,20 @@ async fn a_token_gets_only_the_notices_of_sessions_that_it_may_use() {
     own.expect("granted").await;
 
     svc.call(
-        Method::POST,
-        &format!("{claim}/revocation-requests"),
-        r#"{"reason":"please"}"#,
+        Method::DELETE,
+        &format!("{claim}?force=true&reason=stuck"),
+        "",
     )
     .await
-    .expect(202);
-    assert_eq!(
-        own.expect("revoke-requested").await.data["reason"],
-        "please"
-    );
+    .expect(204);
+    let lost = own.expect("lost").await.data;
+    assert_eq!(lost["reason"], "broken");
+    assert_eq!(lost["detail"], "stuck");
     let notice = format!("/v1/kv/%2Fdefault%2F_notices%2F{id}");
     other
         .call(Method::GET, &notice, "")
         .await
         .problem(403, "permission-denied");
-    svc.call(Method::DELETE, &format!("{claim}?force=true"), "")
-        .await
-        .expect(204);
-    assert_eq!(own.expect("lost").await.data["reason"], "broken");
     holder
         .call(Method::DELETE, &format!("/v1/sessions/{id}"), "")
         .await

@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | ordinary | anybody | anybody |
 //! | session | the recipe that opens the session, if the key is new | whoever may end the lease |
-//! | notice | `Notify`, and `Withdraw` when it breaks a claim | anybody |
+//! | notice | `Withdraw`, when it breaks a claim | anybody |
 //! | response | `Idempotent` | anybody |
 //! | metadata | the recipes of its kind | anybody |
 //!

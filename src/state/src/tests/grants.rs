@@ -13,13 +13,13 @@ use recipes::config::{EditDraft, Write};
 use recipes::counter::Increment;
 use recipes::election::{Campaign, Proclaim};
 use recipes::lock::{
-    Amend, Amendment, Enqueue, Notice, Suffix, Unlock, Withdraw, WithdrawExtent, contender_key,
+    Amend, Enqueue, Notice, Suffix, Unlock, Withdraw, WithdrawExtent, contender_key,
 };
-use recipes::session::{Notify, OpenSession, Session, SessionRecord};
+use recipes::session::{OpenSession, Session, SessionRecord};
 
 use super::auth::{add_role, add_user, allow, grant_role};
 use super::harness::{
-    Harness, bytes, delete, grant, lock, put, put_leased, put_request, revoke, txn,
+    Harness, bytes, delete, grant, lock, put, put_leased, put_request, revoke, session, txn,
 };
 use crate::Outcome;
 
@@ -125,7 +125,7 @@ fn the_right_to_take_a_lock_is_no_right_to_take_it_from_others() {
     let key = contender_key(&bytes(LOCK), LeaseId::new(1));
     let notice = Notice {
         key: bytes("/pay/_notices/1"),
-        value: bytes("released?"),
+        value: bytes("why"),
     };
     let withdraw = |extent| {
         recipe(&recipes::Command::Withdraw(Withdraw {
@@ -137,7 +137,7 @@ fn the_right_to_take_a_lock_is_no_right_to_take_it_from_others() {
     for command in [
         release(1),
         withdraw(WithdrawExtent::Whole),
-        withdraw(WithdrawExtent::Broken(notice.clone())),
+        withdraw(WithdrawExtent::Broken(notice)),
         revoke(1),
         delete(LOCK, "/pay/locks/orders0"),
         put(&format!("{LOCK}1"), "mine"),
@@ -146,12 +146,6 @@ fn the_right_to_take_a_lock_is_no_right_to_take_it_from_others() {
     ] {
         denied(&mut harness, &b, command);
     }
-    let notify = Notify {
-        record: key,
-        token: None,
-        notice,
-    };
-    ok(&mut harness, &b, recipe(&recipes::Command::Notify(notify)));
     ok(
         &mut harness,
         &a,
@@ -455,17 +449,27 @@ fn a_notice_is_exempt_only_with_the_right_to_its_session() {
 #[test]
 fn a_notice_needs_the_right_to_the_claim_and_none_to_notices() {
     let mut harness = secured();
-    ok(&mut harness, &member("a"), acquire(new_session(1)));
-    let notify = |key: &str| {
+    // A session that was opened together with its claim would end with it, and get no notice.
+    ok(
+        &mut harness,
+        &member("a"),
+        recipe(&session("pay", 1).into()),
+    );
+    ok(
+        &mut harness,
+        &member("a"),
+        acquire(Session::Existing(LeaseId::new(1))),
+    );
+    let break_claim = |key: &str| {
         let notice = Notice {
             key: bytes(key),
-            value: bytes("please"),
+            value: bytes("why"),
         };
         recipe(
-            &Notify {
+            &Withdraw {
                 record: contender_key(&bytes(LOCK), LeaseId::new(1)),
                 token: None,
-                notice,
+                extent: WithdrawExtent::Broken(notice),
             }
             .into(),
         )
@@ -473,7 +477,7 @@ fn a_notice_needs_the_right_to_the_claim_and_none_to_notices() {
     denied(
         &mut harness,
         &subject("b", &[Right::Read], LOCK),
-        notify("/pay/_notices/1"),
+        break_claim("/pay/_notices/1"),
     );
     for key in [
         "/pay/_notices/1",
@@ -483,8 +487,13 @@ fn a_notice_needs_the_right_to_the_claim_and_none_to_notices() {
     ] {
         ok(
             &mut harness,
-            &subject("b", &[Right::Read, Right::Participate], LOCK),
-            notify(key),
+            &subject("b", &[Right::Read, Right::Write], LOCK),
+            break_claim(key),
+        );
+        ok(
+            &mut harness,
+            &member("a"),
+            acquire(Session::Existing(LeaseId::new(1))),
         );
     }
     assert_eq!(
@@ -855,7 +864,7 @@ fn the_right_to_participate_changes_no_key_without_a_lease_but_a_barrier() {
         recipes::Command::Amend(Amend {
             record: key(),
             token: None,
-            change: Amendment::Meta(bytes("{}")),
+            meta: bytes("{}"),
         }),
         recipes::Command::Unlock(Unlock {
             key: key(),
@@ -906,7 +915,7 @@ fn the_right_to_participate_ends_only_whole_claims() {
                 &Amend {
                     record: bytes(key),
                     token: None,
-                    change: Amendment::Meta(bytes("{}")),
+                    meta: bytes("{}"),
                 }
                 .into(),
             ),

@@ -4,11 +4,9 @@ use bytes::Bytes;
 use model::{Command, Identity, KeyValue, LeaseId, Op, PutRequest, Rejection};
 use recipes::PutExpiring;
 use recipes::election::{Campaign, Proclaim, ValueMetadata};
-use recipes::lock::{
-    Amend, Amendment, Claim, ClaimTarget, Enqueue, Notice, Suffix, Withdraw, WithdrawExtent,
-};
+use recipes::lock::{Amend, Claim, ClaimTarget, Enqueue, Notice, Suffix, Withdraw, WithdrawExtent};
 use recipes::queue::{Send, Settle, Verdict};
-use recipes::session::{Notify, OpenSession, Session};
+use recipes::session::{OpenSession, Session};
 
 use super::grants::{denied, ok, secured, writer_of};
 use super::harness::{
@@ -77,18 +75,14 @@ fn about() -> Option<ValueMetadata> {
     })
 }
 
-fn notice() -> Notice {
-    Notice {
-        key: bytes("/a/_notices/1"),
-        value: bytes("please"),
-    }
-}
-
-fn notify() -> Command {
-    recipe(Notify {
+fn break_claim() -> Command {
+    recipe(Withdraw {
         record: bytes(CLAIM),
         token: None,
-        notice: notice(),
+        extent: WithdrawExtent::Broken(Notice {
+            key: bytes("/a/_notices/1"),
+            value: bytes("why"),
+        }),
     })
 }
 
@@ -108,7 +102,8 @@ fn with_records() -> Harness {
     for command in [
         idempotent("/a/_requests/u/1", session("a", 1)),
         claim(),
-        notify(),
+        break_claim(),
+        claim(),
         campaign("/a/elections/e/", about()),
         put("/a/queues/q/1", ""),
         recipe(take(EXISTING)),
@@ -199,17 +194,10 @@ fn no_user_overwrites_a_record_directly_or_by_another_recipe() {
 fn the_responsible_recipes_overwrite_their_records() {
     let mut harness = with_records();
     let [_, notified, response, _, described, hold] = RECORDS;
-    let withdraw = |extent| {
-        recipe(Withdraw {
-            record: bytes(CLAIM),
-            token: None,
-            extent,
-        })
-    };
     let amend = Amend {
         record: bytes(CLAIM),
         token: None,
-        change: Amendment::Meta(bytes("{}")),
+        meta: bytes("{}"),
     };
     let proclaim = Proclaim {
         prefix: bytes("/a/elections/e/"),
@@ -237,8 +225,7 @@ fn the_responsible_recipes_overwrite_their_records() {
     for (key, command) in [
         (CLAIM, claim()),
         (CLAIM, recipe(amend)),
-        (notified, notify()),
-        (notified, withdraw(WithdrawExtent::Broken(notice()))),
+        (notified, break_claim()),
         (described, recipe(proclaim)),
         (hold, recipe(settle)),
         (response, idempotent(response, send)),

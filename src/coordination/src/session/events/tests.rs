@@ -1,6 +1,7 @@
 //! The events of a session on a whole member.
 
 use node::testing;
+use recipes::ResourceKind;
 use tokio::task::yield_now;
 use tokio::time::timeout;
 

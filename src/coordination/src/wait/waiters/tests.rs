@@ -200,9 +200,9 @@ async fn a_hand_over_wakes_the_next_alone() {
     followed[2].changed().await.unwrap();
     assert!(followed[0].has_changed().unwrap(), "it holds");
     assert!(!followed[1].has_changed().unwrap(), "it waits still");
-    let targets: Vec<_> = followed.iter().map(|state| *state.borrow()).collect();
+    let states: Vec<_> = followed.iter().map(|state| *state.borrow()).collect();
     assert_eq!(
-        targets,
+        states,
         [
             Some(ClaimStatus::Granted),
             Some(ClaimStatus::Queued { ahead: 1 }),

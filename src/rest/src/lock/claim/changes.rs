@@ -1,26 +1,23 @@
-//! Changes of existing claims: amendments by their sessions, and requests of other clients to
-//! release or break a claim.
+//! Changes of existing claims: a new `meta` from their owners, and breaks by other clients.
 
 use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use coordination::lock::{self, Claim};
-use coordination::session::{Notice, NoticeKind};
+use coordination::session::Notice;
 use model::{KeyRange, RangeRequest, Revision};
 use recipes::lock::{
-    Amend, AmendOutcome, Amendment, ClaimId, Unlock, Withdraw, WithdrawExtent, WithdrawOutcome,
-    readers, sharers, writers,
+    Amend, AmendOutcome, ClaimId, Unlock, Withdraw, WithdrawExtent, WithdrawOutcome, readers,
+    writers,
 };
-use recipes::session::{Notify, NotifyOutcome};
 use recipes::{Resource, ResourceKind};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
 
 use crate::lock::claim::document::ClaimDocument;
 use crate::lock::claim::request::meta_value;
 use crate::lock::claim::{not_found, release, stale, tag_of, token_in};
-use crate::problem::documents::Mode;
 use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
 use crate::request::path::ClaimPath;
@@ -30,53 +27,17 @@ use crate::state::Rest;
 /// Longest reason in bytes.
 const REASON_BYTES_MAX: usize = 1024;
 
-/// A change of a claim: of its mode or of its `meta`.
+/// A change of a claim.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"meta": {"pod": "billing-8"}}))]
 pub(crate) struct ClaimPatch {
-    /// Mode of a read-write lock. `shared` admits readers, and keeps position and token.
-    /// `exclusive` is possible only for the single holder, and for a reader only while no claim
-    /// waits; the claim then gets a new token.
-    pub(crate) mode: Option<Mode>,
     /// New `meta`: an object of at most 4096 bytes that other clients see beside the claim.
-    #[schema(value_type = Option<serde_json::Map<String, Value>>)]
+    #[schema(value_type = serde_json::Map<String, Value>)]
     pub(crate) meta: Option<Map<String, Value>>,
 }
 
-/// Reason for the release of another client's claim.
-#[derive(Debug, Default, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[schema(example = json!({"reason": "maintenance of the billing database"}))]
-pub(crate) struct Reason {
-    /// Text for the owner of the claim: at most 1024 bytes.
-    pub(crate) reason: Option<String>,
-}
-
-/// A request to release a claim.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct RevocationRequest {
-    /// Id of the claim.
-    #[schema(examples("694d805f7877a227.3f1c9a7e5b1d4c58"))]
-    pub(crate) id: String,
-    /// Path of the lock.
-    pub(crate) resource: String,
-    /// Session of the claim.
-    pub(crate) session: String,
-    /// Store revision of the notice to the session.
-    pub(crate) revision: i64,
-}
-
-fn check_reason(reason: Option<&String>) -> Result<(), Problem> {
-    if reason.is_some_and(|reason| reason.len() > REASON_BYTES_MAX) {
-        return Err(Problem::invalid(format!(
-            "a reason has at most {REASON_BYTES_MAX} bytes"
-        )));
-    }
-    Ok(())
-}
-
-/// Changes a claim.
+/// Replaces the `meta` of a claim.
 pub(crate) async fn amend(
     rest: Rest,
     caller: Caller,
@@ -84,21 +45,14 @@ pub(crate) async fn amend(
     headers: HeaderMap,
     patch: ClaimPatch,
 ) -> Result<Response, Problem> {
-    let change = match (patch.mode, patch.meta) {
-        (None, Some(meta)) => Amendment::Meta(meta_value(Some(meta))?),
-        (Some(_), None) if resource.kind != ResourceKind::RwLocks => {
-            return Err(Problem::invalid(
-                "only claims on read-write locks have a mode",
-            ));
-        }
-        (Some(Mode::Shared), None) => Amendment::Downgrade(resource.prefix()),
-        (Some(Mode::Exclusive), None) => Amendment::Upgrade(resource.prefix()),
-        (None, None) | (Some(_), Some(_)) => {
-            return Err(Problem::invalid("send either mode or meta"));
-        }
-    };
+    if patch.meta.is_none() {
+        return Err(Problem::invalid("meta is missing"));
+    }
+    let meta = meta_value(patch.meta)?;
     let token = token_in(&headers)?;
-    let record = resource.claimable().record_key(id);
+    // The response needs a read of the claim's wait queue, which rights or limits can forbid. Try
+    // that read first, so that such a refusal does not come after the write.
+    let record = find(&rest, &caller, &resource, id).await?.record;
     let amended = rest
         .handle()
         .run(
@@ -106,19 +60,12 @@ pub(crate) async fn amend(
             Amend {
                 record,
                 token,
-                change,
+                meta,
             },
         )
         .await;
     match amended.map_err(Problem::from_write_error)?.1 {
-        AmendOutcome::Amended { .. } => {}
-        AmendOutcome::NotPossible => {
-            let detail = format!(
-                "{}: the claim waits, or there are other claims",
-                resource.name
-            );
-            return Err(Problem::new(Kind::UpgradeNotPossible, detail));
-        }
+        AmendOutcome::Amended => {}
         AmendOutcome::NotHeld => return Err(not_found(&resource, id)),
         AmendOutcome::Stale { .. } => return Err(stale(&resource)),
     }
@@ -153,7 +100,14 @@ pub(crate) async fn force(
     headers: HeaderMap,
     reason: Option<String>,
 ) -> Result<Response, Problem> {
-    check_reason(reason.as_ref())?;
+    if reason
+        .as_ref()
+        .is_some_and(|reason| reason.len() > REASON_BYTES_MAX)
+    {
+        return Err(Problem::invalid(format!(
+            "a reason has at most {REASON_BYTES_MAX} bytes"
+        )));
+    }
     let meant = token_in(&headers)?;
     let found = find(&rest, &caller, &resource, id).await;
     let seen = rest.handle().revision();
@@ -175,7 +129,13 @@ pub(crate) async fn force(
     if meant.is_some_and(|meant| meant != claim.token) {
         return Err(stale(&resource));
     }
-    let notice = notice(NoticeKind::Broken, &caller, &resource, &claim, reason);
+    let notice = Notice {
+        resource: resource.url(),
+        id: id.to_string(),
+        token: claim.token.get(),
+        reason,
+        by: caller.user.clone(),
+    };
     let stored = notice.stored(&resource.namespace, id.session());
     let withdraw = |extent| Withdraw {
         record: claim.record.clone(),
@@ -227,7 +187,7 @@ async fn break_unlisted(
     }
     let prefix = resource.prefix();
     let mut left = Vec::new();
-    for folder in [writers(&prefix), readers(&prefix), sharers(&prefix)] {
+    for folder in [writers(&prefix), readers(&prefix)] {
         let key = KeyRange::Single(id.key_in(&folder));
         let read = RangeRequest {
             serializable: true,
@@ -259,59 +219,4 @@ async fn break_unlisted(
             .map_err(Problem::from_write_error)?;
     }
     Ok(())
-}
-
-/// Notifies the session of a claim that another client requests its release.
-pub(crate) async fn request_revocation(
-    rest: Rest,
-    caller: Caller,
-    ClaimPath { resource, id }: ClaimPath,
-    reason: Reason,
-) -> Result<Response, Problem> {
-    check_reason(reason.reason.as_ref())?;
-    let claim = find(&rest, &caller, &resource, id).await?;
-    let notice = notice(
-        NoticeKind::RevokeRequested,
-        &caller,
-        &resource,
-        &claim,
-        reason.reason,
-    );
-    let stored = notice.stored(&resource.namespace, id.session());
-    let notify = Notify {
-        record: claim.record,
-        token: Some(claim.token),
-        notice: stored,
-    };
-    let notified = rest.handle().run(caller.identity(), notify).await;
-    let (revision, outcome) = notified.map_err(Problem::from_write_error)?;
-    match outcome {
-        NotifyOutcome::Notified { .. } => {
-            let request = RevocationRequest {
-                id: id.to_string(),
-                resource: resource.url(),
-                session: id.session().to_string(),
-                revision: revision.get(),
-            };
-            Ok(reply(StatusCode::ACCEPTED, revision, [], &request))
-        }
-        NotifyOutcome::NotHeld | NotifyOutcome::Stale { .. } => Err(not_found(&resource, id)),
-    }
-}
-
-fn notice(
-    kind: NoticeKind,
-    caller: &Caller,
-    resource: &Resource,
-    claim: &Claim,
-    reason: Option<String>,
-) -> Notice {
-    Notice {
-        kind,
-        resource: resource.url(),
-        id: claim.id.to_string(),
-        token: claim.token.get(),
-        reason,
-        by: caller.user.clone(),
-    }
 }

@@ -122,7 +122,6 @@ impl ClaimDocument {
                 .contains(&resource.kind)
                 .then(|| resource.name.clone())
         };
-        let mode = mode_of(claim, &record);
         Self {
             id: claim.id.to_string(),
             lock: named(&[ResourceKind::Locks, ResourceKind::RwLocks]),
@@ -134,7 +133,7 @@ impl ClaimDocument {
             holder,
             session: claim.id.session().to_string(),
             lifetime: Lifetime::from_lease(rest, caller, claim.id.lease()),
-            mode,
+            mode: mode_of(claim),
             permits: record.permits,
             meta: record.meta.filter(Value::is_object),
             etcd_key: String::from_utf8_lossy(&claim.key).into_owned(),
@@ -145,10 +144,10 @@ impl ClaimDocument {
 }
 
 /// Mode of a claim on a read-write lock.
-const fn mode_of(claim: &Claim, record: &ClaimRecord) -> Option<Mode> {
+const fn mode_of(claim: &Claim) -> Option<Mode> {
     match &claim.target {
-        ClaimTarget::Writer { .. } if record.shared.is_none() => Some(Mode::Exclusive),
-        ClaimTarget::Writer { .. } | ClaimTarget::Reader { .. } => Some(Mode::Shared),
+        ClaimTarget::Writer { .. } => Some(Mode::Exclusive),
+        ClaimTarget::Reader { .. } => Some(Mode::Shared),
         ClaimTarget::Mutex { .. } | ClaimTarget::Permits { .. } => None,
     }
 }

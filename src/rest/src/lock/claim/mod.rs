@@ -149,7 +149,8 @@ async fn refusal(
         ClaimOutcome::OtherClaim => {
             return problem(
                 Kind::ClaimConflict,
-                "the claim with this id has another mode or other permits; use a new id",
+                "the claim with this id has another mode or other permits, which cannot change; \
+                 release it, or use a new id",
             );
         }
         ClaimOutcome::Broken => {
@@ -204,10 +205,10 @@ pub(crate) fn tag_of(claim: &Claim) -> String {
 /// The number of claims before a waiting one, from its tag. Any other tag gives `usize::MAX`, which
 /// differs from each real position, so the long poll responds at once.
 fn position_in(tag: &str) -> usize {
-    let target = tag
+    let position = tag
         .strip_prefix("\"queued-")
         .and_then(|tag| tag.strip_suffix('"')?.parse().ok());
-    target.unwrap_or(usize::MAX)
+    position.unwrap_or(usize::MAX)
 }
 
 /// Shows a claim. With `wait` it responds when the claim holds, or when the state differs from

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::lock::claim;
-use crate::lock::claim::changes::{self, ClaimPatch, Reason, RevocationRequest};
+use crate::lock::claim::changes::{self, ClaimPatch};
 use crate::lock::claim::document::ClaimDocument;
 use crate::lock::claim::request::{ClaimRequest, ClaimWithSession};
 use crate::lock::if_lock::IfLock;
@@ -17,7 +17,7 @@ use crate::problem::Problem;
 use crate::request::body::Json;
 use crate::request::call::Call;
 use crate::request::caller::Caller;
-use crate::request::idempotency::{IdempotencyKey, Idempotent};
+use crate::request::idempotency::IdempotencyKey;
 use crate::request::path::ClaimPath;
 use crate::request::query::Query;
 use crate::request::wait::WaitParams;
@@ -42,7 +42,7 @@ macro_rules! claims_of {
         $module:ident,
         $tag:tt,
         [$another:tt, $example:tt],
-        [$create:tt, $claim:tt, $show:tt, $amend:tt, $release:tt, $revoke:tt],
+        [$create:tt, $claim:tt, $show:tt, $amend:tt, $release:tt],
         [$new:tt, $known:tt]
     ) => {
         pub(crate) mod $module {
@@ -193,7 +193,7 @@ macro_rules! claims_of {
                 claim::show(rest, caller, of, wait.duration()?, headers).await
             }
 
-            /// Change a claim on {kind}.
+            /// Change a claim on {kind}. Only its `meta` can change.
             #[utoipa::path(
                 patch,
                 path = concat!("/", $tag, "/{name}/claims/{id}"),
@@ -217,7 +217,6 @@ macro_rules! claims_of {
                 responses(
                     (status = 200, description = "The changed claim", body = ClaimDocument),
                     (status = 404, description = "`claim-not-found`"),
-                    (status = 409, description = "`upgrade-not-possible`"),
                     (status = 412, description = "`fencing-token-stale`"),
                 )
             )]
@@ -278,41 +277,6 @@ macro_rules! claims_of {
                     false => claim::release(rest, caller, of, headers).await,
                 }
             }
-
-            /// Request the release of {kind}. The session of the claim gets the event
-            /// `revoke-requested` in its stream. The claim stays.
-            #[utoipa::path(
-                post,
-                path = concat!("/", $tag, "/{name}/claims/{id}/revocation-requests"),
-                operation_id = $revoke,
-                tag = $tag,
-                params(
-                    ("name" = String, Path, description = "Its name", example = $example),
-                    (
-                        "id" = String,
-                        Path,
-                        description = "The claim",
-                        example = "694d805f7877a227.3f1c9a7e5b1d4c58"
-                    ),
-                    IfLock,
-                    IdempotencyKey,
-                ),
-                request_body = Reason,
-                responses(
-                    (
-                        status = 202,
-                        description = "The session has a notice",
-                        body = RevocationRequest
-                    ),
-                    (status = 404, description = "`claim-not-found`"),
-                )
-            )]
-            pub(crate) async fn request_revocation(
-                Call(caller, of): Call<ClaimPath>,
-                Idempotent(rest, Json(reason)): Idempotent<Json<Reason>>,
-            ) -> Result<Response, Problem> {
-                changes::request_revocation(rest, caller, of, reason).await
-            }
         }
     };
 }
@@ -326,8 +290,7 @@ claims_of!(
         "claimLock",
         "getLockClaim",
         "changeLockClaim",
-        "releaseLock",
-        "requestLockRelease"
+        "releaseLock"
     ],
     [{"ttl": "60s"}, {}]
 );
@@ -341,8 +304,7 @@ claims_of!(
         "claimRwLock",
         "getRwLockClaim",
         "changeRwLockClaim",
-        "releaseRwLock",
-        "requestRwLockRelease"
+        "releaseRwLock"
     ],
     [{"ttl": "60s", "mode": "shared"}, {"mode": "shared"}]
 );
@@ -356,8 +318,7 @@ claims_of!(
         "claimPermits",
         "getPermitClaim",
         "changePermitClaim",
-        "releasePermits",
-        "requestPermitRelease"
+        "releasePermits"
     ],
     [{"ttl": "60s"}, {}]
 );
