@@ -1,14 +1,16 @@
 #!/usr/bin/env bash
 # Checks the files that deploy/dist.sh has written to dist/. It starts the program of each archive
 # and each image on 127.0.0.1 and requests /health. It compares each deb with its archive. It
-# installs the client packages into a temporary folder and loads them. It ends every process by its
-# id. With an argument, it expects only the files of `dist.sh PROGRAM`.
+# installs the client packages into a temporary folder and loads them. With an argument, it expects
+# only the files of `dist.sh PROGRAM`.
 #
 # Needs root, because images start with their own user and root directory. Needs curl, Python 3 and
 # npm. For the architecture of other machines it installs Debian's qemu-user-static.
 set -euo pipefail
 shopt -s inherit_errexit
-cd "$(dirname "$0")/../dist"
+. "$(dirname "$0")/../scripts/tools.sh"
+use_harness "$@"
+cd "$root/dist"
 umask 022
 
 # Time limit in seconds for a member to become healthy. An emulated member takes long on a busy
@@ -22,18 +24,10 @@ fail() {
 }
 [ "$(id -u)" = 0 ] || fail "needs root"
 
-work=$(mktemp -d)
-pid=
-finish() {
-    [ -z "$pid" ] || kill -KILL "$pid" 2>/dev/null || true
-    rm -rf "$work"
-}
-trap finish EXIT
-
 main() { # [PROGRAM]
     local architecture architectures=(amd64 arm64)
     [ $# = 0 ] || architectures=("$(dpkg --print-architecture)")
-    [ $# != 0 ] || ../scripts/install.sh qemu
+    [ $# != 0 ] || need qemu
     sha256sum --check --quiet --strict SHA256SUMS
     mkdir "$work/layout"
     tar -xf quorate-*-image.tar -C "$work/layout"
@@ -123,32 +117,23 @@ prepare_emulator() { # ARCHITECTURE ROOT
     emulator=(/emulator)
 }
 
-# Starts a member with a command, waits until it is healthy, and ends it.
+# Starts a member with a command, waits until it is healthy, and ends it. `harness create` would
+# override the image's own settings, such as its data directory, and those are under test.
 check_health() { # WHAT COMMAND...
-    local what=$1 client peer response='' log=$work/log started=$SECONDS
-    shift
-    read -r client peer < <(free_ports)
-    "$@" --listen-client-urls "http://127.0.0.1:$client" --listen-peer-urls "http://127.0.0.1:$peer" >"$log" 2>&1 &
+    local what=$1 port pid response started=$SECONDS
+    port=$(harness ports 2)
+    "${@:2}" --listen-client-urls "http://127.0.0.1:$port" \
+        --listen-peer-urls "http://127.0.0.1:$((port + 1))" >"$work/member.log" 2>&1 &
     pid=$!
-    until response=$(curl --silent --fail --max-time 10 "http://127.0.0.1:$client/health"); do
+    until response=$(curl --silent --fail --max-time 10 "http://127.0.0.1:$port/health"); do
         if ! kill -0 "$pid" 2>/dev/null || [ $((SECONDS - started)) -gt "$timeout" ]; then
-            cat "$log" >&2
             fail "$what is not healthy after $((SECONDS - started)) s"
         fi
         sleep 0.2
     done
     kill "$pid"
-    wait "$pid" || { cat "$log" >&2; fail "$what ends with an error"; }
-    pid=
+    wait "$pid" || fail "$what ends with an error"
     echo "$what: $response after $((SECONDS - started)) s"
-}
-
-# Prints two free ports: for clients and for members.
-free_ports() {
-    python3 -c '
-import socket
-sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(2)]
-print(*(one.getsockname()[1] for one in sockets))'
 }
 
 main "$@"

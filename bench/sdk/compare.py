@@ -14,6 +14,7 @@ from statistics import median
 from subprocess import PIPE
 
 import servers
+from quorate_harness import Cluster, Process
 from servers import HERE, TIMEOUT
 from tables import row, table
 
@@ -77,16 +78,16 @@ class Contender:
 
 
 class Comparison:
-    def __init__(self, options, quorate, rivals):
+    def __init__(self, options, member, rivals):
         self.options = options
-        self.quorate = quorate
+        self.quorate = member.url.removeprefix("http://")
         self.rivals = rivals
-        self.session = servers.post(quorate, "sessions", {"ttl": "1h"})["id"]
+        self.session = servers.post(member, "/v1/sessions", {"ttl": "1h"})["id"]
 
     @contextmanager
     def start(self, language, library):
         address = self.rivals.get(library, self.quorate)
-        with servers.process(
+        with Process(
             [*LANGUAGES[language].command, library, address],
             stdin=PIPE,
             stdout=PIPE,
@@ -158,12 +159,13 @@ def main():
     print(f"{os.cpu_count()} cores, load average {os.getloadavg()[0]:.1f}.")
     with (
         tempfile.TemporaryDirectory(dir=Path(options.data_root).resolve()) as folder,
-        servers.quorate(options.program, Path(folder)) as quorate,
+        Cluster(options.program, folder, size=1) as quorate,
         servers.zookeeper(Path(folder)) as zookeeper,
         servers.redis(Path(folder)) as redis,
     ):
+        quorate.start()
         comparison = Comparison(
-            options, quorate, {"curator": zookeeper, "redis-py": redis}
+            options, quorate.members[0], {"curator": zookeeper, "redis-py": redis}
         )
         table(
             "Lock cycles a second",

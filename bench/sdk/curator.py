@@ -13,8 +13,8 @@ from pathlib import Path
 from subprocess import PIPE
 
 import clusters
-import servers
 from compare import Contender
+from quorate_harness import Process
 
 # The warm-up for each number of threads, in seconds. ZooKeeper's servers need a long
 # one, until their JIT compilers have done their work.
@@ -25,7 +25,7 @@ WARM_UP = {16: 40, 1: 4}
 def start(cluster, folder):
     with (
         cluster as (command, variables),
-        servers.process(
+        Process(
             command, cwd=folder, env=variables, stdin=PIPE, stdout=PIPE, text=True
         ) as process,
     ):
@@ -62,7 +62,6 @@ def main():
     with ExitStack() as stack:
         directory = tempfile.TemporaryDirectory(dir=options.data_root.resolve())
         folder = Path(stack.enter_context(directory))
-        clusters.make_certificate(folder)
         zookeeper = clusters.zookeeper(folder)
         quorate = clusters.quorate(options.program.resolve(), folder)
         contenders = {

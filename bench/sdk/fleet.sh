@@ -23,7 +23,7 @@ fi
 ulimit -n "$(ulimit -Hn)"
 # In a network namespace, the run counts only its own connections, and can have more ephemeral
 # ports. Linux's `connect` gets slow once half of them are in use for one destination.
-PYTHONPATH=$root/sdk/python/src exec unshare --map-root-user --net sh -ec '
+PYTHONPATH=$root/sdk/python/src:$PYTHONPATH exec unshare --map-root-user --net sh -ec '
     ip link set lo up
     echo 3000 65535 >/proc/sys/net/ipv4/ip_local_port_range
     exec "$@"' sh "$tools/python-bench/bin/python" "$root/bench/sdk/fleet.py" --etcd "$etcd" "$@"

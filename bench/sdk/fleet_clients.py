@@ -9,7 +9,8 @@ from collections import defaultdict
 from contextlib import ExitStack, suppress
 from subprocess import PIPE, TimeoutExpired
 
-from servers import HERE, java, process
+from quorate_harness import Process
+from servers import HERE, java
 
 # Several processes keep each one far below its limit of open files.
 PROCESSES_MIN = 2
@@ -65,21 +66,17 @@ class Fleet(ExitStack):
                 child.wait(EXIT_TIMEOUT)
 
     def _spawn(self, command, variables, logs):
-        with (logs / "clients.log").open("a") as log:
-            options = {"stdin": PIPE, "stdout": PIPE, "stderr": log, "text": True}
-            child = self.enter_context(
-                process(command, env=os.environ | variables, **options)
-            )
-        self.processes.append(child)
-        # The thread has its own descriptor, because the end of `process` closes this one.
-        events = os.dup(child.stdout.fileno())
-        threading.Thread(target=self._read, args=[events], daemon=True).start()
+        pipes = {"stdin": PIPE, "stdout": PIPE, "text": True}
+        child = Process(
+            command, logs / "clients.log", env=os.environ | variables, **pipes
+        )
+        self.processes.append(self.enter_context(child))
+        threading.Thread(target=self._read, args=[child.stdout], daemon=True).start()
         return child
 
-    def _read(self, descriptor):
-        with open(descriptor) as lines:
-            for line in lines:
-                self._record(line.split())
+    def _read(self, lines):
+        for line in lines:
+            self._record(line.split())
 
     def _record(self, event):
         match event:

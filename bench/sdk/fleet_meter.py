@@ -37,7 +37,7 @@ class Meter:
 
     def sample(self):
         """Call this often, because /proc forgets a process that has ended."""
-        members = self._cluster.members.values()
+        members = [member.process for member in self._cluster.members]
         for group, children in ("members", members), ("clients", self._fleet.processes):
             for child in children:
                 with suppress(OSError):
@@ -50,7 +50,7 @@ class Meter:
                 self._open_files = max(self._open_files, count)
 
     def resident_bytes(self):
-        pages = sum(int(_stat(child)[21]) for child in self._cluster.members.values())
+        pages = sum(int(_stat(member.process)[21]) for member in self._cluster.members)
         return pages * os.sysconf("SC_PAGE_SIZE")
 
     def finish_phase(self):

@@ -11,9 +11,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from fleet_clients import Fleet
-from fleet_cluster import MEMBERS, Cluster
+from fleet_cluster import FleetCluster
 from fleet_meter import Meter
 from fleet_rows import RECOVERY_TARGET
+from quorate_harness import Failure
 from servers import TIMEOUT
 
 SIGNALS = {"stop": signal.SIGTERM, "kill": signal.SIGKILL, "freeze": signal.SIGSTOP}
@@ -26,10 +27,6 @@ STALL_TIMEOUT = 30
 # The wait goes beyond the target, to show by how much it is missed.
 OUTAGE_TIMEOUT = 1.5 * RECOVERY_TARGET
 BEGAN = time.monotonic()
-
-
-class Failure(Exception):
-    """The fleet has missed its target, so the trial ends."""
 
 
 def log(text):
@@ -45,7 +42,7 @@ def run(name, row, server, size, options):
     libraries = ["etcd"] if etcd else row.libraries
     with (
         tempfile.TemporaryDirectory(dir=options.data_root) as folder,
-        Cluster(options.program, etcd, Path(folder), logs) as cluster,
+        FleetCluster(options.program, etcd, Path(folder), logs) as cluster,
     ):
         log(f"{name} begins, with its logs in {logs}")
         if row.has_proxy:
@@ -85,9 +82,11 @@ class Trial:
             for phase in ("start", *self._row.phases):
                 with self._measured(phase) as figures:
                     steps.get(phase, self._leader_fault)(figures)
-        except (Failure, ChildProcessError, BrokenPipeError) as failure:
+        except (Failure, BrokenPipeError) as failure:
             limits = self.phases[self._phase]["limits"]
-            return "; ".join([f"{self._phase}: {failure}", *limits])
+            # Further lines quote a member's log, which does not fit into the report.
+            reason = str(failure).partition("\n")[0]
+            return "; ".join([f"{self._phase}: {reason}", *limits])
         return None
 
     @contextmanager
@@ -95,7 +94,7 @@ class Trial:
         self._phase = phase
         figures = self.phases[phase] = {}
         earlier_losses = len(self._fleet.losses)
-        pids = " ".join(str(child.pid) for child in self._cluster.members.values())
+        pids = " ".join(str(member.process.pid) for member in self._cluster.members)
         log(f"  {phase} begins; the members' pids are {pids}")
         self._next_progress = time.monotonic() + PROGRESS_INTERVAL
         try:
@@ -126,19 +125,21 @@ class Trial:
 
     def _leader_fault(self, figures):
         leader, first_term = self._require(self._cluster.leader, "a leader")
-        process = self._cluster.members[leader]
+        followers = [member for member in self._cluster.members if member is not leader]
+        process = leader.process
         began = time.monotonic()
-        process.send_signal(SIGNALS[self._phase])
+        # `leader.stop` would block, but the meter must sample during the shutdown.
+        leader.signal(SIGNALS[self._phase])
         if self._phase != "freeze":
             # A value that the old streams still carry would prove nothing.
             self._require(lambda: process.poll() is not None, "the leader's exit")
             figures["exit_s"] = round(time.monotonic() - began, 1)
         self._value += 1
         try:
-            with self._publishing([member for member in MEMBERS if member != leader]):
+            with self._publishing(followers):
                 self._wait(self._row.fault_seconds(self._phase, self._server))
-                self._cluster.revive(leader)
-                self._require(lambda: self._cluster.is_ready(leader), "its return")
+                leader.start()
+                self._require(leader.is_ready, "its return")
                 self._wait(self._row.after_return)
                 self._wait(
                     began + RECOVERY_TARGET - time.monotonic(),
@@ -154,14 +155,14 @@ class Trial:
             raise Failure(f"not all clients followed within {RECOVERY_TARGET} s")
 
     def _outage(self, figures):
-        for process in self._cluster.members.values():
-            process.send_signal(signal.SIGSTOP)
+        for member in self._cluster.members:
+            member.freeze()
         self._wait(self._row.outage)
         if self._fleet.holders:
             raise Failure(f"{len(self._fleet.holders):,} clients missed their loss")
         began = time.monotonic()
-        for member in MEMBERS:
-            self._cluster.revive(member)
+        for member in self._cluster.members:
+            member.thaw()
         if not self._wait(OUTAGE_TIMEOUT, self._fleet.is_holding):
             holders = len(self._fleet.holders)
             raise Failure(f"{holders:,} clients held a lock after {OUTAGE_TIMEOUT:g} s")

@@ -14,5 +14,5 @@ cd "$(dirname "$0")/../.."
     go build -C bench/sdk/go -o contender .
     cargo build --quiet --release --package quorate-client --example contender
 } >&2
-PYTHONPATH=$PWD/sdk/python/src exec "$tools/python-bench/bin/python" bench/sdk/compare.py \
-    "$program" "${@:2}"
+PYTHONPATH=$PWD/sdk/python/src:$PYTHONPATH exec "$tools/python-bench/bin/python" \
+    bench/sdk/compare.py "$program" "${@:2}"

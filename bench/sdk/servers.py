@@ -1,27 +1,14 @@
-"""The servers under test: one process each, with a sync before each response."""
+"""What the benchmarks share, and single rivals that sync before each response."""
 
 import json
-import random
 import socket
-import subprocess
-import time
-import urllib.request
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
+
+from quorate_harness import Failure, Process, eventually, reserve_port
 
 HERE = Path(__file__).parent
 TIMEOUT = 60
-# Each is used once. The kernel takes higher ones for outgoing connections.
-PORTS = iter(random.sample(range(16_000, 32_000), 1_000))
-
-
-@contextmanager
-def process(command, **options):
-    with subprocess.Popen(command, **options) as child:
-        try:
-            yield child
-        finally:
-            child.kill()
 
 
 def java(*arguments):
@@ -31,38 +18,16 @@ def java(*arguments):
     return ["java", quiet, "-cp", classpath, *arguments]
 
 
-def wait_until(condition, what, interval=0.02):
-    deadline = time.monotonic() + TIMEOUT
-    while not (result := condition()):
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"waited {TIMEOUT} s for {what}")
-        time.sleep(interval)
-    return result
-
-
-def post(address, path, body):
-    request = urllib.request.Request(
-        f"http://{address}/v1/{path}",
-        json.dumps(body).encode(),
-        {"Content-Type": "application/json"},
-    )
-    with urllib.request.urlopen(request, timeout=TIMEOUT) as response:
-        return json.load(response)
-
-
-def quorate(program, folder):
-    port = free_port()
-    command = [
-        program,
-        "--data-dir=quorate",
-        f"--listen-client-urls=http://127.0.0.1:{port}",
-        "--listen-peer-urls=http://127.0.0.1:0",
-    ]
-    return _serve(command, port, folder)
+def post(member, path, body):
+    """Returns the document with which a member of Quorate responds."""
+    status, response = member.fetch("POST", path, body, timeout=TIMEOUT)
+    if status not in range(200, 300):
+        raise Failure(f"POST {path}: {status} {response}")
+    return json.loads(response)
 
 
 def zookeeper(folder):
-    port = free_port()
+    port = reserve_port()
     (folder / "zoo.cfg").write_text(
         f"dataDir={folder}\nclientPortAddress=127.0.0.1\nclientPort={port}\n"
         "forceSync=yes\nadmin.enableServer=false\n"
@@ -72,7 +37,7 @@ def zookeeper(folder):
 
 
 def redis(folder):
-    port = free_port()
+    port = reserve_port()
     (folder / "redis.conf").write_text(
         f'bind 127.0.0.1\nport {port}\nappendonly yes\nappendfsync always\nsave ""\n'
     )
@@ -82,24 +47,12 @@ def redis(folder):
 @contextmanager
 def _serve(command, port, folder):
     """Runs a server, and gives its address once it listens."""
-    log = folder / f"{port}.log"
 
     def is_listening():
-        if server.poll() is not None:
-            raise RuntimeError(f"{command[0]} has ended:\n{log.read_text()}")
+        server.assert_running()
         with socket.socket() as probe:
             return probe.connect_ex(("127.0.0.1", port)) == 0
 
-    with (
-        log.open("w") as output,
-        process(command, cwd=folder, stdout=output, stderr=output) as server,
-    ):
-        wait_until(is_listening, command[0])
+    with Process(command, folder / f"{port}.log", cwd=folder) as server:
+        eventually(is_listening, command[0])
         yield f"127.0.0.1:{port}"
-
-
-def free_port():
-    for port in PORTS:
-        with suppress(OSError), socket.create_server(("127.0.0.1", port)):
-            return port
-    raise RuntimeError("no port is free")

@@ -3,12 +3,11 @@
 import asyncio
 import itertools
 import os
-import signal
-import subprocess
 import time
 from contextlib import suppress
 
 import grpc
+from quorate_harness import Address, Cluster, Failure
 
 rpc, services = grpc.protos_and_services("etcd/rpc.proto")
 v3lock, lock_services = grpc.protos_and_services("etcd/v3lock.proto")
@@ -24,53 +23,21 @@ CHANNEL_OPTIONS = [
 ]
 
 
-class Failure(Exception):
-    """The cluster did not do what a row demands."""
-
-
 class Member:
-    """A process, with its log and its data below the working directory."""
+    """A member of the harness, with a gRPC client."""
 
-    def __init__(self, server, program, network, host, sync_ms):
+    def __init__(self, server, member):
         self.server = server
-        self.name = f"m{host}"
-        self.endpoint = f"{network.client_address(host)}:2379"
-        urls = {n: f"http://{network.peer_name(n)}:2380" for n in network.hosts}
-        self.command = [
-            *network.prefix(host),
-            *(_slow_syncs(sync_ms) if sync_ms else []),
-            program,
-            f"--name={self.name}",
-            f"--data-dir=data/{self.name}",
-            f"--listen-client-urls=http://{self.endpoint}",
-            f"--advertise-client-urls=http://{self.endpoint}",
-            f"--listen-peer-urls=http://{network.peer_address(host)}:2380",
-            f"--initial-advertise-peer-urls={urls[host]}",
-            "--initial-cluster=" + ",".join(f"m{n}={url}" for n, url in urls.items()),
-        ]
-        channel = grpc.aio.insecure_channel(self.endpoint, CHANNEL_OPTIONS)
+        self.name = member.name
+        self.url = member.url
+        self.start = member.start
+        self.signal = member.signal
+        endpoint = member.url.removeprefix("http://")
+        channel = grpc.aio.insecure_channel(endpoint, CHANNEL_OPTIONS)
         self.kv = services.KVStub(channel)
         self.leases = services.LeaseStub(channel)
         self.locks = lock_services.LockStub(channel)
         self.maintenance = services.MaintenanceStub(channel)
-
-    def start(self):
-        with open(f"{self.name}.log", "a") as log:
-            self.process = subprocess.Popen(
-                self.command, stdout=log, stderr=log, start_new_session=True
-            )
-
-    def kill(self):
-        self.signal(signal.SIGKILL)
-
-    def restart(self):
-        """Starts a killed member again."""
-        self.process.wait()
-        self.start()
-
-    def signal(self, number):
-        # The group also has strace.
-        os.killpg(self.process.pid, number)
 
     async def put(self, key=b"key", size=256):
         request = rpc.PutRequest(key=key, value=os.urandom(size))
@@ -81,14 +48,21 @@ class Member:
         return await self.maintenance.Status(request, timeout=REQUEST_TIMEOUT_S)
 
 
-async def start(members):
-    """Starts a new cluster, and waits until each member serves writes."""
-    for member in members:
+async def start(server, program, network, sync_ms):
+    """Starts a cluster, and returns its members when each of them serves writes.
+
+    Their logs and their data are below the working directory.
+    """
+    addresses = [_address(network, host, sync_ms) for host in network.hosts]
+    cluster = Cluster(program, "data", addresses=addresses, logs=".")
+    for member in cluster.members:
         member.start()
+    members = [Member(server, member) for member in cluster.members]
     # Creating a store takes many syncs.
     await next_write(members, "after the start", timeout_s=2 * PROGRESS_TIMEOUT_S)
     for member in members:
         await next_write([member], f"at {member.name} after the start")
+    return members
 
 
 async def roles(members):
@@ -135,6 +109,16 @@ async def next_write(members, when, interval_s=0.05, timeout_s=PROGRESS_TIMEOUT_
     if not written.done():
         raise Failure(f"no write within {timeout_s} s {when}")
     return written.result()
+
+
+def _address(network, host, sync_ms):
+    return Address(
+        network.client_address(host),
+        2379,
+        peer_host=network.peer_address(host),
+        peer_name=network.peer_name(host),
+        prefix=network.prefix(host) + (_slow_syncs(sync_ms) if sync_ms else []),
+    )
 
 
 def _slow_syncs(sync_ms):

@@ -7,7 +7,8 @@ from collections import Counter
 from pathlib import Path
 from subprocess import PIPE
 
-from cluster import PROGRESS_TIMEOUT_S, Failure, next_write, roles, term
+from cluster import PROGRESS_TIMEOUT_S, next_write, roles, term
+from quorate_harness import Failure
 
 # run.sh builds this program.
 CLIENTS = Path(__file__).parents[1] / "sdk/fleet/fleet"
@@ -45,7 +46,7 @@ async def holders(members, scale):
 
 
 async def _spawn(members):
-    endpoints = ",".join(f"http://{member.endpoint}" for member in members)
+    endpoints = ",".join(member.url for member in members)
     with await asyncio.to_thread(open, "clients.log", "w") as log:
         return await asyncio.create_subprocess_exec(
             *(CLIENTS, members[0].server, str(TTL_S)),

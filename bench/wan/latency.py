@@ -8,7 +8,8 @@ import random
 import time
 from statistics import median
 
-from cluster import PROGRESS_TIMEOUT_S, Failure, roles, rpc, term, v3lock
+from cluster import PROGRESS_TIMEOUT_S, roles, rpc, term, v3lock
+from quorate_harness import Failure
 
 CLIENTS = 64
 WINDOW_S = 2.5

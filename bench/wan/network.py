@@ -57,7 +57,7 @@ class Network:
         if link:
             _fork(_route, link, {host: self._add_host(host) for host in self.hosts})
         if dns_s:
-            addresses = {f"m{host}": self.peer_address(host) for host in self.hosts}
+            addresses = {f"n{host}": self.peer_address(host) for host in self.hosts}
             _fork(_serve_names, _open_name_server(), addresses, dns_s)
 
     def client_address(self, host):
@@ -67,21 +67,21 @@ class Network:
         return f"10.0.0.{host}" if self.link else f"127.0.0.{host}"
 
     def peer_name(self, host):
-        return f"m{host}.wan.test" if self.dns_s else self.peer_address(host)
+        return f"n{host}.wan.test" if self.dns_s else self.peer_address(host)
 
     def prefix(self, host):
         """Returns the words that run a command on a host."""
-        return ["nsenter", f"--net=/var/run/netns/m{host}"] if self.link else []
+        return ["nsenter", f"--net=/var/run/netns/n{host}"] if self.link else []
 
     def _add_host(self, host):
         """Returns the file descriptor of the new host's TUN device."""
         device = os.open("/dev/net/tun", os.O_RDWR)
         request = struct.pack("16sH22x", b"peers", IFF_TUN | IFF_NO_PI)
         fcntl.ioctl(device, TUNSETIFF, request)
-        _run(f"ip netns add m{host}")
-        _run(f"ip link set peers netns m{host}")
-        _run(f"ip link add m{host} up type veth peer name clients netns m{host}")
-        _run(f"ip address add 10.1.{host}.1/24 dev m{host}")
+        _run(f"ip netns add n{host}")
+        _run(f"ip link set peers netns n{host}")
+        _run(f"ip link add n{host} up type veth peer name clients netns n{host}")
+        _run(f"ip address add 10.1.{host}.1/24 dev n{host}")
         for command in (
             f"ip address add {self.peer_address(host)}/24 dev peers",
             f"ip address add {self.client_address(host)}/24 dev clients",

@@ -12,5 +12,5 @@ unshare --map-root-user --net ip tuntap add probe mode tun ||
 etcd=$("$root/scripts/etcd.sh" newest)
 go build -C "$root/bench/sdk/fleet" -o fleet .
 # gRPC finds the .proto files on Python's path.
-PYTHONPATH=$root/proto GRPC_ENABLE_FORK_SUPPORT=0 \
+PYTHONPATH=$root/proto:$PYTHONPATH GRPC_ENABLE_FORK_SUPPORT=0 \
     exec "$tools/python-protoc/bin/python" "$root/bench/wan/main.py" --etcd "$etcd" "$@"

@@ -11,7 +11,8 @@ import signal
 import time
 from statistics import median
 
-from cluster import Failure, next_write, roles, term
+from cluster import next_write, roles, term
+from quorate_harness import Failure
 
 LIGHT_LOAD_S = 120
 LIGHT_PUTS_PER_S = 5
@@ -27,9 +28,9 @@ async def liveness(members, scale):
     yield "elections", elections
     yield "failed puts", failed_puts
     leader, followers = await roles(members)
-    leader.kill()
+    leader.signal(signal.SIGKILL)
     yield "next write, s", await next_write(followers, "after the leader's kill")
-    leader.restart()
+    leader.start()
     yield "return, s", await next_write([leader], "at the restarted member")
     if elections or failed_puts:
         raise Failure(f"{elections} elections and {failed_puts} failed puts")
@@ -81,9 +82,6 @@ async def _outage(members, stop):
     leader, followers = await roles(members)
     leader.signal(stop)
     outage_s = await next_write(followers, f"after {stop.name}", interval_s=0.002)
-    if stop == signal.SIGKILL:
-        leader.restart()
-    else:
-        leader.signal(signal.SIGCONT)
+    leader.start()
     await next_write([leader], "at the former leader")
     return outage_s

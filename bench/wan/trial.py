@@ -10,8 +10,9 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 import grpc
-from cluster import Failure, Member, start
+from cluster import start
 from network import Network
+from quorate_harness import Failure
 from rows import ROWS
 
 # No process of a trial outlives it or its parent, and no port is open to the machine.
@@ -72,13 +73,9 @@ def main():
 
 
 async def _measure(trial, row, network):
-    members = [
-        Member(trial.server, trial.program, network, host, row.sync_ms)
-        for host in network.hosts
-    ]
-    await start(members)
+    members = await start(trial.server, trial.program, network, row.sync_ms)
     if trial.is_manual:
-        endpoints = ",".join(f"http://{member.endpoint}" for member in members)
+        endpoints = ",".join(member.url for member in members)
         variables = os.environ | {"ENDPOINTS": endpoints}
         shell = await asyncio.create_subprocess_exec("bash", "+m", env=variables)
         await shell.wait()

@@ -3,32 +3,13 @@
 # Then rotation.py keeps a lock while its token and the realm's key change.
 set -euo pipefail
 . "$(dirname "$0")/../../scripts/tools.sh"
+use_harness "$@"
 need curl keycloak python-sdk
 program=$(realpath "$1")
 # A busy machine can stall for seconds.
-export QUORATE_COMMAND_TIMEOUT=60s QUORATE_DIAL_TIMEOUT=30s QUORATE_ELECTION_TIMEOUT=5000
-work=$(mktemp -d)
-port=$(free_ports 7)
-provider=http://127.0.0.1:$((port + 6))
-pids=()
-
-finish() {
-    local status=$?
-    kill "${pids[@]}" || true
-    wait
-    [ "$status" = 0 ] || tail -n 20 "$work"/*.log
-    rm -rf "$work"
-}
-trap finish EXIT
-
-# Repeats a command until it succeeds.
-eventually() { # COMMAND...
-    local deadline=$((SECONDS + 600))
-    until "$@" >attempt.log 2>&1; do
-        [ "$SECONDS" -lt "$deadline" ] && kill -0 "${pids[-1]}" || return
-        sleep 0.5
-    done
-}
+export QUORATE_COMMAND_TIMEOUT=60s QUORATE_DIAL_TIMEOUT=30s
+port=$(harness ports 1)
+provider=http://127.0.0.1:$port
 
 # Prints the guide's blocks of a language, with the address of this Keycloak.
 blocks() { # LANGUAGE
@@ -43,12 +24,11 @@ quorate() {
         "$program" "$@"
         return
     fi
-    local name
-    for name in n1 n2 n3; do
-        "$program" --config-file "prod/$name/quorate.yaml" "$@" >"$name.log" 2>&1 &
-        pids+=($!)
-    done
-    eventually "$program" endpoint health
+    harness create --size 3 --init . "$program" --election-timeout 5000 "$@"
+    harness start
+    # shellcheck disable=SC1091 # init has written it.
+    . admin/env
+    unset QUORATE_USER QUORATE_PASSWORD
 }
 
 cd "$work"
@@ -57,15 +37,12 @@ tar -xzf "$tools/keycloak.tar.gz" -C keycloak --strip-components 1
 blocks json >keycloak/data/import/services-realm.json
 KC_BOOTSTRAP_ADMIN_USERNAME=admin KC_BOOTSTRAP_ADMIN_PASSWORD=admin \
     JAVA_OPTS_APPEND=-XX:TieredStopAtLevel=1 keycloak/bin/kc.sh start-dev --import-realm \
-    --http-host 127.0.0.1 --http-port "$((port + 6))" >keycloak.log 2>&1 &
-pids+=($!)
-eventually curl -fsS "$provider/realms/services"
-
-quorate init prod --member "n1=127.0.0.1:$port" --member "n2=127.0.0.1:$((port + 2))" \
-    --member "n3=127.0.0.1:$((port + 4))" >init.log
-# shellcheck disable=SC1091 # init has written it.
-. prod/admin/env
-unset QUORATE_USER QUORATE_PASSWORD
+    --http-host 127.0.0.1 --http-port "$port" >keycloak.log 2>&1 &
+deadline=$((SECONDS + 600))
+until curl -fsS "$provider/realms/services" >realm.log 2>&1; do
+    [ "$SECONDS" -lt "$deadline" ] && kill -0 $! || exit
+    sleep 0.5
+done
 
 eval "$(blocks sh)" >guide.log
 grep -x locked guide.log

@@ -3,7 +3,7 @@
 # its store.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-: "${work:?run.sh calls this}" "${binary:?}"
+: "${work:?run.sh calls this}" "${binary:?}" "${store_urls:?}"
 . tests/kubernetes/common.sh
 . tests/clients/s3.sh
 backups=s3://backups/quorate
@@ -64,7 +64,7 @@ release() { # FLAG OF HELM...
 }
 
 prepare_backups() {
-    start_s3 "$work/s3" 10.88.0.1
+    start_s3 "$work/s3" 10.88.0.1:9000
     printf '%s\n' AWS_{ACCESS_KEY_ID,SECRET_ACCESS_KEY,REGION,ENDPOINT_URL,ALLOW_HTTP} |
         kubectl create secret generic s3 --from-env-file=/dev/stdin >/dev/null
 }
@@ -261,7 +261,7 @@ kubernetes_itself() {
 }
 
 early_revision_is_compacted() {
-    [[ $("$binary" get any --rev=2 --endpoints http://127.0.0.1:12379 2>&1) == *compacted* ]]
+    [[ $("$binary" get any --rev=2 --endpoints "$store_urls" 2>&1) == *compacted* ]]
 }
 
 store_is_compacted() {
@@ -276,12 +276,11 @@ store_loses_members() {
     kubectl config set-context --current --namespace failover >/dev/null
     kubectl create deployment idle --image=localhost/pause:1 --replicas=0 >/dev/null
     for number in 1 2 3; do
-        kill -KILL "$(cat "$work/store-$number.pid")"
+        harness kill "n$number"
         # The first try may fail because the leader has changed. The same happens with etcd.
         eventually kubectl scale deployment/idle --replicas="$number"
         eventually prints "$number" field deployment/idle '{.status.readyReplicas}'
-        "$work/store-$number.sh" >>"$logs/store-$number.log" 2>&1 &
-        eventually curl --silent --fail "http://127.0.0.1:${number}2379/readyz"
+        harness start "n$number"
     done
     passed "each member of that store is killed and started again, and pods start meanwhile"
 }

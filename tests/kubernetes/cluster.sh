@@ -30,29 +30,19 @@ END
 
 # Starts the store of the cluster: three members. etcd accepts the same flags.
 store() {
-    local number cluster='' url=http://127.0.0.1
-    for number in 1 2 3; do cluster=$cluster,s$number=$url:${number}2380; done
-    for number in 1 2 3; do
-        # The test runs the same script to restart a member that it has killed.
-        cat >"$work/store-$number.sh" <<END
-#!/bin/sh
-exec "${QUORATE_KUBERNETES_STORE:-$binary}" --name s$number --data-dir "$work/store-$number" --initial-cluster "${cluster#,}" \
-    --listen-client-urls $url:${number}2379 --advertise-client-urls $url:${number}2379 \
-    --listen-peer-urls $url:${number}2380 --initial-advertise-peer-urls $url:${number}2380
-END
-        chmod +x "$work/store-$number.sh"
-        "$work/store-$number.sh" >"$logs/store-$number.log" 2>&1 &
-        echo $! >"$work/store-$number.pid"
-        disown
-    done
-    for number in 1 2 3; do eventually curl -sf "$url:${number}2379/readyz"; done
+    # `use_harness` would take the terminal from the command, which can be a shell.
+    export HARNESS_WORK=$work store_urls
+    harness serve "$logs" &
+    eventually test -S "$work/socket"
+    store_urls=$(harness create --size 3 "${QUORATE_KUBERNETES_STORE:-$binary}")
+    harness start
 }
 
 control_plane() {
     create_credentials 6443
     # By default, kube-apiserver compacts and measures its store every few minutes. The test needs
     # shorter intervals.
-    start_apiserver --etcd-servers=http://127.0.0.1:12379,http://127.0.0.1:22379,http://127.0.0.1:32379 \
+    start_apiserver --etcd-servers="$store_urls" \
         --etcd-compaction-interval=30s --etcd-count-metric-poll-period=10s --etcd-db-metric-poll-interval=10s \
         --kubelet-preferred-address-types=InternalIP
     # These programs exit when they lose their leases, and a busy machine can stall them.

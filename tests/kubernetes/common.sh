@@ -1,9 +1,9 @@
-# What the scripts here share. They source this file after they have set `work`, their folder.
+# What the scripts here share. They source this file after they have set the folders `work` and
+# `logs`.
 # shellcheck shell=bash
 # shellcheck source=scripts/tools.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../../scripts/tools.sh"
-logs=${work:?}/logs
-mkdir -p "$logs"
+: "${work:?}" "${logs:?}"
 export KUBECONFIG=$work/kubeconfig KUBECACHEDIR=$work/cache
 
 passed() { printf 'ok %4s s  %s\n' "$SECONDS" "$*"; }
@@ -66,13 +66,3 @@ create_config_maps() { # NAMESPACE COUNT
     seq --format=$'---\napiVersion: v1\nkind: ConfigMap\nmetadata: { name: map-%g }' "$2" |
         kubectl create --namespace "$1" --validate=false --filename -
 } >/dev/null
-
-# Removes the folder after a success. After a failure it keeps the logs.
-remove_work() { # EXIT STATUS
-    if [ "$1" = 0 ]; then
-        rm -rf "$work"
-    else
-        find "$work" -mindepth 1 -maxdepth 1 ! -name logs -exec rm -rf {} +
-        echo "the logs are in $logs" >&2
-    fi
-}

@@ -3,20 +3,15 @@
 #
 # Each object must keep its content and its resourceVersion. Needs no root and no containers.
 set -euo pipefail
+. "$(dirname "$0")/../../scripts/tools.sh"
+use_harness "$@"
 binary=$(realpath "${1:?usage: round-trip.sh PROGRAM}")
-cd "$(dirname "$0")/../.."
-scripts/install.sh curl openssl kubernetes etcd-3.5 etcd-3.6
-work=$(mktemp -d)
+cd "$root"
+need curl openssl kubernetes etcd-3.5 etcd-3.6
+logs=$work
 . tests/kubernetes/common.sh
 
-finish() {
-    local status=$? pid
-    for pid in $(jobs -p); do kill_process "$pid" || true; done
-    remove_work "$status"
-}
-trap finish EXIT
-
-port=$(free_ports 3)
+port=$(harness ports 3)
 client_url=http://127.0.0.1:$((port + 1))
 peer_url=http://127.0.0.1:$((port + 2))
 member=(--name store --initial-cluster "store=$peer_url" --initial-advertise-peer-urls "$peer_url")
@@ -40,20 +35,12 @@ main() {
 
 # Starts a store, and kube-apiserver on it. Without the watch cache, the store serves each read.
 start() { # PROGRAM DATA
-    "$1" "${member[@]}" --data-dir "$2" --listen-peer-urls "$peer_url" \
-        --listen-client-urls "$client_url" --advertise-client-urls "$client_url" \
-        >"$logs/${2##*/}.log" 2>&1 &
-    store=$!
-    eventually curl --silent --fail "$client_url/readyz"
+    harness create --port $((port + 1)) "$1" "${member[@]}" --data-dir "$2" >/dev/null
+    harness start
     start_apiserver --secure-port="$port" --etcd-servers="$client_url" --watch-cache=false \
         --etcd-compaction-interval=0 --feature-gates=APIServerIdentity=false
     apiserver=$!
 }
-
-kill_process() { # PID
-    kill -KILL "$1"
-    wait "$1" || true
-} 2>/dev/null
 
 # Creates, changes and deletes objects. The Secret fills many pages of etcd. The Event has a lease.
 write_objects() { # NAMESPACE
@@ -93,7 +80,8 @@ record_and_stop_apiserver() {
     dump "$logs/before"
     kubectl get configmap/map-3 --output json | sed 's/"kind":/"data": { "a": "b" }, &/' \
         >"$work/update.json"
-    kill_process "$apiserver"
+    kill -KILL "$apiserver"
+    wait "$apiserver" 2>/dev/null || true
 }
 
 migrate() {
@@ -102,13 +90,13 @@ migrate() {
         >"$logs/migrate.log" 2>&1 &
     migration=$!
     eventually grep 'Stop every etcd member now' "$logs/migrate.log"
-    kill_process "$store"
+    harness kill
     wait "$migration"
 }
 
 move_back() {
     "$binary" snapshot save "$work/backup" --endpoints "$client_url"
-    kill_process "$store"
+    harness kill
     "$binary" export etcd-snapshot "$work/backup" "$work/etcd.db"
     etcdutl snapshot restore "$work/etcd.db" "${member[@]}" --data-dir "$work/etcd-again"
 } >"$logs/export.log" 2>&1

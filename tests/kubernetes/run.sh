@@ -14,6 +14,8 @@ shift
 cd "$(dirname "$0")/../.."
 scripts/install.sh curl openssl ip go helm kubernetes coredns containerd minio
 work=$(mktemp -d)
+logs=$work/logs
+mkdir "$logs"
 . tests/kubernetes/common.sh
 
 cluster=
@@ -29,7 +31,12 @@ finish() {
         find /sys/fs/cgroup -depth -type d -path "*/k8s.io/${container##*/}*" -exec rmdir {} + 2>/dev/null || true
     done
     rmdir /sys/fs/cgroup/*/k8s.io /sys/fs/cgroup/k8s.io 2>/dev/null || true
-    remove_work "$status"
+    if [ "$status" = 0 ]; then
+        rm -rf "$work"
+    else
+        find "$work" -mindepth 1 -maxdepth 1 ! -name logs -exec rm -rf {} +
+        echo "the logs are in $logs" >&2
+    fi
 }
 trap finish EXIT
 
@@ -61,7 +68,7 @@ END
 
 write_image
 write_pause_image
-export work binary version
+export work logs binary version
 unshare --mount --net --pid --fork --kill-child --mount-proc tests/kubernetes/cluster.sh "$@" <&0 &
 cluster=$!
 wait "$cluster"

@@ -7,17 +7,16 @@ to fill: docs/operations/sizing.md has their bounds.
 """
 
 import argparse
-import contextlib
 import http.client
 import itertools
 import secrets
 import sys
-import tempfile
 import time
 from collections import deque
 from pathlib import Path
 
-from members import MIB, TIMEOUT, three_members
+from members import MIB, TIMEOUT, heap_bytes, three_members
+from quorate_harness import Failure
 from traffic import Client
 
 QUOTA = 2048 * MIB
@@ -34,29 +33,21 @@ def main():
     parser.add_argument("--minutes", type=float, default=60, help="default: 60")
     parser.add_argument("--output", type=Path, default="target/churn", help="for the logs")
     options = parser.parse_args()
-    options.output.mkdir(parents=True, exist_ok=True)
-    with contextlib.ExitStack() as cleanup:
-        data = Path(cleanup.enter_context(tempfile.TemporaryDirectory(dir=options.output)))
-        members = three_members(options.program.resolve(), QUOTA, data, options.output)
-        for member in members:
-            member.start()
-            cleanup.callback(member.kill)
-        for member in members:
-            member.wait_until_ready()
+    with three_members(options.program, QUOTA, options.output) as members:
         run(members, options.minutes * 60)
 
 
 def run(members, seconds):
     """Runs the rounds, and prints a row of the table after each interval."""
     churn = Churn([member.port for member in members])
-    heaps = "".join(f"{f'heap of {member.name}, MiB':>16}" for member in members)
+    heaps = "".join(f"{f'heap of {member.name}, MiB':>17}" for member in members)
     print(f"{'minute':>6}{'requests':>10}{heaps}")
     started = time.monotonic()
     next_sample = 0
     for number in itertools.count():
         elapsed = time.monotonic() - started
         if elapsed >= next_sample:
-            heaps = "".join(f"{member.heap_bytes() / MIB:16.1f}" for member in members)
+            heaps = "".join(f"{heap_bytes(member) / MIB:17.1f}" for member in members)
             print(f"{elapsed / 60:6.1f}{churn.client.requests:10}{heaps}", flush=True)
             next_sample += SAMPLE_SECONDS
             if elapsed >= seconds:
@@ -100,7 +91,7 @@ class Churn:
         connection.request("GET", f"{self.client.base_path}{CONFIG}/events?client={name}")
         response = connection.getresponse()
         if response.status != 200:
-            raise RuntimeError(f"{name} cannot follow: {response.status} {response.read()}")
+            raise Failure(f"{name} cannot follow: {response.status} {response.read()}")
         self.followers.append((connection, response))
         if len(self.followers) > FOLLOWERS:
             for part in self.followers.popleft():
@@ -110,5 +101,5 @@ class Churn:
 if __name__ == "__main__":
     try:
         main()
-    except RuntimeError as error:
+    except Failure as error:
         sys.exit(f"FAILED: {error}")

@@ -5,11 +5,9 @@ Fails if a request is refused, or if disk space, memory or open files keep growi
 """
 
 import argparse
-import contextlib
 import re
 import statistics
 import sys
-import tempfile
 import threading
 import time
 from collections import Counter, namedtuple
@@ -17,7 +15,8 @@ from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
 from pathlib import Path
 
 import plot
-from members import MIB, three_members
+from members import MIB, measure, three_members
+from quorate_harness import Failure
 from traffic import Client
 
 CLIENTS = 8
@@ -46,23 +45,17 @@ def main():
     parser.add_argument("--quota-mib", type=int, default=64, help="default: 64, at least 48")
     parser.add_argument("--output", type=Path, default="target/soak", help="for plot and logs")
     options = parser.parse_args()
-    options.output.mkdir(parents=True, exist_ok=True)
     quota = options.quota_mib * MIB
     samples = []
-    with contextlib.ExitStack() as cleanup:
-        data = Path(cleanup.enter_context(tempfile.TemporaryDirectory(dir=options.output)))
-        members = three_members(options.program.resolve(), quota, data, options.output)
-        cleanup.callback(write_plot, samples, options)
-        for member in members:
-            member.start()
-            cleanup.callback(member.kill)
-        cleanup.callback(print_warnings, members)
-        for member in members:
-            member.wait_until_ready()
-        run_clients(members, QUOTAS_WRITTEN * quota, samples)
+    with three_members(options.program, quota, options.output) as members:
+        try:
+            run_clients(members, QUOTAS_WRITTEN * quota, samples)
+        finally:
+            print_warnings(members)
+            write_plot(samples, options)
     growing = [resource for resource in NOISE if grows(samples, resource)]
     if growing:
-        raise RuntimeError(f"still growing: {'; '.join(growing)}")
+        raise Failure(f"still growing: {'; '.join(growing)}")
     print("PASSED: no request was refused, and disk space, memory and open files are stable")
 
 
@@ -79,9 +72,9 @@ def run_clients(members, total_bytes, samples):
         try:
             while progress < 1 and not wait(runs, 1, FIRST_EXCEPTION).done:
                 progress = min(1, sum(client.written_bytes for client in clients) / total_bytes)
-                samples.append(Sample(progress, [member.measure() for member in members]))
+                samples.append(Sample(progress, [measure(member) for member in members]))
                 if time.monotonic() - started > SECONDS_MAX:
-                    raise RuntimeError(f"only {progress:.0%} written after {SECONDS_MAX} s")
+                    raise Failure(f"only {progress:.0%} written after {SECONDS_MAX} s")
                 if restarts and progress >= restarts[0][0]:
                     _, member = restarts.pop(0)
                     print(f"{progress:.0%} written, restarting {member.name}", flush=True)
@@ -106,7 +99,7 @@ def means(samples, resource, part):
     start, end = part
     within = [sample.members for sample in samples if start < sample.progress <= end]
     if not within:
-        raise RuntimeError("too few samples; use a larger quota")
+        raise Failure("too few samples; use a larger quota")
     return [statistics.mean(values[resource] for values in member) for member in zip(*within)]
 
 
@@ -136,5 +129,5 @@ def write_plot(samples, options):
 if __name__ == "__main__":
     try:
         main()
-    except RuntimeError as error:
+    except Failure as error:
         sys.exit(f"FAILED: {error}")

@@ -7,6 +7,7 @@ import secrets
 import time
 
 from members import TIMEOUT
+from quorate_harness import Failure
 
 MESSAGE_BYTES = 8192
 SETTING_BYTES = 2048
@@ -60,7 +61,7 @@ class Client:
         self.written_bytes += MESSAGE_BYTES
         delivery = self.request("POST", f"{queue}/claims", {"session": session})
         if delivery is None or json.loads(delivery["value"]) != message:
-            raise RuntimeError(f"{queue} has lost or repeated a message")
+            raise Failure(f"{queue} has lost or repeated a message")
         self.request("DELETE", f"{queue}/claims/{delivery['claim']}")
 
     def request(self, method, path, document=None):
@@ -82,7 +83,7 @@ class Client:
             if method == "DELETE" and status == 404 and attempt > 0:
                 return None
             if status not in (None, 503, 504) or time.monotonic() > deadline:
-                raise RuntimeError(f"{method} {path}: {status} {response}")
+                raise Failure(f"{method} {path}: {status} {response}")
             self.retries += 1
             time.sleep(0.05)
             self.change_member()
