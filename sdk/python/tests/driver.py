@@ -192,9 +192,6 @@ class Command:
         held = await self.take(call)
         if not held:
             return self.emit("busy")
-        held.on_release_request(
-            lambda reason: self.emit("release_requested", reason=reason)
-        )
         await self.emit_after("lost", held.lost.wait())
 
     async def lock(self, **options: Any) -> None:

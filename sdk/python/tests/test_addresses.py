@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from quorate_client import AsyncQuorate, Quorate
-from quorate_client._core import pacing, rotation
+from quorate_client._core.transport import pacing, rotation
 
 
 class Echo(BaseHTTPRequestHandler):
@@ -124,7 +124,7 @@ def test_a_failure_finds_the_new_addresses(
     with serving("127.0.0.4") as port:
         caller.connect(f"members:{port}")
         assert caller.get() == f"127.0.0.4 members:{port}"
-    endpoints = caller.client._context.transport.endpoints.listed()
+    endpoints = caller.client._channel.transport.endpoints.listed()
     assert [endpoint.ip for endpoint in endpoints] == ["127.0.0.4"]
 
 
@@ -180,7 +180,7 @@ def test_a_handshake_that_closes_late_widens_the_window(
 
     with serving("127.0.0.1", handler=ShedsHandshakes) as port:
         caller.connect(f"https://127.0.0.1:{port}")
-        measured = caller.client._context.transport.pacing
+        measured = caller.client._channel.transport.pacing
         monkeypatch.setattr(measured, "retry_delay", retry_delay)
         with pytest.raises(Retried):
             caller.get()

@@ -14,9 +14,8 @@ import pytest
 from waiting import eventually
 
 from quorate_client import Held, LockHeld, LockLost, Message, Quorate
-from quorate_client._core import runtime
-from quorate_client._core.claim import Claim
-from quorate_client._core.deadline import Deadline
+from quorate_client._core.base import runtime
+from quorate_client._core.sessions.deadline import Deadline
 
 CASES = json.loads((Path(__file__).parents[2] / "tests/deadlines.json").read_text())
 
@@ -124,12 +123,9 @@ def test_a_long_wait_behind_a_local_holder_is_logged(
     with ThreadPoolExecutor(1) as pool:
         with client.lock("x"):
             waiter = pool.submit(client.lock("x").acquire)
+            gates = client._context.gates
             eventually(
-                lambda: any(
-                    map(
-                        Claim.is_queued, client._context.gates.get("locks/x", {}).copy()
-                    )
-                )
+                lambda: any(each.is_queued for each in list(gates.get("locks/x", ())))
             )
             advance(201)
             eventually(lambda: "locks/x, which this process holds" in caplog.text)

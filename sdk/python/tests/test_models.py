@@ -10,8 +10,8 @@ import pytest
 from pydantic import BaseModel, SecretStr
 
 from quorate_client import ConfigError
-from quorate_client._core.binding import bind
-from quorate_client._core.release import Release
+from quorate_client._core.recipes.config.binding import bind
+from quorate_client._core.recipes.config.release import Release
 
 CASES = json.loads((Path(__file__).parents[2] / "tests/bindings.json").read_text())
 

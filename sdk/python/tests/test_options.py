@@ -36,4 +36,4 @@ def test_a_tls_context_applies_to_the_default_endpoint(
 ) -> None:
     monkeypatch.delenv("QUORATE", raising=False)
     with Quorate(tls=ssl.create_default_context()) as q:
-        assert str(q._context.options.endpoints[0]) == "https://127.0.0.1:2379"
+        assert str(q._channel.options.endpoints[0]) == "https://127.0.0.1:2379"

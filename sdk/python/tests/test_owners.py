@@ -137,7 +137,7 @@ def test_an_interrupt_at_any_point_of_an_acquire_leaves_nothing(
     assert count > 20
     eventually(lambda: not claims_of(client))
     assert not client._context.gates
-    eventually(lambda: not client._context.transport._permits._holders)
+    eventually(lambda: not client._channel.transport._permits._holders)
     client.close(drain=0)
 
 

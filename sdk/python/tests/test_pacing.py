@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
-from quorate_client._core import pacing
-from quorate_client._core.asyncio_runtime import AsyncioRuntime
-from quorate_client._core.pacing import Pacing
-from quorate_client._core.runtime import Event
+from quorate_client._core.base.asyncio_runtime import AsyncioRuntime
+from quorate_client._core.base.runtime import Event
+from quorate_client._core.transport import pacing
+from quorate_client._core.transport.pacing import Pacing
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ import pytest
 from waiting import eventually
 
 from quorate_client import Quorate
-from quorate_client._core import thread_runtime
+from quorate_client._core.base import thread_runtime
 
 
 @contextmanager

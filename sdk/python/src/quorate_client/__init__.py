@@ -4,7 +4,7 @@ Start with `Quorate` for threads and gevent, or with `AsyncQuorate` for asyncio.
 `quorate_client.testing` starts a member for your tests.
 """
 
-from ._core.diagnostics import State
+from ._core.base.diagnostics import State
 from .async_client import AsyncQuorate
 from .barrier import (
     AsyncBarrier,

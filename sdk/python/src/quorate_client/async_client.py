@@ -5,13 +5,13 @@ import ssl
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterable, Mapping
 from typing import Any, TypeVar, overload
 
-from ._core.applier import Subscription
-from ._core.consumer import Work
-from ._core.diagnostics import OnError, log
-from ._core.endpoints import relative_path
-from ._core.hold import Plan
-from ._core.runtime import Runtime
-from ._core.schedule import Schedule
+from ._core.base.diagnostics import OnError, log
+from ._core.base.endpoints import relative_path
+from ._core.base.runtime import Runtime
+from ._core.claims.hold import lock_target, sorted_lock_targets
+from ._core.recipes.config.applier import Subscription
+from ._core.recipes.consumer import Work
+from ._core.recipes.schedule import Schedule
 from .barrier import AsyncBarrier, AsyncCyclicBarrier, AsyncDoubleBarrier, AsyncLatch
 from .base_client import BaseClient
 from .config import Settings, _Follower, _publish
@@ -21,13 +21,7 @@ from .errors import LockHeld
 from .group import AsyncGroup
 from .handle import AsyncHeld, AsyncHeldLocks
 from .kv import AsyncKV
-from .lock import (
-    AsyncLock,
-    AsyncReadWriteLock,
-    AsyncSemaphore,
-    _sorted_targets,
-    _target,
-)
+from .lock import AsyncLock, AsyncReadWriteLock, AsyncSemaphore
 from .queue import AsyncHandler, AsyncQueue
 from .raw import Response, StreamEvent
 from .worker import AsyncWorker
@@ -58,7 +52,7 @@ class AsyncQuorate(BaseClient):
         Use it with `async with`, or await it for an `AsyncHeld`. Raises `LockHeld`
         after `wait` seconds. `Quorate.lock` has the arguments.
         """
-        plan = Plan(self._context, [_target(name, meta)], wait, hold_at_most)
+        plan = self._context.plan([lock_target(name, meta)], wait, hold_at_most)
         return AsyncLock(plan, AsyncHeld)
 
     async def try_lock(
@@ -89,7 +83,7 @@ class AsyncQuorate(BaseClient):
         Use it with `async with`, or await it for an `AsyncHeldLocks`. Raises `LockHeld`
         after `wait` seconds. `Quorate.locks` has the details.
         """
-        plan = Plan(self._context, _sorted_targets(names), wait, hold_at_most)
+        plan = self._context.plan(sorted_lock_targets(names), wait, hold_at_most)
         return AsyncLock(plan, AsyncHeldLocks)
 
     def rw_lock(self, name: str) -> AsyncReadWriteLock:
@@ -237,14 +231,7 @@ class AsyncQuorate(BaseClient):
         `Quorate.config` has the arguments and errors.
         """
         subscription = Subscription(
-            name,
-            model,
-            apply,
-            health,
-            apply_timeout,
-            secrets,
-            cache,
-            client_labels or {},
+            name, model, apply, health, apply_timeout, secrets, cache, client_labels
         )
         return await _Follower(self._context, subscription).load_and_start()
 
@@ -284,7 +271,7 @@ class AsyncQuorate(BaseClient):
 
     def events(self, path: str) -> AsyncGenerator[StreamEvent, None]:
         """Follows a stream such as `locks/job/events`, until the client closes."""
-        return self._context.events(relative_path(path))
+        return self._channel.events(relative_path(path))
 
     async def close(self, drain: float = 30) -> None:
         """Takes no new work, waits for running work, and releases everything.
@@ -297,7 +284,7 @@ class AsyncQuorate(BaseClient):
         await self._context.close(drain)
 
     async def __aenter__(self) -> "AsyncQuorate":
-        self._context.check_open()
+        self._channel.check_open()
         self._is_entered = True
         try:
             while self._declared:
@@ -312,7 +299,7 @@ class AsyncQuorate(BaseClient):
 
     def _create_runtime(self, tls: ssl.SSLContext | None) -> Runtime:
         # Programs with threads should not pay for the import of aiohttp.
-        from ._core.asyncio_runtime import AsyncioRuntime
+        from ._core.base.asyncio_runtime import AsyncioRuntime
 
         return AsyncioRuntime(tls)
 

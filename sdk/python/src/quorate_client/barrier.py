@@ -1,13 +1,14 @@
 """Barriers and latches."""
 
-from ._core.context import Context
-from ._core.endpoints import segment, with_query
-from ._core.retry import Backoff, Wait
-from ._core.runtime import clock, sleep
-from ._core.session import Use
-from ._core.thread_runtime import Blocking
-from ._core.transport import Request
-from ._core.values import check_counts, fields, format_duration
+from ._core.base.endpoints import segment, with_query
+from ._core.base.retry import Backoff, Wait
+from ._core.base.runtime import clock, sleep
+from ._core.base.thread_runtime import Blocking
+from ._core.base.values import check_counts, fields, format_duration
+from ._core.recipes.context import Context
+from ._core.sessions.use import Use
+from ._core.transport.channel import Channel
+from ._core.transport.transport import Request
 from .errors import Problem, WaitTimeout
 
 
@@ -36,22 +37,21 @@ class AsyncBarrier:
     """`Barrier` for asyncio."""
 
     def __init__(self, context: Context, name: str) -> None:
-        self._context = context
+        self._channel = context.channel
         self._path = f"barriers/{segment(name)}"
 
     async def hold(self) -> None:
         """Closes the barrier. It stays closed, also if this client dies."""
-        await self._context.call("PUT", self._path)
+        await self._channel.call("PUT", self._path)
 
     async def release(self) -> None:
         """Opens the barrier. Any client may do so."""
-        await self._context.call("DELETE", self._path)
+        await self._channel.call("DELETE", self._path)
 
     async def wait(self, wait: float | None = None) -> None:
         """Waits while it is held. Raises `WaitTimeout` after `wait` seconds."""
-        await _wait_while(
-            self._context, self._path, "held", Wait.of(self._context.runtime, wait)
-        )
+        limits = Wait.of(self._channel.runtime, wait)
+        await _wait_while(self._channel, self._path, "held", limits)
 
 
 class Latch(Blocking["AsyncLatch"]):
@@ -63,7 +63,7 @@ class Latch(Blocking["AsyncLatch"]):
     """
 
     def count_down(self, by: str | None = None) -> int:
-        """Counts down, and returns the rest. Each name in `by` counts only once."""
+        """Counts down, and returns the remaining count. Each `by` counts only once."""
         return self._runtime.run(self._inner.count_down(by))
 
     def wait(self, wait: float | None = None) -> None:
@@ -80,31 +80,31 @@ class AsyncLatch:
 
     def __init__(self, context: Context, name: str, count: int) -> None:
         check_counts(count=count)
-        self._context = context
+        self._channel = context.channel
         self._path = f"latches/{segment(name)}"
         self._count = count
 
     async def count_down(self, by: str | None = None) -> int:
-        """Counts down, and returns the rest. Each name in `by` counts only once."""
-        deadline = self._context.deadline()
+        """Counts down, and returns the remaining count. Each `by` counts only once."""
+        deadline = self._channel.deadline()
         await self._create(deadline)
-        latch = await self._context.call(
+        latch = await self._channel.call(
             "POST", f"{self._path}/count-downs", fields(by=by), deadline=deadline
         )
         return int(latch["remaining"])
 
     async def wait(self, wait: float | None = None) -> None:
         """Waits until it is open. Raises `WaitTimeout` after `wait` seconds."""
-        limits = Wait.of(self._context.runtime, wait)
+        limits = Wait.of(self._channel.runtime, wait)
         await self._create(limits.deadline)
-        await _wait_while(self._context, self._path, "remaining", limits)
+        await _wait_while(self._channel, self._path, "remaining", limits)
 
     async def delete(self) -> None:
         """Deletes the latch, so that its next use starts at `count` again."""
-        await self._context.call("DELETE", self._path)
+        await self._channel.call("DELETE", self._path)
 
     async def _create(self, deadline: float) -> None:
-        await self._context.call(
+        await self._channel.call(
             "PUT", self._path, {"count": self._count}, deadline=deadline
         )
 
@@ -140,8 +140,8 @@ class AsyncDoubleBarrier:
 
     def __init__(self, context: Context, name: str, parties: int) -> None:
         check_counts(parties=parties)
-        self._context = context
-        self._party = Use(context, f"double-barriers/{segment(name)}")
+        self._channel = context.channel
+        self._party = Use(context.sessions, f"double-barriers/{segment(name)}")
         self._parties = parties
         self._generation = 0
 
@@ -149,12 +149,10 @@ class AsyncDoubleBarrier:
         """Waits for all parties. After `wait` seconds, withdraws with `WaitTimeout`."""
         if self._party.session:
             raise RuntimeError("this party has entered; each needs a double_barrier()")
+        limits = Wait.of(self._channel.runtime, wait)
+        body = {"parties": self._parties}
         try:
-            self._generation = await _arrive(
-                self._party,
-                {"parties": self._parties},
-                Wait.of(self._context.runtime, wait),
-            )
+            self._generation = await _arrive(self._party, body, limits)
         except BaseException:
             self._party.detach()
             raise
@@ -164,15 +162,15 @@ class AsyncDoubleBarrier:
         party = self._party
         if not party.session:
             raise RuntimeError("this party has not entered")
-        path = f"{party.key}/parties/{party.session.id}"
-        limits = Wait.of(self._context.runtime, wait)
+        path = f"{party.key}/parties/{party.session.lease.id}"
+        limits = Wait.of(self._channel.runtime, wait)
         try:
             while True:
                 poll = limits.next_poll()
                 query = with_query(
                     path, generation=self._generation, wait=format_duration(poll)
                 )
-                response = await self._context.send(
+                response = await self._channel.send(
                     Request("DELETE", query, poll=poll), limits.deadline
                 )
                 if response.status == 204:
@@ -214,7 +212,8 @@ class AsyncCyclicBarrier:
 
     def __init__(self, context: Context, name: str, parties: int) -> None:
         check_counts(parties=parties)
-        self._context = context
+        self._channel = context.channel
+        self._sessions = context.sessions
         self._path = f"cyclic-barriers/{segment(name)}"
         self._parties = parties
 
@@ -223,24 +222,24 @@ class AsyncCyclicBarrier:
 
         After `wait` seconds, it withdraws and raises `WaitTimeout`.
         """
-        limits = Wait.of(self._context.runtime, wait)
+        limits = Wait.of(self._channel.runtime, wait)
         # With the generation, a retry cannot count as an arrival in the next round.
-        state = await self._context.call("GET", self._path, deadline=limits.deadline)
+        state = await self._channel.call("GET", self._path, deadline=limits.deadline)
         body = {"parties": self._parties, "generation": state["generation"]}
-        party = Use(self._context, self._path)
+        party = Use(self._sessions, self._path)
         try:
             return await _arrive(party, body, limits)
         finally:
             party.detach()
 
 
-async def _wait_while(context: Context, path: str, field: str, wait: Wait) -> None:
+async def _wait_while(channel: Channel, path: str, field: str, wait: Wait) -> None:
     while True:
         poll = wait.next_poll()
         request = Request(
             "GET", with_query(path, wait=format_duration(poll)), poll=poll
         )
-        if not (await context.send(request, wait.deadline)).json()[field]:
+        if not (await channel.send(request, wait.deadline)).json()[field]:
             return
         _check_time(path, wait)
 
@@ -250,38 +249,31 @@ async def _arrive(party: Use, body: dict[str, int], wait: Wait) -> int:
     backoff = Backoff(longest=1.0)
     while True:
         session = await party.attach(wait.deadline, dedicated=True)
-        await _finish_withdrawals(party.context, wait)
+        # A caller that tries again must not meet the party of its own earlier try.
+        await party.sessions.wait_for_dedicated_deletions(wait.deadline)
         poll = wait.next_poll()
         request = Request(
             "PUT",
-            f"{party.key}/parties/{session.id}",
+            f"{party.key}/parties/{session.lease.id}",
             {**body, "wait": format_duration(poll)},
             poll=poll,
         )
         try:
-            response = await party.context.send(request, wait.deadline)
+            response = await party.channel.send(request, wait.deadline)
             if response.status == 200:
                 return int(response.json()["generation"])
         except Problem as problem:
             if problem.code == "session-not-found":
-                session.on_gone(problem.detail)
+                session.lease.mark_gone(problem.detail)
             elif problem.code in ("barrier-full", "claim-lost"):
-                await sleep(party.context.runtime, backoff.next())
+                await sleep(party.channel.runtime, backoff.next())
             else:
                 raise
         if clock() >= wait.until:
             # After the timeout, other parties must not count this one.
             party.detach()
-            await session.task.done.wait(wait.deadline)
+            await party.sessions.wait_for_deletion(session, wait.deadline)
         _check_time(party.key, wait)
-
-
-async def _finish_withdrawals(context: Context, wait: Wait) -> None:
-    """Keeps a caller that tries again from meeting its own abandoned party."""
-    for session in list(context.sessions):
-        is_withdrawing = session.is_dedicated and not session.is_alive()
-        if is_withdrawing and not await session.task.done.wait(wait.deadline):
-            raise context.transport.unavailable()
 
 
 def _check_time(path: str, wait: Wait) -> None:

@@ -6,13 +6,14 @@ import ssl
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 
-from ._core.context import Context
-from ._core.diagnostics import OnError, OnState
-from ._core.endpoints import parse_endpoints, relative_path
-from ._core.options import Options
-from ._core.runtime import Runtime
-from ._core.transport import Request
-from ._core.values import check_seconds
+from ._core.base.diagnostics import OnError, OnState
+from ._core.base.endpoints import parse_endpoints, relative_path
+from ._core.base.options import Options
+from ._core.base.runtime import Runtime
+from ._core.base.values import check_seconds
+from ._core.recipes.context import Context
+from ._core.transport.channel import Channel
+from ._core.transport.transport import Request
 from .raw import Response
 
 
@@ -87,11 +88,11 @@ class BaseClient(ABC):
         if endpoints_in_order is None:
             endpoints_in_order = in_order == "true"
         ca_file = ca_file or os.environ.get("QUORATE_CA_FILE")
-        members = parse_endpoints(endpoints, has_tls=bool(tls or ca_file))
-        if not tls and any(member.scheme == "https" for member in members):
+        urls = parse_endpoints(endpoints, has_tls=bool(tls or ca_file))
+        if not tls and any(url.scheme == "https" for url in urls):
             tls = ssl.create_default_context(cafile=ca_file)
         options = Options(
-            endpoints=members,
+            endpoints=urls,
             endpoints_in_order=endpoints_in_order,
             namespace=namespace or os.environ.get("QUORATE_NAMESPACE"),
             token=token,
@@ -106,7 +107,8 @@ class BaseClient(ABC):
         runtime = self._create_runtime(tls)
         for hook in filter(None, (on_state, on_error)):
             runtime.check_callable(hook)
-        self._context = Context(runtime, options)
+        self._channel = Channel(runtime, options)
+        self._context = Context(self._channel)
         self._set_up()
 
     @abstractmethod
@@ -124,5 +126,6 @@ class BaseClient(ABC):
         wait: float,
     ) -> Response:
         check_seconds(wait=wait)
+        headers = dict(headers or {})
         request = Request(method.upper(), relative_path(path), body, headers, poll=wait)
-        return await self._context.send(request, self._context.deadline() + wait)
+        return await self._channel.send(request, self._channel.deadline() + wait)

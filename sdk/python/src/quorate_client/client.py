@@ -5,15 +5,15 @@ import ssl
 from collections.abc import Callable, Generator, Iterable, Mapping
 from typing import Any, TypeVar, overload
 
-from ._core import fork
-from ._core.applier import Subscription
-from ._core.consumer import Work
-from ._core.diagnostics import OnError
-from ._core.endpoints import relative_path
-from ._core.hold import Plan
-from ._core.runtime import Runtime
-from ._core.schedule import Schedule
-from ._core.thread_runtime import ThreadRuntime
+from ._core.base.diagnostics import OnError
+from ._core.base.endpoints import relative_path
+from ._core.base.runtime import Runtime
+from ._core.base.thread_runtime import ThreadRuntime
+from ._core.claims.hold import lock_target, sorted_lock_targets
+from ._core.recipes import fork
+from ._core.recipes.config.applier import Subscription
+from ._core.recipes.consumer import Work
+from ._core.recipes.schedule import Schedule
 from .barrier import (
     AsyncBarrier,
     AsyncCyclicBarrier,
@@ -32,15 +32,7 @@ from .errors import LockHeld
 from .group import AsyncGroup, Group
 from .handle import Held, HeldLocks
 from .kv import KV, AsyncKV
-from .lock import (
-    AsyncReadWriteLock,
-    AsyncSemaphore,
-    Lock,
-    ReadWriteLock,
-    Semaphore,
-    _sorted_targets,
-    _target,
-)
+from .lock import AsyncReadWriteLock, AsyncSemaphore, Lock, ReadWriteLock, Semaphore
 from .queue import AsyncQueue, Handler, Queue
 from .raw import Response, StreamEvent
 from .worker import AsyncWorker, Worker
@@ -85,7 +77,7 @@ class Quorate(BaseClient):
             Unavailable: No member responded within `wait` + 1 s, or at least 3 s.
             RuntimeError: This thread runs an event loop, and `wait` is not 0.
         """
-        plan = Plan(self._context, [_target(name, meta)], wait, hold_at_most)
+        plan = self._context.plan([lock_target(name, meta)], wait, hold_at_most)
         return Lock(self._runtime, plan, Held)
 
     def try_lock(
@@ -115,7 +107,7 @@ class Quorate(BaseClient):
         It takes them in the byte order of their names, so two calls cannot deadlock.
         `wait` counts for all together. After an error, the caller holds none.
         """
-        plan = Plan(self._context, _sorted_targets(names), wait, hold_at_most)
+        plan = self._context.plan(sorted_lock_targets(names), wait, hold_at_most)
         return Lock(self._runtime, plan, HeldLocks)
 
     def rw_lock(self, name: str) -> ReadWriteLock:
@@ -300,14 +292,7 @@ class Quorate(BaseClient):
             Problem: With `config-not-found`, there is no release yet.
         """
         subscription = Subscription(
-            name,
-            model,
-            apply,
-            health,
-            apply_timeout,
-            secrets,
-            cache,
-            client_labels or {},
+            name, model, apply, health, apply_timeout, secrets, cache, client_labels
         )
         return self._runtime.run(
             _Follower(self._context, subscription).load_and_start()
@@ -364,7 +349,7 @@ class Quorate(BaseClient):
 
     def events(self, path: str) -> Generator[StreamEvent, None, None]:
         """Follows a stream such as `locks/job/events`, until the client closes."""
-        return self._runtime.iterate(self._context.events(relative_path(path)))
+        return self._runtime.iterate(self._channel.events(relative_path(path)))
 
     def close(self, drain: float = 30) -> None:
         """Takes no new work, waits for running work, and releases everything.

@@ -4,16 +4,17 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import aclosing, suppress
 from typing import Any, Generic, TypeVar
 
-from ._core.applier import Applier, Subscription
-from ._core.context import STREAM_SILENCE_SECONDS, Context
-from ._core.endpoints import segment, with_query
-from ._core.hedged_read import HedgedRead
-from ._core.node import hidden_secret
-from ._core.release import Release
-from ._core.retry import Backoff
-from ._core.service import Service
-from ._core.transport import AttemptFailed, Request
-from ._core.values import fields
+from ._core.base.endpoints import segment, with_query
+from ._core.base.retry import Backoff
+from ._core.base.values import fields
+from ._core.recipes.config.applier import Applier, Subscription
+from ._core.recipes.config.hedged_read import HedgedRead
+from ._core.recipes.config.node import hidden_secret
+from ._core.recipes.config.release import Release
+from ._core.recipes.context import Context
+from ._core.recipes.service import Service
+from ._core.transport.channel import STREAM_SILENCE_SECONDS
+from ._core.transport.transport import AttemptFailed, Request
 from .errors import ConfigError, Problem, Unavailable
 
 T = TypeVar("T")
@@ -30,7 +31,7 @@ class Settings(Mapping[str, Any], Generic[T]):
         values = dict(current) if isinstance(current, Mapping) else {}
         self._state = (current, Release(version, values))
         self._is_stale = False
-        # In the child of a fork, the first read lets the client follow again.
+        # In the child of a fork, the first read restarts the stream of releases.
         self._follow_fork: Callable[[], None] = lambda: None
 
     @property
@@ -84,12 +85,12 @@ class _Follower(Service):
 
     def __init__(self, context: Context, subscription: Subscription) -> None:
         self._path = _path_of(subscription.name)
-        super().__init__(context, self._path)
-        subscription.check(context)
+        super().__init__(context.channel, context.services, self._path)
+        subscription.check(self.channel.runtime)
         self._subscription = subscription
         self._settings = Settings[Any](None)
         self._settings._is_stale = True
-        self._settings._follow_fork = context.runtime.follow_fork
+        self._settings._follow_fork = self.channel.runtime.follow_fork
         self._applier = Applier(context, self._path, subscription, self._settings._swap)
         self._backoff = Backoff()
         self._request = Request("GET", self._path, poll=STREAM_SILENCE_SECONDS)
@@ -111,7 +112,7 @@ class _Follower(Service):
                 await self._read_stream()
         finally:
             self._settings._is_stale = True
-        await self.context.wait_to_reconnect(self._backoff)
+        await self.channel.wait_to_reconnect(self._backoff)
 
     def resume_after_fork(self) -> None:
         self.start()
@@ -120,46 +121,48 @@ class _Follower(Service):
         """Applies the current release, or else the newest of the stale copies."""
         applier = self._applier
         cached = await applier.load_cache()
-        fault = None
-        read = HedgedRead(self.context, self._target())
+        cache_refusal = None
+        read = HedgedRead(self.channel, self._path_with_query())
         with read.running():
             best = await read.wait_briefly()
+            # The cache wins if no member has responded, or only with an older copy.
             if cached and (
                 not best or (best.is_stale and best.revision < cached.revision)
             ):
-                if not (fault := await applier.start_from(cached)):
+                if not (cache_refusal := await applier.start_from(cached)):
                     return
-                cached = None
+                cached = None  # The program has refused it, so it is no fallback.
             try:
                 release = await read.wait_for_any()
             except Unavailable as error:
-                if not fault:
+                if not cache_refusal:
                     raise
                 raise ConfigError(
-                    f"cannot start from the cache: {fault}; {error}"
+                    f"cannot start from the cache: {cache_refusal}; {error}"
                 ) from error
         self._offer(release)
         if refusal := await applier.take_newest():
+            # The program refuses the member's release, so fall back to the cache.
             if not cached or await applier.start_from(cached):
                 raise refusal
             applier.log_refusal(refusal)
 
     async def _read_stream(self) -> None:
-        """Reads one connection, until the client changes its name."""
+        """Reads one connection. A rollout selects by name, so a new name ends it."""
         name = self._applier.reporter.name
-        self._request.path = self._target("/events")
-        async with aclosing(self.context.transport.stream(self._request)) as lines:
-            async for line in lines:
+        self._request.path = self._path_with_query("/events")
+        async with aclosing(self.channel.transport.stream(self._request)) as events:
+            async for event in events:
                 if name != self._applier.reporter.name:
                     return
-                if not line:
+                if not event:
                     continue
-                data = line.data
-                if line.event == "problem":
+                data = event.data
+                if event.event == "problem":
                     raise Problem(data["detail"], data["code"], data["status"], data)
-                if line.event in ("message", "stale"):
-                    release = Release.of(data, is_stale=line.event == "stale")
-                elif line.event == "absent":
+                if event.event in ("message", "stale"):
+                    release = Release.of(data, is_stale=event.event == "stale")
+                elif event.event == "absent":
                     release = Release(revision=data["revision"])
                 else:
                     continue
@@ -167,17 +170,16 @@ class _Follower(Service):
                     self._backoff.reset()
                 self._offer(release)
 
-    def _target(self, suffix: str = "") -> str:
+    def _path_with_query(self, suffix: str = "") -> str:
         subscription = self._subscription
-        labels = ",".join(
-            f"{name}:{value}" for name, value in subscription.client_labels.items()
-        )
+        labels = subscription.client_labels or {}
+        pairs = ",".join(f"{name}:{value}" for name, value in labels.items())
         # Only the full view tells which of the revealed values are secrets.
         view = {"secrets": "reveal", "view": "full"} if subscription.secrets else {}
         return with_query(
             self._path + suffix,
             client=self._applier.reporter.name,
-            client_labels=labels or None,
+            client_labels=pairs or None,
             **view,
         )
 
@@ -194,9 +196,8 @@ async def _publish(
     rollout: Mapping[str, Any] | None,
 ) -> int:
     body = fields(changes=dict(changes), message=message, rollout=rollout)
-    return int(
-        (await context.call("POST", f"{_path_of(name)}/releases", body))["version"]
-    )
+    release = await context.channel.call("POST", f"{_path_of(name)}/releases", body)
+    return int(release["version"])
 
 
 def _path_of(name: str) -> str:

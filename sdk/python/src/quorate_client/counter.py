@@ -1,8 +1,8 @@
 """Counters."""
 
-from ._core.context import Context
-from ._core.endpoints import segment
-from ._core.thread_runtime import Blocking
+from ._core.base.endpoints import segment
+from ._core.base.thread_runtime import Blocking
+from ._core.recipes.context import Context
 
 
 class Counter(Blocking["AsyncCounter"]):
@@ -30,20 +30,20 @@ class AsyncCounter:
     """`Counter` for asyncio."""
 
     def __init__(self, context: Context, name: str) -> None:
-        self._context = context
+        self._channel = context.channel
         self._path = f"counters/{segment(name)}"
 
     async def add(self, by: int = 1) -> int:
         """Adds `by`, once in spite of retries, and returns the new value."""
-        counter = await self._context.call(
+        counter = await self._channel.call(
             "POST", f"{self._path}/increments", {"by": by}
         )
         return int(counter["value"])
 
     async def get(self) -> int:
         """Returns the value."""
-        return int((await self._context.call("GET", self._path))["value"])
+        return int((await self._channel.call("GET", self._path))["value"])
 
     async def set(self, value: int) -> None:
         """Replaces the value."""
-        await self._context.call("PUT", self._path, {"value": value})
+        await self._channel.call("PUT", self._path, {"value": value})

@@ -3,17 +3,18 @@
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
 from contextlib import aclosing
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
-from ._core.claim import Target
-from ._core.context import Context
-from ._core.diagnostics import OnError
-from ._core.endpoints import segment
-from ._core.hold import Hold, Plan
-from ._core.runtime import Event, sleep
-from ._core.service import Service
-from ._core.thread_runtime import Blocking
-from ._core.values import as_text, value_of
+from ._core.base.diagnostics import OnError
+from ._core.base.endpoints import segment
+from ._core.base.runtime import Event, sleep
+from ._core.base.thread_runtime import Blocking
+from ._core.base.values import as_text, value_of
+from ._core.claims.claim import Target
+from ._core.claims.hold import Hold, Plan
+from ._core.recipes.context import Context
+from ._core.recipes.service import Service
 from .handle import AsyncHeld, Held
 from .lock import AsyncLock, Lock
 from .worker import AsyncWorker, Worker
@@ -61,10 +62,11 @@ class Election(Blocking["AsyncElection"]):
                 stops. After it has ended, the client resigns and campaigns again.
             on_error: Gets the errors of `lead` and of the campaign.
         """
-        start = self._inner._run(
-            value, lead, lambda hold: Held(self._runtime, hold), on_error
-        )
-        return Worker(self._runtime, self._runtime.run(start))
+        plan = self._inner._plan(value, None)
+        make_handle = partial(Held, self._runtime)
+        campaign = _Campaign(self._inner._context, plan, lead, make_handle, on_error)
+        self._runtime.locked(campaign.start)
+        return Worker(self._runtime, AsyncWorker(campaign))
 
     def leader(self) -> Leader | None:
         """Returns the current leader, if there is one."""
@@ -80,6 +82,7 @@ class AsyncElection:
 
     def __init__(self, context: Context, name: str) -> None:
         self._context = context
+        self._channel = context.channel
         self._path = f"elections/{segment(name)}"
 
     def campaign(
@@ -104,17 +107,20 @@ class AsyncElection:
         Returns the worker. A loss or a stop cancels `lead`. `Election.run` has the
         arguments.
         """
-        return await self._run(value, lead, AsyncHeld, on_error)
+        plan = self._plan(value, None)
+        campaign = _Campaign(self._context, plan, lead, AsyncHeld, on_error)
+        campaign.start()
+        return AsyncWorker(campaign)
 
     async def leader(self) -> Leader | None:
         """Returns the current leader, if there is one."""
-        leader = (await self._context.call("GET", self._path)).get("leader")
+        leader = (await self._channel.call("GET", self._path)).get("leader")
         return _leader_of(leader) if leader else None
 
     async def observe(self) -> AsyncGenerator[Leader | None, None]:
         """Yields the leader now and after each change, until the client closes."""
         previous: object = object()
-        async with aclosing(self._context.events(f"{self._path}/events")) as events:
+        async with aclosing(self._channel.events(f"{self._path}/events")) as events:
             async for event in events:
                 if event.event in ("leader", "proclaimed", "no-leader"):
                     leader = (
@@ -127,42 +133,34 @@ class AsyncElection:
     def _plan(self, value: str, wait: float | None) -> Plan:
         if not isinstance(value, str):
             raise TypeError(f"the value of a candidate must be a str, not {value!r}")
-        return Plan(self._context, [Target(self._path, {"value": value})], wait)
-
-    async def _run(
-        self,
-        value: str,
-        lead: Callable[[Any], object],
-        wrap: Callable[[Hold], Held | AsyncHeld],
-        on_error: OnError | None,
-    ) -> AsyncWorker:
-        campaign = _Campaign(self._plan(value, None), lead, wrap, on_error)
-        campaign.start()
-        return AsyncWorker(campaign)
+        return self._context.plan([Target(self._path, {"value": value})], wait, None)
 
 
 class _Campaign(Service):
-    """Leads term after term. It resigns only after the leader's function has ended."""
+    """Leads term after term.
+
+    It resigns when the leader's function has ended, or has outlasted `stop`.
+    """
 
     def __init__(
         self,
+        context: Context,
         plan: Plan,
         lead: Callable[[Any], object],
-        wrap: Callable[[Hold], Held | AsyncHeld],
+        make_handle: Callable[[Hold], Held | AsyncHeld],
         on_error: OnError | None,
     ) -> None:
-        context = plan.context
-        super().__init__(context, plan.name, on_error)
-        context.runtime.check_callable(lead)
+        super().__init__(context.channel, context.services, plan.name, on_error)
+        self.channel.runtime.check_callable(lead)
         self._plan = plan
         self._lead = lead
-        self._wrap = wrap
-        self._term_over = Event(context.runtime)
+        self._make_handle = make_handle
+        self._term_over = Event(self.channel.runtime)
 
     async def step(self) -> None:
-        runtime = self.context.runtime
+        runtime = self.channel.runtime
         hold = Hold(self._plan)
-        term = self._wrap(hold)
+        term = self._make_handle(hold)
         await hold.acquire()
         hold.claims[0].is_handler = True
         self._term_over = Event(runtime)
@@ -171,21 +169,22 @@ class _Campaign(Service):
         try:
             await self._term_over.wait()
         finally:
+            # Also after a stop: signal the leader, wait for it, and only then resign.
             if not term.lost.is_set():
                 term.lost.set()
                 leading.cancel()
             await self._term_over.wait()
-            await hold.end()
+            await hold.release()
         await sleep(runtime, _SECONDS_BETWEEN_TERMS)
 
-    def abandon(self) -> None:
+    def abandon_handlers(self) -> None:
         self._term_over.set()
 
     async def _call_lead(self, term: Held | AsyncHeld) -> None:
         try:
             await self.call_handler(self._lead, term)
         except Exception as error:
-            self.context.hooks.report(self.subject, error, self.on_error)
+            self.channel.hooks.report(self.subject, error, self.on_error)
         finally:
             self._term_over.set()
 

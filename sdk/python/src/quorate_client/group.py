@@ -5,15 +5,15 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Any
 
-from ._core.context import Context
-from ._core.endpoints import segment
-from ._core.retry import SHORTEST_CALL_SECONDS
-from ._core.runtime import clock
-from ._core.service import Service
-from ._core.session import Use
-from ._core.thread_runtime import Blocking
-from ._core.transport import Request
-from ._core.values import as_text, value_of
+from ._core.base.endpoints import segment
+from ._core.base.retry import SHORTEST_CALL_SECONDS
+from ._core.base.runtime import clock
+from ._core.base.thread_runtime import Blocking
+from ._core.base.values import as_text, value_of
+from ._core.recipes.context import Context
+from ._core.recipes.service import Service
+from ._core.sessions.use import Use
+from ._core.transport.transport import Request
 
 
 @dataclass(frozen=True)
@@ -58,6 +58,7 @@ class AsyncGroup:
 
     def __init__(self, context: Context, name: str) -> None:
         self._context = context
+        self._channel = context.channel
         self._path = f"groups/{segment(name)}"
 
     async def join(self, value: str) -> "AsyncMembership":
@@ -73,11 +74,11 @@ class AsyncGroup:
 
     async def members(self) -> list[GroupMember]:
         """Returns the members, in the order in which they joined."""
-        return _members_of(await self._context.call("GET", self._path))
+        return _members_of(await self._channel.call("GET", self._path))
 
     async def observe(self) -> AsyncGenerator[list[GroupMember], None]:
         """Yields the members now and after each change, until the client closes."""
-        async with aclosing(self._context.events(f"{self._path}/events")) as events:
+        async with aclosing(self._channel.events(f"{self._path}/events")) as events:
             async for event in events:
                 if event.event == "members":
                     yield _members_of(event.data)
@@ -98,25 +99,26 @@ class _Presence(Service):
     """Joins the group in each new session."""
 
     def __init__(self, context: Context, path: str, value: str) -> None:
-        super().__init__(context, path)
-        self.use = Use(context, path)
+        super().__init__(context.channel, context.services, path)
+        self.use = Use(context.sessions, path)
         self._value = value
 
     async def join(self) -> None:
-        deadline = self.context.deadline()
+        deadline = self.channel.deadline()
         session = await self.use.attach(deadline, dedicated=True)
-        path = f"{self.use.key}/members/{session.id}"
-        await session.send(Request("PUT", path, {"value": self._value}), deadline)
-        self._joined = session
+        path = f"{self.use.key}/members/{session.lease.id}"
+        await session.lease.send(Request("PUT", path, {"value": self._value}), deadline)
+        self._session = session
 
     async def step(self) -> None:
-        await self._joined.ended.wait()
-        await self.use.back_off(dedicated=True)
+        await self._session.lease.ended.wait()
+        await self.use.sessions.back_off(dedicated=True)
         await self.join()
 
     async def finish(self) -> None:
         self.use.detach()
-        await self._joined.task.done.wait(clock() + SHORTEST_CALL_SECONDS)
+        deadline = clock() + SHORTEST_CALL_SECONDS
+        await self.use.sessions.wait_for_deletion(self._session, deadline)
 
 
 def _members_of(group: dict[str, Any]) -> list[GroupMember]:

@@ -1,18 +1,17 @@
-"""Handles. Who has the handle of an acquisition is its only owner."""
+"""Handles. An acquisition belongs to its handle, and not to a thread or a task."""
 
 import asyncio
 import itertools
 import sys
 import threading
 import warnings
-from collections.abc import Callable
 from typing import Any, TypeVar
 
-from ._core.claim import Claim
-from ._core.diagnostics import log
-from ._core.endpoints import segment
-from ._core.hold import Hold
-from ._core.thread_runtime import ThreadRuntime
+from ._core.base.diagnostics import log
+from ._core.base.endpoints import segment
+from ._core.base.thread_runtime import ThreadRuntime
+from ._core.claims.claim import Claim
+from ._core.claims.hold import Hold
 from .errors import LockLost
 
 B = TypeVar("B", bound="Handle")
@@ -102,7 +101,7 @@ class BaseHandle:
             log.warning("%s", text)
             warnings.warn(text, ResourceWarning, stacklevel=2)
 
-    def _count_entry(self) -> None:
+    def _enter_once(self) -> None:
         if next(self._entries):
             raise RuntimeError(
                 f"this handle of {self._hold.plan.name} has had its block; "
@@ -125,10 +124,6 @@ class Handle(BaseHandle):
         self._runtime.follow_fork()
         return self._lost
 
-    def on_release_request(self, hook: Callable[[str], object]) -> None:
-        """Calls `hook(reason)` in another thread when a client asks for the lock."""
-        self._runtime.locked(self._hold.on_release_request, hook)
-
     def release(self) -> None:
         """Lets the next client have the lock. Any thread may call it, also twice.
 
@@ -141,22 +136,22 @@ class Handle(BaseHandle):
         self.__exit__(None, None, None)
 
     def __enter__(self: B) -> B:
-        self._count_entry()
+        self._enter_once()
         try:
             self.check()
             return self
         except BaseException:
-            self._runtime.locked(self._hold.abandon)
+            self._runtime.locked(self._hold.release_in_background)
             raise
 
     def __exit__(
         self, kind: object, error: BaseException | None, trace: object
     ) -> None:
         try:
-            self._runtime.run(self._hold.release(error))
+            self._runtime.run(self._hold.check_and_release(error))
         except BaseException:
             # A signal handler can raise before the release has begun.
-            self._runtime.locked(self._hold.abandon)
+            self._runtime.locked(self._hold.release_in_background)
             raise
 
 
@@ -176,23 +171,19 @@ class AsyncHandle(BaseHandle):
         """Is set when this is lost. A release does not set it."""
         return self._lost
 
-    def on_release_request(self, hook: Callable[[str], object]) -> None:
-        """Calls or awaits `hook(reason)` when a client asks for the lock."""
-        self._hold.on_release_request(hook)
-
     async def release(self) -> None:
         """Lets the next client have the lock.
 
         Raises `LockLost` if it was lost before. `Handle.release` has the details.
         """
-        await self._hold.release()
+        await self._hold.check_and_release()
 
     async def __aenter__(self: A) -> A:
-        self._count_entry()
+        self._enter_once()
         try:
             self.check()
         except LockLost:
-            self._hold.abandon()
+            self._hold.release_in_background()
             raise
         self._block = asyncio.current_task()
         if sys.version_info >= (3, 11) and self._block:
@@ -209,10 +200,11 @@ class AsyncHandle(BaseHandle):
             is_own = self._block.uncancel() <= self._earlier_cancellations
         is_loss = is_own and isinstance(error, asyncio.CancelledError)
         self._hold.on_loss.remove(self._on_loss)
-        await self._hold.release(None if is_loss else error)
+        await self._hold.check_and_release(None if is_loss else error)
 
     def _on_loss(self) -> None:
-        # Deferred, because the block's own task may have noticed the loss.
+        # Deferred, because the block's own task may have noticed the loss in its
+        # release. A cancellation would then interrupt that release.
         asyncio.get_running_loop().call_soon(self._cancel_block)
 
     def _cancel_block(self) -> None:

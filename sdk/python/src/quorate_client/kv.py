@@ -5,11 +5,9 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Any
 
-from ._core.context import Context
-from ._core.endpoints import segment, with_query
-from ._core.thread_runtime import Blocking
-from ._core.transport import Request
-from ._core.values import (
+from ._core.base.endpoints import segment, with_query
+from ._core.base.thread_runtime import Blocking
+from ._core.base.values import (
     as_text,
     check_seconds,
     decode,
@@ -17,6 +15,8 @@ from ._core.values import (
     format_duration,
     value_of,
 )
+from ._core.recipes.context import Context
+from ._core.transport.transport import Request
 from .errors import Problem, Unavailable
 from .handle import Fence
 
@@ -104,13 +104,13 @@ class AsyncKV:
     """`KV` for asyncio."""
 
     def __init__(self, context: Context) -> None:
-        self._context = context
+        self._channel = context.channel
 
     async def get(self, key: str) -> Entry | None:
         """Returns the newest state of a key, or None if it does not exist."""
         path = f"/v1/kv-entries/{segment(key)}"
         try:
-            return _entry_of(await self._context.call("GET", path))
+            return _entry_of(await self._channel.call("GET", path))
         except Problem as problem:
             if problem.code != "key-not-found":
                 raise
@@ -153,11 +153,11 @@ class AsyncKV:
     async def list(self, prefix: str) -> Sequence[Entry]:
         """Returns the keys with this prefix, in byte order and from one revision."""
         entries: list[Entry] = []
-        deadline = self._context.deadline()
+        deadline = self._channel.deadline()
         token = None
         while True:
             path = with_query("/v1/kv", prefix=prefix, limit=1000, page_token=token)
-            page = await self._context.call("GET", path, deadline=deadline)
+            page = await self._channel.call("GET", path, deadline=deadline)
             entries.extend(map(_entry_of, page["items"]))
             if not (token := page.get("next_page_token")):
                 return entries
@@ -170,7 +170,7 @@ class AsyncKV:
         known: dict[str, int] = {}
         snapshot: list[Entry] = []
         async with aclosing(
-            self._context.events(with_query("/v1/watch", prefix=prefix))
+            self._channel.events(with_query("/v1/watch", prefix=prefix))
         ) as events:
             async for event in events:
                 snapshot.extend(map(_entry_of, event.data.get("items", ())))
@@ -188,7 +188,7 @@ class AsyncKV:
 
     async def _write(self, request: Request) -> Any:
         try:
-            return (await self._context.send(request)).json()
+            return (await self._channel.send(request)).json()
         except Problem as problem:
             if problem.status == 412 and request.outcome_unknown:
                 reason = (

@@ -2,22 +2,22 @@
 
 import os
 import threading
-from collections.abc import Generator, Iterable, Mapping
+from collections.abc import Generator
 from typing import Any, Generic, TypeVar
 
-from ._core.claim import Target
-from ._core.context import Context
-from ._core.endpoints import segment
-from ._core.hold import Hold, Plan
-from ._core.thread_runtime import Blocking, ThreadRuntime
-from ._core.values import check_counts
+from ._core.base.endpoints import segment
+from ._core.base.thread_runtime import Blocking, ThreadRuntime
+from ._core.base.values import check_counts
+from ._core.claims.claim import Target
+from ._core.claims.hold import Hold, Plan
+from ._core.recipes.context import Context
 from .handle import AsyncHandle, AsyncHeld, Handle, Held
 
 B = TypeVar("B", bound=Handle)
 A = TypeVar("A", bound=AsyncHandle)
 
-# The end of a block does not say which block it is, and a wrong guess would release
-# the lock of another one. So an object has one block at a time.
+# `__exit__` is not told which `with` block ends, and a wrong guess would release the
+# lock of another block. So a lock object allows only one block at a time.
 _IN_USE = "a block still runs in this object of {}; ask the client for one for each"
 
 
@@ -47,11 +47,12 @@ class Lock(Generic[B]):
             self._runtime.run(held._hold.acquire())
             return held
         except BaseException:
-            self._runtime.locked(held._hold.abandon)
+            self._runtime.locked(held._hold.release_in_background)
             raise
 
     def __enter__(self) -> B:
-        # Python handles no signal between this `try` and the start of the block.
+        # This does not call `acquire`, because a signal handler could raise after that
+        # and leak the lock. None runs between this `try` and the start of the block.
         held = self._kind(self._runtime, Hold(self._plan))
         try:
             self._runtime.run(self._enter(held, threading.get_ident()))
@@ -59,7 +60,7 @@ class Lock(Generic[B]):
         except BaseException:
             if self._block is held:
                 self._block = None
-            self._runtime.locked(held._hold.abandon)
+            self._runtime.locked(held._hold.release_in_background)
             raise
 
     def __exit__(
@@ -72,9 +73,9 @@ class Lock(Generic[B]):
             held, self._block = self._block, None
         assert held
         try:
-            self._runtime.run(held._hold.release(error))
+            self._runtime.run(held._hold.check_and_release(error))
         except BaseException:
-            self._runtime.locked(held._hold.abandon)
+            self._runtime.locked(held._hold.release_in_background)
             raise
 
     async def _enter(self, held: B, thread: int) -> None:
@@ -83,11 +84,15 @@ class Lock(Generic[B]):
             if self._pid == os.getpid():
                 raise RuntimeError(_IN_USE.format(self._plan.name))
             self._inherited.append((self._thread, self._block))
-        held._count_entry()
+        held._enter_once()
         self._block, self._pid, self._thread = held, os.getpid(), thread
 
     def _leaves_inherited_block(self) -> bool:
-        """The thread that has forked may leave while another one holds the lock."""
+        """Whether the block that ends now was entered before a fork.
+
+        In the child, the forking thread is still inside that block, while another
+        thread may have taken the lock again through this object.
+        """
         thread, _ = self._inherited[-1]
         return not self._block or threading.get_ident() == thread != self._thread
 
@@ -106,7 +111,7 @@ class AsyncLock(Generic[A]):
     async def __aenter__(self) -> A:
         held = await self._acquire()
         if self._block:
-            held._hold.abandon()
+            held._hold.release_in_background()
             raise RuntimeError(_IN_USE.format(self._plan.name))
         self._block = await held.__aenter__()
         return held
@@ -178,7 +183,7 @@ class AsyncReadWriteLock:
 
     def _plan(self, mode: str, wait: float | None, hold_at_most: float | None) -> Plan:
         target = Target(self._path, {"mode": mode})
-        return Plan(self._context, [target], wait, hold_at_most)
+        return self._context.plan([target], wait, hold_at_most)
 
 
 class Semaphore(Blocking["AsyncSemaphore"]):
@@ -230,19 +235,4 @@ class AsyncSemaphore:
     ) -> Plan:
         check_counts(permits=permits)
         target = Target(self._path, {"permits": permits}, self._limit)
-        return Plan(self._context, [target], wait, hold_at_most)
-
-
-def _target(name: str, meta: Mapping[str, Any] | None = None) -> Target:
-    return Target(f"locks/{segment(name)}", {"meta": dict(meta)} if meta else {})
-
-
-def _sorted_targets(names: Iterable[str]) -> list[Target]:
-    """All SDKs take locks in this order, so no two calls can deadlock."""
-    if isinstance(names, str):
-        raise TypeError("locks takes a list of names")
-    targets = {name: _target(name) for name in names}
-    if not targets:
-        raise ValueError("locks needs at least one name")
-    order = sorted(targets, key=lambda name: name.encode(errors="surrogateescape"))
-    return [targets[name] for name in order]
+        return self._context.plan([target], wait, hold_at_most)

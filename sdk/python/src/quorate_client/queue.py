@@ -2,16 +2,16 @@
 
 from collections.abc import Awaitable, Callable
 
-from ._core.consumer import Consumer, Work
-from ._core.context import Context
-from ._core.diagnostics import OnError
-from ._core.endpoints import segment, with_query
-from ._core.thread_runtime import Blocking
-from ._core.values import check_seconds, encode, format_duration
+from ._core.base.diagnostics import OnError
+from ._core.base.endpoints import segment, with_query
+from ._core.base.thread_runtime import Blocking
+from ._core.base.values import check_seconds, encode, format_duration
+from ._core.recipes.consumer import Consumer, Work
+from ._core.recipes.context import Context
 from .message import Message
 from .worker import AsyncWorker, Worker
 
-# A result of None lets type checkers refuse an `async def`.
+# The return type None makes type checkers refuse an `async def`.
 Handler = Callable[[Message], None]
 AsyncHandler = Callable[[Message], Awaitable[object]]
 
@@ -96,7 +96,7 @@ class AsyncQueue:
             f"{self._path}/messages", delay=format_duration(delay or None)
         )
         headers = {"idempotency-key": idempotency_key} if idempotency_key else None
-        sent = await self._context.call("POST", path, encode(value)[0], headers)
+        sent = await self._context.channel.call("POST", path, encode(value)[0], headers)
         return str(sent["message"])
 
     async def work(

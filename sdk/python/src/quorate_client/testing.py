@@ -18,7 +18,7 @@ from contextlib import ExitStack
 from datetime import datetime, timezone
 from pathlib import Path
 
-from ._core.endpoints import segment
+from ._core.base.endpoints import segment
 from .client import Quorate
 
 __all__ = ["Member"]

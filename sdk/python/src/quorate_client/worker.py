@@ -1,7 +1,7 @@
 """Handles of work in the background: queues, schedules and elections."""
 
-from ._core.service import Service
-from ._core.thread_runtime import Blocking
+from ._core.base.thread_runtime import Blocking
+from ._core.recipes.service import Service
 
 
 class Worker(Blocking["AsyncWorker"]):

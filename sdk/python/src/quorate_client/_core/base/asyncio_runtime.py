@@ -1,0 +1,329 @@
+"""The runtime for asyncio."""
+
+import asyncio
+import inspect
+import os
+import socket
+import ssl
+from collections.abc import (
+    AsyncGenerator,
+    Awaitable,
+    Callable,
+    Coroutine,
+    Generator,
+    Mapping,
+)
+from contextvars import Context, ContextVar
+from math import inf
+from typing import Any, Literal, TypeVar, cast
+from weakref import WeakSet
+
+import aiohttp
+from aiohttp.abc import AbstractResolver, ResolveResult
+from aiohttp.connector import Connection
+from yarl import URL
+
+from .endpoints import Endpoint
+from .runtime import (
+    IDLE_CONNECTION_SECONDS,
+    Broken,
+    Event,
+    HandshakeClosed,
+    OnConnected,
+    clock,
+    is_background,
+)
+
+T = TypeVar("T")
+Pool = Literal["short", "long", "new"]
+
+is_reused = ContextVar("is_reused", default=False)
+"""Whether the last connection of this task had served an earlier request."""
+
+
+class AsyncioRuntime:
+    """Implements `Runtime` with aiohttp. It belongs to the loop of its first use."""
+
+    def __init__(self, tls: ssl.SSLContext | None) -> None:
+        self._tls = tls
+        self.on_connected: OnConnected = lambda _: None
+        self._pools: dict[tuple[Endpoint, Pool], aiohttp.ClientSession] = {}
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._pid = 0
+        self._tasks: set[asyncio.Task[object]] = set()
+
+    def waiter(self) -> "AsyncioWaiter":
+        return AsyncioWaiter(self._own_loop())
+
+    def spawn(self, coroutine: Coroutine[Any, Any, object]) -> "AsyncioTask":
+        context = Context()
+        context.run(is_background.set, True)
+        task = context.run(self._own_loop().create_task, coroutine)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return AsyncioTask(task, Event(self))
+
+    def exchange(
+        self, endpoint: Endpoint, timeout: float, *, is_long: bool
+    ) -> "AsyncioExchange":
+        self._own_loop()
+        return AsyncioExchange(self, endpoint, timeout, is_long=is_long)
+
+    def pool(self, endpoint: Endpoint, name: Pool) -> aiohttp.ClientSession:
+        """The pool `new` keeps no connection, so each request opens a fresh one."""
+        if (endpoint, name) not in self._pools:
+            connector = Connector(
+                self.on_connected,
+                resolver=FixedResolver(endpoint),
+                use_dns_cache=False,
+                # A slow IPv4 address must not cause a second connection.
+                happy_eyeballs_delay=None,
+                limit=0,
+                ssl=self._tls or True,
+                force_close=name == "new",
+                keepalive_timeout=None if name == "new" else IDLE_CONNECTION_SECONDS,
+            )
+            self._pools[endpoint, name] = aiohttp.ClientSession(
+                connector=connector,
+                cookie_jar=aiohttp.DummyCookieJar(),
+                middlewares=[without_retry],
+            )
+        return self._pools[endpoint, name]
+
+    def disconnect(self, endpoint: Endpoint) -> None:
+        for key in list(self._pools):
+            if key[0] is endpoint:
+                self.spawn(self._pools.pop(key).close())
+
+    def follow_fork(self) -> None:
+        """The tasks of a loop cannot move to a child, so `_own_loop` refuses it."""
+
+    def check_may_block(self) -> None:
+        """A task's wait blocks nothing."""
+
+    def check_callable(self, function: object) -> None:
+        if not callable(function):
+            raise TypeError(f"{function!r} is not a function")
+
+    async def call(self, function: Callable[..., Any], *arguments: object) -> Any:
+        previous = is_background.set(False)
+        try:
+            result = function(*arguments)
+            if isinstance(result, Generator | AsyncGenerator):
+                raise TypeError(f"{function!r} is a generator, so its body did not run")
+            return await result if inspect.isawaitable(result) else result
+        finally:
+            is_background.reset(previous)
+
+    async def offload(self, function: Callable[..., T], *arguments: object) -> T:
+        return await asyncio.to_thread(function, *arguments)
+
+    async def close(self) -> None:
+        for pool in list(self._pools.values()):
+            await pool.close()
+
+    def _own_loop(self) -> asyncio.AbstractEventLoop:
+        loop = asyncio.get_running_loop()
+        if not self._loop:
+            self._loop, self._pid = loop, os.getpid()
+        if loop is not self._loop or self._pid != os.getpid():
+            raise RuntimeError(
+                "each event loop and each process needs an AsyncQuorate of its own"
+            )
+        return loop
+
+
+class AsyncioTask:
+    def __init__(self, task: asyncio.Task[object], done: Event) -> None:
+        self.done = done
+        self._task = task
+        task.add_done_callback(lambda _: done.set())
+
+    def cancel(self) -> None:
+        # Deferred, so that a new task starts first, and runs its `finally` blocks.
+        self._task.get_loop().call_soon(self._task.cancel)
+
+
+class AsyncioWaiter:
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop = loop
+        self._future: asyncio.Future[None] = loop.create_future()
+
+    def wake(self) -> None:
+        if not self._future.done():
+            self._future.set_result(None)
+
+    async def wait(self, timeout: float | None) -> None:
+        timer = None if timeout is None else self._loop.call_later(timeout, self.wake)
+        try:
+            await self._future
+        finally:
+            if timer:
+                timer.cancel()
+
+
+class AsyncioExchange:
+    def __init__(
+        self,
+        runtime: AsyncioRuntime,
+        endpoint: Endpoint,
+        timeout: float,
+        *,
+        is_long: bool,
+    ) -> None:
+        self.may_be_sent = False
+        self.was_repeated = False
+        self.timeout = timeout
+        self._runtime = runtime
+        self._endpoint = endpoint
+        self._response: aiohttp.ClientResponse | None = None
+        self._step: asyncio.Future[Any] | None = None
+        self._is_aborted = False
+        self._is_long = is_long
+
+    async def send(
+        self, method: str, path: str, headers: Mapping[str, str], body: bytes | None
+    ) -> tuple[int, dict[str, str]]:
+        self.may_be_sent = True
+        total = None if self._is_long else self.timeout
+
+        def request(pool: Pool) -> Awaitable[aiohttp.ClientResponse]:
+            return self._runtime.pool(self._endpoint, pool).request(
+                method,
+                URL(f"{self._endpoint.url}{path}", encoded=True),
+                headers=headers,
+                data=body,
+                allow_redirects=False,
+                timeout=aiohttp.ClientTimeout(total, ceil_threshold=inf),
+            )
+
+        try:
+            response = await self._await(request("long" if self._is_long else "short"))
+        except ClosedWhileIdle:
+            self.was_repeated = True
+            response = await self._await(request("new"))
+        self._response = response
+        return response.status, {
+            name.lower(): value for name, value in response.headers.items()
+        }
+
+    async def read(self) -> bytes:
+        assert self._response
+        return await self._await(self._response.read())
+
+    async def read_chunk(self) -> bytes:
+        assert self._response
+        return await self._await(self._response.content.readany())
+
+    def abort(self) -> None:
+        self._is_aborted = True
+        if self._step:
+            self._step.cancel()
+
+    def close(self) -> None:
+        if self._response:
+            self._response.close()
+
+    async def _await(self, step: Awaitable[T]) -> T:
+        try:
+            return await (self._abortable(step) if self._is_long else step)
+        except aiohttp.ClientConnectorCertificateError as error:
+            raise Broken(cast(OSError, error.certificate_error)) from None
+        except asyncio.TimeoutError as error:
+            raise Broken(TimeoutError("timed out")) from error
+        except aiohttp.ClientError as error:
+            self.may_be_sent = not isinstance(error, aiohttp.ClientConnectorError)
+            if isinstance(error.__cause__, HandshakeClosed):
+                raise Broken(error.__cause__) from error
+            raise Broken(ConnectionError(str(error))) from error
+        except OSError as error:
+            raise Broken(error) from error
+
+    async def _abortable(self, step: Awaitable[T]) -> T:
+        future = asyncio.ensure_future(step)
+        self._step = future
+        if self._is_aborted:
+            future.cancel()
+        try:
+            await asyncio.wait([future], timeout=self.timeout)
+        finally:
+            is_pending = future.cancel()
+        if is_pending:
+            raise asyncio.TimeoutError
+        if future.cancelled():
+            raise ConnectionAbortedError
+        return future.result()
+
+
+class ClosedWhileIdle(Exception):
+    """A reused connection has closed before the response."""
+
+
+class FixedResolver(AbstractResolver):
+    """Resolves a name to one endpoint. The Host header and TLS still use the name."""
+
+    def __init__(self, endpoint: Endpoint) -> None:
+        self._endpoint = endpoint
+
+    async def resolve(
+        self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
+    ) -> list[ResolveResult]:
+        return [
+            ResolveResult(
+                hostname=host,
+                host=ip,
+                port=port,
+                family=socket.AF_INET6 if ":" in ip else socket.AF_INET,
+                proto=0,
+                flags=socket.AI_NUMERICHOST,
+            )
+            for ip in (self._endpoint.ip, self._endpoint.fallback_ip)
+            if ip
+        ]
+
+    async def close(self) -> None:
+        pass
+
+
+class Connector(aiohttp.TCPConnector):
+    """Sets `is_reused`, and times setups. aiohttp's own tracing is slower."""
+
+    def __init__(self, on_connected: OnConnected, **options: Any) -> None:
+        super().__init__(**options)
+        self._on_connected = on_connected
+        self._used = WeakSet[object]()
+
+    async def connect(
+        self, req: aiohttp.ClientRequest, *arguments: Any, **options: Any
+    ) -> Connection:
+        began = clock()
+        try:
+            connection = await super().connect(req, *arguments, **options)
+        except aiohttp.ClientConnectorError as error:
+            if req.is_ssl() and isinstance(error.os_error, HandshakeClosed.CAUSES):
+                raise error from HandshakeClosed(clock() - began)
+            raise
+        is_reused.set(connection.protocol in self._used)
+        if not is_reused.get():
+            self._used.add(connection.protocol)
+            self._on_connected(clock() - began)
+        return connection
+
+
+async def without_retry(
+    request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType
+) -> aiohttp.ClientResponse:
+    """Stops aiohttp's silent retry, which would hide a write with unknown outcome."""
+    is_reused.set(False)
+    try:
+        return await handler(request)
+    except aiohttp.ClientConnectorError:
+        raise
+    except (
+        aiohttp.ClientOSError,
+        aiohttp.ClientConnectionResetError,
+        aiohttp.ServerDisconnectedError,
+    ) as error:
+        if is_reused.get():
+            raise ClosedWhileIdle from error
+        raise aiohttp.ClientError(str(error)) from error

@@ -1,0 +1,434 @@
+"""The runtime for threads and gevent.
+
+Its coroutines never suspend: they block. A call therefore runs on the thread of its
+caller, without an event loop or a hand-over. A thread holds the client's lock, and
+releases it only while it blocks. So one coroutine runs at a time, as with asyncio.
+"""
+
+import inspect
+import os
+import socket
+import ssl
+import threading
+from asyncio import CancelledError, _get_running_loop
+from collections import defaultdict, deque
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Mapping
+from contextlib import suppress
+from contextvars import Context
+from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
+from typing import Any, Generic, TypeVar, cast
+
+from .endpoints import Endpoint
+from .runtime import (
+    IDLE_CONNECTION_SECONDS,
+    Broken,
+    Event,
+    HandshakeClosed,
+    OnConnected,
+    clock,
+    is_background,
+)
+
+T = TypeVar("T")
+Pool = deque[tuple[float, HTTPConnection]]
+
+JUST_USED_SECONDS = 0.001
+"""A connection that was used this recently is reused without `is_open`. That check is
+costly, because each system call can pass the GIL to another thread."""
+
+NEEDS_ASYNC = (
+    "Quorate cannot run a coroutine or a generator: use AsyncQuorate with `async def`"
+)
+IN_EVENT_LOOP = (
+    "a wait would block this thread's event loop, and with it a holder in that loop: "
+    "use AsyncQuorate, or asyncio.to_thread"
+)
+
+
+class ThreadRuntime:
+    """Implements `Runtime` with threads and `http.client`."""
+
+    def __init__(self, tls: ssl.SSLContext | None) -> None:
+        self.tls = tls
+        self.on_connected: OnConnected = lambda _: None
+        # Reentrant, because a signal handler or a finalizer may call the client.
+        self.lock = threading.RLock()
+        self.idle = defaultdict[tuple[Endpoint, bool], Pool](deque)
+        self.exchanges: set[ThreadExchange] = set()
+        self.on_fork: Callable[[], None] = lambda: None
+        self._local = threading.local()
+        self._pid = os.getpid()
+        self._locks_of_children: dict[int, threading.RLock] = {}
+
+    def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        """Runs a coroutine of the protocol on this thread."""
+        try:
+            self.locked(coroutine.send, None)
+        except StopIteration as end:
+            return cast(T, end.value)
+        raise AssertionError("the protocol awaited something outside of its runtime")
+
+    def locked(self, function: Callable[..., T], *arguments: object) -> T:
+        """Runs a function of the protocol on this thread."""
+        self.follow_fork()
+        pid = self._pid
+        with self.lock:
+            halt_if_forked(pid)
+            return function(*arguments)
+
+    def follow_fork(self) -> None:
+        """Leaves all tasks and connections to the parent.
+
+        A thread of the parent may have had the old lock, so the child never takes it.
+        """
+        pid = os.getpid()
+        if pid == self._pid:
+            return
+        # Several threads of the child can get here at once.
+        lock = self._locks_of_children.setdefault(pid, threading.RLock())
+        with lock:
+            if pid != self._pid:
+                self.lock = lock
+                self._close_idle()
+                while self.exchanges:
+                    self.exchanges.pop().disown()
+                self.on_fork()
+                self._pid = pid
+
+    def check_may_block(self) -> None:
+        if _get_running_loop():
+            raise RuntimeError(IN_EVENT_LOOP)
+
+    def iterate(self, items: AsyncGenerator[T, None]) -> Generator[T, None, None]:
+        self.check_may_block()
+        try:
+            while True:
+                yield self.run(anext(items))
+        except StopAsyncIteration:
+            return
+        finally:
+            self.run(items.aclose())
+
+    def waiter(self) -> "ThreadWaiter":
+        return ThreadWaiter(self)
+
+    def spawn(self, coroutine: Coroutine[Any, Any, object]) -> "ThreadTask":
+        task = ThreadTask(self)
+
+        async def main() -> None:
+            self._local.task = task
+            is_background.set(True)
+            try:
+                with suppress(CancelledError):
+                    await coroutine
+            finally:
+                task.done.set()
+
+        threading.Thread(
+            target=Context().run, args=(self.run, main()), name="quorate", daemon=True
+        ).start()
+        return task
+
+    def exchange(
+        self, endpoint: Endpoint, timeout: float, *, is_long: bool
+    ) -> "ThreadExchange":
+        self._close_expired()
+        idle = self.idle[endpoint, is_long]
+        return ThreadExchange(self, endpoint, timeout, idle)
+
+    def disconnect(self, endpoint: Endpoint) -> None:
+        for is_long in (False, True):
+            for _, connection in self.idle.pop((endpoint, is_long), ()):
+                connection.close()
+
+    def _own_task(self) -> "ThreadTask":
+        if not hasattr(self._local, "task"):
+            self._local.task = ThreadTask(self)
+        return cast(ThreadTask, self._local.task)
+
+    def check_callable(self, function: object) -> None:
+        if not callable(function):
+            raise TypeError(f"{function!r} is not a function")
+        if inspect.iscoroutinefunction(function):
+            raise TypeError(NEEDS_ASYNC)
+
+    async def call(self, function: Callable[..., Any], *arguments: object) -> Any:
+        # The function may call the client. It gets a task of its own, so that a
+        # cancellation of this one raises no `CancelledError` in the program's code.
+        task = self._own_task()
+        self._local.task = ThreadTask(self)
+        previous = is_background.set(False)
+        try:
+            result = self.unlocked(lambda: function(*arguments))
+        finally:
+            is_background.reset(previous)
+            self._local.task = task
+        if inspect.iscoroutine(result):
+            result.close()
+        if inspect.isawaitable(result) or isinstance(
+            result, Generator | AsyncGenerator
+        ):
+            raise TypeError(NEEDS_ASYNC)
+        return result
+
+    async def offload(self, function: Callable[..., T], *arguments: object) -> T:
+        return self.unlocked(lambda: function(*arguments))
+
+    async def close(self) -> None:
+        self._close_idle()
+
+    def unlocked(self, function: Callable[[], T]) -> T:
+        lock, pid = self.lock, self._pid
+        try:
+            lock.release()
+            try:
+                return function()
+            finally:
+                halt_if_forked(pid)
+                lock.acquire()
+        except BaseException:
+            self._recover_lock()
+            raise
+
+    def block(self, function: Callable[[], T], interrupt: Callable[[], None]) -> T:
+        """Runs a blocking function, which a cancellation ends through `interrupt`."""
+        task = self._own_task()
+        pid = self._pid
+        task.raise_if_cancelled()
+        task.interrupt = interrupt
+        try:
+            return function()
+        finally:
+            task.interrupt = None
+            halt_if_forked(pid)
+            self._recover_lock()
+            task.raise_if_cancelled()
+
+    def _recover_lock(self) -> None:
+        """Takes the lock again, if a signal handler has raised while it was free."""
+        # threading.Condition relies on this method too.
+        if not self.lock._is_owned():  # type: ignore[attr-defined]
+            self.lock.acquire()
+
+    def _close_expired(self) -> None:
+        """Checks all pools, because no request would visit a former endpoint's."""
+        oldest = clock() - IDLE_CONNECTION_SECONDS
+        for idle in list(self.idle.values()):
+            while idle and idle[0][0] < oldest:
+                idle.popleft()[1].close()
+
+    def _close_idle(self) -> None:
+        for endpoint, _ in list(self.idle):
+            self.disconnect(endpoint)
+
+
+def halt_if_forked(pid: int) -> None:
+    """Blocks for ever if this is no longer the process `pid`.
+
+    Unlike a thread, a greenlet survives a fork. It must not continue the work of the
+    parent, and an exception would make it release what the parent still holds.
+    """
+    if pid != os.getpid():
+        threading.Event().wait()
+
+
+class Blocking(Generic[T]):
+    """Base of a recipe for threads, which runs the coroutines of its asyncio twin."""
+
+    def __init__(self, runtime: ThreadRuntime, inner: T) -> None:
+        self._runtime = runtime
+        self._inner = inner
+
+
+class ThreadTask:
+    def __init__(self, runtime: ThreadRuntime) -> None:
+        self.done = Event(runtime)
+        self.interrupt: Callable[[], None] | None = None
+        self._is_cancelled = False
+
+    def cancel(self) -> None:
+        self._is_cancelled = True
+        if self.interrupt:
+            self.interrupt()
+
+    def raise_if_cancelled(self) -> None:
+        if self._is_cancelled:
+            self._is_cancelled = False
+            raise CancelledError
+
+
+class ThreadWaiter:
+    def __init__(self, runtime: ThreadRuntime) -> None:
+        self._runtime = runtime
+        self._lock = runtime.lock
+        self._condition = threading.Condition(self._lock)
+
+    def wake(self) -> None:
+        # After a fork, the lock differs, and the waiter belongs to the parent.
+        if self._lock is self._runtime.lock:
+            self._condition.notify()
+
+    async def wait(self, timeout: float | None) -> None:
+        self._runtime.block(lambda: self._condition.wait(timeout), self.wake)
+
+
+class ThreadExchange:
+    def __init__(
+        self, runtime: ThreadRuntime, endpoint: Endpoint, timeout: float, idle: Pool
+    ) -> None:
+        self.may_be_sent = False
+        self.was_repeated = False
+        self.timeout = timeout
+        self._runtime = runtime
+        self._endpoint = endpoint
+        self._idle = idle
+        self._connection = self._take_connection()
+        # The connection forgets its socket if the response has `Connection: close`.
+        self._socket: socket.socket | None = self._connection.sock
+        self._response: HTTPResponse | None = None
+        self._is_complete = False
+        self._is_aborted = False
+        runtime.exchanges.add(self)
+
+    async def send(
+        self, method: str, path: str, headers: Mapping[str, str], body: bytes | None
+    ) -> tuple[int, dict[str, str]]:
+        connection = self._connection
+
+        def round_trip() -> HTTPResponse:
+            connection.request(method, self._endpoint.url.prefix + path, body, headers)
+            return connection.getresponse()
+
+        if self._socket:
+            if self._socket.gettimeout() != self.timeout:
+                self._socket.settimeout(self.timeout)
+            self.may_be_sent = True
+            try:
+                self._response = self._block(round_trip)
+            except Broken as broken:
+                if self._is_aborted or isinstance(broken.error, TimeoutError):
+                    raise
+                self.was_repeated = True
+                self._socket = None
+                connection.close()
+        if not self._response:
+            self._runtime.on_connected(self._block(self._connect))
+            self._socket = connection.sock
+            self.may_be_sent = True
+            self._response = self._block(round_trip)
+        return self._response.status, {
+            name.lower(): value for name, value in self._response.headers.raw_items()
+        }
+
+    async def read(self) -> bytes:
+        assert self._response
+        body = self._block(self._response.read)
+        self._is_complete = True
+        return body
+
+    async def read_chunk(self) -> bytes:
+        assert self._response
+        return self._block(self._response.read1)
+
+    def abort(self) -> None:
+        self._is_aborted = True
+        if self._socket:
+            # `shutdown` of a TLS socket drops its TLS state, which another thread may
+            # be reading with. So shut down a plain duplicate of the socket.
+            with (
+                suppress(OSError),
+                socket.fromfd(
+                    self._socket.fileno(), self._socket.family, socket.SOCK_STREAM
+                ) as duplicate,
+            ):
+                duplicate.shutdown(socket.SHUT_RDWR)
+
+    def close(self) -> None:
+        self._runtime.exchanges.discard(self)
+        if self._response:
+            self._response.close()
+        if self._is_complete and not self._is_aborted and self._connection.sock:
+            self._idle.append((clock(), self._connection))
+        else:
+            self._connection.close()
+
+    def disown(self) -> None:
+        """Swaps the socket for a dead one, so the child of a fork cannot read from it.
+
+        The connection then also ends when the parent closes it.
+        """
+        inherited = self._socket or self._connection.sock
+        if inherited:
+            with suppress(OSError), socket.socket() as dead:
+                os.dup2(dead.fileno(), inherited.fileno(), inheritable=False)
+
+    def _connect(self) -> float:
+        """Connects to the endpoint's address, and returns how long that took."""
+        connection, url = self._connection, self._endpoint.url
+        began = clock()
+        connection.sock = plain = self._open_socket()
+        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if url.scheme == "https":
+            assert self._runtime.tls
+            try:
+                connection.sock = self._runtime.tls.wrap_socket(
+                    plain, server_hostname=url.host
+                )
+            except HandshakeClosed.CAUSES as error:
+                raise HandshakeClosed(clock() - began) from error
+        return clock() - began
+
+    def _open_socket(self) -> socket.socket:
+        endpoint, port = self._endpoint, self._connection.port
+        try:
+            return socket.create_connection((endpoint.ip, port), self.timeout)
+        except OSError as error:
+            if isinstance(error, TimeoutError) or not endpoint.fallback_ip:
+                raise
+        return socket.create_connection((endpoint.fallback_ip, port), self.timeout)
+
+    def _block(self, function: Callable[[], T]) -> T:
+        if self._is_aborted:
+            raise Broken(ConnectionAbortedError())
+        began = clock()
+        try:
+            return self._runtime.block(
+                lambda: self._runtime.unlocked(function), self.abort
+            )
+        except HTTPException as error:
+            raise Broken(ConnectionError(repr(error))) from error
+        except OSError as error:
+            # The socket's own timeout cannot come early, so this is a signal handler's.
+            is_early = clock() - began < 0.9 * self.timeout
+            if is_python_timeout(error) and is_early:
+                raise
+            raise Broken(error) from error
+
+    def _take_connection(self) -> HTTPConnection:
+        idle = self._idle
+        while idle:
+            used_at, connection = idle.pop()
+            if clock() - used_at < JUST_USED_SECONDS or is_open(connection.sock):
+                return connection
+            connection.close()
+        url = self._endpoint.url
+        if url.scheme == "https":
+            return HTTPSConnection(url.address, context=self._runtime.tls)
+        return HTTPConnection(url.address)
+
+
+def is_open(idle: socket.socket) -> bool:
+    """Whether the peer has kept an idle connection: then there is nothing to read."""
+    try:
+        idle.settimeout(0)
+        idle.recv(1)
+    except OSError as error:
+        if is_python_timeout(error):
+            raise
+        return isinstance(error, BlockingIOError | ssl.SSLWantReadError)
+    return False
+
+
+def is_python_timeout(error: OSError) -> bool:
+    """Whether a socket or a signal handler raised it. The kernel's have an `errno`."""
+    return isinstance(error, TimeoutError) and not error.errno

@@ -1,0 +1,244 @@
+"""Passes the newest release to the program, and reports the result.
+
+Two calls of `apply` never overlap, because a late one could undo a rollback. So a call
+that exceeds its timeout is reported, but not abandoned.
+"""
+
+import os
+from collections.abc import Callable, Mapping
+from copy import deepcopy
+from dataclasses import dataclass, replace
+from types import MappingProxyType
+from typing import Any
+
+from ...base.diagnostics import log
+from ...base.runtime import Event, Runtime, clock
+from ...base.values import check_seconds
+from ..context import Context
+from ..service import Service
+from .binding import bind, check_model
+from .cache import Cache
+from .health import HealthChecks
+from .node import hidden_secret
+from .release import Release
+from .report import Reporter
+
+
+@dataclass(frozen=True)
+class Subscription:
+    """The arguments of `config`."""
+
+    name: str
+    model: type[Any] | None
+    apply: Callable[[Any], object] | None
+    health: Callable[[], object] | None
+    apply_timeout: float
+    secrets: bool
+    cache: str | os.PathLike[str] | None
+    client_labels: Mapping[str, str] | None
+
+    def check(self, runtime: Runtime) -> None:
+        for function in (self.apply, self.health):
+            if function is not None:
+                runtime.check_callable(function)
+        if self.model:
+            check_model(self.model)
+        check_seconds(apply_timeout=self.apply_timeout)
+        if not self.apply_timeout:
+            raise ValueError("apply_timeout must be above 0")
+
+
+class Applier(Service):
+    """Calls `swap(current, release)` for each release that the program accepts.
+
+    `current` is the release as the program sees it: a model or a mapping. A refusal is
+    the exception of the binding or of `apply`. Methods return it instead of raising it.
+    """
+
+    def __init__(
+        self,
+        context: Context,
+        path: str,
+        subscription: Subscription,
+        swap: Callable[[Any, Release], None],
+    ) -> None:
+        super().__init__(context.channel, context.services, path)
+        labels = subscription.client_labels or {}
+        self.reporter = Reporter(context, path, labels, redacts=subscription.secrets)
+        self._subscription = subscription
+        self._swap = swap
+        cache = subscription.cache
+        self._cache = Cache(cache, self.channel.options, path) if cache else None
+        self._newest = Release()
+        # The last release that the program has got, also if it has refused it.
+        self._last = self._newest
+        self._is_refused = False
+        self._running_version = 0
+        self._checks: HealthChecks | None = None
+        self._changed = Event(self.channel.runtime)
+
+    def offer(self, release: Release) -> None:
+        """Overwrites a release that the program has not taken yet."""
+        if release.replaces(self._newest):
+            self._newest = release
+            self._changed.notify()
+
+    async def step(self) -> None:
+        await self._changed.wait_for(
+            lambda: self._newest is not self._last and not self.is_stopping
+        )
+        if refusal := await self.take_newest():
+            self.log_refusal(refusal)
+
+    async def take_newest(self) -> Exception | None:
+        """Applies the newest release, if it differs. Returns the refusal, if any."""
+        release = self._newest
+        if self._needs_apply(release) and not release.is_stale:
+            is_announced = await self.reporter.announce(
+                release.version, release.in_rollout
+            )
+            if not self._newest.has_content_of(release):
+                if is_announced:
+                    # The release was replaced during its announcement. Even if the last
+                    # one is back, apply it again, or the report would stay `applying`.
+                    self._last = Release()
+                return None
+        return await self._take(self._newest)
+
+    async def load_cache(self) -> Release | None:
+        if not self._cache:
+            return None
+        return await self.channel.runtime.offload(self._cache.load)
+
+    async def start_from(self, cached: Release) -> Exception | None:
+        """Applies the cached release. Returns the refusal, and does not report it."""
+        deadline = clock() + self._subscription.apply_timeout
+        if refusal := await self._apply(cached, deadline):
+            return refusal
+        log.warning(
+            "%s: starting with release %d from the cache", self.subject, cached.version
+        )
+        # If the program has refused a member's release, a rollout must still see that
+        # failure. So the cached release is then not reported.
+        if not self._is_refused:
+            self._newest = self._last = cached
+            self._report_applied(deadline)
+        return None
+
+    def log_refusal(self, error: Exception) -> None:
+        subject = f"{self.subject}: refused release {self._last.version}"
+        self.channel.hooks.report(subject, error)
+
+    async def abort_start(self) -> None:
+        """Sends the last report of a failed start, so that a rollout learns of it."""
+        self._stop_checks()
+        try:
+            await self.reporter.flush()
+        finally:
+            self.reporter.stop_intake()
+
+    def stop_intake(self) -> None:
+        self._stop_checks()
+        super().stop_intake()
+
+    async def report_failure(self, error: BaseException) -> None:
+        self.stop_intake()
+        self.reporter.record_failure(self._running_version, cause=error)
+        await self.reporter.flush()
+
+    def resume_after_fork(self) -> None:
+        self.reporter = self.reporter.for_child()
+        self._checks = None
+        result = self.reporter.result
+        if result.get("version") != self._last.version or (
+            result["status"] == "applying"
+        ):
+            # The parent had no result yet, so the child applies the release again.
+            self._last = replace(self._last, version=0)
+        elif self._running_version == self._last.version and not self._is_refused:
+            self._report_applied(clock() + self._subscription.apply_timeout)
+        # A release that waited at the fork may be withdrawn by now.
+        self._newest = self._last
+        self.start()
+        self.reporter.start()
+
+    def _needs_apply(self, release: Release) -> bool:
+        """Version 0 means that no release exists. Then the program keeps its values."""
+        return bool(release.version) and not release.has_content_of(self._last)
+
+    async def _take(self, release: Release) -> Exception | None:
+        needs_apply = self._needs_apply(release)
+        before, self._last = self._last, release
+        if needs_apply or not release.version:
+            self._stop_checks()
+        if needs_apply:
+            if release.is_stale:
+                log.warning("%s: no quorum: the release may be stale", self.subject)
+            deadline = clock() + self._subscription.apply_timeout
+            refusal = await self._apply(release, deadline)
+            if self.is_stopping:
+                return None  # A report would overwrite that of `report_failure`.
+            self._is_refused = refusal is not None
+            if refusal:
+                self.reporter.record_failure(release.version, cause=refusal)
+                return refusal
+            self._report_applied(deadline)
+        elif self._checks:
+            self._checks.set_in_rollout(release.in_rollout)
+        is_uncached = release.is_cacheable and (needs_apply or not before.is_cacheable)
+        if self._cache and is_uncached and not self._is_refused:
+            await self.channel.runtime.offload(self._cache.store, release)
+        return None
+
+    async def _apply(self, release: Release, deadline: float) -> Exception | None:
+        """Binds a release, calls `apply`, and swaps the values unless it refuses."""
+        runtime = self.channel.runtime
+        release = deepcopy(release)  # The program may change its values.
+        returned = Event(runtime)
+        try:
+            current = self._bind(release)
+            if self._subscription.apply:
+                runtime.spawn(self._report_if_late(release, returned, deadline))
+                await runtime.call(self._subscription.apply, current)
+        except Exception as error:
+            return error
+        finally:
+            returned.set()
+        self._running_version = release.version
+        self._swap(current, release)
+        return None
+
+    def _bind(self, release: Release) -> Any:
+        if self._subscription.model:
+            return bind(self._subscription.model, release)
+        if self._subscription.secrets and release.hidden:
+            raise hidden_secret(", ".join(release.hidden))
+        return MappingProxyType(release.values)
+
+    async def _report_if_late(
+        self, release: Release, returned: Event, deadline: float
+    ) -> None:
+        if not await returned.wait(deadline) and not self.is_stopping:
+            seconds = self._subscription.apply_timeout
+            reason = f"apply did not return within {seconds:g}s"
+            self.reporter.record_failure(release.version, reason)
+            self.reporter.log_failure(release.version, reason)
+
+    def _report_applied(self, deadline: float) -> None:
+        """Reports the last release as applied: at once, or when `health` passes."""
+        subscription, release = self._subscription, self._last
+        if not subscription.health:
+            return self.reporter.record(release.version, "applied")
+        self._checks = HealthChecks(
+            self.reporter,
+            release.version,
+            subscription.health,
+            subscription.apply_timeout,
+        )
+        self._checks.set_in_rollout(release.in_rollout)
+        self._checks.start(deadline)
+
+    def _stop_checks(self) -> None:
+        if self._checks:
+            self._checks.stop()
+            self._checks = None

@@ -1,0 +1,75 @@
+"""The cache file of a configuration. It has no secrets. Errors are only logged."""
+
+import json
+import os
+import tempfile
+from pathlib import Path
+
+from ...base.diagnostics import log
+from ...base.options import Options
+from .release import Release
+
+
+class Cache:
+    def __init__(
+        self, path: str | os.PathLike[str], options: Options, config: str
+    ) -> None:
+        # The file must name its namespace. Only a member knows that of a token, and
+        # the cache is needed when no member responds.
+        if options.token and options.base == "/v1":
+            raise ValueError(
+                "with a token, a cache needs the namespace: "
+                "set the option or QUORATE_NAMESPACE"
+            )
+        urls = ",".join(sorted(map(str, options.endpoints)))
+        self._path = Path(path).absolute()
+        self._source = f"{urls} {options.base}/{config}"
+
+    def load(self) -> Release | None:
+        try:
+            match json.loads(self._path.read_bytes()):
+                case {
+                    "source": self._source,
+                    "version": int(version),
+                    "values": dict(values),
+                    "secrets": list(secrets),
+                    "revision": int(revision),
+                }:
+                    return Release(version, values, set(map(str, secrets)), revision)
+            raise ValueError(f"it is not a release of {self._source}")
+        except FileNotFoundError:
+            return None
+        except (OSError, ValueError) as error:
+            log.warning("ignoring the cache %s: %s", self._path, error)
+            return None
+
+    def store(self, release: Release) -> None:
+        values = {
+            key: value
+            for key, value in release.values.items()
+            if key not in release.secrets
+        }
+        document = {
+            "source": self._source,
+            "version": release.version,
+            "values": values,
+            "secrets": sorted(release.secrets),
+            "revision": release.revision,
+        }
+        try:
+            self._replace(json.dumps(document))
+        except OSError as error:
+            log.warning("cannot write the cache %s: %s", self._path, error)
+
+    def _replace(self, text: str) -> None:
+        self._path.parent.mkdir(parents=True, exist_ok=True)
+        # The name is unique, so processes can share the cache. The mode is 600.
+        descriptor, temporary = tempfile.mkstemp(
+            prefix=f".{self._path.name}.", dir=self._path.parent
+        )
+        try:
+            with open(descriptor, "w") as file:
+                file.write(text)
+            os.replace(temporary, self._path)
+        finally:
+            Path(temporary).unlink(missing_ok=True)

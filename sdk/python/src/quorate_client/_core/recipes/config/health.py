@@ -1,0 +1,100 @@
+"""Calls the program's health function for one release, and reports each change."""
+
+from collections.abc import Callable
+
+from ....errors import ConfigError
+from ...base.runtime import Event, Task, clock, sleep
+from .report import Reporter
+
+INTERVAL_SECONDS = 1.0
+
+TOLERANCE_SECONDS = 10.0
+"""How long checks may fail after a pass. One lost request must not cause a rollback."""
+
+UNHEALTHY = "the health check did not pass: "
+
+
+class HealthChecks:
+    """Checks until the first pass, and then while the release is in a rollout.
+
+    A call can hang, so the calls have one task, and the timer has another.
+    """
+
+    def __init__(
+        self,
+        reporter: Reporter,
+        version: int,
+        health: Callable[[], object],
+        apply_timeout: float,
+    ) -> None:
+        self._channel = reporter.channel
+        self._reporter = reporter
+        self._version = version
+        self._health = health
+        self._tolerance = min(TOLERANCE_SECONDS, apply_timeout)
+        self._status: str | None = None
+        self._error: Exception | None = None
+        self._in_rollout = False
+        self._is_stopped = False
+        self._changed = Event(self._channel.runtime)
+        self._calls: Task | None = None
+
+    def start(self, deadline: float) -> None:
+        """The first pass is due by `deadline`."""
+        self._timer = self._channel.runtime.spawn(self._run(deadline))
+
+    def set_in_rollout(self, in_rollout: bool) -> None:
+        self._in_rollout = in_rollout
+        self._changed.notify()
+
+    def stop(self) -> None:
+        """A thread cannot be cancelled in a call, so its result is ignored."""
+        self._is_stopped = True
+        self._timer.cancel()
+        if self._calls:
+            self._calls.cancel()
+
+    def _is_active(self) -> bool:
+        # A service that shuts down is not unhealthy.
+        return not (self._is_stopped or self._channel.is_draining)
+
+    async def _run(self, deadline: float) -> None:
+        runtime = self._channel.runtime
+        while self._is_active():
+            passed = Event(runtime)
+            self._error = None
+            self._calls = runtime.spawn(self._call_until(passed))
+            if not await passed.wait(deadline):
+                self._report_failure()
+                await passed.wait()
+            self._report("applied")
+            await sleep(runtime, INTERVAL_SECONDS)
+            await self._changed.wait_for(lambda: self._in_rollout)
+            deadline = clock() + self._tolerance
+
+    async def _call_until(self, passed: Event) -> None:
+        runtime = self._channel.runtime
+        while self._is_active():
+            try:
+                if await runtime.call(self._health) is not False:
+                    return passed.set()
+                self._error = ConfigError("it returned False")
+            except Exception as error:
+                self._error = error
+            if not self._status:
+                self._report("applying")
+            await sleep(runtime, INTERVAL_SECONDS)
+
+    def _report(self, status: str) -> None:
+        if self._is_active() and status != self._status:
+            self._status = status
+            self._reporter.record(self._version, status)
+
+    def _report_failure(self) -> None:
+        if not self._is_active():
+            return
+        self._status = "failed"
+        cause = self._error
+        reason = UNHEALTHY if cause else f"{UNHEALTHY}it did not return"
+        self._reporter.record_failure(self._version, reason, cause)
+        self._reporter.log_failure(self._version, reason, cause)

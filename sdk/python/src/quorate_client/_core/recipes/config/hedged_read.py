@@ -1,0 +1,143 @@
+"""The first read of a configuration.
+
+It asks one endpoint after the other, without giving up on the earlier ones. So silent
+members cannot use up its time.
+"""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from ....errors import Problem
+from ...base.diagnostics import traced
+from ...base.endpoints import Endpoint
+from ...base.retry import SHORTEST_CALL_SECONDS, Backoff
+from ...base.runtime import Task, clock, sleep
+from ...transport.channel import Channel
+from ...transport.pacing import ATTEMPT_SECONDS
+from ...transport.transport import AttemptFailed, Request
+from .release import Release
+
+HEDGE_SECONDS = 0.5
+"""A healthy member responds sooner, so the usual read is one request."""
+
+
+class HedgedRead:
+    """Finds a current release, or else the stale one with the highest revision."""
+
+    def __init__(self, channel: Channel, path: str) -> None:
+        self._channel = channel
+        self._path = path
+        self._headers: dict[str, str] = {}
+        self._began = clock()
+        self._brief_wait = min(SHORTEST_CALL_SECONDS, channel.options.timeout / 2)
+        self._deadline = channel.deadline()
+        self._endpoints = channel.transport.endpoints
+        self._best: Release | None = None
+        self._source = self._endpoints.current
+        self._error: Exception | None = None
+        # The endpoints whose first attempt has ended.
+        self._tried: set[Endpoint] = set()
+        self._tasks: list[Task] = []
+        self._is_stopped = False
+        # A lookup can add endpoints, so the read waits on the rotation's own event.
+        self._changed = self._endpoints.changed
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        """Asks the endpoints in the background, until the block ends."""
+        with traced("GET", self._path, self._headers):
+            try:
+                self._tasks.append(self._channel.runtime.spawn(self._start_hedges()))
+                yield
+            finally:
+                self._is_stopped = True
+                for task in self._tasks:
+                    task.cancel()
+
+    async def wait_briefly(self) -> Release | None:
+        """Waits for a current release. Returns the best one so far."""
+        await self._changed.wait_for(self._is_over, self._began + self._brief_wait)
+        return self._result()
+
+    async def wait_for_any(self) -> Release:
+        """Raises `Unavailable` if no member responds within the client's timeout."""
+        await self._changed.wait_for(lambda: self._best or self._error, self._deadline)
+        if release := self._result():
+            return release
+        raise self._channel.transport.unavailable()
+
+    def _result(self) -> Release | None:
+        if self._error:
+            raise self._error
+        transport = self._channel.transport
+        if self._best and self._source != self._endpoints.current:
+            transport.prefer(self._source, "another member has served the read")
+        return self._best
+
+    def _is_over(self) -> bool:
+        return bool(self._error or (self._best and not self._best.is_stale))
+
+    async def _start_hedges(self) -> None:
+        asked: list[Endpoint] = []
+
+        def unasked() -> list[Endpoint]:
+            return [each for each in self._endpoints.listed() if each not in asked]
+
+        while await self._changed.wait_for(unasked) and not self._is_stopped:
+            endpoint = unasked()[0]
+            if asked:
+                self._endpoints.refresh(asked[-1])
+            hedge = self._hedge(endpoint, is_first=not asked)
+            self._tasks.append(self._channel.runtime.spawn(hedge))
+            asked.append(endpoint)
+            interval = min(
+                HEDGE_SECONDS, self._brief_wait / len(self._endpoints.listed())
+            )
+            # Ask the next one early if all so far have failed, or were stale.
+            await self._changed.wait_for(
+                lambda: len(self._tried) >= len(asked) and not self._is_over(),
+                self._began + len(asked) * interval,
+            )
+
+    async def _hedge(self, endpoint: Endpoint, *, is_first: bool) -> None:
+        try:
+            await self._ask_until_over(endpoint, is_first=is_first)
+        except Exception as error:
+            if not self._is_over():
+                self._error = error
+                self._changed.notify()
+
+    async def _ask_until_over(self, endpoint: Endpoint, *, is_first: bool) -> None:
+        request = Request("GET", self._path, headers=self._headers, endpoint=endpoint)
+        # All requests share the ordinary login. If it hung at a silent member, it would
+        # block each hedge, so these log in at their own endpoints.
+        request.logs_in_locally = not is_first
+        backoff = Backoff(longest=1.0)
+        timeout = ATTEMPT_SECONDS
+        was_unauthorized = False
+        while not self._is_over() and (remaining := self._deadline - clock()) > 0:
+            self._channel.check_open()
+            delay = backoff.next()
+            try:
+                await self._ask(endpoint, request, min(timeout, remaining))
+            except AttemptFailed as failure:
+                if isinstance(failure.__cause__, TimeoutError):
+                    timeout *= 2
+                delay = max(delay, failure.retry_after)
+            except Problem as problem:
+                if problem.status != 401 or was_unauthorized:
+                    raise
+                # Behind a load balancer, a local token can reach another member.
+                was_unauthorized, request.logs_in_locally = True, False
+                continue
+            was_unauthorized, request.logs_in_locally = False, True
+            self._tried.add(endpoint)
+            self._changed.notify()
+            await sleep(self._channel.runtime, delay)
+
+    async def _ask(self, endpoint: Endpoint, request: Request, timeout: float) -> None:
+        response = await self._channel.transport.attempt(request, timeout)
+        is_stale = "quorate-stale" in response.headers
+        release = Release.of(response.json(), is_stale=is_stale)
+        if not self._is_over() and (not self._best or release.replaces(self._best)):
+            self._best, self._source = release, endpoint

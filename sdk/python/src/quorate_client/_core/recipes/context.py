@@ -1,0 +1,80 @@
+"""Builds the lower layers of one client, and closes them."""
+
+from collections.abc import Sequence
+
+from ..base.retry import SHORTEST_CALL_SECONDS
+from ..base.runtime import Event, clock
+from ..base.values import check_seconds
+from ..claims.claim import Gates, Target
+from ..claims.hold import Plan
+from ..sessions.pool import SessionPool
+from ..transport.channel import Channel
+from .service import Service
+
+
+class Context:
+    """What all recipes of one client share."""
+
+    def __init__(self, channel: Channel) -> None:
+        self.channel = channel
+        self.sessions = SessionPool(channel)
+        self.gates: Gates = {}
+        self.services: set[Service] = set()
+        self._closed = Event(channel.runtime)
+
+    def plan(
+        self, targets: Sequence[Target], wait: float | None, hold_at_most: float | None
+    ) -> Plan:
+        check_seconds(wait=wait, hold_at_most=hold_at_most)
+        return Plan(self.sessions, self.gates, targets, wait, hold_at_most)
+
+    async def close(self, drain: float = 30, cause: object = None) -> None:
+        """`cause` is the exception that has ended the client's `with` block, if any."""
+        check_seconds(drain=drain)
+        if self.channel.is_draining:
+            await self._closed.wait(clock() + drain + SHORTEST_CALL_SECONDS)
+            return
+        self.channel.is_draining = True
+        self.channel.transport.stop_failback()
+        try:
+            # An interrupt, a cancellation and `sys.exit` are no `Exception`, and no
+            # failure of the program.
+            if isinstance(cause, Exception):
+                for service in list(self.services):
+                    await service.report_failure(cause)
+            await self._drain(clock() + drain)
+        finally:
+            self.channel.is_closed = True
+            self._wake_waiters()
+            try:
+                await self.sessions.close()
+            finally:
+                await self.channel.transport.endpoints.cancel_lookups()
+                await self.channel.runtime.close()
+                self._closed.set()
+
+    def reset_after_fork(self) -> list[Service]:
+        """Forgets the parent's work in the child. Returns the parent's services."""
+        services = list(self.services)
+        self.services.clear()
+        self.gates.clear()
+        self.sessions.reset_after_fork()
+        self.channel.reset()
+        return services
+
+    async def _drain(self, deadline: float) -> None:
+        services = list(self.services)
+        for service in services:
+            service.stop_intake()
+        self._wake_waiters()
+        for service in services:
+            await service.drain(deadline)
+        await self.sessions.wait_for_holders(deadline)
+
+    def _wake_waiters(self) -> None:
+        """Makes each waiting call check whether it has to fail with `Closed`."""
+        self.channel.transport.abort_waits()
+        self.channel.changed.notify()
+        for gate in self.gates.values():
+            for claim in gate:
+                claim.changed.notify()

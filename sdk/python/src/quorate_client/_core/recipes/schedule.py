@@ -1,0 +1,37 @@
+"""Schedules. The server sends each tick to the queue of the same name."""
+
+from ...errors import Unavailable
+from ..base.endpoints import segment
+from ..base.retry import SHORTEST_CALL_SECONDS
+from ..base.runtime import clock
+from .consumer import Consumer, Work
+from .context import Context
+
+
+class Schedule(Consumer):
+    """A consumer that stores its schedule first."""
+
+    def __init__(
+        self, context: Context, name: str, cron: str, time_zone: str, work: Work
+    ) -> None:
+        super().__init__(context, name, work)
+        self._schedule = f"schedules/{segment(name)}"
+        self._body = {"cron": cron, "time_zone": time_zone}
+        self._is_stored = False
+
+    async def store_and_start(self) -> None:
+        """Raises if a member rejects the schedule. In an outage, `step` retries."""
+        try:
+            await self._store(clock() + SHORTEST_CALL_SECONDS)
+        except Unavailable as error:
+            self.channel.hooks.report(self._schedule, error, self.on_error)
+        self.start()
+
+    async def step(self) -> None:
+        if not self._is_stored:
+            await self._store(self.channel.deadline())
+        await super().step()
+
+    async def _store(self, deadline: float) -> None:
+        await self.channel.call("PUT", self._schedule, self._body, deadline=deadline)
+        self._is_stored = True

@@ -1,0 +1,123 @@
+"""Whether a session is alive, and the requests that depend on that."""
+
+import os
+import secrets
+from collections.abc import Awaitable, Callable
+from math import inf
+
+from ...errors import Closed, Problem, Unavailable
+from ...raw import Response
+from ..base.diagnostics import OnError
+from ..base.retry import Backoff
+from ..base.runtime import Event, clock, sleep
+from ..base.values import format_duration
+from ..transport.channel import Channel
+from ..transport.transport import AttemptFailed, Request
+from .deadline import Deadline
+
+
+class SessionEnded(Unavailable):
+    """The session of a request has ended. The caller continues with a new one."""
+
+
+class Lease:
+    """The id and the lifetime of a session.
+
+    It calls `on_gone(reason)` when a member reports that the session no longer exists.
+    """
+
+    def __init__(self, channel: Channel, on_gone: Callable[[str], None]) -> None:
+        self.channel = channel
+        self.id = f"{secrets.randbits(62) | 1 << 62:016x}"
+        self.path = f"sessions/{self.id}"
+        # A session has no deadline until it is open.
+        self.deadline = Deadline(clock(), inf, inf, inf)
+        # The client has stopped renewing it. The members may still have it.
+        self.ended = Event(channel.runtime)
+        # The members no longer have it, nor any of its claims.
+        self.is_gone = False
+        self._on_gone = on_gone
+        self._pid = os.getpid()
+
+    def check(self) -> None:
+        if not self.is_alive():
+            raise SessionEnded("the session has ended")
+
+    def is_alive(self) -> bool:
+        """Reads the clock, because after a pause `ended` may not be set yet."""
+        is_over = self.ended.is_set or self.deadline.has_passed()
+        return not is_over and not self.is_inherited()
+
+    def is_inherited(self) -> bool:
+        return self._pid != os.getpid()
+
+    def open_request(self) -> Request:
+        options = self.channel.options
+        body = {"name": options.name, "ttl": format_duration(options.ttl)}
+        return Request("PUT", self.path, body)
+
+    def keepalive_request(self) -> Request:
+        path = f"{self.path}/keepalive"
+        return Request("POST", path, is_paced=False, is_measured=False)
+
+    async def release(self, request: Request) -> None:
+        """Repeats `try_release` until it succeeds."""
+        await retry(self.channel, request.path, lambda: self.try_release(request, inf))
+
+    async def try_release(self, request: Request, deadline: float) -> None:
+        """Sends a request that gives up a claim or a delivery.
+
+        It also succeeds if that is already gone, or if the session has ended, because
+        then nothing is left to release.
+        """
+        request.is_paced = False
+        try:
+            await self.send(request, deadline)
+        except SessionEnded:
+            pass
+        except Problem as problem:
+            # A problem without a code comes from a proxy, so it proves nothing.
+            if not problem.code or problem.status not in (404, 412):
+                raise
+
+    async def send(self, request: Request, deadline: float) -> Response:
+        """Sends a request. When the session ends, it stops with `SessionEnded`."""
+        try:
+            return await self.channel.transport.send(request, deadline, self.check)
+        except Problem as problem:
+            if problem.code != "session-not-found":
+                raise
+            self.mark_gone(problem.detail)
+            raise SessionEnded(problem.detail) from problem
+
+    def handle_error(self, error: Exception) -> None:
+        """Handles the error of a background request, which has no caller to get it."""
+        if isinstance(error, Problem) and error.code == "session-not-found":
+            self.mark_gone(error.detail)
+        elif self.is_alive() and not isinstance(error, AttemptFailed):
+            self.channel.hooks.report(f"session {self.id}", error)
+
+    def mark_gone(self, reason: str) -> None:
+        self.is_gone = True
+        self._on_gone(reason)
+
+
+async def retry(
+    channel: Channel,
+    subject: str,
+    step: Callable[[], Awaitable[object]],
+    on_error: OnError | None = None,
+) -> None:
+    """Repeats background work until it succeeds, and reports its errors.
+
+    The end of a session or of the client is not reported: the program knows about it.
+    """
+    backoff = Backoff()
+    while True:
+        try:
+            await step()
+            return
+        except Exception as error:
+            if not channel.is_closed and not isinstance(error, SessionEnded | Closed):
+                channel.hooks.report(subject, error, on_error)
+        await sleep(channel.runtime, backoff.next())

@@ -1,0 +1,177 @@
+"""The sessions of a client, each from its opening to its deletion.
+
+One shared session carries all claims, deliveries and reports. Barrier parties and group
+members get a dedicated one each, because the session is their id.
+
+When a session ends, its holders need time to stop. So the client signals the loss at
+once, but deletes the session only after the last holder has finished. If one never
+finishes, the session expires.
+"""
+
+import random
+from contextlib import suppress
+from math import inf
+
+from ...errors import QuorateError
+from ..base.diagnostics import log
+from ..base.retry import GRACE_SECONDS, SHORTEST_CALL_SECONDS
+from ..base.runtime import Event, Task, clock, sleep
+from ..transport.channel import Channel
+from ..transport.transport import Request
+from .lease import Lease
+from .listener import Listener
+from .session import Session
+
+DELETE_RETRY_SECONDS = 1.0
+
+
+class SessionPool:
+    def __init__(self, channel: Channel) -> None:
+        self.channel = channel
+        self._tasks: dict[Session, Task] = {}
+        # The paths of session deletions that no member has confirmed within a TTL.
+        self._undeleted: list[str] = []
+        # After a missed deadline, the next session opens at this time.
+        self._reopen_at = 0.0
+        # Notified when the last holder of a session has finished.
+        self._released = Event(channel.runtime)
+
+    async def back_off(self, deadline: float = inf, *, dedicated: bool = False) -> None:
+        """Waits until a new session may open, for at most half of the time left.
+
+        In an overload, many clients miss their deadlines together. If all of them came
+        back at once, they would keep the overload going.
+        """
+        for session in list(self._tasks):
+            self._lose_if_overdue(session)
+        await self.channel.changed.wait_for(
+            lambda: (
+                not self._reopen_at
+                or self.channel.is_draining
+                or (not dedicated and self._shared())
+            ),
+            min(self._reopen_at, (clock() + deadline) / 2),
+        )
+
+    def get(self, *, dedicated: bool) -> Session:
+        """Returns the shared session or a new one. It may still be opening."""
+        self.channel.check_open()
+        if not dedicated and (shared := self._shared()):
+            return shared
+        session = Session(self.channel, self._released.notify, dedicated=dedicated)
+        self.channel.changed.notify()
+        self._tasks[session] = self.channel.runtime.spawn(self._run(session))
+        return session
+
+    async def wait_for_deletion(self, session: Session, deadline: float) -> bool:
+        """Returns false if the client is not done with the session by `deadline`."""
+        task = self._tasks.get(session)
+        return not task or await task.done.wait(deadline)
+
+    async def wait_for_dedicated_deletions(self, deadline: float) -> None:
+        """Waits for the deletion of the dedicated sessions that have ended."""
+        for session, task in list(self._tasks.items()):
+            has_ended = session.is_dedicated and not session.lease.is_alive()
+            if has_ended and not await task.done.wait(deadline):
+                raise self.channel.transport.unavailable()
+
+    async def wait_for_holders(self, deadline: float) -> None:
+        await self._released.wait_for(lambda: not self._holders(), deadline)
+
+    async def close(self) -> None:
+        """Signals the loss to all holders, and deletes each session that has none."""
+        tasks = dict(self._tasks)
+        for session in tasks:
+            session.end("the client was closed")
+        if all(holder.is_handler for holder in self._holders()):
+            await self.wait_for_holders(clock() + GRACE_SECONDS)
+        if holders := self._holders():
+            log.warning(
+                "the drain is over, and %d holders still work; "
+                "their session expires by itself",
+                len(holders),
+            )
+        deadline = clock() + SHORTEST_CALL_SECONDS
+        for session, task in tasks.items():
+            if session.holders or not await task.done.wait(deadline):
+                task.cancel()
+
+    def reset_after_fork(self) -> None:
+        """Forgets all sessions without ending them, because the parent keeps them."""
+        for holder in self._holders():
+            holder.on_fork()
+        self._tasks = {}
+        self._undeleted = []
+        self._reopen_at = 0.0
+
+    def _shared(self) -> Session | None:
+        for session in self._tasks:
+            if not session.is_dedicated and session.lease.is_alive():
+                return session
+        return None
+
+    def _holders(self) -> list[Listener]:
+        return [holder for session in self._tasks for holder in session.holders]
+
+    async def _run(self, session: Session) -> None:
+        request = session.lease.open_request()
+        try:
+            if await session.open(request):
+                self._admit_uses(session)
+                await session.keep_alive()
+                self._lose_if_overdue(session)
+                await self._released.wait_for(lambda: not session.holders)
+            elif not request.outcome_unknown:
+                return  # No member has created it, so there is nothing to delete.
+            if not session.lease.is_gone:
+                await self._delete(session.lease)
+        finally:
+            session.end("the client stopped")
+            self._tasks.pop(session, None)
+
+    def _admit_uses(self, session: Session) -> None:
+        """An opening shows that the members are back, so it also ends the backoff."""
+        if not session.lease.ended.is_set:
+            self.channel.transport.on_session_open(session)
+            self._reopen_at = 0.0
+            self.channel.changed.notify()
+            paths, self._undeleted = self._undeleted, []
+            if paths:
+                self.channel.runtime.spawn(self._delete_predecessors(session, paths))
+            else:
+                session.opening_done.set()
+
+    async def _delete_predecessors(self, session: Session, paths: list[str]) -> None:
+        """Repeats the deletions that failed in an outage, before any use proceeds.
+
+        Sessions do not expire without a quorum, and a new leader gives each a whole
+        TTL. So the client would otherwise wait for its own old claims.
+        """
+        for path in paths:
+            request = Request("DELETE", path, is_paced=False)
+            # After a failure, the old session expires by itself.
+            with suppress(Exception):
+                await self.channel.transport.send(request, inf, session.lease.check)
+        session.opening_done.set()
+
+    def _lose_if_overdue(self, session: Session) -> None:
+        deadline = session.lease.deadline
+        if not session.lease.ended.is_set and deadline.has_passed():
+            self._reopen_at = deadline.lost_at + random.uniform(0, deadline.interval)
+            session.lose("no member confirmed it before its deadline")
+
+    async def _delete(self, lease: Lease) -> None:
+        """Deletes the session, so that other clients need not wait for its expiry."""
+        deadline = clock() + self.channel.options.ttl
+        path = f"{lease.path}?lost=true" if lease.deadline.has_passed() else lease.path
+        request = Request("DELETE", path, is_paced=False)
+        while clock() < deadline and not lease.is_inherited():
+            with suppress(QuorateError, OSError, ValueError):
+                await self.channel.transport.send(request, deadline, lambda: None)
+                return
+            await sleep(self.channel.runtime, DELETE_RETRY_SECONDS)
+        # An outage can leave many sessions that never opened. They have no claims, so
+        # their deletion is not worth repeating.
+        was_open = lease.deadline.lost_at < inf
+        if was_open and not lease.is_inherited():
+            self._undeleted.append(path)

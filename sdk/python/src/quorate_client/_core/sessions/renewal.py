@@ -1,0 +1,114 @@
+"""One renewal of a session, with hedged keepalives.
+
+No attempt has a timeout before the session's deadline. A timeout would close a
+connection, and the handshakes of many clients would make a slow member slower.
+"""
+
+import itertools
+from collections.abc import Callable
+from typing import Any
+
+from ...errors import Problem
+from ..base.endpoints import Endpoint
+from ..base.retry import Backoff
+from ..base.runtime import clock
+from .lease import Lease
+
+PARALLEL_ATTEMPTS = 3
+
+
+class Renewal:
+    """Calls `on_confirmed` with the JSON of the first successful response."""
+
+    def __init__(self, lease: Lease, on_confirmed: Callable[[Any], None]) -> None:
+        self._lease = lease
+        self._on_confirmed = on_confirmed
+        self._transport = lease.channel.transport
+        self._hedge_delay = (lease.deadline.lost_at - clock()) / PARALLEL_ATTEMPTS
+        self._is_confirmed = False
+        self._numbers = itertools.count()
+        # The endpoint of each attempt that has no response yet, by its number.
+        self._in_flight: dict[int, Endpoint] = {}
+
+    async def run(self) -> None:
+        """Returns at the first confirmation. The other attempts continue."""
+        for count in range(PARALLEL_ATTEMPTS):
+            if count:
+                self._transport.endpoints.refresh(self._transport.endpoints.current)
+                self._lease.channel.hooks.set_state("suspended")
+            self._lease.channel.runtime.spawn(self._send_until_confirmed())
+            if await self._ends_within(self._hedge_delay):
+                break
+
+    def _is_over(self) -> bool:
+        return self._is_confirmed or not self._lease.is_alive()
+
+    async def _ends_within(self, seconds: float) -> bool:
+        return await self._lease.ended.wait_for(self._is_over, clock() + seconds)
+
+    async def _send_until_confirmed(self) -> None:
+        backoff = Backoff(longest=0.5)
+        while not self._is_over():
+            number = next(self._numbers)
+            endpoint = self._choose_endpoint(number)
+            try:
+                await self._attempt(number, endpoint)
+                break
+            except Exception as error:
+                if isinstance(error, Problem) and error.status == 401:
+                    # The next attempt logs in at the current endpoint. If that is
+                    # silent, move to this one, which has just responded.
+                    await self._move_if_overtaken(number, endpoint, 0)
+                self._lease.handle_error(error)
+            await self._ends_within(backoff.next())
+        if not self._is_over():
+            self._is_confirmed = True
+            self._lease.ended.notify()  # Wakes `_ends_within`.
+            # After an election, all healthy members respond at about the same time.
+            # So the current one gets a margin before the client leaves it.
+            await self._move_if_overtaken(number, endpoint, self._hedge_delay / 2)
+
+    def _choose_endpoint(self, number: int) -> Endpoint:
+        """Picks an endpoint without an attempt in flight, the current one first."""
+        endpoints = self._transport.endpoints.listed()
+        for offset in (0, *range(number, number + len(endpoints))):
+            endpoint = endpoints[offset % len(endpoints)]
+            if endpoint not in self._in_flight.values():
+                return endpoint
+        return endpoints[0]
+
+    async def _attempt(self, number: int, endpoint: Endpoint) -> None:
+        request = self._lease.keepalive_request()
+        request.endpoint = endpoint
+        request.fails_over_at_timeout = False
+        request.is_hedge = bool(self._in_flight)
+        timeout = max(self._lease.deadline.lost_at - clock(), 0.001)
+        self._in_flight[number] = endpoint
+        try:
+            response = await self._transport.attempt(request, timeout)
+        finally:
+            del self._in_flight[number]
+        state = response.json()
+        self._lease.deadline.confirm(request.sent_at)
+        if not self._is_over():
+            self._on_confirmed(state)
+
+    async def _move_if_overtaken(
+        self, number: int, faster: Endpoint, margin: float
+    ) -> None:
+        """Moves the client to `faster`, which has responded to the attempt `number`.
+
+        It does so only if the current endpoint got an earlier attempt, and has still
+        not responded after `margin` seconds.
+        """
+
+        def is_overtaken() -> bool:
+            earlier = (at for other, at in self._in_flight.items() if other < number)
+            return (
+                self._lease.is_alive() and self._transport.endpoints.current in earlier
+            )
+
+        if is_overtaken():
+            await self._lease.ended.wait(clock() + margin)
+        if is_overtaken():
+            self._transport.move_to(faster, "a later keepalive was faster")

@@ -1,0 +1,142 @@
+"""One session: its opening, the timer of its keepalives, and its end."""
+
+from collections.abc import Callable, Mapping
+from math import inf
+from typing import Any
+
+from ..base.diagnostics import log
+from ..base.runtime import Event, Task, clock
+from ..base.values import parse_duration
+from ..transport.channel import Channel
+from ..transport.transport import Request
+from .deadline import Deadline
+from .lease import Lease, SessionEnded
+from .ledger import Ledger
+from .listener import Listener
+from .renewal import Renewal
+from .stream import SessionStream
+
+IDLE_SECONDS = 60.0
+
+TICK_SECONDS = 0.2
+"""Timers stand still while the machine sleeps, so a session reads the clock often."""
+
+
+class Session:
+    """Calls `on_released` each time that its last holder finishes."""
+
+    def __init__(
+        self, channel: Channel, on_released: Callable[[], None], *, dedicated: bool
+    ) -> None:
+        self.is_dedicated = dedicated
+        self.lease = Lease(channel, on_gone=self.lose)
+        self.ledger = Ledger(self.lease)
+        self.stream = SessionStream(self.lease, self.ledger)
+        # The claims and deliveries with which the program still works.
+        self.holders: set[Listener] = set()
+        # Set when the session is ready for use, or has ended before that.
+        self.opening_done = Event(channel.runtime)
+        self._channel = channel
+        self._on_released = on_released
+        self._used_at = clock()
+        self._opening_error: Exception | None = None
+        self._waiter_deadlines: list[float] = []
+
+    async def open(self, request: Request) -> bool:
+        """Retries `request` while a use needs the session. Returns true on success."""
+
+        def check_needed() -> None:
+            if not self.ledger.entries:
+                self.end("it is no longer needed")
+            self.lease.check()
+
+        request.needed_by = lambda: min(self._waiter_deadlines, default=inf)
+        try:
+            response = await self._channel.transport.send(request, inf, check_needed)
+            if response.status != 201:
+                # An earlier attempt opened the session at an unknown time, so the
+                # deadline has to count from a keepalive.
+                request = self.lease.keepalive_request()
+                await self.lease.send(request, inf)
+            lifetime = response.json()
+            self.lease.deadline = Deadline(
+                request.sent_at,
+                lifetime["keepalive_interval_ms"] / 1000,
+                lifetime["client_deadline_ms"] / 1000,
+                parse_duration(lifetime["ttl"]),
+            )
+        except SessionEnded:
+            return False
+        except Exception as error:
+            self._opening_error = error
+            self.end(str(error))
+            return False
+        return True
+
+    async def wait_for_opening(self, deadline: float) -> None:
+        """Raises the error of the opening, or `Unavailable` at `deadline`."""
+        if not self.opening_done.is_set:
+            self._waiter_deadlines.append(deadline)
+            try:
+                if not await self.opening_done.wait(deadline):
+                    raise self._channel.transport.unavailable()
+            finally:
+                self._waiter_deadlines.remove(deadline)
+        if self._opening_error:
+            raise self._opening_error
+
+    async def keep_alive(self) -> None:
+        """Returns when the session has ended or has passed its deadline.
+
+        A keepalive can hang, so it runs in another task while this one reads the clock.
+        """
+        deadline = self.lease.deadline
+        renewing: Task | None = None
+        while self.lease.is_alive():
+            if not self.ledger.entries and clock() > self._used_at + IDLE_SECONDS:
+                return self.end("it is no longer needed")
+            is_due = deadline.is_keepalive_due()
+            if is_due and (not renewing or renewing.done.is_set):
+                renewal = Renewal(self.lease, on_confirmed=self._on_keepalive)
+                renewing = self._channel.runtime.spawn(renewal.run())
+            for holder in list(self.holders):
+                holder.on_tick()
+            wake_at = deadline.lost_at if is_due else deadline.keepalive_at
+            await self.lease.ended.wait(min(clock() + TICK_SECONDS, wake_at))
+
+    def remove_holder(self, holder: Listener) -> None:
+        self.holders.discard(holder)
+        if not self.holders:
+            self._on_released()
+
+    def remove_use(self, key: str) -> None:
+        self.ledger.entries.pop(key, None)
+        self._used_at = clock()
+        if self.is_dedicated:
+            self.end("it is no longer needed")
+
+    def lose(self, reason: str) -> None:
+        """Ends the session, and reports that unless nothing was using it."""
+        lease = self.lease
+        was_idle = not self.ledger.entries and self._used_at < lease.deadline.lost_at
+        if not lease.ended.is_set and not was_idle:
+            log.warning("session %s is lost: %s", lease.id, reason)
+            self._channel.hooks.set_state("lost")
+        self.end(reason)
+
+    def end(self, reason: str) -> None:
+        """Stops the keepalives, and signals the loss to all holders."""
+        if not self.lease.ended.is_set:
+            self.lease.ended.set()
+            self.opening_done.set()
+            self._channel.transport.on_session_end(self)
+            self.stream.close()
+            for listener in list(self.ledger.entries.values()):
+                listener.on_session_end(reason)
+
+    def _on_keepalive(self, state: Mapping[str, Any]) -> None:
+        self._channel.transport.end_detour()
+        self.ledger.reconcile(state)
+        self.stream.allow_reconnect()
+        for listener in list(self.ledger.entries.values()):
+            listener.on_keepalive()

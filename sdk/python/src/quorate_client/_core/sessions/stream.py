@@ -1,0 +1,91 @@
+"""The event stream of a session.
+
+It reports grants and losses at once. Safety does not depend on it, because the client
+also learns of both after its next keepalive.
+"""
+
+from contextlib import aclosing
+from typing import Any
+
+from ..base.retry import Backoff
+from ..base.runtime import Event, Task, sleep
+from ..transport.transport import Request
+from .lease import Lease
+from .ledger import Ledger, key_of
+
+LONGEST_SILENCE_SECONDS = 20.0
+
+
+class SessionStream:
+    def __init__(self, lease: Lease, ledger: Ledger) -> None:
+        self.is_up = False
+        self._lease = lease
+        self._ledger = ledger
+        self._channel = lease.channel
+        self._task: Task | None = None
+        # Set by the first confirmed keepalive after the stream has broken.
+        self._renewed = Event(self._channel.runtime)
+
+    def open(self) -> None:
+        """Follows the stream from now until the session ends."""
+        if not self._task and self._lease.is_alive():
+            self._task = self._channel.runtime.spawn(self._follow())
+
+    def open_for_waiter(self) -> None:
+        """As `open`, but it also cuts short the delay before a reconnection."""
+        self.open()
+        self._renewed.notify()
+
+    def allow_reconnect(self) -> None:
+        self._renewed.set()
+
+    def close(self) -> None:
+        if self._task:
+            self._task.cancel()
+
+    async def _follow(self) -> None:
+        silence = min(2 * self._lease.deadline.interval, LONGEST_SILENCE_SECONDS)
+        backoff = Backoff(longest=1.0)
+        request = Request("GET", f"{self._lease.path}/events", poll=silence)
+        while self._lease.is_alive():
+            try:
+                async with aclosing(self._channel.transport.stream(request)) as events:
+                    async for event in events:
+                        self.is_up = True
+                        backoff.reset()
+                        if event and self._lease.is_alive():
+                            self._handle(event.event, event.data)
+            except Exception as error:
+                self._lease.handle_error(error)
+            self.is_up = False
+            self._renewed = Event(self._channel.runtime)
+            await sleep(self._channel.runtime, backoff.next())
+            await self._wait_unless_urgent()
+
+    async def _wait_unless_urgent(self) -> None:
+        """Waits for the next keepalive and the pacing, unless a claim awaits a grant.
+
+        After a failover, all clients connect again. The TLS handshakes of their streams
+        would delay those of their keepalives, on which their locks depend.
+        """
+
+        def is_urgent() -> bool:
+            return any(entry.is_queued for entry in self._ledger.entries.values())
+
+        await self._renewed.wait_for(lambda: self._renewed.is_set or is_urgent())
+        await self._channel.transport.pacing.wait_to_reconnect(self._renewed, is_urgent)
+
+    def _handle(self, event: str, data: Any) -> None:
+        if event == "ended":
+            self._lease.mark_gone("a member ended it")
+        elif event == "session":
+            # Each connection begins with the whole state, which covers missed events.
+            self._ledger.signal_losses(data)
+            for claim in data["claims"]:
+                if "token" in claim:
+                    self._handle("granted", claim)
+        elif event == "granted" and (entry := self._ledger.entries.get(key_of(data))):
+            entry.on_granted(data["token"])
+        elif event == "lost" and (entry := self._ledger.entries.get(key_of(data))):
+            detail = f": {data['detail']}" if "detail" in data else ""
+            entry.on_removed(data["create_revision"], data["reason"] + detail)

@@ -1,0 +1,126 @@
+"""Calls and event streams, which end when the client closes."""
+
+from collections.abc import AsyncGenerator, Mapping
+from contextlib import aclosing
+from contextvars import ContextVar
+from typing import Any
+
+from ...errors import Closed, Problem
+from ...raw import Response, StreamEvent
+from ..base.diagnostics import Hooks
+from ..base.options import Options
+from ..base.retry import Backoff
+from ..base.runtime import Event, Runtime, clock
+from .transport import AttemptFailed, Request, Transport
+
+STREAM_SILENCE_SECONDS = 15.0
+CONTROL_EVENTS = ("progress", "auth-expired")
+
+handler_owner = ContextVar[object]("handler_owner", default=None)
+"""Inside a handler of the program, this is the object that has called the handler."""
+
+
+class Channel:
+    """A client's access to the members. It is open, then draining, and then closed."""
+
+    def __init__(self, runtime: Runtime, options: Options) -> None:
+        self.runtime = runtime
+        self.options = options
+        self.is_draining = False
+        self.is_closed = False
+        # Wakes the tasks that back off, so that they check whether they still must.
+        self.changed = Event(runtime)
+        self.reset()
+
+    def reset(self) -> None:
+        """Creates the state that the child of a fork must not share with its parent."""
+        self.hooks = Hooks(self.runtime, self.options.on_state, self.options.on_error)
+        self.transport = Transport(self.runtime, self.options, self.hooks)
+
+    async def call(
+        self,
+        method: str,
+        path: str,
+        body: object = None,
+        headers: Mapping[str, str] | None = None,
+        *,
+        deadline: float | None = None,
+    ) -> Any:
+        """Sends a request, and returns the JSON of its response."""
+        request = Request(method, path, body, dict(headers or {}))
+        return (await self.send(request, deadline)).json()
+
+    async def send(self, request: Request, deadline: float | None = None) -> Response:
+        check = self.check_may_wait if request.poll else self.check_open
+        return await self.transport.send(request, deadline or self.deadline(), check)
+
+    async def events(self, path: str) -> AsyncGenerator[StreamEvent, None]:
+        """Follows a stream across connections, until the client closes."""
+        self.check_may_wait()
+        request = Request("GET", path, poll=STREAM_SILENCE_SECONDS)
+        backoff = Backoff()
+        has_begun = False
+        was_unauthorized = False
+        while self.may_wait():
+            try:
+                async with aclosing(self._complete_events(request)) as events:
+                    async for event in events:
+                        has_begun = True
+                        backoff.reset()
+                        if event.id:
+                            request.headers["last-event-id"] = event.id
+                        if event.event not in CONTROL_EVENTS:
+                            yield event
+            except AttemptFailed:
+                pass
+            except Exception as error:
+                needs_token = isinstance(error, Problem) and error.status == 401
+                if not has_begun and (was_unauthorized or not needs_token):
+                    raise
+                was_unauthorized = True
+                self.hooks.report(path, error)
+            await self.wait_to_reconnect(backoff)
+
+    async def wait_to_reconnect(self, backoff: Backoff) -> None:
+        await self.transport.pacing.wait_to_reconnect(
+            self.changed, lambda: not self.may_wait(), backoff.next()
+        )
+
+    def deadline(self) -> float:
+        return clock() + self.options.timeout
+
+    def check_open(self) -> None:
+        if self.is_closed:
+            raise Closed("the client is closed")
+
+    def may_wait(self) -> bool:
+        """Whether the caller may wait for other clients, as for a lock.
+
+        A drain takes no new work, but lets running handlers finish. So they still may.
+        """
+        is_in_handler = handler_owner.get() is not None
+        return not self.is_draining or (is_in_handler and not self.is_closed)
+
+    def check_may_wait(self) -> None:
+        if not self.may_wait():
+            raise Closed("the client is closed")
+
+    async def _complete_events(
+        self, request: Request
+    ) -> AsyncGenerator[StreamEvent, None]:
+        """Reads one connection, and buffers the parts of a large event until its end.
+
+        After a break, the next connection sends all parts again. So the caller would
+        otherwise get some of them twice.
+        """
+        parts: list[StreamEvent] = []
+        async with aclosing(self.transport.stream(request)) as events:
+            async for event in events:
+                if event and event.event == "part":
+                    parts.append(event)
+                elif event:
+                    if event.id and event.event not in CONTROL_EVENTS:
+                        for part in parts:
+                            yield part
+                        parts.clear()
+                    yield event

@@ -1,0 +1,569 @@
+"""Requests to the members: retries, failover and authentication.
+
+A timeout may only mean that a member is busy, and a client that leaves it adds
+handshakes to the load. So while keepalives run, they decide whether the member is gone,
+and a request that timed out takes a detour through the next endpoint.
+"""
+
+import json
+import ssl
+import uuid
+from collections import OrderedDict
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import suppress
+from dataclasses import KW_ONLY, dataclass, field
+from math import inf
+from typing import TypeVar
+
+from ...errors import Problem, Unavailable
+from ...raw import Response, StreamEvent
+from ..base.diagnostics import Hooks, log, traced
+from ..base.endpoints import Endpoint
+from ..base.options import Options
+from ..base.retry import Backoff
+from ..base.runtime import (
+    Broken,
+    Event,
+    Exchange,
+    HandshakeClosed,
+    Runtime,
+    Task,
+    clock,
+    sleep,
+)
+from ..base.values import encode, parse_duration
+from .pacing import ATTEMPT_SECONDS, Pacing
+from .rotation import Rotation
+
+T = TypeVar("T")
+
+FAILBACK_SECONDS = 10.0
+PARALLEL_REQUESTS = 64
+SHEDDING_SECONDS = 0.5
+"""A member that closes a handshake this late is overloaded, and not down."""
+LONGEST_BACKOFF_SECONDS = 1.0
+LOCAL_LOGIN = {"grpc-metadata-quorate-local-login": "true"}
+LOGIN_PATH = "/v3/auth/authenticate"
+
+
+@dataclass(eq=False, repr=False)
+class Request:
+    """A request, and what its attempts have shown so far.
+
+    All connections of a stream share one request.
+    """
+
+    method: str
+    # A relative path is in the client's namespace.
+    path: str
+    body: object = None
+    headers: dict[str, str] = field(default_factory=dict)
+    _: KW_ONLY
+    # The seconds for which a member may delay its response, or a stream may be silent.
+    poll: float = 0
+    # A request with an endpoint goes only there. Otherwise the client chooses.
+    endpoint: Endpoint | None = None
+    # Whether its timeout may move the client, or start a detour for other requests.
+    fails_over_at_timeout: bool = True
+    # Whether its retries wait while the members are overloaded.
+    is_paced: bool = True
+    # Whether its duration sets the timeout of later requests. A long poll's never does.
+    is_measured: bool = True
+    # Whether it logs in at its own endpoint, which checks a password without a quorum.
+    logs_in_locally: bool = False
+    # Whether an earlier attempt of this keepalive is in flight, perhaps in a login.
+    is_hedge: bool = False
+
+    def __post_init__(self) -> None:
+        # The earliest deadline of the calls that wait for this background request.
+        self.needed_by: Callable[[], float] = lambda: inf
+        # The current endpoint when an attempt began, and the one for the next attempt.
+        self.detour: tuple[Endpoint, Endpoint] | None = None
+        self.sent_at = 0.0
+        self.outcome_unknown = False
+        self.headers = {name.lower(): value for name, value in self.headers.items()}
+        self.data: bytes | None = None
+        if self.body is not None:
+            self.data, media_type = encode(self.body)
+            self.headers.setdefault("content-type", media_type)
+        if self.method == "POST":
+            self.headers.setdefault("idempotency-key", str(uuid.uuid4()))
+
+
+class AttemptFailed(Unavailable):
+    """One attempt failed. The next one may succeed."""
+
+    retry_after = 0.0
+    was_aborted = False
+
+
+class Transport:
+    """Chooses the endpoint of each attempt, and owns the access token."""
+
+    def __init__(self, runtime: Runtime, options: Options, hooks: Hooks) -> None:
+        self._runtime = runtime
+        self._options = options
+        self._hooks = hooks
+        self.pacing = Pacing()
+        runtime.on_connected = self.pacing.on_connected
+        self.endpoints = Rotation(runtime, options)
+        # Where requests go after a timeout at the current endpoint.
+        self._detour: Endpoint | None = None
+        self._live_sessions: set[object] = set()
+        self._failback: Task | None = None
+        self._may_fail_back = options.endpoints_in_order
+        self._last_failure = ""
+        # The open long polls and streams. One that is aborted leaves at once.
+        self._abortable: dict[Exchange, Endpoint] = {}
+        self._streams: set[Exchange] = set()
+        self._permits = Permits(runtime, PARALLEL_REQUESTS)
+        self._token = options.token if isinstance(options.token, str) else None
+        self._token_permit = Permits(runtime, 1)
+
+    async def send(
+        self, request: Request, deadline: float, check: Callable[[], None]
+    ) -> Response:
+        """Retries until a member responds, the deadline passes, or `check` raises."""
+        backoff = Backoff(longest=LONGEST_BACKOFF_SECONDS)
+        timeout = self.pacing.first_timeout
+        was_unauthorized = False
+        with traced(request.method, request.path, request.headers):
+            while clock() < deadline:
+                try:
+                    return await self._attempt_with_permit(
+                        request, timeout, deadline, check
+                    )
+                except AttemptFailed as failure:
+                    if isinstance(failure.__cause__, TimeoutError):
+                        timeout = min(2 * timeout, max(timeout, self._options.timeout))
+                    delay = max(backoff.next(), failure.retry_after)
+                    is_paced = request.is_paced and not failure.was_aborted
+                except Problem as problem:
+                    if problem.status != 401 or was_unauthorized:
+                        raise
+                    was_unauthorized = True
+                    continue
+                was_unauthorized = False
+                pace = self.pacing.retry_delay() if is_paced else 0
+                await self._wait_to_retry(request, delay, pace, deadline, check)
+            raise self.unavailable(
+                outcome_unknown=request.outcome_unknown and request.method != "GET"
+            )
+
+    def unavailable(self, *, outcome_unknown: bool = False) -> Unavailable:
+        cause = self._last_failure or "timed out"
+        return Unavailable(f"no member responded in time: {cause}", outcome_unknown)
+
+    async def attempt(self, request: Request, timeout: float) -> Response:
+        """Asks one endpoint once."""
+        if request.logs_in_locally and self._options.user:
+            # This token allows only reads at this member, so it is not stored.
+            token = await self._log_in(timeout, LOCAL_LOGIN, request.endpoint)
+            request.headers["authorization"] = f"Bearer {token}"
+        else:
+            await self._authorize(request, timeout)
+        endpoint = self._route(request, self._default_endpoint())
+        exchange = self._begin(request, endpoint, timeout)
+        try:
+            status, headers = await self._send(exchange, request, endpoint)
+            response = Response(status, headers, await exchange.read())
+        except Broken as broken:
+            error = broken.error
+            raise self._handle_broken(request, endpoint, exchange, error) from error
+        finally:
+            self._end(exchange, endpoint)
+        self._check_response(request, endpoint, response)
+        return response
+
+    async def stream(
+        self, request: Request
+    ) -> AsyncGenerator[StreamEvent | None, None]:
+        """Reads one connection until `request.poll` of silence. None is a heartbeat."""
+        request.headers["accept"] = "application/x-ndjson"
+        await self._authorize(request, request.poll)
+        endpoint = self._route(request, self.endpoints.current)
+        exchange = self._begin(request, endpoint, request.poll)
+        self._streams.add(exchange)
+        try:
+            status, headers = await self._send(exchange, request, endpoint)
+            body = b"" if status == 200 else await exchange.read()
+            self._check_response(request, endpoint, Response(status, headers, body))
+            if "ndjson" not in headers.get("content-type", ""):
+                raise ValueError(f"{request.path} is not an event stream")
+            # The stream is open. If it falls silent later, only this connection may be
+            # at fault, so it reconnects at the current endpoint.
+            request.detour = None
+            # A line can have many megabytes, so each chunk is searched only once.
+            line = bytearray()
+            while chunk := await exchange.read_chunk():
+                *ends, rest = chunk.split(b"\n")
+                for end in ends:
+                    event = parse_line(line + end)
+                    line.clear()
+                    if event and event.event == "goaway":
+                        self.abort_waits(endpoint)
+                        raise self._fail_over(endpoint, "the member has sent goaway")
+                    yield event
+                line += rest
+        except Broken as broken:
+            error = broken.error
+            raise self._handle_broken(request, endpoint, exchange, error) from error
+        finally:
+            self._end(exchange, endpoint)
+
+    def on_session_open(self, session: object) -> None:
+        self._live_sessions.add(session)
+
+    def on_session_end(self, session: object) -> None:
+        self._live_sessions.discard(session)
+        if not self._live_sessions:
+            self.end_detour()
+
+    def end_detour(self) -> None:
+        self._detour = None
+
+    def move_to(self, endpoint: Endpoint, reason: str) -> None:
+        """Fails over to an endpoint that has just responded."""
+        current = self.endpoints.current
+        log.warning("%s: %s; failing over to %s", current, reason, endpoint)
+        self._move(endpoint)
+        self.abort_waits(current)
+
+    def prefer(self, endpoint: Endpoint, reason: str) -> None:
+        """Sends later requests to an endpoint that was faster than the current one."""
+        if self._live_sessions:
+            self._detour = endpoint
+        else:
+            self.move_to(endpoint, reason)
+
+    def abort_waits(self, endpoint: Endpoint | None = None) -> None:
+        """Makes long polls and streams start again: those at one endpoint, or all."""
+        for exchange, target in list(self._abortable.items()):
+            if endpoint in (None, target):
+                del self._abortable[exchange]
+                exchange.abort()
+        # Some of them may still wait for a lookup.
+        self.endpoints.changed.notify()
+
+    def stop_failback(self) -> None:
+        self._may_fail_back = False
+        if self._failback:
+            self._failback.cancel()
+
+    async def _attempt_with_permit(
+        self,
+        request: Request,
+        timeout: float,
+        deadline: float,
+        check: Callable[[], None],
+    ) -> Response:
+        def attempt() -> Awaitable[Response]:
+            check()
+            remaining = max(deadline - clock(), 0.001)
+            return self.attempt(request, min(timeout + request.poll, remaining))
+
+        if request.poll:
+            return await attempt()
+        return await self._permits.run(attempt, deadline)
+
+    async def _wait_to_retry(
+        self,
+        request: Request,
+        backoff: float,
+        pace: float,
+        deadline: float,
+        check: Callable[[], None],
+    ) -> None:
+        """Sleeps for `backoff` or `pace`, whichever is longer.
+
+        `pace` counts for at most half of the time left, so that the retry can still
+        succeed. A long sleep calls `check` in between, which ends it by raising.
+        """
+        began = clock()
+
+        def remaining() -> float:
+            half = (min(deadline, request.needed_by()) - began) / 2
+            return min(began + max(backoff, min(pace, half)), deadline) - clock()
+
+        while remaining() > LONGEST_BACKOFF_SECONDS:
+            await sleep(self._runtime, LONGEST_BACKOFF_SECONDS)
+            check()
+        await sleep(self._runtime, remaining())
+
+    def _default_endpoint(self) -> Endpoint:
+        """Where a new request goes."""
+        detour = self._detour
+        return detour if detour and detour in self.endpoints else self.endpoints.current
+
+    def _route(self, request: Request, default: Endpoint) -> Endpoint:
+        """Chooses the endpoint of an attempt.
+
+        Each confirmed keepalive ends the client's detour. If retries followed only
+        that one, they might alternate between two stalled members and never reach a
+        third. So a request also keeps a detour of its own, until the client moves.
+        """
+        if request.endpoint:
+            return request.endpoint
+        current = self.endpoints.current
+        start, own = request.detour or (None, None)
+        endpoint = own if start is current else default
+        if not endpoint or endpoint not in self.endpoints:
+            endpoint = current
+        request.detour = current, endpoint
+        return endpoint
+
+    def _begin(self, request: Request, endpoint: Endpoint, timeout: float) -> Exchange:
+        exchange = self._runtime.exchange(endpoint, timeout, is_long=request.poll > 0)
+        endpoint.exchanges += 1
+        if request.poll:
+            self._abortable[exchange] = endpoint
+        return exchange
+
+    async def _send(
+        self, exchange: Exchange, request: Request, endpoint: Endpoint
+    ) -> tuple[int, dict[str, str]]:
+        if not endpoint.ip:
+            deadline = clock() + exchange.timeout
+            await self.endpoints.resolve(
+                endpoint, deadline, lambda: self._was_aborted(request, exchange)
+            )
+            if exchange not in self._streams:
+                exchange.timeout = max(deadline - clock(), 0.001)
+        path = request.path
+        if not path.startswith("/"):
+            path = f"{self._options.base}/{path}"
+        request.sent_at = clock()
+        head = await exchange.send(request.method, path, request.headers, request.data)
+        request.outcome_unknown |= exchange.was_repeated
+        return head
+
+    def _end(self, exchange: Exchange, endpoint: Endpoint) -> None:
+        self._abortable.pop(exchange, None)
+        self._streams.discard(exchange)
+        exchange.close()
+        endpoint.exchanges -= 1
+        self.endpoints.disconnect_if_dropped(endpoint)
+
+    def _was_aborted(self, request: Request, exchange: Exchange) -> bool:
+        return request.poll > 0 and exchange not in self._abortable
+
+    def _handle_broken(
+        self, request: Request, endpoint: Endpoint, exchange: Exchange, error: OSError
+    ) -> AttemptFailed:
+        """Chooses between a detour and a failover. Returns the error to raise."""
+        request.outcome_unknown |= exchange.may_be_sent or exchange.was_repeated
+        if self._was_aborted(request, exchange):
+            request.detour = None
+            failure = AttemptFailed("the client aborted the request")
+            failure.was_aborted = True
+            return failure
+        is_slow = isinstance(error, TimeoutError)
+        if isinstance(error, HandshakeClosed):
+            self.pacing.on_handshake_closed(error.seconds)
+            is_slow = error.seconds >= SHEDDING_SECONDS
+        reason = str(error) or type(error).__name__
+        self._advance_own_detour(request, endpoint)
+        if is_slow and (self._live_sessions or not request.fails_over_at_timeout):
+            self.endpoints.refresh(endpoint)
+            may_detour = request.detour and request.fails_over_at_timeout
+            if may_detour and endpoint is self._default_endpoint():
+                self._advance_detour(endpoint)
+            return AttemptFailed(f"{endpoint}: {reason}")
+        failure = self._fail_over(endpoint, reason)
+        if isinstance(error, ssl.SSLCertVerificationError):
+            raise error
+        if is_slow:
+            self.abort_waits(endpoint)
+        return failure
+
+    def _advance_own_detour(self, request: Request, failed: Endpoint) -> None:
+        if request.detour:
+            request.detour = request.detour[0], self.endpoints.after(failed)
+
+    def _advance_detour(self, failed: Endpoint) -> None:
+        following = self.endpoints.after(failed)
+        self._detour = None if following is self.endpoints.current else following
+
+    def _check_response(
+        self, request: Request, endpoint: Endpoint, response: Response
+    ) -> None:
+        status = response.status
+        if status < 300 or status == 304:
+            self._measure(request)
+            return self._mark_connected()
+        problem = problem_of(response)
+        if problem.code:
+            self._measure(request)
+        if (
+            status == 401
+            and request.headers.get("authorization") == f"Bearer {self._token}"
+        ):
+            self._token = None
+        is_temporary = status >= 500 or status in (408, 429)
+        if not problem.document.get("retryable", is_temporary):
+            if problem.code:
+                self._mark_connected()
+            raise problem
+        request.outcome_unknown |= not problem.code or "outcome" in problem.document
+        if problem.code and status in (503, 504) and endpoint is not self._detour:
+            self.abort_waits(endpoint)
+        if problem.code and status < 500:
+            # The member works, so a move would only cost new connections.
+            failure = AttemptFailed(f"{endpoint}: {problem.detail}")
+        else:
+            self._advance_own_detour(request, endpoint)
+            failure = self._fail_over(endpoint, problem.detail)
+        failure.retry_after = parse_duration(problem.document.get("retry_after", 0))
+        raise failure from problem
+
+    def _measure(self, request: Request) -> None:
+        if request.is_measured and not request.poll:
+            self.pacing.on_response(clock() - request.sent_at)
+
+    def _mark_connected(self) -> None:
+        self._last_failure = ""
+        self._hooks.set_state("connected")
+
+    def _fail_over(self, endpoint: Endpoint, reason: str) -> AttemptFailed:
+        failure = f"{endpoint}: {reason}"
+        self.endpoints.refresh(endpoint)
+        if endpoint is self.endpoints.current:
+            self._move(self.endpoints.after(endpoint))
+            if failure != self._last_failure:
+                log.warning("%s; failing over to %s", failure, self.endpoints.current)
+            self._last_failure = failure
+            self._hooks.set_state("suspended")
+        elif endpoint is self._detour:
+            self._advance_detour(endpoint)
+        return AttemptFailed(failure)
+
+    def _move(self, endpoint: Endpoint) -> None:
+        # Streams that are on a detour follow the client.
+        self._abort_streams(except_at=(self.endpoints.current, endpoint))
+        self.endpoints.move_to(endpoint)
+        self.end_detour()
+        if self._may_fail_back and not self._failback:
+            self._failback = self._runtime.spawn(self._fail_back())
+
+    async def _fail_back(self) -> None:
+        """Probes the earlier endpoints, until the client is at the first name."""
+        while self.endpoints.preferred():
+            await sleep(self._runtime, FAILBACK_SECONDS)
+            current = self.endpoints.current
+            for endpoint in self.endpoints.preferred():
+                if await self._is_ready(endpoint) and current is self.endpoints.current:
+                    self._return_to(endpoint)
+                    break
+        self._failback = None
+
+    async def _is_ready(self, endpoint: Endpoint) -> bool:
+        request = Request("GET", "/readyz")
+        probe = self._begin(request, endpoint, ATTEMPT_SECONDS)
+        try:
+            status, _ = await self._send(probe, request, endpoint)
+            await probe.read()
+            if status == 200:
+                return True
+        except Broken:
+            pass
+        finally:
+            self._end(probe, endpoint)
+        self.endpoints.refresh(endpoint)
+        return False
+
+    def _return_to(self, endpoint: Endpoint) -> None:
+        log.warning("failing back to %s", endpoint)
+        self._move(endpoint)
+        self._abort_streams(except_at=(endpoint,))
+
+    def _abort_streams(self, except_at: tuple[Endpoint, ...]) -> None:
+        for stream in self._streams & self._abortable.keys():
+            if self._abortable[stream] not in except_at:
+                del self._abortable[stream]
+                stream.abort()
+
+    async def _authorize(self, request: Request, timeout: float) -> None:
+        if request.path == LOGIN_PATH:
+            return
+
+        async def renew() -> None:
+            self._token = self._token or await self._new_token(timeout)
+
+        if self._token is None and request.is_hedge and self._options.user:
+            # A login at a silent member may hold the permit until the session is lost.
+            self._token = await self._log_in(timeout, {}, request.endpoint)
+        elif self._token is None:
+            await self._token_permit.run(renew, clock() + timeout)
+        if self._token:
+            request.headers["authorization"] = f"Bearer {self._token}"
+
+    async def _new_token(self, timeout: float) -> str:
+        options = self._options
+        if options.user:
+            return await self._log_in(timeout, {})
+        if not callable(options.token):
+            return options.token or ""
+        token = str(await self._runtime.call(options.token) or "").strip()
+        if not token:
+            raise ValueError("the token function returned an empty token")
+        return token
+
+    async def _log_in(
+        self, timeout: float, headers: dict[str, str], endpoint: Endpoint | None = None
+    ) -> str:
+        body = {"name": self._options.user, "password": self._options.password}
+        login = Request("POST", LOGIN_PATH, body, headers, endpoint=endpoint)
+        return str((await self.attempt(login, timeout)).json()["token"])
+
+
+class Permits:
+    """A FIFO semaphore that loses no permit if a signal handler interrupts a caller."""
+
+    def __init__(self, runtime: Runtime, count: int) -> None:
+        self._runtime = runtime
+        self._count = count
+        self._holders: set[object] = set()
+        self._queue = OrderedDict[object, Event]()
+
+    async def run(self, step: Callable[[], Awaitable[T]], deadline: float) -> T:
+        caller = object()
+        try:
+            if len(self._holders) < self._count:
+                self._holders.add(caller)
+            else:
+                granted = self._queue[caller] = Event(self._runtime)
+                if not await granted.wait(deadline):
+                    raise AttemptFailed("earlier requests of this client are open")
+            result = await step()
+            self._release(caller)
+            return result
+        except BaseException:
+            self._release(caller)
+            raise
+
+    def _release(self, caller: object) -> None:
+        self._queue.pop(caller, None)
+        self._holders.discard(caller)
+        while self._queue and len(self._holders) < self._count:
+            first, granted = next(iter(self._queue.items()))
+            granted.set()
+            del self._queue[first]
+            self._holders.add(first)
+
+
+def problem_of(response: Response) -> Problem:
+    if response.headers.get("content-type", "").startswith("application/problem+json"):
+        with suppress(ValueError, KeyError, TypeError):
+            document = response.json()
+            return Problem(
+                document["detail"], document["code"], response.status, document
+            )
+    text = " ".join(response.body[:200].decode(errors="replace").split())
+    return Problem(f"status {response.status}: {text}", status=response.status)
+
+
+def parse_line(line: bytearray) -> StreamEvent | None:
+    if not line.strip():
+        return None
+    event = json.loads(line.decode())
+    return StreamEvent(event["event"], event.get("data"), event.get("id"))
