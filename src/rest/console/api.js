@@ -1,15 +1,18 @@
-// The member that served this page: requests, live data, and signing in.
+// The member that served this page: requests, polling, and signing in.
 import { parseExact } from "./json.js";
 
 const TIMEOUT_MS = 8000;
 const LOGIN_TIMEOUT_MS = 4000;
-const POLL_MS = 3000;
 const RETRY_MS = 1000;
 const POLL_MAX_MS = 30000;
 const SILENCE_MS = 6000;
-const STREAM_SILENCE_MS = 15000;
 const SOURCES_MAX = 300;
 const PAGES_MAX = 20;
+
+export const POLL_MS = 3000;
+
+// The largest page of a list that the API returns.
+export const PAGE_SIZE = 1000;
 
 // Relative to the console, so it also works behind a proxy that adds a path.
 export const root = new URL("..", import.meta.url).href;
@@ -20,27 +23,27 @@ export const connection = { lastResponseAt: Date.now(), clockOffsetMs: 0 };
 export const isSilent = () =>
   !auth.needsSignIn && Date.now() - connection.lastResponseAt > SILENCE_MS;
 
-// The member's time. It stops soon after the last response, so that no lease
-// counts down without events.
+// The member's time. It stops soon after the last response, because leases
+// would otherwise seem to expire while the console only misses their renewals.
 export const now = () =>
   Math.min(Date.now(), connection.lastResponseAt + SILENCE_MS / 2) +
   connection.clockOffsetMs;
 
-/** @param {Response} [response] */
+/** @param {Response} response */
 function recordResponse(response) {
   connection.lastResponseAt = Date.now();
   const clockOffsetMs =
-    Date.parse(response?.headers.get("date")) - connection.lastResponseAt;
-  // The header has whole seconds.
+    Date.parse(response.headers.get("date")) - connection.lastResponseAt;
+  // The header has whole seconds, so a small difference is only rounding.
   if (Math.abs(clockOffsetMs - connection.clockOffsetMs) > 2000)
     connection.clockOffsetMs = clockOffsetMs;
 }
 
-let changed = () => {};
+let notifyChange = () => {};
 
 /** @param {() => void} listener */
 export const onChange = (listener) => {
-  changed = listener;
+  notifyChange = listener;
 };
 
 class ApiError extends Error {
@@ -70,7 +73,6 @@ async function send(method, path, { body, headers = {}, signal } = {}) {
       signal,
       body: isJson ? JSON.stringify(body) : body,
       headers: {
-        // With text/event-stream, a refusal would lose its status and detail.
         accept: "application/json",
         ...(isJson && { "content-type": "application/json" }),
         ...headers,
@@ -78,7 +80,7 @@ async function send(method, path, { body, headers = {}, signal } = {}) {
       },
     });
   let response = await attempt();
-  if (response.status === 401 && path !== LOGIN && (await renew()))
+  if (response.status === 401 && path !== LOGIN_PATH && (await renewToken()))
     response = await attempt();
   // A proxy responded in place of an unreachable member.
   if (
@@ -96,8 +98,8 @@ async function send(method, path, { body, headers = {}, signal } = {}) {
 async function readBody(response) {
   const text = await response.text();
   if (!response.headers.get("content-type")?.includes("json")) return text;
-  // Only configurations have JSON that the console writes back. Other views
-  // calculate with their numbers.
+  // The console writes the values of configurations back, so it must not round
+  // their numbers. Other views need ordinary numbers to calculate with.
   if (!/\/v1\/ns\/[^/]+\/configs\//.test(response.url)) return JSON.parse(text);
   try {
     return parseExact(text);
@@ -124,36 +126,37 @@ export async function callApi(method, path, options = {}) {
     return response;
   } catch (error) {
     if (error instanceof ApiError) throw error;
-    const lost =
+    const detail =
       method === "GET"
         ? "The member does not respond."
         : "No response. The change may have gone through: check before you try again.";
-    throw new ApiError(0, { title: "No response", detail: lost });
+    throw new ApiError(0, { title: "No response", detail });
   }
 }
 
-// ---- Live data
+// ---- Polling
 
 /** @type {Map<string, Source>} */
 const sources = new Map();
 let frame = 0;
 
 /**
- * The response to `path`, or to `POST path body`. It is fetched again every
- * `intervalMs`, as long as each frame asks for it.
+ * The latest response to `path`, or to `POST path body`. A view calls this each
+ * time it is drawn, and polling continues until a frame no longer does.
  * @param {string} path
  * @param {number} intervalMs
+ * @param {number} [itemsMax] Of a list. The default is the `limit` in `path`.
  * @returns {Source}
  */
-export function live(path, intervalMs = POLL_MS) {
+export function polled(path, intervalMs = POLL_MS, itemsMax) {
   let source = sources.get(path);
   if (!source) {
-    sources.set(path, (source = { path, items: [] }));
+    sources.set(path, (source = { path, items: [], itemsMax }));
     if (sources.size > SOURCES_MAX) forget(sources.keys().next().value);
   }
   source.intervalMs = intervalMs;
   source.frame = frame;
-  if (!source.stop && !document.hidden) follow(source);
+  if (!source.polling && !document.hidden) poll(source);
   return source;
 }
 
@@ -161,7 +164,7 @@ export function live(path, intervalMs = POLL_MS) {
  * Reads immutable data once.
  * @param {string} path
  */
-export const once = (path) => live(path, Infinity);
+export const fetchedOnce = (path) => polled(path, Infinity);
 
 // Runs after each frame. Stops updating data that the frame did not use,
 // but keeps it for a return to the view.
@@ -173,8 +176,8 @@ export function endFrame() {
 
 /** @param {Source} source */
 function pause(source) {
-  source.stop?.abort();
-  source.stop = undefined;
+  source.polling?.abort();
+  source.polling = undefined;
 }
 
 /** @param {string} path */
@@ -183,95 +186,79 @@ function forget(path) {
   sources.delete(path);
 }
 
+// Makes the next frame read its data at once, without waiting for the interval.
 export function refresh() {
   for (const source of sources.values())
-    if (source.error || (source.intervalMs !== Infinity && !source.streams))
-      pause(source);
-  changed();
+    if (source.error || source.intervalMs !== Infinity) pause(source);
+  notifyChange();
 }
 
-// A hidden tab closes its streams: browsers allow only six HTTP/1.1 connections
-// to a host.
+// A hidden tab sends no requests. That pause must not count as silence of the
+// member when the tab is shown again.
 document.addEventListener("visibilitychange", () => {
   if (document.hidden) return sources.forEach(pause);
   connection.lastResponseAt = Date.now();
-  changed();
+  notifyChange();
 });
 
-/** @param {Source} source */
-async function follow(source) {
-  const { signal } = (source.stop = new AbortController());
-  source.streams ??= source.path.includes("/events?");
+/**
+ * Reads a source until it is paused. The delay begins after each response, so
+ * requests to a slow member never overlap.
+ * @param {Source} source
+ */
+async function poll(source) {
+  const { signal } = (source.polling = new AbortController());
   while (!signal.aborted) {
-    let wait = source.streams
-      ? RETRY_MS
-      : Math.min(source.intervalMs, POLL_MAX_MS);
+    let hasResponse = true;
     try {
-      await (source.streams ? stream(source, signal) : poll(source, signal));
+      setValue(source, await readPages(source, signal));
     } catch (error) {
       if (signal.aborted) return;
-      if (error instanceof ApiError) setError(source, error);
-      else wait = RETRY_MS;
-      changed();
+      source.isStale = true;
+      hasResponse = error instanceof ApiError;
+      if (hasResponse) setError(source, error);
     }
+    notifyChange();
     if (auth.needsSignIn || (source.intervalMs === Infinity && source.value))
       return;
-    // After a restart of the member, not all consoles return at once.
-    await new Promise((wake) => {
-      setTimeout(wake, wait * (1 + Math.random() / 4));
+    const delayMs = hasResponse ? pollDelayMs(source) : RETRY_MS;
+    // The jitter keeps consoles from all returning at once after a restart.
+    await new Promise((resolve) => {
+      setTimeout(resolve, delayMs * (1 + Math.random() / 4));
     });
   }
 }
 
 /**
- * @param {Source} source
- * @param {Problem} error
- */
-function setError(source, error) {
-  // Polls the first thousand entries instead.
-  if (error.code === "snapshot-too-large") {
-    source.streams = false;
-    source.path = source.path.replace(/events\?kind=(.*)/, "$1?limit=1000");
-    return;
-  }
-  source.error = error;
-  if (error.status === 403)
-    Object.assign(source, { value: undefined, items: [] });
-}
-
-/**
+ * Reads a source once, and joins the pages of a list.
  * @param {Source} source
  * @param {AbortSignal} signal
  */
-async function poll(source, signal) {
+async function readPages(source, signal) {
   const [, method = "GET", path, body = "{}"] = source.path.match(
     /^(?:(POST) )?(\S+)(?: (.*))?$/,
   );
-  const options = {
-    signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]),
-    body: method === "POST" ? JSON.parse(body) : undefined,
-  };
-  const value = await readBody(await send(method, path, options));
-  // A page can end early although more entries follow.
-  const wanted = Number(path.match(/limit=(\d+)/)?.[1]);
+  /** @param {string} pagePath */
+  const readPage = (pagePath) =>
+    send(method, pagePath, {
+      signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]),
+      body: method === "POST" ? JSON.parse(body) : undefined,
+    }).then(readBody);
+  const value = await readPage(path);
+  // A page can be shorter than its `limit` although more entries follow.
+  const itemsMax = source.itemsMax ?? Number(path.match(/limit=(\d+)/)?.[1]);
   const length = () => value.items.length + (value.folders?.length ?? 0);
   for (
     let page = 1;
-    value.next_page_token && page < PAGES_MAX && length() < wanted;
+    value.next_page_token && page < PAGES_MAX && length() < itemsMax;
     page++
   ) {
-    const next = await readBody(
-      await send(
-        method,
-        `${path}&page_token=${value.next_page_token}`,
-        options,
-      ),
-    );
+    const next = await readPage(`${path}&page_token=${value.next_page_token}`);
     value.items.push(...next.items);
     value.folders?.push(...next.folders);
     value.next_page_token = next.next_page_token;
   }
-  setValue(source, value);
+  return value;
 }
 
 /**
@@ -283,88 +270,30 @@ function setValue(source, value) {
     value,
     items: value.items ?? source.items,
     error: undefined,
-    at: now(),
+    isStale: false,
+    receivedAt: now(),
   });
-  changed();
 }
 
 /**
+ * Keeps the last value on the screen, unless the user may no longer read it.
  * @param {Source} source
- * @param {AbortSignal} signal
+ * @param {Problem} error
  */
-async function stream(source, signal) {
-  const since = source.cursor && source.value ? `&cursor=${source.cursor}` : "";
-  let parts = [];
-  for await (const { id, event, data } of events(source.path + since, signal)) {
-    if (event === "part") parts.push(...data.items);
-    if (event === "snapshot") {
-      setValue(source, { ...data, items: [...parts, ...data.items] });
-      parts = [];
-    }
-    if (event === "change") setValue(source, merge(source.value, data));
-    if (event === "progress" && source.error) setValue(source, source.value);
-    if (id) source.cursor = id;
-  }
+function setError(source, error) {
+  source.error = error;
+  if (error.status === 403)
+    Object.assign(source, { value: undefined, items: [] });
 }
 
 /**
- * @param {{ items: Json[] }} value
- * @param {{ items: Json[], gone: string[], revision: number }} change
+ * One interval for each page, so that a long list puts no more load on the
+ * member than a list of one full page.
+ * @param {Source} source
  */
-function merge(value, { items, gone, revision }) {
-  /** @param {Json} item */
-  const id = (item) => item.id ?? item.name;
-  const left = new Set(gone);
-  const fresh = new Map(items.map((item) => [id(item), item]));
-  const merged = value.items
-    .filter((item) => !left.has(id(item)))
-    .map((item) => {
-      const now = fresh.get(id(item)) ?? item;
-      fresh.delete(id(item));
-      return now;
-    });
-  merged.push(...fresh.values());
-  if (fresh.size) merged.sort((a, b) => (id(a) < id(b) ? -1 : 1));
-  return { ...value, revision, items: merged };
-}
-
-/**
- * The events of a stream, until it ends.
- * @param {string} path
- * @param {AbortSignal} signal
- */
-async function* events(path, signal) {
-  const { body } = await send("GET", path, { signal });
-  const reader = body.pipeThrough(new TextDecoderStream()).getReader();
-  const stop = () => reader.cancel().catch(() => {});
-  signal.addEventListener("abort", stop, { once: true });
-  for (let text = ""; ;) {
-    // Detects a connection that died silently.
-    const silence = setTimeout(stop, STREAM_SILENCE_MS);
-    const { value, done } = await reader.read();
-    clearTimeout(silence);
-    if (done) return;
-    recordResponse();
-    const blocks = (text + value).split("\n\n");
-    text = blocks.pop();
-    for (const block of blocks) {
-      /** @param {string} name */
-      const field = (name) =>
-        block
-          .split("\n")
-          .find((row) => row.startsWith(`${name}: `))
-          ?.slice(name.length + 2);
-      const [id, event, data] = [
-        field("id"),
-        field("event"),
-        JSON.parse(field("data") ?? "null"),
-      ];
-      if (event === "problem") throw new ApiError(data.status, data);
-      if (event === "goaway" && data.code === "no-quorum")
-        throw new ApiError(503, { code: data.code, title: data.reason });
-      if (event) yield { id, event, data };
-    }
-  }
+function pollDelayMs({ items, intervalMs }) {
+  const pages = Math.ceil(items.length / PAGE_SIZE) || 1;
+  return Math.min(pages * intervalMs, POLL_MAX_MS);
 }
 
 // ---- Signing in
@@ -376,40 +305,41 @@ export const auth = {
   needsSignIn: false,
 };
 
-const LOGIN = "v3/auth/authenticate";
+const LOGIN_PATH = "v3/auth/authenticate";
 
 /** @type {{ name: string, password: string }} */
-let login;
+let credentials;
 
 /** @type {Promise<void>} */
 let renewing;
 
 /**
- * Without a name, the secret is an access token of an identity provider.
+ * Without a name, `password` is a service token or another access token.
  * @param {string} name
  * @param {string} password
  */
 export async function signIn(name, password) {
-  login = auth.token = undefined;
+  credentials = auth.token = undefined;
   storeToken(name, name ? await newToken({ name, password }) : password);
-  if (name) login = { name, password };
+  if (name) credentials = { name, password };
   refresh();
 }
 
 /**
- * Without a quorum, the member checks the password alone. That token only
- * reads: after the outage, a change gets 401 and so renews it.
- * @param {typeof login} body
+ * An ordinary login needs a quorum. Without one, this asks the member for a
+ * read-only token. After the outage, the first change with that token gets 401,
+ * which makes `send` replace it.
+ * @param {typeof credentials} body
  */
 async function newToken(body) {
-  const response = await callApi("POST", LOGIN, {
+  const response = await callApi("POST", LOGIN_PATH, {
     body,
     headers: { "grpc-metadata-hasleader": "true" },
     signal: AbortSignal.timeout(LOGIN_TIMEOUT_MS),
   }).catch((error) => {
     if (error.status !== 0 && error.status !== 503) throw error;
     const headers = { "grpc-metadata-quorate-local-login": "true" };
-    return callApi("POST", LOGIN, { body, headers });
+    return callApi("POST", LOGIN_PATH, { body, headers });
   });
   return response.token;
 }
@@ -425,18 +355,18 @@ function storeToken(user, token) {
 
 // A user's token expires after some minutes without requests, as in a hidden
 // tab. The password is only kept in memory.
-async function renew() {
-  if (!login) return false;
+async function renewToken() {
+  if (!credentials) return false;
   auth.token = undefined;
-  renewing ??= newToken(login)
-    .then((token) => storeToken(login.name, token))
+  renewing ??= newToken(credentials)
+    .then((token) => storeToken(credentials.name, token))
     .finally(() => {
       renewing = undefined;
     });
   return renewing.then(
     () => true,
     () => {
-      login = undefined;
+      credentials = undefined;
     },
   );
 }
@@ -445,11 +375,11 @@ async function renew() {
 // other members may still accept a token that this one has lost.
 export async function signOut() {
   const headers = { authorization: `Bearer ${auth.token}` };
-  login = undefined;
+  credentials = undefined;
   Object.assign(auth, { user: undefined, token: undefined, needsSignIn: true });
   delete sessionStorage.user;
   delete sessionStorage.token;
   [...sources.keys()].forEach(forget);
-  changed();
+  notifyChange();
   await callApi("DELETE", "v1/login", { headers });
 }

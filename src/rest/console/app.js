@@ -1,6 +1,14 @@
 // Shared by all views: the URL, which has the state of the view; drawing;
 // messages; dialogs.
-import { auth, callApi, live, refresh, root } from "./api.js";
+import {
+  auth,
+  callApi,
+  PAGE_SIZE,
+  POLL_MS,
+  polled,
+  refresh,
+  root,
+} from "./api.js";
 import { button, field, h } from "./dom.js";
 
 export * from "./api.js";
@@ -50,39 +58,44 @@ export function href(view, parts = [], params = {}, ns = page.ns) {
 }
 
 /**
- * The URL of the current view with some parameters changed. Typing replaces the
- * history entry; opening something adds one.
+ * The URL of the current view with some parameters changed.
  * @param {Strings} params
  * @param {(string | number)[]} parts
  */
-export const here = (params, parts = page.parts) =>
+export const hrefWith = (params, parts = page.parts) =>
   href(page.view, parts, { ...page.params, ...params });
 
 /**
+ * Replaces the history entry, so that typing in a filter does not add one for
+ * each letter.
  * @param {Strings} params
  * @param {string[]} [parts]
  */
 export function setParams(params, parts) {
-  history.replaceState(null, "", here(params, parts));
+  history.replaceState(null, "", hrefWith(params, parts));
   readUrl();
   draw();
 }
 
 /** @param {string} url */
-export const go = (url) => {
+export const navigate = (url) => {
   location.hash = url;
 };
 
 export const enc = encodeURIComponent;
 
 /** @param {string} rest */
-export const api = (rest) => `v1/ns/${enc(page.ns)}/${rest}`;
+export const apiPath = (rest) => `v1/ns/${enc(page.ns)}/${rest}`;
+
+const LIST_ITEMS_MAX = 10000;
 
 /**
- * All locks, elections or sessions of the namespace, updated by a stream.
+ * The locks, elections or sessions of the namespace. It reads beyond the first
+ * page, because the views filter and sort in the browser.
  * @param {string} kind
  */
-export const list = (kind) => live(api(`events?kind=${kind}`));
+export const polledList = (kind) =>
+  polled(apiPath(`${kind}?limit=${PAGE_SIZE}`), POLL_MS, LIST_ITEMS_MAX);
 
 /**
  * The console's URL of a resource, from its path in the API.
@@ -94,7 +107,7 @@ export function routeOf(resource) {
   );
   const parts = name.split("/").map(decode);
   const [first] = parts;
-  const [view, inside] = ["locks", "elections", "sessions"].includes(kind)
+  const [view, viewParts] = ["locks", "elections", "sessions"].includes(kind)
     ? [kind, parts]
     : kind === "configs"
       ? ["configuration", parts]
@@ -105,57 +118,56 @@ export function routeOf(resource) {
     kind,
     name: first,
     view,
-    url: href(view, inside, {}, ns ? decode(ns) : page.ns),
+    url: href(view, viewParts, {}, ns ? decode(ns) : page.ns),
   };
 }
 
-// ---- Drawing: immediately after input, at most ten times a second for live
-// changes
+// ---- Drawing: immediately after input, at most ten times a second for new data
 
-const LIVE_MS = 100;
-let act = () => {};
+const DRAW_DELAY_MS = 100;
+let drawPage = () => {};
 
 /** @type {number} */
 let drawTimer;
 
 /** @param {() => void} listener */
 export const onDraw = (listener) => {
-  act = listener;
+  drawPage = listener;
 };
 export function draw() {
   clearTimeout(drawTimer);
   drawTimer = undefined;
-  act();
+  drawPage();
 }
 export const drawSoon = () => {
-  drawTimer ??= setTimeout(() => requestAnimationFrame(draw), LIVE_MS);
+  drawTimer ??= setTimeout(() => requestAnimationFrame(draw), DRAW_DELAY_MS);
 };
 
 // The sizes of the scrolling pane and its list, as last measured.
 export const pane = {
   width: innerWidth > 760 ? innerWidth - 216 : innerWidth,
   height: innerHeight,
-  top: 0,
-  rows: 110,
+  scrollTop: 0,
+  rowsTop: 110,
 };
 
 /** @type {Map<string, { inputs: unknown[], value: any }>} */
 const cache = new Map();
 
 /**
- * Caches the result of `make` until one of `inputs` or the URL's query changes.
+ * Caches the result of `compute` until one of `inputs` or the URL's query changes.
  * @template T
  * @param {string} name
  * @param {unknown[]} inputs
- * @param {() => T} make
+ * @param {() => T} compute
  * @returns {T}
  */
-export function memo(name, inputs, make) {
+export function memo(name, inputs, compute) {
   const before = cache.get(name);
   inputs.push(page.query);
-  if (before?.inputs.every((input, at) => input === inputs[at]))
+  if (before?.inputs.every((input, index) => input === inputs[index]))
     return before.value;
-  const value = make();
+  const value = compute();
   cache.set(name, { inputs, value });
   return value;
 }
@@ -182,8 +194,8 @@ export function showToast(text, { isBad, link, undo } = {}) {
 
 /** @param {Toast} message */
 export function dismissToast(message) {
-  const at = toasts.indexOf(message);
-  if (at >= 0) toasts.splice(at, 1);
+  const index = toasts.indexOf(message);
+  if (index >= 0) toasts.splice(index, 1);
   draw();
 }
 
@@ -208,7 +220,7 @@ export async function mutate(method, path, body, { done, headers } = {}) {
     return response || true;
   } catch (error) {
     showToast(errorText(error), { isBad: true, link: error.type });
-    // The screen showed old data.
+    // A failed precondition means that the screen shows old data.
     if (error.status === 412) refresh();
   }
 }
@@ -222,7 +234,7 @@ export async function mutate(method, path, body, { done, headers } = {}) {
  * @param {Props} [props]
  * @returns {Props}
  */
-export const bind = (form, name, props) => ({
+export const bindInput = (form, name, props) => ({
   value: form[name] ?? "",
   oninput: (event) => {
     form[name] = event.target.value;
@@ -236,7 +248,7 @@ export const bind = (form, name, props) => ({
  * @param {string} name
  * @returns {Props}
  */
-export const check = (form, name) => ({
+export const bindCheckbox = (form, name) => ({
   type: "checkbox",
   checked: !!form[name],
   onchange: (event) => {
@@ -252,11 +264,11 @@ export const modal = { show: undefined };
  * @param {() => Child} show
  * @param {boolean} isWide
  */
-export function open(show, isWide = false) {
+export function openDialog(show, isWide = false) {
   Object.assign(modal, { show, isWide, isBusy: false, error: undefined });
   draw();
 }
-export const close = () => open(undefined);
+export const closeDialog = () => openDialog(undefined);
 
 /**
  * Asks for confirmation, and shows the equivalent command.
@@ -266,7 +278,7 @@ export function confirm({
   title,
   text,
   form = {},
-  more,
+  fields,
   action,
   danger,
   typed,
@@ -277,7 +289,7 @@ export function confirm({
   /** @param {Event} event */
   const submit = async (event) => {
     event.preventDefault();
-    const asked = modal.show;
+    const submittedDialog = modal.show;
     Object.assign(modal, { isBusy: true, error: undefined });
     draw();
     try {
@@ -287,14 +299,14 @@ export function confirm({
         await callApi(method, path, { body, headers });
       }
       // `run` may have opened the next dialog.
-      if (modal.show === asked) close();
+      if (modal.show === submittedDialog) closeDialog();
       if (done) showToast(done);
     } catch (error) {
       Object.assign(modal, { isBusy: false, error });
       draw();
     }
   };
-  open(() =>
+  openDialog(() =>
     h(
       "form.question",
       { onsubmit: submit },
@@ -303,23 +315,23 @@ export function confirm({
         .flat()
         .filter(Boolean)
         .map((part) => h("p", part)),
-      more?.(form),
+      fields?.(form),
       typed &&
         field(
           ["Type ", h("b", typed), " to confirm"],
           "input",
-          bind(form, "typed", { autocomplete: "off", autofocus: true }),
+          bindInput(form, "typed", { autocomplete: "off", autofocus: true }),
         ),
-      alert(
+      errorAlert(
         modal.error,
         action.includes(" ")
           ? action[0].toLowerCase() + action.slice(1)
           : undefined,
       ),
-      request && example(...request(form)),
+      request && curlExample(...request(form)),
       h(
         "footer",
-        button("Cancel", close, { autofocus: danger && !typed }),
+        button("Cancel", closeDialog, { autofocus: danger && !typed }),
         h(
           "button",
           {
@@ -337,7 +349,7 @@ export function confirm({
  * A link to the explanation of a problem.
  * @param {string} type
  */
-export const explain = (type) =>
+export const problemLink = (type) =>
   type &&
   h(
     "a",
@@ -346,15 +358,15 @@ export const explain = (type) =>
   );
 
 /**
- * The words for an error, in all views. `act` is what the user wanted to do.
+ * The message for an error. `action` is what the user wanted to do.
  * @param {Problem} problem
- * @param {string} act
+ * @param {string} action
  */
-export function errorText({ status, code, message }, act = "do this") {
-  // The etcd API has its own codes.
+export function errorText({ status, code, message }, action = "do this") {
+  // The etcd API reports gRPC's code 7, PERMISSION_DENIED.
   if (status === 403 && [7, "permission-denied"].includes(code))
-    return `${auth.user || "This token"} may not ${act}. Ask an administrator.`;
-  if (status === 401) return `Sign in to ${act}.`;
+    return `${auth.user || "This token"} may not ${action}. Ask an administrator.`;
+  if (status === 401) return `Sign in to ${action}.`;
   if (message.includes("authentication failed"))
     return "The name or the password is wrong.";
   return message.replace("etcdserver: ", "");
@@ -364,33 +376,33 @@ export function errorText({ status, code, message }, act = "do this") {
  * An error with its details. If the console has its own words for it, the
  * server's text is folded away.
  * @param {Problem} error
- * @param {string} [act]
+ * @param {string} [action]
  */
-export function errorDetails(error, act) {
-  const text = errorText(error, act);
-  const more = explain(error.type);
+export function errorDetails(error, action) {
+  const text = errorText(error, action);
+  const helpLink = problemLink(error.type);
   return [
     h("p", text),
     error.errors?.map(({ pointer, detail }) =>
       h("p", h("code", pointer.slice(1)), " ", detail),
     ),
     error.message.endsWith(text)
-      ? more
-      : h("details", h("summary", "Details"), h("p", error.message), more),
+      ? helpLink
+      : h("details", h("summary", "Details"), h("p", error.message), helpLink),
   ];
 }
 
 /**
  * @param {Problem} error
- * @param {string} [act]
+ * @param {string} [action]
  */
-export const alert = (error, act) =>
-  error && h("div.refusal", { role: "alert" }, errorDetails(error, act));
+export const errorAlert = (error, action) =>
+  error && h("div.refusal", { role: "alert" }, errorDetails(error, action));
 
 // ---- Commands
 
 /** @param {string} text */
-const quoted = (text) =>
+const shellQuoted = (text) =>
   /^[\w/:.%-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 
 /**
@@ -400,8 +412,8 @@ const quoted = (text) =>
  * @param {Json} [body]
  * @param {Strings} headers
  */
-export function command(method, path, body, headers = {}) {
-  const parts = [quoted(root + path)];
+export function curlCommand(method, path, body, headers = {}) {
+  const parts = [shellQuoted(root + path)];
   const { "content-type": type, ...others } = headers;
   const isJson =
     body !== undefined &&
@@ -409,17 +421,17 @@ export function command(method, path, body, headers = {}) {
   if (method !== (isJson ? "POST" : "GET")) parts.unshift(`-X ${method}`);
   if (auth.token) parts.push('-H "authorization: Bearer $TOKEN"');
   for (const [name, value] of Object.entries(isJson ? others : headers))
-    parts.push(`-H ${quoted(`${name}: ${value}`)}`);
+    parts.push(`-H ${shellQuoted(`${name}: ${value}`)}`);
   if (isJson)
     parts.push(
-      `--json ${quoted(typeof body === "string" ? body : JSON.stringify(body))}`,
+      `--json ${shellQuoted(typeof body === "string" ? body : JSON.stringify(body))}`,
     );
-  else if (body !== undefined) parts.push(`--data-raw ${quoted(body)}`);
+  else if (body !== undefined) parts.push(`--data-raw ${shellQuoted(body)}`);
   return `curl ${parts.join(" \\\n  ").replace(/^(-X \w+) \\\n /, "$1")}`;
 }
 
 /** @param {string} text */
-export const code = (text, what = "command") =>
+export const codeBlock = (text, what = "command") =>
   h(
     "div.code",
     h("pre", { tabindex: 0 }, text),
@@ -427,8 +439,12 @@ export const code = (text, what = "command") =>
   );
 
 /** @param {ApiCall} request */
-export const example = (...request) =>
-  h("details", h("summary", "Show command"), code(command(...request)));
+export const curlExample = (...request) =>
+  h(
+    "details",
+    h("summary", "Show command"),
+    codeBlock(curlCommand(...request)),
+  );
 
 /**
  * `navigator.clipboard` requires HTTPS or localhost; this works everywhere.

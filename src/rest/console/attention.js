@@ -1,7 +1,7 @@
 // The state of the cluster, and everything that needs attention, worst first.
 import { href } from "./app.js";
 import { connection, isSilent, now } from "./api.js";
-import { clock, formatMs, plural } from "./components.js";
+import { formatMs, formatTime, plural } from "./components.js";
 
 export const LONG_QUEUE = 5;
 export const LONG_WAIT_MS = 600000;
@@ -12,31 +12,32 @@ const severities = { healthy: "good", degraded: "warn", unavailable: "bad" };
 /**
  * The member's verdict, unless it is out of date.
  * @param {Source<Api["Cluster"]>} source
- * @returns {{severity?: Severity, word?: string, text?: string}}
+ * @returns {{severity?: Severity, headline?: string, text?: string}}
  */
 export function health({ value, error }) {
   if (isSilent())
     return {
       severity: "bad",
-      word: "Unreachable",
-      text: `The health of the cluster is unknown since ${clock(connection.lastResponseAt)}: this console's member does not respond.`,
+      headline: "Unreachable",
+      text: `The health of the cluster is unknown since ${formatTime(connection.lastResponseAt)}: this console's member does not respond.`,
     };
   if (!value) return {};
-  if (error) return { severity: "bad", word: "Unknown", text: error.message };
+  if (error)
+    return { severity: "bad", headline: "Unknown", text: error.message };
   const { status, headline, summary } = value.health;
-  return { severity: severities[status], word: headline, text: summary };
+  return { severity: severities[status], headline, text: summary };
 }
 
 /** @param {Api["Holder"]} holder */
-const held = (holder) => `Held by ${holder?.name ?? "an unnamed session"}`;
+const heldBy = (holder) => `Held by ${holder?.name ?? "an unnamed session"}`;
 
 /**
  * @typedef {object} Observed
  * @property {Api["Cluster"]} cluster
  * @property {ConfigSet[]} configs
- * @property {Resource[]} others Queues and schedules.
+ * @property {Resource[]} queuesAndSchedules
  * @property {Api["Lock"][]} locks
- * @property {Api["LockState"][]} stuck Locks that have been held for long.
+ * @property {Api["LockState"][]} longHeld Locks with waiters and an old holder.
  * @property {Api["Election"][]} elections
  */
 
@@ -44,13 +45,13 @@ const held = (holder) => `Held by ${holder?.name ?? "an unnamed session"}`;
 export function attention({
   cluster,
   configs = [],
-  others = [],
+  queuesAndSchedules = [],
   locks = [],
-  stuck = [],
+  longHeld = [],
   elections = [],
 }) {
   /** @type {Notice[]} */
-  const found = [];
+  const notices = [];
   /**
    * @param {Severity} severity
    * @param {string} what
@@ -58,7 +59,7 @@ export function attention({
    * @param {string} [url]
    */
   const add = (severity, what, why, url) =>
-    found.push({ severity, what, why, url });
+    notices.push({ severity, what, why, url });
   for (const { critical, summary, advice } of cluster.health.findings)
     add(critical ? "bad" : "warn", summary, advice);
   for (const { name, reason } of cluster.waiting)
@@ -100,13 +101,13 @@ export function attention({
         "All candidates are gone",
         href("elections", [name]),
       );
-  for (const { name, holder, queue: [first] = [] } of stuck) {
+  for (const { name, holder, queue: [first] = [] } of longHeld) {
     const waited = now() - Date.parse(first?.since);
     if (waited > LONG_WAIT_MS)
       add(
         "warn",
         `${first.name ?? first.session} has waited ${formatMs(waited)} for ${name}`,
-        held(holder),
+        heldBy(holder),
         href("locks", [name]),
       );
   }
@@ -115,11 +116,11 @@ export function attention({
       add(
         "warn",
         `${waiting} waiting for ${name}`,
-        held(holder),
+        heldBy(holder),
         href("locks", [name]),
       );
   }
-  for (const { kind, name, state } of others) {
+  for (const { kind, name, state } of queuesAndSchedules) {
     const url = href("queues", [`${kind}/${name}`]);
     if (name.endsWith(".dead") && state.messages) {
       add(
@@ -133,12 +134,12 @@ export function attention({
       add(
         "warn",
         `${name} skipped ${plural(state.skipped, "run")}`,
-        `The last run, of ${clock(state.last_at)}, is not done`,
+        `The last run, of ${formatTime(state.last_at)}, is not done`,
         url,
       );
     }
   }
-  return found.sort(
+  return notices.sort(
     (a, b) => (a.severity === "bad" ? 0 : 1) - (b.severity === "bad" ? 0 : 1),
   );
 }

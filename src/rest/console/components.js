@@ -1,21 +1,21 @@
 // Shared by several views: times and amounts, icons, charts, leases, headers,
 // details.
 import {
-  api,
-  code,
-  command,
+  apiPath,
+  codeBlock,
+  curlCommand,
   drawSoon,
   errorDetails,
   errorText,
-  here,
   href,
+  hrefWith,
   memo,
   page,
   setParams,
 } from "./app.js";
-import { isSilent, live, now } from "./api.js";
+import { isSilent, now, polled } from "./api.js";
 import { h, link, quiet } from "./dom.js";
-import { order, table } from "./table.js";
+import { sortedBy, table } from "./table.js";
 
 export * from "./dom.js";
 export * from "./table.js";
@@ -23,7 +23,7 @@ export * from "./table.js";
 // ---- Times and amounts
 
 /** @param {string | number} duration */
-export const seconds = (duration) => parseFloat(String(duration));
+export const parseSeconds = (duration) => parseFloat(String(duration));
 
 /** @type {[string, number][]} */
 const units = [
@@ -35,71 +35,74 @@ const units = [
 
 /** @param {number} ms */
 export function formatMs(ms) {
-  const length = Math.max(0, Math.round(ms / 1000));
-  const at = units.findIndex(([, size]) => length >= size);
-  if (at < 0) return "0 s";
-  const [name, size] = units[at];
-  const next = units[at + 1];
+  const totalSeconds = Math.max(0, Math.round(ms / 1000));
+  const index = units.findIndex(([, size]) => totalSeconds >= size);
+  if (index < 0) return "0 s";
+  const [name, size] = units[index];
+  const smallerUnit = units[index + 1];
   const rest =
-    next && at < 2 && length < size * 10
-      ? Math.floor((length % size) / next[1])
+    smallerUnit && index < 2 && totalSeconds < size * 10
+      ? Math.floor((totalSeconds % size) / smallerUnit[1])
       : 0;
-  return `${Math.floor(length / size)} ${name}${rest ? ` ${rest} ${next[0]}` : ""}`;
+  return `${Math.floor(totalSeconds / size)} ${name}${rest ? ` ${rest} ${smallerUnit[0]}` : ""}`;
 }
 
 /** @param {string | number} duration */
-export const formatDuration = (duration) => formatMs(seconds(duration) * 1000);
+export const formatDuration = (duration) =>
+  formatMs(parseSeconds(duration) * 1000);
 
 /**
- * @param {string} at
- * @param {string} [after]
+ * @param {string} timestamp
+ * @param {string} [suffix]
  */
-const time = (at, after) =>
+const elapsed = (timestamp, suffix) =>
   h(
     "time",
-    { datetime: at, title: new Date(at).toLocaleString() },
-    formatMs(now() - Date.parse(at)),
-    after,
+    { datetime: timestamp, title: new Date(timestamp).toLocaleString() },
+    formatMs(now() - Date.parse(timestamp)),
+    suffix,
   );
 
 /**
- * @param {string} at
- * @param {string} [before]
+ * @param {string} timestamp
+ * @param {string} [prefix]
  */
-export const since = (at, before) => at && [before, time(at)];
+export const since = (timestamp, prefix) =>
+  timestamp && [prefix, elapsed(timestamp)];
 
-/** @param {string} at */
-export const ago = (at) => at && time(at, " ago");
+/** @param {string} timestamp */
+export const ago = (timestamp) => timestamp && elapsed(timestamp, " ago");
 
-/** @param {string | number} at */
-export const clock = (at) => new Date(at).toLocaleTimeString("en-GB");
+/** @param {string | number} timestamp */
+export const formatTime = (timestamp) =>
+  new Date(timestamp).toLocaleTimeString("en-GB");
 
 /** @param {string | number} number */
-export const count = (number) => Number(number).toLocaleString("en");
+export const formatCount = (number) => Number(number).toLocaleString("en");
 
 /**
  * @param {number} number
  * @param {string} singular
- * @param {string} more
+ * @param {string} pluralForm
  */
-export const plural = (number, singular, more = `${singular}s`) =>
-  `${count(number)} ${number === 1 ? singular : more}`;
+export const plural = (number, singular, pluralForm = `${singular}s`) =>
+  `${formatCount(number)} ${number === 1 ? singular : pluralForm}`;
 
 /** @param {number} number */
-export function bytes(number) {
-  const at = Math.min(4, Math.floor(Math.log2(number || 1) / 10));
-  const size = number / 1024 ** at;
-  return `${size.toFixed(at && size < 10 ? 1 : 0)} ${["B", "KiB", "MiB", "GiB", "TiB"][at]}`;
+export function formatBytes(number) {
+  const exponent = Math.min(4, Math.floor(Math.log2(number || 1) / 10));
+  const size = number / 1024 ** exponent;
+  return `${size.toFixed(exponent && size < 10 ? 1 : 0)} ${["B", "KiB", "MiB", "GiB", "TiB"][exponent]}`;
 }
 
 /** @param {Json} value */
-const plain = (value) =>
+const formatValue = (value) =>
   typeof value === "object" ? JSON.stringify(value) : value;
 
-/** @param {Json} about */
-export const meta = (about) =>
-  Object.entries(about ?? {})
-    .map(([name, value]) => `${name}: ${plain(value)}`)
+/** @param {Json} pairs */
+export const formatPairs = (pairs) =>
+  Object.entries(pairs ?? {})
+    .map(([name, value]) => `${name}: ${formatValue(value)}`)
     .join(", ");
 
 /**
@@ -115,21 +118,21 @@ export const pretty = (value) =>
  * Dims the folders in a name, because its last part identifies it.
  * @param {string} text
  */
-export function name(text) {
-  const at = text.lastIndexOf("/") + 1;
+export function resourceName(text) {
+  const folderEnd = text.lastIndexOf("/") + 1;
   return h(
     "span.name",
     { title: text },
-    at > 0 && h("span.folder", text.slice(0, at)),
-    text.slice(at),
+    folderEnd > 0 && h("span.folder", text.slice(0, folderEnd)),
+    text.slice(folderEnd),
   );
 }
 
 /**
- * The name of a kind of resource.
+ * The kinds of resources whose label `kindName` cannot derive from their path.
  * @type {Strings}
  */
-const names = {
+const kindNames = {
   kv: "Key",
   configs: "Configuration",
   "rw-locks": "Read-write lock",
@@ -140,13 +143,13 @@ export const capitalised = (text) => text[0].toUpperCase() + text.slice(1);
 
 /** @param {string} kind */
 export const kindName = (kind) =>
-  names[kind] ??
+  kindNames[kind] ??
   capitalised(kind)
     .replace(/(?<=ch)es$|s$/, "")
     .replace("-", " ");
 
-// The random ends of the names of pods have five characters.
-const END_LENGTH = 6;
+// Kubernetes ends a pod's name with a hyphen and five random characters.
+const SUFFIX_LENGTH = 6;
 
 /**
  * The name of a client. A table that lacks space cuts its middle, because the
@@ -155,12 +158,12 @@ const END_LENGTH = 6;
  */
 export function clientName(text) {
   const letters = [...text];
-  if (letters.length <= 2 * END_LENGTH) return text;
+  if (letters.length <= 2 * SUFFIX_LENGTH) return text;
   return h(
     "span.client",
     { title: text },
-    h("span", letters.slice(0, -END_LENGTH).join("")),
-    letters.slice(-END_LENGTH).join(""),
+    h("span", letters.slice(0, -SUFFIX_LENGTH).join("")),
+    letters.slice(-SUFFIX_LENGTH).join(""),
   );
 }
 
@@ -178,7 +181,7 @@ export const sessionLink = (row) =>
 // ---- Drawings
 
 /** @type {Strings} */
-const paths = {
+const iconPaths = {
   overview: "M2 12a6 6 0 0 1 12 0M8 12l2.5-3.5",
   locks: "M5 7.5V5.2a3 3 0 0 1 6 0v2.3M3.5 7.5h9v6h-9z",
   elections: "M2.5 12.5h11l.8-7.5L11 7.6 8 3 5 7.6 1.7 5z",
@@ -201,7 +204,7 @@ export const icon = (id) =>
   h(
     "svg.icon",
     { viewBox: "0 0 16 16", "aria-hidden": "true" },
-    h("path", { d: paths[id] }),
+    h("path", { d: iconPaths[id] }),
   );
 
 /**
@@ -212,15 +215,15 @@ export const icon = (id) =>
  */
 export function seats(members, size = 20) {
   /** @type {Api["Member"][]} */
-  const all = members
-    ? order(members, ({ name }) => name).filter(
+  const seated = members
+    ? sortedBy(members, ({ name }) => name).filter(
         ({ role }) => role !== "replica",
       )
     : Array(3).fill({ role: "learner" });
   const isLarge = size > 40;
-  const isAlone = all.length === 1;
+  const isAlone = seated.length === 1;
   const radius = isAlone ? 0 : 40;
-  const dot = isAlone ? 26 : Math.min(16, 62 / all.length + 1);
+  const seatRadius = isAlone ? 26 : Math.min(16, 62 / seated.length + 1);
   return h(
     "svg.seats",
     {
@@ -234,8 +237,8 @@ export function seats(members, size = 20) {
       h("path.bench", {
         d: `M${60 - radius} 58a${radius} ${radius} 0 0 1 ${2 * radius} 0`,
       }),
-    all.map((member, at) => {
-      const angle = Math.PI * (1 - at / (all.length - 1 || 1));
+    seated.map((member, index) => {
+      const angle = Math.PI * (1 - index / (seated.length - 1 || 1));
       const [x, y] = [
         60 + radius * Math.cos(angle),
         58 - radius * Math.sin(angle),
@@ -251,8 +254,8 @@ export function seats(members, size = 20) {
         { class: kind },
         (isLarge || isAlone) &&
           member.role === "leader" &&
-          h("circle.leads", { cx: x, cy: y, r: dot + 3.5 }),
-        h("circle", { cx: x, cy: y, r: dot }),
+          h("circle.leads", { cx: x, cy: y, r: seatRadius + 3.5 }),
+        h("circle", { cx: x, cy: y, r: seatRadius }),
         isLarge &&
           h(
             "text",
@@ -266,16 +269,16 @@ export function seats(members, size = 20) {
 
 /**
  * @param {number[]} values
- * @param {number} at
+ * @param {number} markedIndex
  * @param {string} [kind]
  */
-export function sparkline(values, at, kind) {
+export function sparkline(values, markedIndex, kind) {
   const height = 44;
-  const top = Math.max(...values) || 1;
+  const highest = Math.max(...values) || 1;
   const step = 300 / (values.length - 1);
   const points = values.map(
     (value, index) =>
-      `${(index * step).toFixed(1)} ${(height - 2 - (value / top) * (height - 6)).toFixed(1)}`,
+      `${(index * step).toFixed(1)} ${(height - 2 - (value / highest) * (height - 6)).toFixed(1)}`,
   );
   return h(
     "svg.spark",
@@ -287,7 +290,8 @@ export function sparkline(values, at, kind) {
     },
     h("path.area", { d: `M0 ${height}L${points.join("L")}L300 ${height}z` }),
     h("path", { d: `M${points.join("L")}` }),
-    at !== undefined && h("path.at", { d: `M${at * step} 0V${height}` }),
+    markedIndex !== undefined &&
+      h("path.at", { d: `M${markedIndex * step} 0V${height}` }),
   );
 }
 
@@ -325,15 +329,19 @@ export function pollLeases() {
   visibleSessions.clear();
   if (!ids.length) return;
   /** @type {ListSource<Api["Session"]>} */
-  const source = live(api(`sessions?ids=${ids.join(",")}`), LEASES_MS);
-  if (!source.value || source.at === source.seen) return;
-  source.seen = source.at;
+  const source = polled(apiPath(`sessions?ids=${ids.join(",")}`), LEASES_MS);
+  if (!source.value || source.receivedAt === source.leasesRecordedAt) return;
+  source.leasesRecordedAt = source.receivedAt;
   leases = new Map(
     [...leases].filter(([id]) => !ids.includes(id)).slice(-IDS_MAX),
   );
   for (const id of ids) leases.set(id, {});
   for (const { id, ttl, expires_in: left } of source.value.items) {
-    leases.set(id, { ttl: seconds(ttl), left: seconds(left), at: source.at });
+    leases.set(id, {
+      ttl: parseSeconds(ttl),
+      left: parseSeconds(left),
+      at: source.receivedAt,
+    });
   }
   drawSoon();
 }
@@ -357,7 +365,7 @@ export function timeLeft(session) {
 // ---- Headers and empty states
 
 /** @param {string} placeholder */
-export function search(placeholder) {
+export function filterInput(placeholder) {
   /** @param {EventOf<Event, HTMLInputElement>} event */
   const oninput = (event) => setParams({ q: event.target.value });
   return h(
@@ -376,13 +384,13 @@ export function search(placeholder) {
 
 /**
  * @param {Child} title
- * @param {...Child} more
+ * @param {...Child} tools
  */
-export const head = (title, ...more) =>
-  h("header.head", h("h1", title), h("span.where", page.ns), more);
+export const pageHeader = (title, ...tools) =>
+  h("header.head", h("h1", title), h("span.where", page.ns), tools);
 
 /** @param {...string} texts */
-export const matches = (...texts) => {
+export const matchesFilter = (...texts) => {
   const words = (page.params.q ?? "")
     .toLowerCase()
     .split(/\s+/)
@@ -423,7 +431,7 @@ export function listPlaceholder(source, empty) {
  */
 export const filtered = (id, items, words) =>
   memo(`found ${id}`, [items], () =>
-    items.filter((item) => words(item) && matches(...words(item))),
+    items.filter((item) => words(item) && matchesFilter(...words(item))),
   );
 
 /**
@@ -446,30 +454,30 @@ export function listing({
 }) {
   const { value, error } = source;
   /** @param {T} row */
-  const url = (row) => here({}, [key(row)]);
+  const url = (row) => hrefWith({}, [key(row)]);
   return h(
     "section.list",
     { key: title },
-    head(
+    pageHeader(
       title,
-      h("span.count", value && count(rows.length)),
-      search(filter),
+      h("span.count", value && formatCount(rows.length)),
+      filterInput(filter),
       tools,
     ),
     above,
     value &&
-      error &&
-      error.status !== 401 &&
+      source.isStale &&
+      error?.status !== 401 &&
       !isSilent() &&
       h(
         "p.note.warn",
         { role: "status" },
-        `As of ${clock(source.at)}. ${errorText(error)}`,
+        `As of ${formatTime(source.receivedAt)}. ${error ? errorText(error) : "The last request got no response."}`,
       ),
     value?.next_page_token &&
       h(
         "p.note.quiet",
-        `The first ${count(value.items.length)} are shown. The search (Ctrl K) finds the others.`,
+        `The first ${formatCount(value.items.length)} are shown. The search (Ctrl K) finds the others.`,
       ),
     tableOf(source, empty, {
       id: title,
@@ -504,7 +512,7 @@ export const tableOf = (source, empty, options) =>
 export const emptyState = (what, text, ...request) => [
   h("h2", `No ${what} in ${page.ns}`),
   h("p", text),
-  code(command(...request)),
+  codeBlock(curlCommand(...request)),
 ];
 
 /**
@@ -521,7 +529,7 @@ export const panel = (title, ...content) =>
       title,
       h(
         "a.plain",
-        { href: here({}, page.parts.slice(0, -1)), "aria-label": "Close" },
+        { href: hrefWith({}, page.parts.slice(0, -1)), "aria-label": "Close" },
         icon("close"),
       ),
     ),
@@ -532,14 +540,14 @@ export const panel = (title, ...content) =>
  * The placeholder for details that are loading, refused or gone.
  * @param {Child} title
  * @param {Source} source
- * @param {string} [gone]
+ * @param {string} [notFoundText]
  */
-export const panelPlaceholder = (title, { error }, gone) =>
+export const panelPlaceholder = (title, { error }, notFoundText) =>
   panel(
     title,
     h(
       "p",
-      (error?.status === 404 && gone) ||
+      (error?.status === 404 && notFoundText) ||
         (error && error.status !== 401
           ? errorText(error, "see this")
           : "Loading…"),
@@ -548,12 +556,12 @@ export const panelPlaceholder = (title, { error }, gone) =>
 
 /**
  * A list of terms and values. It leaves out unknown values.
- * @param {Record<string, Child>} known
+ * @param {Record<string, Child>} terms
  */
-export const definitions = (known) =>
+export const definitions = (terms) =>
   h(
     "dl",
-    Object.entries(known)
+    Object.entries(terms)
       .filter(([, value]) => value || value === 0)
       .map(([term, value]) => h("div", h("dt", term), h("dd", value))),
   );

@@ -102,22 +102,22 @@ export function render(parent, children) {
  * @param {VNode["children"]} children
  */
 function patch(parent, children) {
-  if (parent.props?.role === "rowgroup") reuse(parent, children);
+  if (parent.props?.role === "rowgroup") recycleRows(parent, children);
   const keyed = keyedNodes(parent, children);
-  let at = parent.firstChild;
+  let cursor = parent.firstChild;
   for (const child of children) {
     const key = keyOf(child);
     const name = typeof child === "string" ? "#text" : child.tag;
-    const fits =
-      at &&
-      at.key === undefined &&
+    const isReusable =
+      cursor &&
+      cursor.key === undefined &&
       key === undefined &&
-      at.nodeName.toLowerCase() === name;
+      cursor.nodeName.toLowerCase() === name;
     const node =
-      (key === undefined ? fits && at : keyed?.get(key)) ||
+      (key === undefined ? isReusable && cursor : keyed?.get(key)) ||
       create(name, key, parent);
-    if (node === at) at = at.nextSibling;
-    else parent.insertBefore(node, at);
+    if (node === cursor) cursor = cursor.nextSibling;
+    else parent.insertBefore(node, cursor);
     if (typeof child === "string") {
       if (node.nodeValue !== child) node.nodeValue = child;
       continue;
@@ -130,10 +130,10 @@ function patch(parent, children) {
       child.props.ready?.(element);
     }
   }
-  while (at) {
-    const next = at.nextSibling;
-    at.remove();
-    at = next;
+  while (cursor) {
+    const next = cursor.nextSibling;
+    cursor.remove();
+    cursor = next;
   }
 }
 
@@ -143,7 +143,7 @@ function patch(parent, children) {
  * @param {Element} parent
  * @param {VNode["children"]} children
  */
-function reuse(parent, children) {
+function recycleRows(parent, children) {
   const rows = [...parent.children];
   const keys = children.map(keyOf);
   if (
@@ -151,8 +151,8 @@ function reuse(parent, children) {
     rows.some((row) => keys.includes(row.key))
   )
     return;
-  rows.slice(0, keys.length).forEach((row, at) => {
-    row.key = keys[at];
+  rows.slice(0, keys.length).forEach((row, index) => {
+    row.key = keys[index];
   });
 }
 
@@ -200,7 +200,7 @@ function setProps(node, props) {
   for (const name in { ...before, ...props }) {
     const value = props[name];
     if (value === before[name] || name === "key" || name === "ready") continue;
-    if (name === "style") style(node, before.style, value);
+    if (name === "style") setStyle(node, before.style, value);
     else if (name.startsWith("on") || name === "checked" || name === "value")
       Reflect.set(node, name, value ?? null);
     else if (value === undefined || value === null || value === false)
@@ -217,11 +217,11 @@ function setProps(node, props) {
 /**
  * @param {HTMLElement} node
  * @param {Props["style"]} before
- * @param {Props["style"]} now
+ * @param {Props["style"]} after
  */
-function style(node, before = {}, now = {}) {
-  for (const part in { ...before, ...now }) {
-    if (now[part] !== before[part])
-      node.style.setProperty(part, String(now[part] ?? ""));
+function setStyle(node, before = {}, after = {}) {
+  for (const part in { ...before, ...after }) {
+    if (after[part] !== before[part])
+      node.style.setProperty(part, String(after[part] ?? ""));
   }
 }

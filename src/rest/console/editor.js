@@ -5,22 +5,22 @@ import { button, h } from "./dom.js";
 const edits = new Map();
 
 /**
- * The edited text for `id`, which replaces `shown`, the server's text at
+ * The edited text for `id`, which replaces `storedText`, the server's text at
  * `revision`.
  * @param {string} id
- * @param {string} shown
+ * @param {string} storedText
  * @param {number} [revision]
  */
-export function textEditor(id, shown, revision) {
+export function textEditor(id, storedText, revision) {
   // A saved text is no longer an edit, even before the new revision arrives.
   if (edits.get(id)?.saved <= revision) edits.delete(id);
-  const edit = edits.get(id) ?? { text: shown, revision };
+  const edit = edits.get(id) ?? { text: storedText, revision };
   const { text, saved } = edit;
-  const isEdited = !saved && text !== shown;
+  const isEdited = !saved && text !== storedText;
   const isStale = isEdited && edit.revision !== revision;
   /** @param {string} text */
-  const keep = (text) => {
-    if (text === shown) edits.delete(id);
+  const setText = (text) => {
+    if (text === storedText) edits.delete(id);
     else edits.set(id, { revision: edit.revision, text });
     draw();
   };
@@ -28,9 +28,9 @@ export function textEditor(id, shown, revision) {
     text,
     isEdited,
     isStale,
-    keep,
+    setText,
     /** @param {{ mod_revision: number }} response */
-    save: (response) =>
+    markSaved: (response) =>
       response && edits.set(id, { ...edit, saved: response.mod_revision }),
     /**
      * @param {string} label
@@ -41,27 +41,27 @@ export function textEditor(id, shown, revision) {
         "aria-label": label,
         rows: Math.min(18, text.split("\n").length + 1),
         value: text,
-        oninput: (event) => keep(event.target.value),
+        oninput: (event) => setText(event.target.value),
         ...props,
       }),
-    discard: isEdited && button("Discard", () => keep(shown)),
+    discard: isEdited && button("Discard", () => setText(storedText)),
     /**
-     * `other` is the text that another client has written meanwhile, if it is
-     * still the newest.
-     * @param {string} other
+     * Warns if another client has written `theirText` since the edit began.
+     * Without `theirText`, that client has deleted the value.
+     * @param {string} theirText
      * @param {string} author
      */
-    conflict: (other, author = "Another client") =>
+    conflict: (theirText, author = "Another client") =>
       isStale &&
       h(
         "p.warn",
         { role: "alert" },
         author,
-        other === undefined
+        theirText === undefined
           ? " deleted this meanwhile. Saving restores it."
           : [
               " changed this meanwhile. Saving overwrites ",
-              h("code", other),
+              h("code", theirText),
               ".",
             ],
       ),

@@ -1,27 +1,27 @@
 // The console: its frame, keyboard shortcuts, and the current view.
 import {
-  alert,
   auth,
-  bind,
+  bindInput,
   callApi,
-  close,
+  closeDialog,
   confirm,
   connection,
   dismissToast,
   draw,
   drawSoon,
   endFrame,
-  explain,
-  go,
+  errorAlert,
   href,
   isSilent,
-  live,
   modal,
+  navigate,
   onChange,
   onDraw,
-  open,
+  openDialog,
   page,
   pane,
+  polled,
+  problemLink,
   readUrl,
   root,
   signIn,
@@ -31,16 +31,16 @@ import { health } from "./attention.js";
 import { palette } from "./palette.js";
 import {
   button,
-  clock,
   field,
   find,
+  formatTime,
   h,
   icon,
   link,
+  moveFocus,
   pollLeases,
   render,
   seats,
-  step,
 } from "./components.js";
 import * as access from "./views/access.js";
 import * as configuration from "./views/configuration.js";
@@ -69,12 +69,14 @@ const groups = [
   ["locks", "elections", "sessions", "queues"],
   ["configuration", "flags", "keys"],
 ];
-const letters = Object.fromEntries(Object.keys(views).map((id) => [id[0], id]));
+const viewsByLetter = Object.fromEntries(
+  Object.keys(views).map((id) => [id[0], id]),
+);
 
-const search = () => palette(views);
+const openSearch = () => palette(views);
 
 /** @param {string} id */
-const tab = (id) =>
+const viewLink = (id) =>
   h(
     "a",
     {
@@ -102,13 +104,13 @@ function sidebar(members) {
    * theirs.
    * @type {Api["NamespaceDocument"][]}
    */
-  const known = live("v1/namespaces?limit=1000", 15000).items;
+  const namespaces = polled("v1/namespaces?limit=1000", 15000).items;
   const names = [
-    ...new Set([page.ns, ...known.map(({ name }) => name)]),
+    ...new Set([page.ns, ...namespaces.map(({ name }) => name)]),
   ].sort();
   /** @param {EventOf<Event, HTMLInputElement>} event */
   const choose = ({ target }) => {
-    if (target.value) return go(href(page.view, [], {}, target.value));
+    if (target.value) return navigate(href(page.view, [], {}, target.value));
     target.value = page.ns;
     chooseNamespace();
   };
@@ -139,27 +141,27 @@ function sidebar(members) {
     ),
     h(
       "button.find",
-      { onclick: search },
+      { onclick: openSearch },
       icon("search"),
       "Search",
       h("kbd", /Mac/.test(navigator.platform) ? "⌘K" : "Ctrl K"),
     ),
-    groups.map((ids) => h("div", ids.map(tab))),
+    groups.map((ids) => h("div", ids.map(viewLink))),
     h(
       "div",
-      tab("access"),
+      viewLink("access"),
       link(`${root}docs`, icon("reference"), "API reference"),
     ),
     h(
       "footer",
-      auth.user !== undefined && signedInAs(live("v1/me", 10000).value),
+      auth.user !== undefined && signedInAs(polled("v1/me", 10000).value),
       h(
         "span.live",
         { class: (isSilent() || !members) && "warn" },
         isSilent() ? "Offline" : members ? "Live" : "Loading",
       ),
       button(isDark() ? "Light" : "Dark", toggleTheme, { class: "plain" }),
-      button("?", keyboard, { class: "plain", "aria-label": "Keyboard" }),
+      button("?", showShortcuts, { class: "plain", "aria-label": "Keyboard" }),
     ),
   );
 }
@@ -168,18 +170,18 @@ const chooseNamespace = () =>
   confirm({
     title: "Open another namespace",
     text: "A namespace exists once it has data.",
-    more: (form) =>
+    fields: (form) =>
       field(
         "Namespace",
         "input",
-        bind(form, "name", {
+        bindInput(form, "name", {
           autofocus: true,
           required: true,
           pattern: "[^/]+",
         }),
       ),
     action: "Open",
-    run: async ({ name }) => go(href(page.view, [], {}, name)),
+    run: async ({ name }) => navigate(href(page.view, [], {}, name)),
   });
 
 /**
@@ -193,37 +195,37 @@ function warning(source) {
       cluster?.members.filter(
         ({ id, reachable }) => reachable && id !== cluster.served_by,
       ) ?? [];
-    const links = others.map(({ name, client_urls: [url] }, at) => [
-      at > 0 && " or ",
+    const links = others.map(({ name, client_urls: [url] }, index) => [
+      index > 0 && " or ",
       link(`${url}/console${location.hash}`, name),
     ]);
     return h(
       "div.lost",
       { key: "lost", role: "status" },
-      h("b", `No response since ${clock(connection.lastResponseAt)}.`),
+      h("b", `No response since ${formatTime(connection.lastResponseAt)}.`),
       " You are looking at the state of that moment. ",
       links.length > 0 && ["Try ", links, "."],
     );
   }
-  const { severity, word, text } = health(source);
+  const { severity, headline, text } = health(source);
   return (
     severity === "bad" &&
     page.view !== "overview" &&
     h(
       "div.lost.bad",
       { key: "lost", role: "status" },
-      link(href("overview"), `${word}.`),
+      link(href("overview"), `${headline}.`),
       ` ${text}`,
     )
   );
 }
 
-const tabs = () =>
+const bottomBar = () =>
   h(
     "nav.bottom",
     { "aria-label": "Most used" },
-    ["overview", "locks", "configuration"].map(tab),
-    h("button", { onclick: search }, icon("search"), "Search"),
+    ["overview", "locks", "configuration"].map(viewLink),
+    h("button", { onclick: openSearch }, icon("search"), "Search"),
     h(
       "button",
       {
@@ -270,12 +272,12 @@ const dialog = (key, content, onClose) =>
   );
 
 /** @param {Toast} toast */
-const message = (toast) =>
+const toastView = (toast) =>
   h(
     "div",
     { key: toast.id, class: toast.isBad && "bad" },
     h("span", toast.text),
-    explain(toast.link),
+    problemLink(toast.link),
     toast.undo &&
       button(
         "Undo",
@@ -294,7 +296,7 @@ const message = (toast) =>
 onDraw(() => {
   const view = views[page.view] ?? overview;
   /** @type {Source<Api["Cluster"]>} */
-  const cluster = live("v1/cluster", 2000);
+  const cluster = polled("v1/cluster", 2000);
   const content = renderView(view);
   pollLeases();
   render(document.getElementById("console"), [
@@ -305,20 +307,21 @@ onDraw(() => {
       {
         key: "main",
         class: isSilent() && "old",
-        // A quiet overview has no link, so the keyboard could not scroll it.
+        // The overview of a healthy cluster may have no link to focus, and the
+        // keyboard can only scroll a pane that has the focus.
         tabindex: page.view === "overview" && 0,
         onscroll,
         ready: (main) => new ResizeObserver(drawSoon).observe(main),
       },
       content,
     ),
-    tabs(),
-    modal.show && dialog("question", modal.show, close),
+    bottomBar(),
+    modal.show && dialog("question", modal.show, closeDialog),
     auth.needsSignIn && dialog("sign-in", signInForm),
     h(
       "div.toasts",
       { role: "status", key: "toasts" },
-      toasts.slice(-3).map(message),
+      toasts.slice(-3).map(toastView),
     ),
   ]);
   endFrame();
@@ -329,12 +332,12 @@ onDraw(() => {
 
 /** @param {EventOf<Event>} event */
 const onscroll = ({ target }) => {
-  pane.top = target.scrollTop;
+  pane.scrollTop = target.scrollTop;
   draw();
 };
 
 /**
- * Contains the error of a view, so that the other views remain usable.
+ * Catches the error of a view, so that the other views remain usable.
  * @param {View} view
  */
 function renderView(view) {
@@ -371,10 +374,14 @@ function setFavicon(severity) {
 function measure() {
   const height = find("main").clientHeight;
   const width = find(".list").clientWidth;
-  const rows = find(".rows")?.offsetTop ?? pane.rows;
-  if (rows !== pane.rows || width !== pane.width || height !== pane.height)
+  const rowsTop = find(".rows")?.offsetTop ?? pane.rowsTop;
+  if (
+    rowsTop !== pane.rowsTop ||
+    width !== pane.width ||
+    height !== pane.height
+  )
     drawSoon();
-  Object.assign(pane, { rows, width, height });
+  Object.assign(pane, { rowsTop, width, height });
 }
 
 // ---- Signing in
@@ -392,7 +399,7 @@ async function submitSignIn(event) {
     // An access token may belong to another namespace than the current one.
     const { namespace } = await callApi("GET", "v1/me");
     if (namespace && page.ns === "default")
-      go(href(page.view, [], {}, namespace));
+      navigate(href(page.view, [], {}, namespace));
   } catch (error) {
     form.error = error;
   }
@@ -411,18 +418,18 @@ const signInForm = () =>
     field(
       "Name",
       "input",
-      bind(form, "user", { autocomplete: "username", autofocus: true }),
+      bindInput(form, "user", { autocomplete: "username", autofocus: true }),
     ),
     field(
       form.user ? "Password" : "Password or token",
       "input",
-      bind(form, "secret", {
+      bindInput(form, "secret", {
         type: "password",
         autocomplete: "current-password",
         required: true,
       }),
     ),
-    alert(form.error),
+    errorAlert(form.error),
     h("footer", h("button.primary", "Sign in")),
   );
 
@@ -435,15 +442,15 @@ const shortcuts = {
   Enter: "Open",
   Esc: "Close",
   ...Object.fromEntries(
-    Object.entries(letters).map(([letter, id]) => [
+    Object.entries(viewsByLetter).map(([letter, id]) => [
       `G ${letter.toUpperCase()}`,
       views[id].title,
     ]),
   ),
   "?": "These shortcuts",
 };
-const keyboard = () =>
-  open(() =>
+const showShortcuts = () =>
+  openDialog(() =>
     h(
       "div.question",
       h("h2", "Keyboard shortcuts"),
@@ -462,7 +469,7 @@ const keyboard = () =>
           ),
         ),
       ),
-      h("footer", button("Close", close, { autofocus: true })),
+      h("footer", button("Close", closeDialog, { autofocus: true })),
     ),
   );
 
@@ -475,20 +482,20 @@ addEventListener("keydown", (event) => {
   const { key } = event;
   const target = /** @type {HTMLElement} */ (event.target);
   const isTyping = target.matches?.("input, textarea, select");
-  const isChord = event.metaKey || event.ctrlKey;
+  const hasModifier = event.metaKey || event.ctrlKey;
   if (auth.needsSignIn) return;
-  if (isChord && key.toLowerCase() === "k") search();
-  else if (modal.show || isChord || event.altKey) return;
+  if (hasModifier && key.toLowerCase() === "k") openSearch();
+  else if (modal.show || hasModifier || event.altKey) return;
   else if (key === "Escape")
     isTyping ? target.blur() : find(".panel > header a")?.click();
   else if (isTyping) return;
-  else if (Date.now() - chordStartedAt < CHORD_MS && letters[key]) {
+  else if (Date.now() - chordStartedAt < CHORD_MS && viewsByLetter[key]) {
     chordStartedAt = 0;
-    go(href(letters[key]));
+    navigate(href(viewsByLetter[key]));
   } else if (key === "g") chordStartedAt = Date.now();
   else if (key === "/") find(".search input")?.focus();
-  else if (key === "?") keyboard();
-  else if (key in moves) step(moves[key]);
+  else if (key === "?") showShortcuts();
+  else if (key in moves) moveFocus(moves[key]);
   else return;
   event.preventDefault();
 });
@@ -514,7 +521,7 @@ addEventListener("hashchange", () => {
   const selected = find(".row [aria-current]");
   readUrl();
   if (before !== page.view + page.ns) {
-    find("main").scrollTop = pane.top = 0;
+    find("main").scrollTop = pane.scrollTop = 0;
     toasts.filter(({ isBad }) => isBad).forEach(dismissToast);
   }
   draw();

@@ -1,34 +1,39 @@
 // Search across all named resources.
 import {
-  api,
-  close,
+  apiPath,
+  closeDialog,
   draw,
   enc,
-  go,
   href,
-  live,
-  open,
+  navigate,
+  openDialog,
   page,
+  polled,
   routeOf,
 } from "./app.js";
-import { h, icon, kindName, name } from "./components.js";
+import { h, icon, kindName, resourceName } from "./components.js";
 
-let text = "";
-let at = 0;
+let query = "";
+let selectedIndex = 0;
 
 /** @param {Record<string, View>} views */
 function results(views) {
-  const word = text.trim().toLowerCase();
+  const word = query.trim().toLowerCase();
   /** @type {Resource[]} */
   const found = word
-    ? live(api(`resources?match=${enc(word)}&limit=12`), 5000).items
+    ? polled(apiPath(`resources?match=${enc(word)}&limit=12`), 5000).items
     : [];
   /** @type {Api["NamespaceDocument"][]} */
-  const namespaces = live("v1/namespaces?limit=1000", 15000).items;
+  const namespaces = polled("v1/namespaces?limit=1000", 15000).items;
   return [
     ...found.map(({ kind, name: what, resource }) => {
       const { view, url } = routeOf(resource);
-      return { what: name(what), kind: kindName(kind), icon: view, url };
+      return {
+        what: resourceName(what),
+        kind: kindName(kind),
+        icon: view,
+        url,
+      };
     }),
     ...Object.entries(views)
       .filter(([, { title }]) => title.toLowerCase().includes(word))
@@ -54,26 +59,29 @@ function results(views) {
 
 /** @param {Record<string, View>} views */
 export function palette(views) {
-  text = "";
-  at = 0;
-  open(() => {
-    const all = results(views);
-    at = Math.min(at, Math.max(0, all.length - 1));
+  query = "";
+  selectedIndex = 0;
+  openDialog(() => {
+    const options = results(views);
+    selectedIndex = Math.min(selectedIndex, Math.max(0, options.length - 1));
     /** @param {{ url: string }} result */
-    const take = ({ url }) => {
-      close();
-      go(url);
+    const openResult = ({ url }) => {
+      closeDialog();
+      navigate(url);
     };
     /** @param {KeyboardEvent} event */
-    const keys = (event) => {
-      const by = { ArrowDown: 1, ArrowUp: -1 }[event.key];
-      if (event.key === "Enter" && all[at]) take(all[at]);
-      else if (by) at = (at + by + all.length) % all.length;
+    const onkeydown = (event) => {
+      const offset = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+      if (event.key === "Enter" && options[selectedIndex])
+        openResult(options[selectedIndex]);
+      else if (offset)
+        selectedIndex =
+          (selectedIndex + offset + options.length) % options.length;
       else return;
       event.preventDefault();
       draw();
       document
-        .getElementById(`found-${at}`)
+        .getElementById(`found-${selectedIndex}`)
         ?.scrollIntoView({ block: "nearest" });
     };
     return h(
@@ -86,13 +94,14 @@ export function palette(views) {
           role: "combobox",
           "aria-expanded": true,
           "aria-controls": "found",
-          "aria-activedescendant": all.length > 0 && `found-${at}`,
+          "aria-activedescendant":
+            options.length > 0 && `found-${selectedIndex}`,
           placeholder: `Search ${page.ns}`,
           "aria-label": "Search",
-          onkeydown: keys,
+          onkeydown,
           oninput: (event) => {
-            text = event.target.value;
-            at = 0;
+            query = event.target.value;
+            selectedIndex = 0;
             draw();
           },
         }),
@@ -100,14 +109,14 @@ export function palette(views) {
       h(
         "ul",
         { id: "found", role: "listbox", "aria-label": "Results" },
-        all.map((found, index) =>
+        options.map((found, index) =>
           h(
             "li",
             {
               id: `found-${index}`,
               role: "option",
-              "aria-selected": String(index === at),
-              onclick: () => take(found),
+              "aria-selected": String(index === selectedIndex),
+              onclick: () => openResult(found),
             },
             icon(found.icon),
             h("span", found.what),
@@ -115,7 +124,9 @@ export function palette(views) {
           ),
         ),
       ),
-      text && !all.length && h("p.quiet", `Nothing in ${page.ns} matches.`),
+      query &&
+        !options.length &&
+        h("p.quiet", `Nothing in ${page.ns} matches.`),
     );
   }, true);
 }

@@ -5,29 +5,32 @@ import { activeElement, find, h } from "./dom.js";
 
 const OVERSCAN_ROWS = 6;
 const isPhone = () => pane.width < 640;
-const height = () => (isPhone() ? 60 : 40);
-const natural = new Intl.Collator("en", { numeric: true }).compare;
+const rowHeightPx = () => (isPhone() ? 60 : 40);
+const compareNaturally = new Intl.Collator("en", { numeric: true }).compare;
 
 /**
- * Sorts rows by the value of `by`, with `web-2` before `web-10`. Rows without a
+ * Sorts rows by the value of `sortKey`, with `web-2` before `web-10`. Rows without a
  * value come last.
  * @template T
  * @param {T[]} rows
- * @param {(row: T) => string | number} by
+ * @param {(row: T) => string | number} sortKey
  * @param {number} sign
  */
-export const order = (rows, by, sign = 1) =>
+export const sortedBy = (rows, sortKey, sign = 1) =>
   rows
-    .map((row) => ({ value: by(row), row }))
+    .map((row) => ({ value: sortKey(row), row }))
     .sort(
       ({ value: a }, { value: b }) =>
         Number(a === undefined) - Number(b === undefined) ||
-        sign * (typeof a === "number" ? a - Number(b) : natural(a, String(b))),
+        sign *
+          (typeof a === "number"
+            ? a - Number(b)
+            : compareNaturally(a, String(b))),
     )
     .map(({ row }) => row);
 
 // The last order of the rows in each table.
-const orders = new Map();
+const lastOrders = new Map();
 
 /** @type {string} */
 let hoveredTable;
@@ -44,17 +47,20 @@ export function table({
   selected,
   key = (row) => row.id ?? row.name,
 }) {
-  const shown = columns.filter((column) => pane.width >= (column.from ?? 0));
+  const visibleColumns = columns.filter(
+    (column) => pane.width >= (column.minTableWidth ?? 0),
+  );
   const sorted = arrange(id, rows, columns, key);
-  const rowHeight = height();
-  const above = pane.top - pane.rows;
-  const first = Math.max(0, Math.floor(above / rowHeight) - OVERSCAN_ROWS);
-  const last = Math.ceil((above + pane.height) / rowHeight) + OVERSCAN_ROWS;
+  const rowHeight = rowHeightPx();
+  const scrolledPx = pane.scrollTop - pane.rowsTop;
+  const first = Math.max(0, Math.floor(scrolledPx / rowHeight) - OVERSCAN_ROWS);
+  const last =
+    Math.ceil((scrolledPx + pane.height) / rowHeight) + OVERSCAN_ROWS;
   const current =
     selected === undefined
       ? -1
       : sorted.findIndex((row) => key(row) === selected);
-  const widths = shown
+  const widths = visibleColumns
     .map(({ width }) =>
       typeof width === "number" ? `minmax(0, ${width}fr)` : width,
     )
@@ -63,14 +69,14 @@ export function table({
    * @param {Table<T>["rows"][number]} row
    * @param {number} index
    */
-  const row = (row, index) => {
-    const at = first + index;
-    const isCurrent = at === current;
-    const tabindex = at === Math.max(current, first) ? 0 : -1;
+  const renderRow = (row, index) => {
+    const position = first + index;
+    const isCurrent = position === current;
+    const tabindex = position === Math.max(current, first) ? 0 : -1;
     const link = url &&
       !row.gone && {
         href: url(row),
-        "data-at": at,
+        "data-at": position,
         "aria-current": isCurrent,
         tabindex,
       };
@@ -83,13 +89,13 @@ export function table({
         role: "row",
         key: key(row),
         class: state,
-        style: { top: `${at * rowHeight}px` },
-        "aria-rowindex": at + 2,
+        style: { top: `${position * rowHeight}px` },
+        "aria-rowindex": position + 2,
       },
-      shown.map((column, columnIndex) =>
+      visibleColumns.map((column, columnIndex) =>
         h(
           "span",
-          { role: "cell", class: column.end && "end" },
+          { role: "cell", class: column.alignEnd && "end" },
           link && !columnIndex
             ? h("a", link, content(column, row))
             : content(column, row),
@@ -111,7 +117,7 @@ export function table({
       "aria-rowcount": sorted.length + 1,
       style: { "--cols": widths },
     },
-    !isPhone() && h("div.heads", { role: "row" }, shown.map(heading)),
+    !isPhone() && h("div.heads", { role: "row" }, visibleColumns.map(heading)),
     h(
       "div.rows",
       {
@@ -125,7 +131,7 @@ export function table({
           draw();
         },
       },
-      sorted.slice(first, last).map(row),
+      sorted.slice(first, last).map(renderRow),
     ),
   );
 }
@@ -135,24 +141,25 @@ export function table({
  * @param {Column<T>} column
  * @param {T} row
  */
-const content = ({ cell, small }, row) => [
+const content = ({ cell, subtitle }, row) => [
   cell(row),
-  isPhone() && small && h("small", small(row)),
+  isPhone() && subtitle && h("small", subtitle(row)),
 ];
 
 /**
+ * The first column of most tables, which sorts by the `name` of the rows.
  * @template T
  * @param {string} head
  * @param {number} width
  * @param {(row: T) => Child} cell
- * @param {(row: T) => Child} small
+ * @param {(row: T) => Child} subtitle
  * @returns {Column<T & { name?: string }>}
  */
-export const named = (head, width, cell, small) => ({
+export const nameColumn = (head, width, cell, subtitle) => ({
   head,
   width,
   cell,
-  small,
+  subtitle,
   sort: (row) => row.name,
 });
 
@@ -160,25 +167,25 @@ export const named = (head, width, cell, small) => ({
  * @template T
  * @param {Column<T>} column
  */
-function heading({ head, sort, end, descending = false }) {
-  const { sort: by = "" } = page.params;
-  const isSecond = by.startsWith("-");
-  const down = isSecond !== descending;
-  const isSorting = by.replace("-", "") === head;
-  const next = !isSorting ? head : isSecond ? "" : `-${head}`;
+function heading({ head, sort, alignEnd, descending = false }) {
+  const { sort: sortParam = "" } = page.params;
+  const isReversed = sortParam.startsWith("-");
+  const isDescending = isReversed !== descending;
+  const isSorting = sortParam.replace("-", "") === head;
+  const nextSortParam = !isSorting ? head : isReversed ? "" : `-${head}`;
   return h(
     "span",
     {
       role: "columnheader",
-      class: end && "end",
-      "aria-sort": isSorting && (down ? "descending" : "ascending"),
+      class: alignEnd && "end",
+      "aria-sort": isSorting && (isDescending ? "descending" : "ascending"),
     },
     sort
       ? h(
           "button.plain",
-          { onclick: () => setParams({ sort: next }) },
+          { onclick: () => setParams({ sort: nextSortParam }) },
           head,
-          isSorting && (down ? " ↓" : " ↑"),
+          isSorting && (isDescending ? " ↓" : " ↑"),
         )
       : head,
   );
@@ -196,20 +203,24 @@ function heading({ head, sort, end, descending = false }) {
  */
 function arrange(id, rows, columns, key) {
   const { sort = "" } = page.params;
-  const isHeld = hoveredTable === id;
+  const isHovered = hoveredTable === id;
   const query = `${page.ns}?${page.query}`;
-  const before = orders.get(id);
-  const sorted = memo(`order of ${id}`, [rows, query, isHeld], () => {
+  const before = lastOrders.get(id);
+  const sorted = memo(`order of ${id}`, [rows, query, isHovered], () => {
     if (
-      isHeld &&
+      isHovered &&
       before?.query === query &&
       before.rows.length < 2 * rows.length + 100
     )
-      return inPlace(before.rows, rows, key);
-    const by = columns.find(({ head }) => head === sort.replace("-", ""))?.sort;
-    return by ? order(rows, by, sort.startsWith("-") ? -1 : 1) : rows;
+      return keepPositions(before.rows, rows, key);
+    const sortKey = columns.find(
+      ({ head }) => head === sort.replace("-", ""),
+    )?.sort;
+    return sortKey
+      ? sortedBy(rows, sortKey, sort.startsWith("-") ? -1 : 1)
+      : rows;
   });
-  orders.set(id, { rows: sorted, query });
+  lastOrders.set(id, { rows: sorted, query });
   return sorted;
 }
 
@@ -220,33 +231,33 @@ function arrange(id, rows, columns, key) {
  * @param {T[]} rows
  * @param {(row: T) => string} key
  */
-function inPlace(before, rows, key) {
-  const now = new Map(rows.map((row) => [key(row), row]));
+function keepPositions(before, rows, key) {
+  const remaining = new Map(rows.map((row) => [key(row), row]));
   const kept = before.map((row) => {
-    const found = now.get(key(row));
-    now.delete(key(row));
+    const found = remaining.get(key(row));
+    remaining.delete(key(row));
     return found ?? { ...row, gone: true };
   });
-  return [...kept, ...now.values()];
+  return [...kept, ...remaining.values()];
 }
 
 /**
  * Moves the focus through a table, even to rows that are not in the document
  * yet.
- * @param {number} by
+ * @param {number} offset
  */
-export function step(by) {
-  const from =
+export function moveFocus(offset) {
+  const start =
     activeElement()?.dataset?.at ?? find('.row [tabindex="0"]')?.dataset.at;
   const main = find("main");
   const isOnRow = activeElement()?.dataset?.at !== undefined;
-  const at = Number(from) + (isOnRow ? by : 0);
-  if (!(at >= 0)) return;
-  const top = pane.rows + at * height();
+  const position = Number(start) + (isOnRow ? offset : 0);
+  if (!(position >= 0)) return;
+  const top = pane.rowsTop + position * rowHeightPx();
   if (top < main.scrollTop + 150) main.scrollTop = top - 150;
   if (top > main.scrollTop + main.clientHeight - 60)
     main.scrollTop = top - main.clientHeight + 60;
-  pane.top = main.scrollTop;
+  pane.scrollTop = main.scrollTop;
   draw();
-  find(`[data-at="${at}"]`)?.focus({ preventScroll: true });
+  find(`[data-at="${position}"]`)?.focus({ preventScroll: true });
 }

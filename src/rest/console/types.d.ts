@@ -26,22 +26,24 @@ interface RequestOptions {
 
 type ApiCall = [method: string, path: string, body?: Json, headers?: Strings];
 
-/** The last response for a path, which a poll or a stream keeps current. */
+/** The last response for a path, which polling keeps current. */
 interface Source<T extends Record<string, Json> = Json> {
     path: string;
     value?: T;
     items: T["items"];
     error?: Problem;
     /** The member's time when `value` arrived. */
-    at?: number;
+    receivedAt?: number;
+    /** Whether the last read failed. Without a response, it sets no `error`. */
+    isStale?: boolean;
+    itemsMax?: number;
     intervalMs?: number;
     /** The last frame that used this source. */
     frame?: number;
-    stop?: AbortController;
-    streams?: boolean;
-    cursor?: string;
-    /** The `at` of the last value whose leases were recorded. */
-    seen?: number;
+    /** Absent while the source is paused. */
+    polling?: AbortController;
+    /** The `receivedAt` of the last value whose leases were recorded. */
+    leasesRecordedAt?: number;
 }
 
 type ListSource<Item> = Source<{ items: Item[]; next_page_token?: string }>;
@@ -108,7 +110,8 @@ interface Confirmation {
     text?: Child;
     /** The initial values of the fields. */
     form?: Form;
-    more?(form: Form): Child;
+    /** The inputs below the text. */
+    fields?(form: Form): Child;
     action: string;
     danger?: boolean;
     /** A name that the user has to type first. */
@@ -125,14 +128,14 @@ interface Column<Row> {
     /** A share of the table's width, or a CSS length. */
     width: number | string;
     /** The narrowest table that shows this column, in pixels. */
-    from?: number;
+    minTableWidth?: number;
     /** Whether cells are aligned at the end. */
-    end?: boolean;
+    alignEnd?: boolean;
     /** Whether `sort` puts the highest value first. */
     descending?: boolean;
     cell: (row: Row) => Child;
     /** A second line, on phones only. */
-    small?: (row: Row) => Child;
+    subtitle?: (row: Row) => Child;
     sort?: (row: Row) => string | number;
 }
 
@@ -216,7 +219,7 @@ interface Tab {
     rows: DiffRow[];
     changes: DiffRow[];
     draft: Source;
-    chosen?: string;
+    selected?: string;
 }
 
 /** A flag of the live release, and its evaluation for an empty context. */

@@ -1,14 +1,14 @@
 // Access: the current user, all users with their permissions, tokens and quotas.
 import {
   auth,
-  bind,
+  bindInput,
   callApi,
-  code,
+  codeBlock,
   confirm,
   href,
-  live,
   now,
   page,
+  polled,
   showToast,
   signOut,
 } from "../app.js";
@@ -18,8 +18,8 @@ import {
   formatMs,
   h,
   listing,
-  matches,
-  named,
+  matchesFilter,
+  nameColumn,
   panel,
   quiet,
   risky,
@@ -32,7 +32,7 @@ export const title = "Access";
 
 /** @type {Column<User>[]} */
 const columns = [
-  named(
+  nameColumn(
     "User",
     1,
     ({ name }) => [name, " ", name === auth.user && tag("you", "good")],
@@ -41,13 +41,13 @@ const columns = [
   {
     head: "Roles",
     width: 1,
-    from: 640,
+    minTableWidth: 640,
     cell: (row) => row.roles.map((role) => tag(role)),
   },
   {
     head: "Can",
     width: 2,
-    from: 860,
+    minTableWidth: 860,
     cell: (row) => quiet(row.roles.map(permissions).join("; ")),
   },
 ];
@@ -56,51 +56,55 @@ const columns = [
  * The JSON gateway of the etcd API encodes keys in base64.
  * @param {string} key
  */
-const text = (key) =>
+const decodeKey = (key) =>
   new TextDecoder().decode(
     Uint8Array.from(atob(key ?? ""), (part) => part.charCodeAt(0)),
   );
 
 /** @type {Strings} */
-const kinds = { READ: "read", WRITE: "write", READWRITE: "read and write" };
+const permissionLabels = {
+  READ: "read",
+  WRITE: "write",
+  READWRITE: "read and write",
+};
 
 /**
- * @param {string} what
+ * @param {string} operation
  * @param {object} body
  */
-const read = (what, body = {}) =>
-  live(`POST v3/auth/${what} ${JSON.stringify(body)}`, 15000);
+const polledAuth = (operation, body = {}) =>
+  polled(`POST v3/auth/${operation} ${JSON.stringify(body)}`, 15000);
 
 /** @param {string} role */
 function permissions(role) {
   if (role === "root") return "do everything";
   /** @type {{ perm?: Strings[] }} */
-  const { perm = [] } = read("role/get", { role }).value ?? {};
+  const { perm = [] } = polledAuth("role/get", { role }).value ?? {};
   return perm
     .map(
       ({ permType = "READ", key, range_end: end }) =>
-        `${kinds[permType]} ${text(key)}${end ? "…" : ""}`,
+        `${permissionLabels[permType]} ${decodeKey(key)}${end ? "…" : ""}`,
     )
     .join("; ");
 }
 
 export function show() {
-  const me = live("v1/me", 10000).value;
+  const me = polled("v1/me", 10000).value;
   const { tab } = page.params;
   const above = [me && authStatus(me), tabs(tab)];
   if (tab === "tokens") return showTokens(title, above);
   if (tab === "quotas") return showQuotas(title, above);
-  const source = read("user/list");
+  const source = polledAuth("user/list");
   /** @type {{ users?: string[] }} */
   const { users = [] } = source.value ?? {};
-  const { roles = [] } = read("role/list").value ?? {};
+  const { roles = [] } = polledAuth("role/list").value ?? {};
   const rows = users
     .map((name) => ({
       name,
-      roles: read("user/get", { name }).value?.roles ?? [],
+      roles: polledAuth("user/get", { name }).value?.roles ?? [],
     }))
-    .filter((row) => matches(row.name, ...row.roles));
-  const chosen = rows.find(({ name }) => name === page.parts[0]);
+    .filter((row) => matchesFilter(row.name, ...row.roles));
+  const selected = rows.find(({ name }) => name === page.parts[0]);
   return [
     listing({
       title,
@@ -115,7 +119,7 @@ export function show() {
         button("Add a user…", () => add(roles)),
       above,
     }),
-    chosen && details(chosen, roles),
+    selected && details(selected, roles),
   ];
 }
 
@@ -161,7 +165,7 @@ function authStatus({
         h("b", "Anyone who can reach this port can do anything. "),
         "Turn on authentication for the whole cluster:",
       ),
-      code(
+      codeBlock(
         "quorate user add root\nquorate user grant-role root root\nquorate auth enable",
       ),
     );
@@ -187,7 +191,7 @@ function authStatus({
  * @param {User} user
  * @param {string[]} roles
  */
-function details({ name, roles: own }, roles) {
+function details({ name, roles: granted }, roles) {
   /**
    * The box changes after the server has confirmed it.
    * @param {Event} event
@@ -195,20 +199,23 @@ function details({ name, roles: own }, roles) {
    */
   const toggle = (event, role) => {
     event.preventDefault();
-    (own.includes(role) ? revoke : grant)(name, role);
+    (granted.includes(role) ? revoke : grant)(name, role);
   };
   /**
    * @param {string} role
    * @returns {Props}
    */
-  const box = (role) => ({
+  const checkboxProps = (role) => ({
     type: "checkbox",
-    checked: own.includes(role),
+    checked: granted.includes(role),
     onclick: (event) => toggle(event, role),
   });
   return panel(
     h("h2", name),
-    h("p", own.length ? "Has these roles:" : "Has no roles, and so no access."),
+    h(
+      "p",
+      granted.length ? "Has these roles:" : "Has no roles, and so no access.",
+    ),
     h(
       "ul.roles",
       roles.map((role) =>
@@ -217,7 +224,7 @@ function details({ name, roles: own }, roles) {
           { key: role },
           h(
             "label",
-            h("input", box(role)),
+            h("input", checkboxProps(role)),
             h("span", h("b", role), quiet(permissions(role))),
           ),
         ),
@@ -225,7 +232,7 @@ function details({ name, roles: own }, roles) {
     ),
     h(
       "div.actions",
-      button("Change password…", () => password(name)),
+      button("Change password…", () => changePassword(name)),
       button("Delete…", () => remove(name), risky),
     ),
   );
@@ -272,16 +279,16 @@ const remove = (name) =>
   });
 
 /**
- * Shows no command with a password, because it would remain in the history of
- * the shell.
+ * Dialogs with this field use `run`, and so show no command, because a pasted
+ * password would remain in the history of the shell.
  * @param {Form} form
  * @param {boolean} [autofocus]
  */
-const secret = (form, autofocus) =>
+const passwordField = (form, autofocus) =>
   field(
     "Password",
     "input",
-    bind(form, "password", {
+    bindInput(form, "password", {
       type: "password",
       required: true,
       autocomplete: "new-password",
@@ -290,10 +297,10 @@ const secret = (form, autofocus) =>
   );
 
 /** @param {string} name */
-const password = (name) =>
+const changePassword = (name) =>
   confirm({
     title: `Change the password of ${name}`,
-    more: (form) => secret(form, true),
+    fields: (form) => passwordField(form, true),
     action: "Change",
     run: ({ password }) =>
       callApi("POST", "v3/auth/user/changepw", { body: { name, password } }),
@@ -304,21 +311,21 @@ const password = (name) =>
 const add = (roles) =>
   confirm({
     title: "Add a user",
-    more: (form) => [
+    fields: (form) => [
       field(
         "Name",
         "input",
-        bind(form, "name", {
+        bindInput(form, "name", {
           autofocus: true,
           required: true,
           autocomplete: "off",
         }),
       ),
-      secret(form),
+      passwordField(form),
       field(
         "Role",
         "select",
-        bind(form, "role"),
+        bindInput(form, "role"),
         h("option", { value: "" }, "none yet"),
         roles.map((role) => h("option", { value: role }, role)),
       ),

@@ -1,27 +1,27 @@
 // The clients of a configuration: the release and the last error of each.
-import { here, live, memo } from "../app.js";
+import { hrefWith, memo, polled } from "../app.js";
 import {
   ago,
   clientName,
-  count,
   emptyState,
   filtered,
+  filterInput,
+  formatCount,
+  formatPairs,
   h,
-  meta,
-  named,
-  order,
+  nameColumn,
   quiet,
-  search,
+  sortedBy,
   tableOf,
 } from "../components.js";
-import { path } from "./items.js";
+import { configPath } from "./items.js";
 
 /** @param {string} status */
 const isFailure = (status) => status === "failed" || status === "rejected";
 
 /** @type {Column<Api["ClientDocument"]>[]} */
 const columns = [
-  named("Client", 1, (row) => clientName(row.name), outcome),
+  nameColumn("Client", 1, (row) => clientName(row.name), outcome),
   {
     head: "Release",
     width: "5rem",
@@ -29,17 +29,17 @@ const columns = [
     cell: (row) =>
       h("span", { class: isFailure(row.status) && "bad" }, row.version),
   },
-  { head: "Result", width: 2, from: 640, cell: outcome },
+  { head: "Result", width: 2, minTableWidth: 640, cell: outcome },
   {
     head: "Labels",
     width: 1,
-    from: 900,
-    cell: (row) => quiet(meta(row.labels)),
+    minTableWidth: 900,
+    cell: (row) => quiet(formatPairs(row.labels)),
   },
   {
     head: "Since",
     width: "8rem",
-    from: 760,
+    minTableWidth: 760,
     sort: (row) => row.since,
     cell: (row) => ago(row.since),
   },
@@ -58,16 +58,16 @@ function outcome({ status, error, expected }) {
 /** @param {Tab} tab */
 export function clients({ app, env }) {
   /** @type {Source<Api["ClientList"]>} */
-  const source = live(path(app, env, "/clients?limit=1000"));
+  const source = polled(configPath(app, env, "/clients?limit=1000"));
   const { counts = {} } = source.value ?? {};
-  const all = memo("clients", [source.items], () =>
-    order(source.items, (row) => row.name),
+  const sorted = memo("clients", [source.items], () =>
+    sortedBy(source.items, (row) => row.name),
   );
-  const rows = filtered("clients", all, (row) => [
+  const rows = filtered("clients", sorted, (row) => [
     row.name,
     row.status,
     row.error,
-    meta(row.labels),
+    formatPairs(row.labels),
     String(row.version),
     row.expected && "behind",
   ]);
@@ -82,13 +82,13 @@ export function clients({ app, env }) {
     "reports of clients",
     "Clients that report on a release appear here, and rollouts advance by their reports:",
     "PUT",
-    path(app, env, "/clients/web-1"),
+    configPath(app, env, "/clients/web-1"),
     { session: "SESSION", version: 1, status: "applied" },
   );
   return h(
     "div",
     shares.length > 0 && h("div.shares", shares),
-    h("div.tools", search("Name, label, failed, behind")),
+    h("div.tools", filterInput("Name, label, failed, behind")),
     tableOf(source, empty, { id: `Clients of ${app}/${env}`, rows, columns }),
   );
 }
@@ -104,11 +104,11 @@ function share(version, status, number) {
   return h(
     "a",
     {
-      href: here({ q }),
+      href: hrefWith({ q }),
       style: { "flex-grow": number },
       class: isFailure(status) && "bad",
     },
-    h("b", count(number)),
+    h("b", formatCount(number)),
     isApplied ? `on release ${version}` : `${status} on release ${version}`,
   );
 }

@@ -1,22 +1,22 @@
 // Configuration: the live release, the changes of the draft, and the progress
 // of a rollout.
 import {
-  api,
-  bind,
+  apiPath,
+  bindCheckbox,
+  bindInput,
   callApi,
-  check,
   confirm,
   enc,
   errorText,
-  go,
-  here,
+  fetchedOnce,
   href,
+  hrefWith,
   ifMatch,
-  live,
   memo,
   mutate,
-  once,
+  navigate,
   page,
+  polled,
 } from "../app.js";
 import {
   ago,
@@ -26,17 +26,17 @@ import {
   emptyState,
   field,
   filtered,
+  filterInput,
   h,
-  head,
-  listPlaceholder,
   listing,
-  named,
+  listPlaceholder,
+  nameColumn,
+  pageHeader,
   panel,
   plural,
   pretty,
   quiet,
   risky,
-  search,
   tableOf,
   tag,
 } from "../components.js";
@@ -46,14 +46,14 @@ import {
   activeRollout,
   compare,
   compareSchemas,
+  configPath,
   difference,
   indented,
   isEqual,
+  itemText,
   keyOf,
-  path,
+  rolloutLabels,
   schemaOf,
-  states,
-  text,
 } from "./items.js";
 import { publish } from "./publishing.js";
 import { releases } from "./releases.js";
@@ -67,35 +67,40 @@ const setName = (set) => `${set.app}/${set.env}`;
 // ---- All sets
 
 /** @type {Column<ConfigSet>[]} */
-const sets = [
+const setColumns = [
   {
     head: "Set",
     width: 1,
     sort: setName,
     cell: (set) => h("span.name", h("span.folder", `${set.app}/`), set.env),
-    small: statusCell,
+    subtitle: statusCell,
   },
   {
     head: "Live",
     width: "3rem",
-    from: 640,
+    minTableWidth: 640,
     cell: ({ live }) => h("b", live?.version),
   },
   {
     head: "Message",
     width: 1.5,
-    from: 640,
+    minTableWidth: 640,
     cell: ({ live }) => (live ? live.message : quiet("not released yet")),
   },
   {
     head: "Since",
     width: "8rem",
-    from: 860,
+    minTableWidth: 860,
     sort: ({ live }) => live?.released_at,
     cell: ({ live }) => ago(live?.released_at),
   },
-  { head: "By", width: "7rem", from: 1000, cell: ({ live }) => live?.author },
-  { head: "State", width: 1.5, from: 640, cell: statusCell },
+  {
+    head: "By",
+    width: "7rem",
+    minTableWidth: 1000,
+    cell: ({ live }) => live?.author,
+  },
+  { head: "State", width: 1.5, minTableWidth: 640, cell: statusCell },
 ];
 
 /** @param {ConfigSet} configSet */
@@ -114,13 +119,13 @@ function statusCell({ rollout, draft_changes: changes }) {
 }
 
 export function show() {
-  const [app, env, tab = "values", chosen] = page.parts;
-  const source = live(api("configs?limit=1000"));
-  if (env) return details(source, app, env, tab, chosen);
+  const [app, env, tab = "values", selected] = page.parts;
+  const source = polled(apiPath("configs?limit=1000"));
+  if (env) return details(source, app, env, tab, selected);
   return listing({
     title,
     source,
-    columns: sets,
+    columns: setColumns,
     words: (set) => [setName(set), set.live?.message],
     filter: "Application or environment",
     tools: button("New configuration…", () => create(source.items)),
@@ -130,7 +135,7 @@ export function show() {
       "configuration",
       "Put a value into a draft. Clients get it once you publish:",
       "PATCH",
-      api("configs/shop/prod/draft"),
+      apiPath("configs/shop/prod/draft"),
       { "pool.size": 50 },
     ),
   });
@@ -153,18 +158,18 @@ const views = { values, releases, clients, schema, publish };
  * @param {string} app
  * @param {string} env
  * @param {string} tab
- * @param {string} chosen
+ * @param {string} selected
  */
-function details(source, app, env, tab, chosen) {
-  const all = source.items;
-  const set = all.find((set) => set.app === app && set.env === env);
+function details(source, app, env, tab, selected) {
+  const sets = source.items;
+  const set = sets.find((set) => set.app === app && set.env === env);
   const rollout = activeRollout(set);
   /**
    * @param {string} env
    * @param {string} tab
    */
-  const to = (env, tab) => here({ q: "" }, [app, env, tab]);
-  const top = head(
+  const tabHref = (env, tab) => hrefWith({ q: "" }, [app, env, tab]);
+  const header = pageHeader(
     [
       h("a.folder", { href: href("configuration") }, "Configuration"),
       h("span.folder", " / "),
@@ -173,31 +178,31 @@ function details(source, app, env, tab, chosen) {
     h(
       "nav.chips",
       { "aria-label": "Environments" },
-      all
+      sets
         .filter((set) => set.app === app)
         .map((set) =>
           h(
             "a",
-            { href: to(set.env, tab), "aria-current": set.env === env },
+            { href: tabHref(set.env, tab), "aria-current": set.env === env },
             set.env,
           ),
         ),
     ),
   );
   const key = `set ${app}/${env}`;
-  const { rows, schemaRows, source: draft } = edits(app, env, set, rollout);
-  // Without the list, all values would look new.
+  const { rows, schemaRows, source: draft } = draftDiff(app, env, set, rollout);
+  // The list names the live release. Until it loads, all values would look new.
   if (!source.value && !source.error)
-    return h("section.list", { key }, top, listPlaceholder(source));
+    return h("section.list", { key }, header, listPlaceholder(source));
   const changes = [...rows.filter(({ change }) => change), ...schemaRows];
   const [list, detail] = [
-    (views[tab] ?? values)({ app, env, set, rows, changes, draft, chosen }),
+    (views[tab] ?? values)({ app, env, set, rows, changes, draft, selected }),
   ].flat();
   return [
     h(
       "section.list",
       { key },
-      top,
+      header,
       rollout && rolloutBanner(app, env, rollout),
       silentClients(app, env, set),
       h(
@@ -206,7 +211,7 @@ function details(source, app, env, tab, chosen) {
         Object.entries(tabs).map(([id, text]) =>
           h(
             "a",
-            { href: to(env, id), "aria-current": id === tab },
+            { href: tabHref(env, id), "aria-current": id === tab },
             text,
             id === "values" && draft.value && h("span.count", rows.length),
           ),
@@ -215,7 +220,7 @@ function details(source, app, env, tab, chosen) {
           tab !== "publish" &&
           h(
             "a.button.primary",
-            { href: to(env, "publish") },
+            { href: tabHref(env, "publish") },
             `Review ${plural(changes.length, "change")}`,
           ),
       ),
@@ -226,112 +231,121 @@ function details(source, app, env, tab, chosen) {
 }
 
 /** @type {Source} */
-const nothing = { path: "", items: {}, value: { items: {} } };
+const emptyRelease = { path: "", items: {}, value: { items: {} } };
 
 /**
- * The live values beside the draft. `source` is the draft, or a source without
- * a response.
+ * Compares the draft with the live release. The returned `source` is the draft,
+ * or the first source that has no value yet, so that the view shows its state.
  * @param {string} app
  * @param {string} env
  * @param {ConfigSet} set
  * @param {Rollout} rollout
  * @returns {{ rows: DiffRow[], schemaRows: DiffRow[], source: Source }}
  */
-function edits(app, env, set, rollout) {
+function draftDiff(app, env, set, rollout) {
   /** @param {number} version */
-  const read = (version) =>
-    version ? once(path(app, env, `/releases/${version}?view=full`)) : nothing;
+  const readRelease = (version) =>
+    version
+      ? fetchedOnce(configPath(app, env, `/releases/${version}?view=full`))
+      : emptyRelease;
   const sources = [
-    live(path(app, env, "/draft?view=full")),
-    read(set?.live?.version),
-    read(rollout.version),
+    polled(configPath(app, env, "/draft?view=full")),
+    readRelease(set?.live?.version),
+    readRelease(rollout.version),
   ];
   const values = sources.map(({ value }) => value);
   const source = sources[Math.max(0, values.indexOf(undefined))];
   const rows = memo("edits", [...values, rollout.state], () => {
     if (!source.value) return [];
-    const [draft, now, next] = values;
-    const note = `release ${rollout.version}, ${states[rollout.state]}`;
-    // The draft still has the changes of a rollout. They are published already.
-    return compare(now.items, draft.items, draft.changes).map((row) =>
-      rollout && row.change && isEqual(row.now, next.items[row.name])
+    const [draft, liveRelease, rolloutRelease] = values;
+    const note = `release ${rollout.version}, ${rolloutLabels[rollout.state]}`;
+    // During a rollout, the draft differs from the live release by changes that
+    // are published already. They get a note, and do not count as changes.
+    return compare(liveRelease.items, draft.items, draft.changes).map((row) =>
+      rollout && row.change && isEqual(row.now, rolloutRelease.items[row.name])
         ? { ...row, change: false, note }
         : row,
     );
   });
   const change = source.value?.schema_change ?? {};
-  const rolling = rollout && set.live && schemaOf(app, env, values[2]);
+  const rolloutSchema = rollout && set.live && schemaOf(app, env, values[2]);
   const isPublished =
-    rolling && indented(rolling.text) === indented(change.new);
+    rolloutSchema && indented(rolloutSchema.text) === indented(change.new);
   const schemaRows = isPublished ? [] : compareSchemas(change.old, change.new);
   return { rows, schemaRows, source };
 }
 
 /**
- * The releases that gave the live values, by key, as far as they are among the
- * newest and have been loaded.
+ * For each key, the release that last changed its live value. A key is missing
+ * if that release is not among the ten newest, or is still loading.
  * @param {string} app
  * @param {string} env
  * @param {number} version
  */
 function origins(app, env, version) {
-  // The fragment is not sent. With it, each new release reads the list again.
+  // Responses are cached by path. The fragment, which the browser does not send,
+  // changes that path with each release, so that the list is read again.
   /** @type {ListSource<Api["ListedRelease"]>} */
-  const { items } = once(path(app, env, `/releases?limit=10#${version}`));
+  const { items } = fetchedOnce(
+    configPath(app, env, `/releases?limit=10#${version}`),
+  );
   /** @type {Record<string, Api["ListedRelease"]>} */
-  const found = {};
-  let isWhole = true;
+  const releasesByKey = {};
+  let areNewerLoaded = true;
   for (
     let release;
     (release = items.find((item) => item.version === version));
     version = release.base
   ) {
-    const { value } = once(path(app, env, `/releases/${version}/diff`));
+    const { value } = fetchedOnce(
+      configPath(app, env, `/releases/${version}/diff`),
+    );
     // An older release must not stand in for one that is still loading.
-    isWhole &&= Boolean(value);
-    if (isWhole) for (const { path } of value) found[keyOf(path)] ??= release;
+    areNewerLoaded &&= Boolean(value);
+    if (areNewerLoaded)
+      for (const { path } of value) releasesByKey[keyOf(path)] ??= release;
   }
-  return found;
+  return releasesByKey;
 }
 
 // ---- Values
 
 /** @param {Item} item */
-const shown = (item) => h("code", item ? text(item) : "none");
+const valueCode = (item) => h("code", item ? itemText(item) : "none");
 
 /** @param {DiffRow} row */
-const brief = (row) =>
+const valueCell = (row) =>
   row.change
     ? difference(row)
     : row.note
       ? h(
           "span.difference",
-          shown(row.was),
+          valueCode(row.was),
           tag(row.note, "warn"),
-          shown(row.now),
+          valueCode(row.now),
         )
-      : shown(row.now);
+      : valueCode(row.now);
 
 /** @type {Column<DiffRow>[]} */
 const columns = [
-  named("Key", 1, (row) => h("code", row.name), brief),
-  { head: "Value", width: 1.7, from: 640, cell: brief },
+  nameColumn("Key", 1, (row) => h("code", row.name), valueCell),
+  { head: "Value", width: 1.7, minTableWidth: 640, cell: valueCell },
 ];
 
 /** @type {Omit<Column<DiffRow>, "cell">} */
-const when = {
+const changedColumn = {
   head: "Changed",
   width: "14rem",
-  from: 900,
+  minTableWidth: 900,
   descending: true,
   sort: ({ now }) => now?.written_at && -Date.parse(now.written_at),
 };
 
 /** @param {Tab} tab */
-function values({ app, env, set, rows, draft, chosen }) {
+function values({ app, env, set, rows, draft, selected }) {
   const releases = origins(app, env, set?.live?.version);
   /** @param {DiffRow} diffRow */
-  const changed = ({ name, now, change }) => {
+  const lastChange = ({ name, now, change }) => {
     const {
       version,
       author,
@@ -342,39 +356,42 @@ function values({ app, env, set, rows, draft, chosen }) {
     };
     return [change ? "draft" : version && `release ${version}`, author, ago(at)]
       .filter(Boolean)
-      .flatMap((part, at) => (at ? [", ", part] : part));
+      .flatMap((part, index) => (index ? [", ", part] : part));
   };
   /** @param {DiffRow} row */
-  const url = (row) => here({}, [app, env, "values", row.name]);
+  const url = (row) => hrefWith({}, [app, env, "values", row.name]);
   return [
     h(
       "div",
       h(
         "div.tools",
-        search("Key or value"),
+        filterInput("Key or value"),
         button("Add a value…", () => add(app, env)),
       ),
       tableOf(draft, "No values yet.", {
         id: `Values of ${app}/${env}`,
-        rows: filtered("values", rows, (row) => [row.name, text(row.now)]),
-        selected: chosen,
+        rows: filtered("values", rows, (row) => [row.name, itemText(row.now)]),
+        selected,
         url,
-        columns: [...columns, { ...when, cell: (row) => quiet(changed(row)) }],
+        columns: [
+          ...columns,
+          { ...changedColumn, cell: (row) => quiet(lastChange(row)) },
+        ],
       }),
     ),
-    chosen !== undefined &&
+    selected !== undefined &&
       editor(
         app,
         env,
-        rows.find(({ name }) => name === chosen),
-        chosen,
-        changed,
+        rows.find(({ name }) => name === selected),
+        selected,
+        lastChange,
       ),
   ];
 }
 
 /** @param {string} text */
-function parsed(text) {
+function tryParse(text) {
   try {
     return { value: JSON.parse(text) };
   } catch (error) {
@@ -383,7 +400,7 @@ function parsed(text) {
 }
 
 /** @param {Item} item */
-const editable = (item) =>
+const editableText = (item) =>
   !item || item.secret
     ? ""
     : item.encoding === "json"
@@ -395,10 +412,10 @@ const editable = (item) =>
  * @param {string} env
  * @param {DiffRow} row
  * @param {string} key
- * @param {(row: DiffRow) => Child} changed
+ * @param {(row: DiffRow) => Child} lastChange
  */
-function editor(app, env, row, key, changed) {
-  const url = path(app, env, `/draft/${enc(key)}`);
+function editor(app, env, row, key, lastChange) {
+  const url = configPath(app, env, `/draft/${enc(key)}`);
   const title = h("h2", h("code", key));
   if (!row) return panel(title, quiet("This value does not exist."));
   const { was, now, change: isChanged, note } = row;
@@ -410,10 +427,10 @@ function editor(app, env, row, key, changed) {
     : note
       ? `Not live yet: ${note}.`
       : "Live.";
-  const edit = textEditor(url, editable(now), revision);
+  const edit = textEditor(url, editableText(now), revision);
   const { error } =
-    item.encoding === "json" && edit.isEdited ? parsed(edit.text) : {};
-  const seen = revision ? ifMatch(revision) : { "if-none-match": "*" };
+    item.encoding === "json" && edit.isEdited ? tryParse(edit.text) : {};
+  const precondition = revision ? ifMatch(revision) : { "if-none-match": "*" };
   /**
    * @param {string} text
    * @param {Item} item has the media type
@@ -422,13 +439,13 @@ function editor(app, env, row, key, changed) {
   const put = (text, item, done) => () => {
     const headers = {
       "content-type": item.content_type ?? "text/plain",
-      ...seen,
+      ...precondition,
     };
-    return mutate("PUT", url, text, { headers, done }).then(edit.save);
+    return mutate("PUT", url, text, { headers, done }).then(edit.markSaved);
   };
   const remove = () =>
     mutate("DELETE", url, undefined, {
-      headers: seen,
+      headers: precondition,
       done: `Deleted ${key} from the draft.`,
     });
   return panel(
@@ -436,7 +453,7 @@ function editor(app, env, row, key, changed) {
     (isChanged || note) &&
       was && [
         h("h3", "Live value"),
-        h("pre", was.secret ? text(was) : editable(was)),
+        h("pre", was.secret ? itemText(was) : editableText(was)),
         h("h3", "Draft"),
       ],
     quiet(stage),
@@ -446,7 +463,7 @@ function editor(app, env, row, key, changed) {
     isBinary &&
       quiet("Binary data, in base64. It can be replaced over the API."),
     error && h("p.bad", { role: "status" }, `Not valid JSON: ${error.message}`),
-    edit.conflict(now && text(now), now?.author),
+    edit.conflict(now && itemText(now), now?.author),
     h(
       "div.actions",
       button(
@@ -459,11 +476,11 @@ function editor(app, env, row, key, changed) {
         was &&
         !was.secret &&
         was.encoding !== "base64" &&
-        button("Revert", put(editable(was), was, `Reverted ${key}.`)),
+        button("Revert", put(editableText(was), was, `Reverted ${key}.`)),
       now && button("Delete", remove, risky),
     ),
     definitions({
-      Changed: changed(row),
+      Changed: lastChange(row),
       Type: item.content_type,
       Revision: revision,
     }),
@@ -471,11 +488,11 @@ function editor(app, env, row, key, changed) {
 }
 
 /**
- * A valid JSON text counts as JSON.
+ * Guesses the media type of a new value.
  * @param {string} text
  */
 const typeOf = (text) =>
-  parsed(text).error ? "text/plain" : "application/json";
+  tryParse(text).error ? "text/plain" : "application/json";
 
 /**
  * @param {string} app
@@ -485,7 +502,7 @@ const add = (app, env) =>
   confirm({
     title: `Add a value to ${app}/${env}`,
     form: { key: "", value: "" },
-    more: itemFields,
+    fields: itemFields,
     action: "Add to draft",
     done: "Added to the draft.",
     request: (form) => putNew(app, env, form),
@@ -500,11 +517,11 @@ const create = (existing) =>
     title: "New configuration",
     text: "It begins as a draft with one value. Clients get it once you publish.",
     form: { key: "", value: "" },
-    more: (form) => [
+    fields: (form) => [
       field(
         "Application",
         "input",
-        bind(form, "app", {
+        bindInput(form, "app", {
           autofocus: true,
           required: true,
           placeholder: "shop",
@@ -513,7 +530,7 @@ const create = (existing) =>
       field(
         "Environment",
         "input",
-        bind(form, "env", { required: true, placeholder: "prod" }),
+        bindInput(form, "env", { required: true, placeholder: "prod" }),
       ),
       itemFields(form),
     ],
@@ -525,18 +542,22 @@ const create = (existing) =>
         throw new Error(`${app}/${env} exists already.`);
       const [method, url, body, headers] = putNew(app, env, form);
       await callApi(method, url, { body, headers });
-      go(href("configuration", [app, env]));
+      navigate(href("configuration", [app, env]));
     },
   });
 
 /** @param {Form} form */
 const itemFields = (form) => [
-  field("Key", "input", bind(form, "key", { autofocus: true, required: true })),
-  field("Value", "textarea", bind(form, "value", { rows: 3 })),
+  field(
+    "Key",
+    "input",
+    bindInput(form, "key", { autofocus: true, required: true }),
+  ),
+  field("Value", "textarea", bindInput(form, "value", { rows: 3 })),
   form.value && quiet(`Clients get this as ${typeOf(form.value)}.`),
   h(
     "label.choice",
-    h("input", check(form, "secret")),
+    h("input", bindCheckbox(form, "secret")),
     "A secret: encrypt it, and do not show it",
   ),
 ];
@@ -549,7 +570,7 @@ const itemFields = (form) => [
  */
 const putNew = (app, env, { key, value, secret }) => [
   "PUT",
-  path(app, env, `/draft/${enc(key)}${secret ? "?secret=true" : ""}`),
+  configPath(app, env, `/draft/${enc(key)}${secret ? "?secret=true" : ""}`),
   value,
   { "content-type": typeOf(value), "if-none-match": "*" },
 ];
@@ -558,8 +579,8 @@ const putNew = (app, env, { key, value, secret }) => [
 
 /** @param {Tab} tab */
 function schema({ app, env }) {
-  const url = path(app, env, "/schema");
-  const { value, error } = live(url);
+  const url = configPath(app, env, "/schema");
+  const { value, error } = polled(url);
   if (!value && error?.status !== 404)
     return h("p.schema", error ? errorText(error, "see this") : "Loading…");
   const edit = textEditor(

@@ -1,26 +1,36 @@
 // The messages of a queue of dead letters. They are keys, so the console reads
 // them without a delivery.
-import { alert, api, callApi, confirm, enc, live, page } from "../app.js";
-import { button, count, h, quiet, risky } from "../components.js";
+import {
+  apiPath,
+  callApi,
+  confirm,
+  enc,
+  errorAlert,
+  page,
+  polled,
+} from "../app.js";
+import { button, formatCount, h, quiet, risky } from "../components.js";
 import { decoded, preview } from "./keys.js";
 
 export const DEAD_SUFFIX = ".dead";
 
-const SHOWN = 10;
+const SHOWN_MAX = 10;
 const PREVIEW_CHARACTERS = 2000;
 
 /** @param {Api["QueueState"]} queueState */
 export function deadLetters({ name, messages }) {
   const prefix = `/${page.ns}/queues/${name.replace(/[%/]/g, enc)}/`;
   /** @type {ListSource<KeyRow>} */
-  const { items, error } = live(`v1/kv?prefix=${enc(prefix)}&limit=${SHOWN}`);
+  const { items, error } = polled(
+    `v1/kv?prefix=${enc(prefix)}&limit=${SHOWN_MAX}`,
+  );
   const queue = name.slice(0, -DEAD_SUFFIX.length);
   return [
     h("h3", "Dead letters"),
-    alert(error, "read dead letters"),
+    errorAlert(error, "read dead letters"),
     !messages && h("p", quiet("There are none.")),
-    messages > SHOWN &&
-      h("p", quiet(`These are the oldest of ${count(messages)}.`)),
+    messages > SHOWN_MAX &&
+      h("p", quiet(`These are the oldest of ${formatCount(messages)}.`)),
     h(
       "ol",
       items.map((letter) =>
@@ -71,7 +81,7 @@ const retry = (letter, id, queue) =>
     // A failure between the requests loses nothing, and with the idempotency
     // key, a second click sends no second message.
     async run() {
-      await callApi("POST", api(`queues/${enc(queue)}/messages`), {
+      await callApi("POST", apiPath(`queues/${enc(queue)}/messages`), {
         body: decoded(letter),
         headers: {
           "idempotency-key": `retry-${letter.create_revision}-${enc(id)}`,
@@ -104,6 +114,6 @@ const removeAll = (name) =>
     action: "Delete",
     danger: true,
     typed: name,
-    request: () => ["DELETE", api(`queues/${enc(name)}`)],
+    request: () => ["DELETE", apiPath(`queues/${enc(name)}`)],
     done: `Deleted all messages of ${name}.`,
   });

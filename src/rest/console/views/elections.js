@@ -1,16 +1,24 @@
 // Elections: the leader, its published value, and its successors.
-import { api, confirm, enc, ifMatch, list, live, page } from "../app.js";
+import {
+  apiPath,
+  confirm,
+  enc,
+  ifMatch,
+  page,
+  polled,
+  polledList,
+} from "../app.js";
 import {
   button,
-  count,
   definitions,
   emptyState,
+  formatCount,
   h,
   listing,
-  name,
-  named,
+  nameColumn,
   panel,
   panelPlaceholder,
+  resourceName,
   risky,
   sessionLink,
   sessionName,
@@ -24,29 +32,29 @@ export const title = "Elections";
 
 /** @type {Column<Api["Election"]>[]} */
 const columns = [
-  named(
+  nameColumn(
     "Election",
     1.6,
-    (row) => name(row.name),
+    (row) => resourceName(row.name),
     (row) => [leader(row), since(row.leader?.since, " for ")],
   ),
   {
     head: "Leader",
     width: 1,
-    from: 640,
+    minTableWidth: 640,
     sort: (row) => row.leader?.name,
     cell: leader,
   },
   {
     head: "Value",
     width: 1.2,
-    from: 760,
+    minTableWidth: 760,
     cell: (row) => h("code", row.leader?.value),
   },
   {
     head: "Leading for",
     width: "6.5rem",
-    from: 480,
+    minTableWidth: 480,
     descending: true,
     sort: (row) => row.leader?.since,
     cell: (row) => since(row.leader?.since),
@@ -54,17 +62,17 @@ const columns = [
   {
     head: "Lease left",
     width: TIME_LEFT_WIDTH,
-    from: 900,
+    minTableWidth: 900,
     cell: (row) => row.leader && timeLeft(row.leader.session),
   },
   {
     head: "Standby",
     width: "5rem",
-    end: true,
+    alignEnd: true,
     sort: (row) => row.waiting,
     cell: (row) =>
       row.waiting
-        ? count(row.waiting)
+        ? formatCount(row.waiting)
         : h(
             "span.warn",
             { title: "If the leader fails, nobody takes over." },
@@ -79,8 +87,8 @@ function leader({ leader }) {
 }
 
 export function show() {
-  const source = list("elections");
-  const me = { ttl: "1m", name: "me", value: "10.0.0.7:7000" };
+  const source = polledList("elections");
+  const exampleCandidate = { ttl: "1m", name: "me", value: "10.0.0.7:7000" };
   return [
     listing({
       title,
@@ -93,8 +101,8 @@ export function show() {
         "elections",
         "Lead one for a minute, and tell others your address:",
         "POST",
-        api("elections/scheduler/candidates"),
-        me,
+        apiPath("elections/scheduler/candidates"),
+        exampleCandidate,
       ),
     }),
     page.parts.length > 0 && details(page.parts[0]),
@@ -103,10 +111,10 @@ export function show() {
 
 /** @param {string} election */
 function details(election) {
-  const path = api(`elections/${enc(election)}`);
+  const path = apiPath(`elections/${enc(election)}`);
   /** @type {Source<Api["ElectionState"]>} */
-  const source = live(path, 1500);
-  const title = h("h2", name(election));
+  const source = polled(path, 1500);
+  const title = h("h2", resourceName(election));
   if (!source.value) return panelPlaceholder(title, source);
   const {
     leader,

@@ -1,18 +1,19 @@
-// Flags, and a switch that turns a harmful one off. The server's evaluator says
-// which items are flags, and who gets what. The console interprets no rule.
+// Feature flags, with buttons that set one variant for everyone. The console
+// asks the server to evaluate the flags, so that it cannot interpret a rule
+// differently from what clients get.
 import {
-  api,
-  bind,
+  apiPath,
+  bindInput,
   callApi,
   confirm,
   draw,
   enc,
   errorText,
-  here,
   href,
-  live,
+  hrefWith,
   memo,
   page,
+  polled,
 } from "../app.js";
 import {
   button,
@@ -20,12 +21,12 @@ import {
   emptyState,
   field,
   h,
-  head,
   link,
-  listPlaceholder,
   listing,
-  matches,
-  named,
+  listPlaceholder,
+  matchesFilter,
+  nameColumn,
+  pageHeader,
   panel,
   plural,
   pretty,
@@ -33,81 +34,52 @@ import {
   tag,
 } from "../components.js";
 import { parseExact } from "../json.js";
-import { activeRollout, path } from "./items.js";
+import { activeRollout, configPath } from "./items.js";
 import { abortFirst } from "./rollout.js";
 
 export const title = "Flags";
 
+const VARIANT_BUTTONS_MAX = 3;
 const OWN_DEFAULT = "the program’s own default";
 
 /** @type {Column<FlagRow>[]} */
 const columns = [
-  named(
-    "Flag",
-    1,
-    (row) => h("code", row.name),
-    (row) => sentence(row),
-  ),
+  nameColumn("Flag", 1, (row) => h("code", row.name), whoGetsWhat),
   {
     head: "Who gets what",
     width: 2,
-    from: 640,
-    cell: (row) => sentence(row),
+    minTableWidth: 640,
+    cell: whoGetsWhat,
   },
   {
     head: "Reach",
     width: "6rem",
-    sort: (row) => reach(row),
+    sort: reach,
     cell: (row) => tag(reach(row), reach(row) === "everyone" && "good"),
   },
 ];
 
 export function show() {
   /** @type {ListSource<ConfigSet>} */
-  const sets = live(api("configs?limit=1000"));
-  const all = sets.items;
-  const [app, env, chosen] = page.parts;
-  const set =
-    all.find((set) => (app ? set.app === app && set.env === env : set.flags)) ??
-    all[0];
-  const flag = {
-    state: "ENABLED",
-    variants: { on: true, off: false },
-    defaultVariant: "off",
-  };
-  const empty = emptyState(
-    "flags",
-    "A flag is a boolean in a configuration, or a value like this one, which is off for everyone:",
-    "PATCH",
-    path(set?.app ?? "shop", set?.env ?? "prod", "/draft"),
-    { "new-checkout": flag },
-  );
+  const sets = polled(apiPath("configs?limit=1000"));
+  const [app, env, selected] = page.parts;
+  const set = configToShow(sets.items, app, env);
   if (!set)
     return h(
       "section.list",
       { key: title },
-      head(title),
-      listPlaceholder(sets, empty),
+      pageHeader(title),
+      listPlaceholder(sets, noFlags("shop", "prod")),
     );
-  const release = live(path(set.app, set.env, "?view=full"));
-  const evaluations = live(
-    `POST ${path(set.app, set.env, "/ofrep/v1/evaluate/flags")}`,
+  const release = polled(configPath(set.app, set.env, "?view=full"));
+  const evaluations = polled(
+    `POST ${configPath(set.app, set.env, "/ofrep/v1/evaluate/flags")}`,
   );
+  // The list needs both responses, so it shows the state of the missing one.
   const source = release.value ? evaluations : release;
-  const rows = memo("flags", [release.items, evaluations.value], () => {
-    /** @type {FlagRow["result"][]} */
-    const results = evaluations.value?.flags ?? [];
-    return (
-      results
-        .map((result) => ({
-          name: result.key,
-          value: release.items[result.key]?.value,
-          result,
-        }))
-        // For a moment, the two responses can be of different releases.
-        .filter((row) => definitionOf(row) && matches(row.name, sentence(row)))
-    );
-  });
+  const rows = memo("flags", [release.items, evaluations.value], () =>
+    flagRows(release.items, evaluations.value?.flags ?? []),
+  );
   return [
     listing({
       title,
@@ -115,41 +87,89 @@ export function show() {
       rows,
       columns,
       filter: "Name or who gets it",
-      selected: chosen,
-      url: (row) => here({}, [set.app, set.env, row.name]),
-      tools: h(
-        "nav.chips",
-        { "aria-label": "Sets" },
-        all
-          .filter((other) => other.flags || other === set)
-          .map((other) =>
-            h(
-              "a",
-              {
-                href: here({}, [other.app, other.env]),
-                "aria-current": other === set,
-              },
-              `${other.app}/${other.env}`,
-            ),
-          ),
-      ),
-      empty,
+      selected,
+      url: (row) => hrefWith({}, [set.app, set.env, row.name]),
+      tools: configLinks(sets.items, set),
+      empty: noFlags(set.app, set.env),
     }),
-    chosen !== undefined &&
+    selected !== undefined &&
       details(
         set,
         source,
-        rows.find((row) => row.name === chosen),
-        chosen,
+        rows.find((row) => row.name === selected),
+        selected,
       ),
   ];
 }
+
+/**
+ * The configuration that the URL names. If it names none, the first with flags.
+ * @param {ConfigSet[]} sets
+ * @param {string} [app]
+ * @param {string} [env]
+ */
+const configToShow = (sets, app, env) =>
+  sets.find((set) => (app ? set.app === app && set.env === env : set.flags)) ??
+  sets[0];
+
+/**
+ * @param {string} app
+ * @param {string} env
+ */
+const noFlags = (app, env) =>
+  emptyState(
+    "flags",
+    "A flag is a boolean in a configuration, or a value like this one, which is off for everyone:",
+    "PATCH",
+    configPath(app, env, "/draft"),
+    { "new-checkout": definitionOf({ value: false }) },
+  );
+
+/**
+ * Pairs each evaluation with its item. The two are polled separately, so just
+ * after a release, an evaluation can lack its item. It is then left out.
+ * @param {Items} items
+ * @param {FlagRow["result"][]} results
+ * @returns {FlagRow[]}
+ */
+const flagRows = (items, results) =>
+  results
+    .map((result) => ({
+      name: result.key,
+      value: items[result.key]?.value,
+      result,
+    }))
+    .filter(
+      (row) => definitionOf(row) && matchesFilter(row.name, whoGetsWhat(row)),
+    );
+
+/**
+ * @param {ConfigSet[]} sets
+ * @param {ConfigSet} current
+ */
+const configLinks = (sets, current) =>
+  h(
+    "nav.chips",
+    { "aria-label": "Sets" },
+    sets
+      .filter((set) => set.flags || set === current)
+      .map((set) =>
+        h(
+          "a",
+          {
+            href: hrefWith({}, [set.app, set.env]),
+            "aria-current": set === current,
+          },
+          `${set.app}/${set.env}`,
+        ),
+      ),
+  );
 
 // ---- One flag
 
 /**
  * A plain boolean appears as a flag with two variants.
- * @param {FlagRow} flag
+ * @param {Pick<FlagRow, "value">} flag
  * @returns {Flag}
  */
 function definitionOf({ value }) {
@@ -176,7 +196,7 @@ function staticVariant({ value, result }) {
 }
 
 /** @param {FlagRow} flag */
-function sentence(flag) {
+function whoGetsWhat(flag) {
   const { reason, errorCode, errorDetails } = flag.result;
   if (errorCode === "PARSE_ERROR") return `invalid: ${errorDetails}`;
   if (reason === "STATIC") return `${staticVariant(flag)} for everyone`;
@@ -194,7 +214,7 @@ function reach({ value, result }) {
 }
 
 /** @param {string} variant */
-const verb = (variant) =>
+const actionLabel = (variant) =>
   ({ on: "Turn on", off: "Turn off" })[variant] ?? `Set to ${variant}`;
 
 /**
@@ -211,23 +231,23 @@ function details(set, source, flag, key) {
       quiet(source.value ? "This flag does not exist." : "Loading…"),
     );
   const { variants = {}, defaultVariant, targeting } = definitionOf(flag);
-  const isRuled = hasRule(flag.value);
   const values = Object.entries(variants).map(([variant, value]) => [
     variant,
     h("code", JSON.stringify(value)),
   ]);
   return panel(
     title,
-    h("p.sentence", sentence(flag), "."),
+    h("p.sentence", whoGetsWhat(flag), "."),
     h(
       "div.actions",
+      // The reverse order puts "on" before "off".
       Object.keys(variants)
         .sort()
         .reverse()
-        .slice(0, 3)
+        .slice(0, VARIANT_BUTTONS_MAX)
         .map((variant) =>
           button(
-            `${verb(variant)} for everyone…`,
+            `${actionLabel(variant)} for everyone…`,
             () => setForEveryone(set, flag, variant),
             {
               disabled: staticVariant(flag) === variant,
@@ -241,7 +261,7 @@ function details(set, source, flag, key) {
       Default: defaultVariant,
     }),
     evaluationForm(set, key),
-    isRuled && [h("h3", "Rule"), h("pre", pretty(targeting))],
+    hasRule(flag.value) && [h("h3", "Rule"), h("pre", pretty(targeting))],
     h(
       "p",
       link(
@@ -260,27 +280,27 @@ function details(set, source, flag, key) {
  */
 function setForEveryone(set, { name, value }, variant) {
   const rollout = activeRollout(set);
-  const { targeting, ...rest } = value;
+  const { targeting, ...withoutRule } = value;
   const changes = {
     [name]:
       typeof value === "boolean"
         ? variant === "on"
-        : { ...rest, state: "ENABLED", defaultVariant: variant },
+        : { ...withoutRule, state: "ENABLED", defaultVariant: variant },
   };
   confirm({
-    title: `${verb(variant)} ${name} for everyone?`,
+    title: `${actionLabel(variant)} ${name} for everyone?`,
     text: [
       `This goes live at once in ${set.app}/${set.env}, for ${plural(set.clients, "client")}. Other changes in the draft are not published.`,
       hasRule(value) &&
         `To get the rule back, roll back to release ${set.live?.version}.`,
     ],
-    more: (form) => abortFirst(form, rollout),
-    action: verb(variant),
+    fields: (form) => abortFirst(form, rollout),
+    action: actionLabel(variant),
     danger: variant === "off",
     done: `${name} is now ${variant} for everyone.`,
     request: ({ abort }) => [
       "POST",
-      path(set.app, set.env, "/releases"),
+      configPath(set.app, set.env, "/releases"),
       {
         message: `${name}: ${variant} for everyone`,
         changes,
@@ -299,7 +319,11 @@ const evaluation = { context: '{ "targetingKey": "ada", "country": "DE" }' };
  */
 function evaluationForm(set, key) {
   const { response } = evaluation.key === key ? evaluation : {};
-  const url = path(set.app, set.env, `/ofrep/v1/evaluate/flags/${enc(key)}`);
+  const url = configPath(
+    set.app,
+    set.env,
+    `/ofrep/v1/evaluate/flags/${enc(key)}`,
+  );
   /** @param {Event} event */
   const evaluate = async (event) => {
     event.preventDefault();
@@ -317,7 +341,7 @@ function evaluationForm(set, key) {
     "form.try",
     { onsubmit: evaluate },
     h("h3", "Try it"),
-    field("Context", "textarea", bind(evaluation, "context", { rows: 3 })),
+    field("Context", "textarea", bindInput(evaluation, "context", { rows: 3 })),
     h("button", "Evaluate"),
     response &&
       h(

@@ -1,5 +1,5 @@
 // The history of a lock or an election: who held it, and why each hold ended.
-import { errorText, here, live, page } from "../app.js";
+import { errorText, hrefWith, page, polled } from "../app.js";
 import {
   ago,
   formatMs,
@@ -17,18 +17,22 @@ const abnormalCauses = {
   broken: "Another client ended it.",
 };
 
-/** A list has only resources in use. The filter leads to the others. */
+/**
+ * A free lock or an election without candidates is in no list. This links to
+ * its history when the user types its name into the filter.
+ */
 export function historyLink() {
   const name = page.params.q?.trim();
   return (
-    !!name && h("p.note", link(here({}, [name]), `Show the history of ${name}`))
+    !!name &&
+    h("p.note", link(hrefWith({}, [name]), `Show the history of ${name}`))
   );
 }
 
 /** @param {string} path The path of the lock or the election. */
 export function history(path) {
   /** @type {Source<Api["History"]>} */
-  const { value, error } = live(`${path}/history`, 1500);
+  const { value, error } = polled(`${path}/history`, 1500);
   return h(
     "section",
     { key: "history" },
@@ -73,14 +77,14 @@ function holdRow(hold) {
 
 /** @param {Api["History"]} history */
 function coverage({ holds, complete_since: times }) {
-  const all = Object.values(times).sort().at(-1);
-  /** @param {string} at */
-  const time = (at) => new Date(at).toLocaleString();
+  const completeSince = Object.values(times).sort().at(-1);
+  /** @param {string} timestamp */
+  const time = (timestamp) => new Date(timestamp).toLocaleString();
   return h(
     "p.quiet",
     holds.length === 0 && "No hold is known. ",
-    `This member's history is complete since ${time(all)}.`,
-    times.abnormal < all &&
+    `This member's history is complete since ${time(completeSince)}.`,
+    times.abnormal < completeSince &&
       ` It has each abnormal end since ${time(times.abnormal)}.`,
   );
 }

@@ -1,6 +1,6 @@
 // Items of configurations: their keys and values, and the differences between
 // two sets of items.
-import { api, enc, memo, once } from "../app.js";
+import { apiPath, enc, fetchedOnce, memo } from "../app.js";
 import { h, plural, quiet } from "../components.js";
 import { diffLines } from "../diff.js";
 import { isObject, parseExact } from "../json.js";
@@ -12,11 +12,11 @@ const CONTEXT_LINES = 3;
  * @param {string} env
  * @param {string} rest
  */
-export const path = (app, env, rest = "") =>
-  api(`configs/${enc(app)}/${enc(env)}${rest}`);
+export const configPath = (app, env, rest = "") =>
+  apiPath(`configs/${enc(app)}/${enc(env)}${rest}`);
 
 /** @type {Strings} */
-export const states = {
+export const rolloutLabels = {
   running: "rolling out",
   ready: "ready for all clients",
   paused: "paused",
@@ -28,16 +28,16 @@ export const states = {
  * @returns {Rollout}
  */
 export const activeRollout = ({ rollout } = {}) =>
-  rollout?.state in states && rollout;
+  rollout?.state in rolloutLabels && rollout;
 
 const json = JSON.stringify;
 
 /** @param {Json} value */
-const flat = (value) => (typeof value === "string" ? value : json(value));
+const valueText = (value) => (typeof value === "string" ? value : json(value));
 
 /** @param {Item} item */
-export const text = (item) =>
-  !item ? "" : item.secret ? "••••••••" : flat(item.value);
+export const itemText = (item) =>
+  !item ? "" : item.secret ? "••••••••" : valueText(item.value);
 
 /**
  * Whether two items are known to be equal. The console cannot compare secrets.
@@ -118,7 +118,9 @@ export function indented(text) {
  */
 export function schemaOf(app, env, release) {
   if (!release?.has_schema) return {};
-  const { value } = once(path(app, env, `/schema?version=${release.version}`));
+  const { value } = fetchedOnce(
+    configPath(app, env, `/schema?version=${release.version}`),
+  );
   return value === undefined ? undefined : { text: json(value) };
 }
 
@@ -126,8 +128,8 @@ export function schemaOf(app, env, release) {
  * The diff of a row whose text has several lines; else nothing.
  * @param {DiffRow} row
  */
-function linesOf({ name, was, now }) {
-  const [before, after] = [text(was), text(now)];
+function lineDiffOf({ name, was, now }) {
+  const [before, after] = [itemText(was), itemText(now)];
   if (before === after || !(before + after).includes("\n")) return undefined;
   return memo(`lines of ${name}`, [before, after], () =>
     diffLines(before, after),
@@ -139,18 +141,18 @@ function linesOf({ name, was, now }) {
  * @param {DiffLine[]} lines
  */
 function hunks(lines) {
-  const isShown = lines.map((_, at) =>
+  const isShown = lines.map((_, index) =>
     lines
-      .slice(Math.max(0, at - CONTEXT_LINES), at + CONTEXT_LINES + 1)
+      .slice(Math.max(0, index - CONTEXT_LINES), index + CONTEXT_LINES + 1)
       .some(({ sign }) => sign !== " "),
   );
   const tags = { " ": "span", "-": "del", "+": "ins" };
   return h(
     "pre.lines",
-    lines.map(({ sign, text }, at) =>
-      isShown[at]
+    lines.map(({ sign, text }, index) =>
+      isShown[index]
         ? h(tags[sign], `${sign} ${text}`)
-        : (at === 0 || isShown[at - 1]) && quiet("…"),
+        : (index === 0 || isShown[index - 1]) && quiet("…"),
     ),
   );
 }
@@ -159,7 +161,7 @@ function hunks(lines) {
  * @param {string} before
  * @param {string} after
  */
-const pair = (before, after) => [
+const oldToNew = (before, after) => [
   before === undefined ? "none" : h("del", before),
   " → ",
   after === undefined ? "none" : h("ins", after),
@@ -171,47 +173,49 @@ const pair = (before, after) => [
  * @param {DiffRow} diffRow
  */
 export function difference({ name, was, now, change }) {
-  if (!change) return h("code", text(now));
-  const lines = linesOf({ name, was, now });
+  if (!change) return h("code", itemText(now));
+  const lines = lineDiffOf({ name, was, now });
   if (lines) {
     const [removed, added] = ["-", "+"].map((sign) =>
       plural(lines.filter((line) => line.sign === sign).length, "line"),
     );
-    return h("span.difference", pair(removed, added));
+    return h("span.difference", oldToNew(removed, added));
   }
   const [old, fresh] = [was?.value, now?.value];
-  if (isObject(old) && isObject(fresh) && text(was) !== text(now)) {
+  if (isObject(old) && isObject(fresh) && itemText(was) !== itemText(now)) {
     const members = Object.keys({ ...old, ...fresh }).filter(
       (name) => json(old[name]) !== json(fresh[name]),
     );
     return h(
       "span.difference",
       members.map((name) =>
-        h("span", name, " ", pair(json(old[name]), json(fresh[name]))),
+        h("span", name, " ", oldToNew(json(old[name]), json(fresh[name]))),
       ),
     );
   }
-  // The number 50 and the text "50" look the same.
-  const isSame = was && now && !now.secret && text(was) === text(now);
+  // The number 50 and the text "50" look the same, so their types are shown too.
+  const looksSame =
+    was && now && !now.secret && itemText(was) === itemText(now);
   /** @param {Item} item */
-  const shown = (item) =>
-    item && `${text(item)}${isSame ? ` ${item.content_type ?? ""}` : ""}`;
-  return h("span.difference", pair(shown(was), shown(now)));
+  const label = (item) =>
+    item &&
+    `${itemText(item)}${looksSame ? ` ${item.content_type ?? ""}` : ""}`;
+  return h("span.difference", oldToNew(label(was), label(now)));
 }
 
 /**
  * @param {DiffRow[]} rows
- * @param {(row: DiffRow) => Child} [more]
+ * @param {(row: DiffRow) => Child} [annotate]
  */
-export const changes = (rows, more) =>
+export const changeList = (rows, annotate) =>
   h(
     "ul.changes",
     rows.map((row) =>
       h(
         "li",
         h(row.isSchema ? "b" : "code", row.name),
-        linesOf(row) ? hunks(linesOf(row)) : difference(row),
-        more?.(row),
+        lineDiffOf(row) ? hunks(lineDiffOf(row)) : difference(row),
+        annotate?.(row),
       ),
     ),
   );

@@ -2,30 +2,30 @@
 // read-only.
 import {
   auth,
-  bind,
+  bindInput,
   confirm,
+  curlExample,
   enc,
-  example,
-  here,
+  fetchedOnce,
+  hrefWith,
   ifMatch,
-  live,
   mutate,
-  once,
   page,
+  polled,
   showToast,
 } from "../app.js";
 import {
   button,
-  bytes,
   definitions,
   emptyState,
   field,
+  formatBytes,
   formatDuration,
   h,
   link,
   listing,
-  matches,
-  named,
+  matchesFilter,
+  nameColumn,
   panel,
   panelPlaceholder,
   plural,
@@ -37,19 +37,19 @@ import { textEditor } from "../editor.js";
 
 export const title = "Keys";
 
-const VERSIONS = 8;
+const VERSIONS_MAX = 8;
 
 /** @param {KeyRow} keyRow */
 export const preview = ({ prefix, keys, encoding, value }) =>
   prefix
     ? plural(keys, "key")
     : encoding === "base64"
-      ? `${bytes(value.length * 0.75)} of binary data`
+      ? `${formatBytes(value.length * 0.75)} of binary data`
       : value;
 
 /** @type {Column<KeyRow>[]} */
 const columns = [
-  named(
+  nameColumn(
     "Key",
     1,
     (row) => h(row.managed ? "code.quiet" : "code", row.name),
@@ -58,14 +58,14 @@ const columns = [
   {
     head: "Value",
     width: 1.6,
-    from: 640,
+    minTableWidth: 640,
     cell: (row) => h(row.prefix ? "span.quiet" : "code", preview(row)),
   },
   {
     head: "Revision",
     width: "7rem",
-    end: true,
-    from: 760,
+    alignEnd: true,
+    minTableWidth: 760,
     sort: (row) => row.mod_revision,
     cell: (row) => h("code.quiet", row.mod_revision),
   },
@@ -76,23 +76,26 @@ export function show() {
   const home = auth.token && !auth.user ? `/${page.ns}/kv/` : `/${page.ns}/`;
   const [prefix = home, selected] = page.parts;
   /** @param {string} key */
-  const inside = (key) => key.slice(prefix.length);
+  const relativeName = (key) => key.slice(prefix.length);
   /** @type {Source<{ items: KeyRow[], folders?: KeyRow[] }>} */
-  const source = live(`v1/kv?prefix=${enc(prefix)}&delimiter=/&limit=1000`);
+  const source = polled(`v1/kv?prefix=${enc(prefix)}&delimiter=/&limit=1000`);
   const folders = source.value?.folders ?? [];
   /** @type {KeyRow[]} */
   const rows = [
-    ...folders.map((folder) => ({ ...folder, name: inside(folder.prefix) })),
-    ...source.items.map((item) => ({ ...item, name: inside(item.key) })),
+    ...folders.map((folder) => ({
+      ...folder,
+      name: relativeName(folder.prefix),
+    })),
+    ...source.items.map((item) => ({ ...item, name: relativeName(item.key) })),
   ]
-    .filter((row) => matches(row.name, row.value))
+    .filter((row) => matchesFilter(row.name, row.value))
     .sort((a, b) => Number(!!a.managed) - Number(!!b.managed));
-  const steps = prefix.split("/").slice(0, -1);
-  /** @param {number} at */
-  const folder = (at) =>
-    here({ q: "" }, [
-      steps
-        .slice(0, at + 1)
+  const segments = prefix.split("/").slice(0, -1);
+  /** @param {number} index */
+  const folder = (index) =>
+    hrefWith({ q: "" }, [
+      segments
+        .slice(0, index + 1)
         .concat("")
         .join("/"),
     ]);
@@ -107,14 +110,14 @@ export function show() {
       selected,
       url: (row) =>
         row.prefix
-          ? here({ q: "" }, [row.prefix])
-          : here({}, [prefix, row.key]),
+          ? hrefWith({ q: "" }, [row.prefix])
+          : hrefWith({}, [prefix, row.key]),
       tools: button("Add a key…", () => add(prefix)),
       above: h(
         "nav.trail",
         { "aria-label": "Folders" },
-        link(here({ q: "" }, [""]), "All keys"),
-        steps.map((step, at) => link(folder(at), `${step}/`)),
+        link(hrefWith({ q: "" }, [""]), "All keys"),
+        segments.map((segment, index) => link(folder(index), `${segment}/`)),
       ),
       empty: emptyState(
         "keys",
@@ -140,10 +143,10 @@ export const decoded = ({ encoding, value }) =>
  */
 function details(key, prefix) {
   const path = `v1/kv/${enc(key)}`;
-  const entry = `v1/kv-entries/${enc(key)}`;
+  const entryPath = `v1/kv-entries/${enc(key)}`;
   /** @type {Source<KeyRow>} */
-  const source = live(entry, 2000);
-  const { value: now, error } = source;
+  const source = polled(entryPath, 2000);
+  const { value: current, error } = source;
   const title = h(
     "h2",
     h(
@@ -152,21 +155,23 @@ function details(key, prefix) {
       key.slice(prefix.length),
     ),
   );
-  if (!now || error?.status === 404)
+  if (!current || error?.status === 404)
     return panelPlaceholder(title, source, "This key no longer exists.");
-  const edit = textEditor(path, now.value, now.mod_revision);
-  const { managed } = now;
-  const isBinary = now.encoding === "base64";
+  const edit = textEditor(path, current.value, current.mod_revision);
+  const { managed } = current;
+  const isBinary = current.encoding === "base64";
   // Writes only if the key still has the shown revision, so that no change of
   // another client is lost.
-  const headers = ifMatch(now.mod_revision);
-  const whole = now.session ? `${path}?session=${now.session}` : path;
+  const headers = ifMatch(current.mod_revision);
+  const savePath = current.session
+    ? `${path}?session=${current.session}`
+    : path;
   const save = () =>
-    mutate("PUT", whole, edit.text, { headers, done: `Saved ${key}.` }).then(
-      edit.save,
+    mutate("PUT", savePath, edit.text, { headers, done: `Saved ${key}.` }).then(
+      edit.markSaved,
     );
   const undo = () =>
-    mutate("PUT", path, decoded(now), {
+    mutate("PUT", path, decoded(current), {
       headers: { "if-none-match": "*" },
       done: `Restored ${key}.`,
     });
@@ -190,7 +195,7 @@ function details(key, prefix) {
         "This key belongs to a lock, an election or another recipe. Editing it by hand could give one lock to two holders.",
       ),
     edit.area("Value", { readonly: managed || isBinary }),
-    edit.conflict(preview(now)),
+    edit.conflict(preview(current)),
     !managed &&
       h(
         "div.actions",
@@ -199,19 +204,19 @@ function details(key, prefix) {
           disabled: !edit.isEdited,
         }),
         edit.discard,
-        button("Delete", now.session ? confirmDelete : remove, risky),
+        button("Delete", current.session ? confirmDelete : remove, risky),
       ),
     definitions({
-      Revision: `${now.mod_revision}, created at ${now.create_revision}`,
-      Version: now.version,
-      "Expires in": now.expires_in && formatDuration(now.expires_in),
-      "Ends with": now.session && sessionLink(now),
+      Revision: `${current.mod_revision}, created at ${current.create_revision}`,
+      Version: current.version,
+      "Expires in": current.expires_in && formatDuration(current.expires_in),
+      "Ends with": current.session && sessionLink(current),
     }),
-    now.version > 1 && [
+    current.version > 1 && [
       h("h3", "Earlier values"),
       h(
         "ol.versions",
-        earlier(entry, now).map((old) =>
+        earlierVersions(entryPath, current).map((old) =>
           h(
             "li",
             { key: old.mod_revision ?? "end" },
@@ -222,7 +227,7 @@ function details(key, prefix) {
                   h("code", preview(old)),
                   !managed &&
                     old.encoding !== "base64" &&
-                    button("Use this", () => edit.keep(old.value), {
+                    button("Use this", () => edit.setText(old.value), {
                       class: "plain",
                     }),
                 ],
@@ -230,23 +235,28 @@ function details(key, prefix) {
         ),
       ),
     ],
-    example("GET", path),
+    curlExample("GET", path),
   );
 }
 
 /**
  * Earlier values, one read per version, back to the compacted revision.
  * @param {string} path
- * @param {KeyRow} now
+ * @param {KeyRow} current
  * @returns {(KeyRow & { text?: string })[]}
  */
-function earlier(path, now) {
-  const found = [];
-  for (let last = now; found.length < VERSIONS && last.version > 1;) {
-    const { value, error } = once(`${path}?revision=${last.mod_revision - 1}`);
+function earlierVersions(path, current) {
+  const versions = [];
+  for (
+    let last = current;
+    versions.length < VERSIONS_MAX && last.version > 1;
+  ) {
+    const { value, error } = fetchedOnce(
+      `${path}?revision=${last.mod_revision - 1}`,
+    );
     if (!value)
       return [
-        ...found,
+        ...versions,
         {
           text:
             error?.status === 410
@@ -254,9 +264,9 @@ function earlier(path, now) {
               : (error?.message ?? "Loading…"),
         },
       ];
-    found.push((last = value));
+    versions.push((last = value));
   }
-  return found;
+  return versions;
 }
 
 /** @param {string} prefix */
@@ -264,13 +274,13 @@ const add = (prefix) =>
   confirm({
     title: "Add a key",
     form: { key: prefix, value: "" },
-    more: (form) => [
+    fields: (form) => [
       field(
         "Key",
         "input",
-        bind(form, "key", { autofocus: true, required: true }),
+        bindInput(form, "key", { autofocus: true, required: true }),
       ),
-      field("Value", "textarea", bind(form, "value", { rows: 4 })),
+      field("Value", "textarea", bindInput(form, "value", { rows: 4 })),
     ],
     action: "Save",
     request: ({ key, value }) => [

@@ -1,32 +1,30 @@
 // Locks: holder, duration, remaining lease, and waiting clients.
 import {
-  api,
+  apiPath,
   auth,
-  bind,
   confirm,
   enc,
-  here,
+  hrefWith,
   ifMatch,
-  list,
-  live,
   page,
+  polled,
+  polledList,
 } from "../app.js";
 import { LONG_QUEUE } from "../attention.js";
 import {
   button,
-  count,
   definitions,
   emptyState,
-  field,
   filtered,
+  formatCount,
+  formatPairs,
   h,
   listing,
-  meta,
-  name,
-  named,
+  nameColumn,
   panel,
   panelPlaceholder,
   quiet,
+  resourceName,
   risky,
   sessionLink,
   sessionName,
@@ -41,29 +39,29 @@ export const title = "Locks";
 
 /** @type {Column<Api["Lock"]>[]} */
 const columns = [
-  named(
+  nameColumn(
     "Lock",
     2.2,
-    (lock) => name(lock.name),
+    (lock) => resourceName(lock.name),
     (lock) => [holder(lock), since(lock.holder?.since, " for ")],
   ),
   {
     head: "Held by",
     width: 1.3,
-    from: 640,
+    minTableWidth: 640,
     sort: (lock) => lock.holder?.name,
     cell: holder,
   },
   {
     head: "Purpose",
     width: 1.5,
-    from: 1080,
-    cell: (lock) => quiet(meta(lock.holder?.meta)),
+    minTableWidth: 1080,
+    cell: (lock) => quiet(formatPairs(lock.holder?.meta)),
   },
   {
     head: "Held for",
     width: "6.5rem",
-    from: 480,
+    minTableWidth: 480,
     descending: true,
     sort: (lock) => lock.holder?.since,
     cell: (lock) => since(lock.holder?.since),
@@ -71,18 +69,22 @@ const columns = [
   {
     head: "Lease left",
     width: TIME_LEFT_WIDTH,
-    from: 800,
+    minTableWidth: 800,
     cell: (lock) => lock.holder && timeLeft(lock.holder.session),
   },
   {
     head: "Waiting",
     width: "5rem",
-    end: true,
+    alignEnd: true,
     descending: true,
     sort: (lock) => -lock.waiting,
     cell: ({ waiting }) =>
       waiting
-        ? h("span", { class: waiting >= LONG_QUEUE && "warn" }, count(waiting))
+        ? h(
+            "span",
+            { class: waiting >= LONG_QUEUE && "warn" },
+            formatCount(waiting),
+          )
         : quiet("–"),
   },
 ];
@@ -102,13 +104,13 @@ export const noLocks = () =>
     "locks",
     "Take one for a minute, and it appears here:",
     "POST",
-    api("locks/my-job/claims"),
+    apiPath("locks/my-job/claims"),
     { ttl: "1m", name: "me" },
   );
 
 export function show() {
   /** @type {ListSource<Api["Lock"]>} */
-  const source = list("locks");
+  const source = polledList("locks");
   const { queued } = page.params;
   const rows = filtered(
     title,
@@ -117,7 +119,7 @@ export function show() {
       (!queued || lock.waiting) && [
         lock.name,
         lock.holder?.name,
-        meta(lock.holder?.meta),
+        formatPairs(lock.holder?.meta),
       ],
   );
   return [
@@ -136,7 +138,7 @@ export function show() {
         {
           role: "switch",
           "aria-checked": String(!!queued),
-          href: here({ queued: queued ? "" : "yes" }),
+          href: hrefWith({ queued: queued ? "" : "yes" }),
         },
         "Clients waiting",
       ),
@@ -148,43 +150,42 @@ export function show() {
 
 /** @param {string} lock */
 function details(lock) {
-  const path = api(`locks/${enc(lock)}`);
+  const path = apiPath(`locks/${enc(lock)}`);
   /** @type {Source<Api["LockState"]>} */
-  const source = live(path, 1500);
-  const title = h("h2", name(lock));
+  const source = polled(path, 1500);
+  const title = h("h2", resourceName(lock));
   if (!source.value) return panelPlaceholder(title, source);
   const { holder, queue, waiting, etcd_prefix: prefix } = source.value;
   if (!holder) return panel(title, h("p", "This lock is free."), history(path));
-  const claim = `${path}/claims/${holder.id}`;
+  const claimPath = `${path}/claims/${holder.id}`;
   const holderName = holder.name ?? holder.session;
   return panel(
     title,
     h("p", "Held by ", h("b", holderName), since(holder.since, " for ")),
     h(
       "div.actions",
-      button("Ask to release…", () => askToRelease(lock, holderName, claim)),
       button(
         "Break…",
-        () => breakLock(lock, holderName, queue[0], holder.token, claim),
+        () => breakLock(lock, holderName, queue[0], holder.token, claimPath),
         risky,
       ),
     ),
     definitions({
       "Lease left": timeLeft(holder.session),
-      Purpose: meta(holder.meta),
+      Purpose: formatPairs(holder.meta),
       "Fencing token": h("code", holder.token),
       Session: sessionLink({ session: holder.session }),
       "With etcdctl": h("code", `etcdctl lock ${prefix}`),
     }),
-    h("h3", waiting ? `${count(waiting)} waiting` : "Nobody is waiting"),
+    h("h3", waiting ? `${formatCount(waiting)} waiting` : "Nobody is waiting"),
     h(
       "ol.entries",
-      queue.map((claim, at) =>
+      queue.map((claim, index) =>
         h(
           "li",
           { key: claim.id },
           sessionLink(claim),
-          quiet(at ? since(claim.since) : "next"),
+          quiet(index ? since(claim.since) : "next"),
         ),
       ),
     ),
@@ -192,41 +193,17 @@ function details(lock) {
   );
 }
 
-const by = () =>
-  auth.user ? `by ${auth.user} in the console` : "in the console";
-
-/**
- * @param {string} lock
- * @param {string} holderName
- * @param {string} claim
- */
-const askToRelease = (lock, holderName, claim) =>
-  confirm({
-    title: `Ask ${holderName} to release ${lock}?`,
-    text: `${holderName} gets the request on its session's stream and decides for itself. Nothing is taken away.`,
-    more: (form) =>
-      field(
-        "Reason, for its log",
-        "input",
-        bind(form, "reason", { autofocus: true }),
-      ),
-    action: "Ask",
-    request: (form) => [
-      "POST",
-      `${claim}/revocation-requests`,
-      { reason: form.reason || `asked ${by()}` },
-    ],
-    done: `Asked ${holderName} to release ${lock}.`,
-  });
+const breakReason = () =>
+  auth.user ? `broken by ${auth.user} in the console` : "broken in the console";
 
 /**
  * @param {string} lock
  * @param {string} holderName
  * @param {Api["Waiter"]} next
  * @param {number} token
- * @param {string} claim
+ * @param {string} claimPath
  */
-const breakLock = (lock, holderName, next, token, claim) =>
+const breakLock = (lock, holderName, next, token, claimPath) =>
   confirm({
     title: `Break ${lock}?`,
     text: [
@@ -237,7 +214,7 @@ const breakLock = (lock, holderName, next, token, claim) =>
     danger: true,
     request: () => [
       "DELETE",
-      `${claim}?force=true&reason=${enc(`broken ${by()}`)}`,
+      `${claimPath}?force=true&reason=${enc(breakReason())}`,
       undefined,
       ifMatch(token),
     ],

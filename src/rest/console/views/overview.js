@@ -1,23 +1,33 @@
 // The first view in an incident: health, spare capacity, problems, and recent
 // changes.
-import { api, draw, enc, href, list, live, memo, now, page } from "../app.js";
-import { LONG_WAIT_MS, attention, health } from "../attention.js";
+import {
+  apiPath,
+  draw,
+  enc,
+  href,
+  memo,
+  now,
+  page,
+  polled,
+  polledList,
+} from "../app.js";
+import { attention, health, LONG_WAIT_MS } from "../attention.js";
 import {
   ago,
   bar,
-  bytes,
-  clock,
-  count,
+  formatBytes,
+  formatCount,
   formatMs,
+  formatTime,
   h,
   icon,
   link,
   listPlaceholder,
-  order,
+  parseSeconds,
   quiet,
   seats,
-  seconds,
   since,
+  sortedBy,
   sparkline,
   table,
   tag,
@@ -26,7 +36,7 @@ import { noLocks } from "./locks.js";
 
 export const title = "Overview";
 
-const STUCK_MAX = 20;
+const LONG_HELD_MAX = 20;
 
 /** @param {Api["Member"]} member */
 const role = ({ role }) =>
@@ -38,54 +48,59 @@ const columns = [
     head: "Member",
     width: 1,
     cell: (row) => [h("b", row.name || "not started"), " ", role(row)],
-    small: state,
+    subtitle: state,
   },
-  { head: "State", width: 1.4, from: 480, cell: state },
-  { head: "Version", width: "5rem", from: 640, cell: (row) => row.version },
+  { head: "State", width: 1.4, minTableWidth: 480, cell: state },
+  {
+    head: "Version",
+    width: "5rem",
+    minTableWidth: 640,
+    cell: (row) => row.version,
+  },
   {
     head: "Behind",
     width: "4rem",
-    end: true,
-    from: 760,
+    alignEnd: true,
+    minTableWidth: 760,
     cell: ({ behind }) => h("span", { class: !behind && "quiet" }, behind),
   },
   {
     head: "Round trip",
     width: "6rem",
-    end: true,
-    from: 900,
+    alignEnd: true,
+    minTableWidth: 900,
     cell: ({ round_trip: trip }) => (trip ? milliseconds(trip) : quiet("–")),
   },
   {
     head: "Store",
     width: "6rem",
-    end: true,
-    from: 760,
-    cell: ({ store_bytes: size }) => size >= 0 && bytes(size),
+    alignEnd: true,
+    minTableWidth: 760,
+    cell: ({ store_bytes: size }) => size >= 0 && formatBytes(size),
   },
   {
     head: "Disk",
     width: "11rem",
-    from: 640,
+    minTableWidth: 640,
     cell: (row) => row.disk && disk(row.disk),
   },
   {
     head: "Address",
     width: 1.7,
-    from: 1040,
+    minTableWidth: 1040,
     cell: (row) => h("code.quiet", row.client_urls.join(", ")),
   },
 ];
 
 /** @param {string | number} duration */
 function milliseconds(duration) {
-  return `${Number((seconds(duration) * 1000).toPrecision(2))} ms`;
+  return `${Number((parseSeconds(duration) * 1000).toPrecision(2))} ms`;
 }
 
 /** @param {Api["Member"]} member */
 function state({
   reachable,
-  unreachable_since: silent,
+  unreachable_since: unreachableSince,
   started_at: started,
   stall,
 }) {
@@ -93,7 +108,9 @@ function state({
   if (!reachable)
     return h(
       "span.bad",
-      silent ? since(silent, "unreachable for ") : "does not respond",
+      unreachableSince
+        ? since(unreachableSince, "unreachable for ")
+        : "does not respond",
     );
   return ["up", since(started, " ")];
 }
@@ -102,45 +119,54 @@ function state({
 function disk({ free_bytes: free, total_bytes: total }) {
   return h(
     "span.left",
-    { title: `${bytes(free)} of ${bytes(total)} free` },
+    { title: `${formatBytes(free)} of ${formatBytes(total)} free` },
     bar(1 - free / total),
-    `${bytes(free)} free`,
+    `${formatBytes(free)} free`,
   );
 }
 
 export function show() {
   /** @type {Source<Api["Cluster"]>} */
-  const source = live("v1/cluster", 2000);
+  const source = polled("v1/cluster", 2000);
   const cluster = source.value;
   if (!cluster) return h("section.list.overview", listPlaceholder(source));
-  const traffic = live("v1/cluster/traffic", 5000).value;
-  const namespace = live(`v1/namespaces/${enc(page.ns)}`, 10000).value;
-  const [configs, others] = [
+  const traffic = polled("v1/cluster/traffic", 5000).value;
+  const namespace = polled(`v1/namespaces/${enc(page.ns)}`, 10000).value;
+  const [configs, queuesAndSchedules] = [
     "configs?limit=1000",
     "resources?kind=queues,schedules&limit=1000",
-  ].map((path) => live(api(path)).value?.items);
+  ].map((path) => polled(apiPath(path)).value?.items);
   /** @type {Api["Lock"][]} */
-  const locks = list("locks").value?.items;
-  const elections = list("elections").value?.items;
-  // The list has no waiting times of clients.
-  const stuck = (locks ?? [])
+  const locks = polledList("locks").value?.items;
+  const elections = polledList("elections").value?.items;
+  // The list does not say how long clients have waited, so the locks that have
+  // been held for long are read one by one.
+  const longHeld = (locks ?? [])
     .filter(
       ({ waiting, holder }) =>
         waiting && now() - Date.parse(holder?.since) > LONG_WAIT_MS,
     )
-    .slice(0, STUCK_MAX)
-    .map(({ name }) => live(api(`locks/${enc(name)}`), 15000).value)
+    .slice(0, LONG_HELD_MAX)
+    .map(({ name }) => polled(apiPath(`locks/${enc(name)}`), 15000).value)
     .filter(Boolean);
-  const found = memo(
+  const notices = memo(
     "attention",
-    [cluster, configs, others, locks, elections, ...stuck],
-    () => attention({ cluster, configs, others, locks, stuck, elections }),
+    [cluster, configs, queuesAndSchedules, locks, elections, ...longHeld],
+    () =>
+      attention({
+        cluster,
+        configs,
+        queuesAndSchedules,
+        locks,
+        longHeld,
+        elections,
+      }),
   );
   const verdict = health(source);
   const isHealthy = verdict.severity === "good";
-  const all = [configs, others, locks, elections];
-  const isEmpty = all.every((items) => items?.length === 0);
-  const seen = all.includes(undefined)
+  const lists = [configs, queuesAndSchedules, locks, elections];
+  const isEmpty = lists.every((items) => items?.length === 0);
+  const checkedParts = lists.includes(undefined)
     ? "Members and disks"
     : `Members, disks, rollouts, locks, queues and elections in ${page.ns}`;
   return h(
@@ -153,20 +179,20 @@ export function show() {
         "section",
         h(
           "h2",
-          isHealthy && !found.length
+          isHealthy && !notices.length
             ? "Nothing needs attention"
             : "Needs attention",
         ),
-        found.length
-          ? h("ul.attention", found.map(notice))
-          : quiet(isHealthy ? `${seen} look fine.` : verdict.text),
+        notices.length
+          ? h("ul.attention", notices.map(notice))
+          : quiet(isHealthy ? `${checkedParts} look fine.` : verdict.text),
       ),
       traffic && charts(traffic),
     ),
     h("h2", "Members"),
     table({
       id: "Members",
-      rows: order(cluster.members, ({ name }) => name),
+      rows: sortedBy(cluster.members, ({ name }) => name),
       columns,
     }),
     h("div.columns", store(cluster.store)),
@@ -180,14 +206,14 @@ export function show() {
  * @param {Api["Cluster"]} cluster
  * @param {ReturnType<typeof health>} verdict
  */
-function healthHeader(cluster, { severity, word, text }) {
+function healthHeader(cluster, { severity, headline, text }) {
   const leader = cluster.members.find(({ role }) => role === "leader");
   return h(
     "header.state",
     seats(cluster.members, 112),
     h(
       "div",
-      h("h1", { class: severity }, word),
+      h("h1", { class: severity }, headline),
       h("p", text),
       leader &&
         quiet(
@@ -261,9 +287,9 @@ const usage = ({ quota = {}, usage: used }) =>
     h(
       "dl",
       Object.entries(used).map(([what, number]) => {
-        const amount = what === "bytes" ? bytes : count;
+        const format = what === "bytes" ? formatBytes : formatCount;
         const limit = quota[/** @type {keyof Api["Quota"]} */ (what)];
-        return gauge(what, number, limit, amount);
+        return gauge(what, number, limit, format);
       }),
     ),
   );
@@ -275,8 +301,13 @@ const store = (used) =>
     h("h2", "Store"),
     h(
       "dl",
-      gauge("Live data", used.live_bytes, used.live_limit_bytes, bytes),
-      gauge("History", used.history_bytes, used.history_limit_bytes, bytes),
+      gauge("Live data", used.live_bytes, used.live_limit_bytes, formatBytes),
+      gauge(
+        "History",
+        used.history_bytes,
+        used.history_limit_bytes,
+        formatBytes,
+      ),
     ),
   );
 
@@ -284,9 +315,9 @@ const store = (used) =>
  * @param {string} what
  * @param {number} number
  * @param {number | undefined} limit
- * @param {(number: number) => string} amount
+ * @param {(number: number) => string} format
  */
-function gauge(what, number, limit, amount) {
+function gauge(what, number, limit, format) {
   const share = number / limit;
   return h(
     "div",
@@ -294,8 +325,8 @@ function gauge(what, number, limit, amount) {
     h(
       "dd",
       limit && bar(share, share > 0.9 && "warn"),
-      amount(number),
-      limit && ` of ${amount(limit)}`,
+      format(number),
+      limit && ` of ${format(limit)}`,
     ),
   );
 }
@@ -303,15 +334,15 @@ function gauge(what, number, limit, amount) {
 // ---- Traffic. The pointer marks the same moment in all charts.
 
 /** @type {number} */
-let at;
+let hoveredIndex;
 
 /** @param {Api["Traffic"]} traffic */
 function charts({ step, ends_at: ends, requests, writes, failed, p99 }) {
-  const stepSeconds = seconds(step);
+  const stepSeconds = parseSeconds(step);
   const last = requests.length - 1;
   /** @param {number} number */
   const rate = (number) =>
-    count(
+    formatCount(
       (number / stepSeconds).toFixed(
         number && number < 10 * stepSeconds ? 1 : 0,
       ),
@@ -326,10 +357,10 @@ function charts({ step, ends_at: ends, requests, writes, failed, p99 }) {
   const chart = (what, values, text, kind) =>
     h(
       "figure",
-      h("figcaption", what, h("b", text(values[at ?? last]))),
+      h("figcaption", what, h("b", text(values[hoveredIndex ?? last]))),
       sparkline(
         values.map((value) => parseFloat(String(value)) || 0),
-        at,
+        hoveredIndex,
         kind,
       ),
     );
@@ -340,7 +371,7 @@ function charts({ step, ends_at: ends, requests, writes, failed, p99 }) {
       ?.querySelector("svg")
       .getBoundingClientRect();
     if (!box) return;
-    at = Math.max(
+    hoveredIndex = Math.max(
       0,
       Math.min(
         last,
@@ -350,9 +381,11 @@ function charts({ step, ends_at: ends, requests, writes, failed, p99 }) {
     draw();
   };
   const when =
-    at === undefined
+    hoveredIndex === undefined
       ? `Last ${formatMs(requests.length * stepSeconds * 1000)}`
-      : clock(Date.parse(ends) - (last - at) * stepSeconds * 1000);
+      : formatTime(
+          Date.parse(ends) - (last - hoveredIndex) * stepSeconds * 1000,
+        );
   return h(
     "section",
     h("h2", when),
@@ -361,7 +394,7 @@ function charts({ step, ends_at: ends, requests, writes, failed, p99 }) {
       {
         onpointermove: move,
         onpointerleave: () => {
-          at = undefined;
+          hoveredIndex = undefined;
           draw();
         },
       },

@@ -1,18 +1,18 @@
 // Publishes the draft: shows its changes, validates them, and plans the
 // rollout.
 import {
-  bind,
+  bindInput,
+  curlExample,
   draw,
-  example,
-  go,
-  here,
   href,
+  hrefWith,
   ifMatch,
-  live,
   mutate,
+  navigate,
+  polled,
 } from "../app.js";
 import { button, field, h, listPlaceholder, plural } from "../components.js";
-import { activeRollout, changes, keyOf, path } from "./items.js";
+import { activeRollout, changeList, configPath, keyOf } from "./items.js";
 import { abortFirst } from "./rollout.js";
 
 /** @type {Form} */
@@ -26,24 +26,32 @@ const plan = { steps: "10, 50, 100", failures: 0, onFailure: "halt" };
 let review = {};
 
 /** @param {Tab} tab */
-export function publish({ app, env, set, rows: all, changes: edited, draft }) {
+export function publish({
+  app,
+  env,
+  set,
+  rows: allRows,
+  changes: edited,
+  draft,
+}) {
   if (!draft.value) return listPlaceholder(draft);
-  // The first release stays in the draft if its rollout is aborted.
-  const kept = set?.live ? [] : all.filter(({ note }) => note);
+  // Publishing aborts a rollout, which normally removes its changes from the
+  // draft. Those of the first release stay, so they are published again.
+  const kept = set?.live ? [] : allRows.filter(({ note }) => note);
   const rows = [...kept, ...edited];
-  const id = path(app, env);
+  const id = configPath(app, env);
   const text = JSON.stringify(rows);
   if (review.id !== id || !review.rows.length) review = { id, rows, text };
   if (review.text === text) review.revision = draft.value.revision;
   if (!rows.length)
     return h("div.empty", "The draft has no changes to publish.");
-  const { errors = [] } = live(`POST ${id}/release-checks`).error ?? {};
+  const { errors = [] } = polled(`POST ${id}/release-checks`).error ?? {};
   const isOutdated = review.text !== text;
   const clients = set?.clients ?? 0;
-  const busy = activeRollout(set);
+  const rollout = activeRollout(set);
   /** @type {"steps" | "once"} */
   const strategy = plan.strategy ?? (clients ? "steps" : "once");
-  const body = request(strategy, busy);
+  const body = releaseBody(strategy, rollout);
   /** @param {Event} event */
   const submit = async (event) => {
     event.preventDefault();
@@ -55,10 +63,10 @@ export function publish({ app, env, set, rows: all, changes: edited, draft }) {
     if (!(await mutate("POST", `${id}/releases`, body, { headers, done })))
       return;
     Object.assign(plan, { message: "", abort: false });
-    go(href("configuration", [app, env]));
+    navigate(href("configuration", [app, env]));
   };
   // A schema can also refuse a value that has not changed, or that is missing.
-  const others = errors.filter(
+  const otherErrors = errors.filter(
     ({ pointer }) => !review.rows.some(({ name }) => name === keyOf(pointer)),
   );
   /** @param {DiffRow} diffRow */
@@ -70,8 +78,8 @@ export function publish({ app, env, set, rows: all, changes: edited, draft }) {
     "form.publish",
     { onsubmit: submit },
     h("h2", `Publish ${plural(review.rows.length, "change")} to ${app}/${env}`),
-    changes(review.rows, problems),
-    others.map(({ pointer, detail }) =>
+    changeList(review.rows, problems),
+    otherErrors.map(({ pointer, detail }) =>
       h("p.bad", { role: "alert" }, h("code", keyOf(pointer)), " ", detail),
     ),
     isOutdated &&
@@ -87,7 +95,7 @@ export function publish({ app, env, set, rows: all, changes: edited, draft }) {
     field(
       "Message",
       "input",
-      bind(plan, "message", {
+      bindInput(plan, "message", {
         required: true,
         placeholder: "Larger pool for the winter sale",
       }),
@@ -95,7 +103,7 @@ export function publish({ app, env, set, rows: all, changes: edited, draft }) {
     h(
       "fieldset",
       h("legend", "Rollout"),
-      strategies(clients).map(([id, label, ...more]) => [
+      strategies(clients).map(([id, label, ...fields]) => [
         h(
           "label.choice",
           h("input", {
@@ -109,14 +117,14 @@ export function publish({ app, env, set, rows: all, changes: edited, draft }) {
           }),
           label,
         ),
-        strategy === id && more.length > 0 && h("div.steps", more),
+        strategy === id && fields.length > 0 && h("div.steps", fields),
       ]),
     ),
-    abortFirst(plan, busy),
-    example("POST", `${id}/releases`, body),
+    abortFirst(plan, rollout),
+    curlExample("POST", `${id}/releases`, body),
     h(
       "footer",
-      h("a.button", { href: here({}, [app, env]) }, "Back to values"),
+      h("a.button", { href: hrefWith({}, [app, env]) }, "Back to values"),
       h(
         "button.primary",
         { disabled: errors.length > 0 || isOutdated },
@@ -136,17 +144,17 @@ const strategies = (clients) => [
     field(
       `Percent of ${plural(clients, "client")}`,
       "input",
-      bind(plan, "steps", { inputmode: "numeric", pattern: "[\\d\\s,]+" }),
+      bindInput(plan, "steps", { inputmode: "numeric", pattern: "[\\d\\s,]+" }),
     ),
     field(
       "Failures allowed",
       "input",
-      bind(plan, "failures", { type: "number", min: 0 }),
+      bindInput(plan, "failures", { type: "number", min: 0 }),
     ),
     field(
       "If more fail",
       "select",
-      bind(plan, "onFailure"),
+      bindInput(plan, "onFailure"),
       h("option", { value: "halt" }, "halt"),
       h("option", { value: "rollback" }, "roll back"),
     ),
@@ -156,9 +164,9 @@ const strategies = (clients) => [
 
 /**
  * @param {string} strategy
- * @param {Rollout} busy
+ * @param {Rollout} rollout
  */
-function request(strategy, busy) {
+function releaseBody(strategy, rollout) {
   /** @param {number} percent */
   const step = (percent) => ({ percent, max_failures: Number(plan.failures) });
   return {
@@ -174,6 +182,6 @@ function request(strategy, busy) {
           .map(step),
       },
     }),
-    ...(busy && plan.abort && { abort_rollout: true }),
+    ...(rollout && plan.abort && { abort_rollout: true }),
   };
 }

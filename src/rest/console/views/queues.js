@@ -1,14 +1,14 @@
 // Queues, schedules and the other recipes, in one list.
 import {
-  api,
-  bind,
+  apiPath,
+  bindInput,
   confirm,
+  curlExample,
   enc,
-  example,
   href,
-  live,
   mutate,
   page,
+  polled,
   setParams,
 } from "../app.js";
 import {
@@ -16,20 +16,20 @@ import {
   bar,
   button,
   capitalised,
-  count,
   definitions,
   emptyState,
   field,
+  formatCount,
   h,
   kindName,
   link,
   listing,
-  name,
-  named,
+  nameColumn,
   panel,
   panelPlaceholder,
   plural,
   quiet,
+  resourceName,
   sessionLink,
   since,
   tag,
@@ -39,10 +39,10 @@ import { DEAD_SUFFIX, deadLetters } from "./dead-letters.js";
 export const title = "Queues & more";
 
 /** @param {number} waiting */
-const waiters = (waiting) => waiting > 0 && `, ${count(waiting)} waiting`;
+const waiters = (waiting) => waiting > 0 && `, ${formatCount(waiting)} waiting`;
 
 /** @param {Api["PartyBarrier"]} partyBarrier */
-const party = ({ state, arrived, parties }) =>
+const barrierSummary = ({ state, arrived, parties }) =>
   `${state}${parties ? `, ${arrived} of ${parties} arrived` : ""}`;
 
 /**
@@ -51,16 +51,16 @@ const party = ({ state, arrived, parties }) =>
  */
 const summaries = {
   /** @param {Api["QueueState"]} queueState */
-  queues: ({ messages, in_flight: taken, delayed }) => [
+  queues: ({ messages, in_flight: inFlight, delayed }) => [
     messages ? plural(messages, "message") : "empty",
-    taken > 0 && `, ${count(taken)} in progress`,
-    delayed > 0 && `, ${count(delayed)} delayed`,
+    inFlight > 0 && `, ${formatCount(inFlight)} in progress`,
+    delayed > 0 && `, ${formatCount(delayed)} delayed`,
   ],
   /** @param {Api["Schedule"]} schedule */
   schedules: ({ cron, paused, next_at: next }) => [
     h("code", cron),
     " ",
-    paused ? tag("paused", "warn") : next && ["next ", soon(next)],
+    paused ? tag("paused", "warn") : next && ["next ", formatRunTime(next)],
   ],
   /** @param {Api["SharedLock"]} sharedLock */
   semaphores: ({ limit, used, waiting }) => [
@@ -81,20 +81,20 @@ const summaries = {
   groups: ({ size }) => plural(size, "member"),
   /** @param {Api["Barrier"]} barrier */
   barriers: ({ held }) => (held ? "closed" : "open"),
-  "double-barriers": party,
-  "cyclic-barriers": party,
+  "double-barriers": barrierSummary,
+  "cyclic-barriers": barrierSummary,
   /** @param {Api["Latch"]} latch */
   latches: ({ remaining, count: all }) => [
     bar(1 - remaining / all),
     remaining ? `${remaining} of ${all} to go` : "open",
   ],
   /** @param {Api["Counter"]} counter */
-  counters: ({ value }) => h("b", count(value)),
+  counters: ({ value }) => h("b", formatCount(value)),
 };
 
-/** @param {string} at */
-function soon(at) {
-  const time = new Date(at);
+/** @param {string} timestamp */
+function formatRunTime(timestamp) {
+  const time = new Date(timestamp);
   const isToday = time.toDateString() === new Date().toDateString();
   return time.toLocaleString("en-GB", {
     hour: "2-digit",
@@ -108,7 +108,7 @@ function soon(at) {
  * All numbers and booleans of a resource, with their names.
  * @param {Json} state
  */
-const numbers = (state) =>
+const scalarFields = (state) =>
   Object.entries(state)
     .filter(
       ([id, value]) =>
@@ -117,12 +117,12 @@ const numbers = (state) =>
     )
     .map(([id, value]) => [
       id === "in_flight" ? "In progress" : capitalised(id.replaceAll("_", " ")),
-      typeof value === "number" ? count(value) : value ? "yes" : "no",
+      typeof value === "number" ? formatCount(value) : value ? "yes" : "no",
     ]);
 
 /** @param {Json} state */
 const summary = (state) =>
-  numbers(state)
+  scalarFields(state)
     .map((pair) => pair.join(" "))
     .join(", ");
 
@@ -139,31 +139,32 @@ const stateCell = ({ kind, name, state }) =>
 
 /** @type {Column<Resource>[]} */
 const columns = [
-  named(
+  nameColumn(
     "Name",
     1.3,
-    (row) => name(row.name),
+    (row) => resourceName(row.name),
     (row) => [kindName(row.kind), ": ", stateCell(row)],
   ),
   {
     head: "Kind",
     width: "9rem",
-    from: 640,
+    minTableWidth: 640,
     sort: (row) => row.kind,
     cell: (row) => kindName(row.kind),
   },
-  { head: "State", width: 1.6, from: 640, cell: stateCell },
+  { head: "State", width: 1.6, minTableWidth: 640, cell: stateCell },
 ];
 
 export function show() {
   /** @type {ListSource<Resource>} */
-  const source = live(
-    api("resources?except=locks,elections,configs,sessions,kv&limit=1000"),
+  const source = polled(
+    apiPath("resources?except=locks,elections,configs,sessions,kv&limit=1000"),
   );
   const { kind = "" } = page.params;
   const all = source.items;
-  const present = [...new Set(all.map((row) => row.kind))];
-  const [, folder, selected] = page.parts[0]?.match(/^([^/]+)\/(.*)$/) ?? [];
+  const kinds = [...new Set(all.map((row) => row.kind))];
+  const [, selectedKind, selected] =
+    page.parts[0]?.match(/^([^/]+)\/(.*)$/) ?? [];
   return [
     listing({
       title,
@@ -174,14 +175,14 @@ export function show() {
       filter: "Name or kind",
       key: rowKey,
       tools:
-        present.length > 1 &&
+        kinds.length > 1 &&
         h(
           "select",
           {
             "aria-label": "Kind",
             onchange: (event) => setParams({ kind: event.target.value }),
           },
-          ["", ...present].map((id) =>
+          ["", ...kinds].map((id) =>
             h(
               "option",
               { key: id, value: id, selected: kind === id },
@@ -193,11 +194,11 @@ export function show() {
         "queues, schedules or counters",
         "Queues need no setup. Send a message to one:",
         "POST",
-        api("queues/jobs/messages"),
+        apiPath("queues/jobs/messages"),
         "the invoice",
       ),
     }),
-    folder && details(folder, selected),
+    selectedKind && details(selectedKind, selected),
   ];
 }
 
@@ -211,16 +212,16 @@ const queue = (name) => link(href("queues", [`queues/${name}`]), name);
  * @param {string} selected
  */
 function details(kind, selected) {
-  const path = api(`${kind}/${enc(selected)}`);
-  const source = live(path, 1500);
+  const path = apiPath(`${kind}/${enc(selected)}`);
+  const source = polled(path, 1500);
   const { value } = source;
-  const title = h("h2", name(selected), " ", tag(kindName(kind)));
+  const title = h("h2", resourceName(selected), " ", tag(kindName(kind)));
   if (!value) return panelPlaceholder(title, source, "It no longer exists.");
   const {
     holders = [],
     members = [],
     sessions = [],
-    dead_letters: dead,
+    dead_letters: deadLetterQueue,
   } = value;
   const active = [
     ...holders,
@@ -228,7 +229,7 @@ function details(kind, selected) {
     ...sessions.map((/** @type {string} */ session) => ({ session })),
   ];
   const waiting = Array.isArray(value.queue) ? value.queue : [];
-  const isDead = kind === "queues" && selected.endsWith(DEAD_SUFFIX);
+  const isDeadLetterQueue = kind === "queues" && selected.endsWith(DEAD_SUFFIX);
   return panel(
     title,
     actions[kind] && h("div.actions", actions[kind](selected, path, value)),
@@ -236,32 +237,33 @@ function details(kind, selected) {
       kind === "schedules"
         ? timing(value)
         : {
-            ...Object.fromEntries(numbers(value)),
-            "Dead letters": dead && !isDead && queue(dead),
+            ...Object.fromEntries(scalarFields(value)),
+            "Dead letters":
+              deadLetterQueue && !isDeadLetterQueue && queue(deadLetterQueue),
           },
     ),
     active.length + waiting.length > 0 && [
       h("h3", "Participants"),
       h(
         "ol.entries",
-        [...active, ...waiting].map((row, at) =>
+        [...active, ...waiting].map((row, index) =>
           h(
             "li",
             { key: row.session },
             sessionLink(row),
-            quiet(at < active.length ? role(row) : "waiting"),
+            quiet(index < active.length ? participantNote(row) : "waiting"),
           ),
         ),
       ),
     ],
-    isDead && deadLetters(value),
-    example("GET", path),
+    isDeadLetterQueue && deadLetters(value),
+    curlExample("GET", path),
   );
 }
 
-/** @param {Json} json */
-const role = ({ mode, permits, value, since: at }) =>
-  mode ?? (permits && plural(permits, "permit")) ?? value ?? since(at);
+/** @param {Json} participant */
+const participantNote = ({ mode, permits, value, since: timestamp }) =>
+  mode ?? (permits && plural(permits, "permit")) ?? value ?? since(timestamp);
 
 /** @param {Api["Schedule"]} schedule */
 const timing = ({
@@ -274,10 +276,11 @@ const timing = ({
 }) => ({
   Cron: h("code", cron),
   "Time zone": zone,
-  Next: next && soon(next),
+  Next: next && formatRunTime(next),
   Last: ago(last),
   Skipped:
-    skipped > 0 && `${count(skipped)}, because the run before was not done`,
+    skipped > 0 &&
+    `${formatCount(skipped)}, because the run before was not done`,
   Queue: queue(name),
 });
 
@@ -302,11 +305,15 @@ const actions = {
         title: `Change the limit of ${name}`,
         form: { limit },
         text: "With a lower limit no client loses a permit. New ones are granted once usage is below the limit.",
-        more: (form) =>
+        fields: (form) =>
           field(
             "Limit",
             "input",
-            bind(form, "limit", { type: "number", min: 0, autofocus: true }),
+            bindInput(form, "limit", {
+              type: "number",
+              min: 0,
+              autofocus: true,
+            }),
           ),
         action: "Change",
         request: (form) => ["PUT", path, { limit: Number(form.limit) }],

@@ -1,14 +1,14 @@
 // The tab of Access for the quotas of the namespace: limits, usage and refusals.
-import { code, live, page } from "../app.js";
+import { codeBlock, page, polled } from "../app.js";
 import {
-  bytes,
   capitalised,
-  count,
   definitions,
+  formatBytes,
+  formatCount,
   h,
   listing,
-  matches,
-  named,
+  matchesFilter,
+  nameColumn,
   panel,
   tag,
 } from "../components.js";
@@ -23,7 +23,7 @@ const labelOf = ({ name }) => capitalised(name.replaceAll("_", " "));
  * @param {number} number
  */
 const amount = ({ name }, number) =>
-  name === "bytes" ? bytes(number) : count(number);
+  name === "bytes" ? formatBytes(number) : formatCount(number);
 
 /** @param {Row} row */
 const usageOf = (row) =>
@@ -33,13 +33,18 @@ const usageOf = (row) =>
 
 /** @param {Row} row */
 const refusalsOf = ({ refused }) =>
-  refused > 0 && tag(`${count(refused)} refused`, "warn");
+  refused > 0 && tag(`${formatCount(refused)} refused`, "warn");
 
 /** @type {Column<Row>[]} */
 const columns = [
-  named("Quota", 2, labelOf, usageOf),
-  { head: "Limit", width: 1, from: 640, cell: (row) => amount(row, row.limit) },
-  { head: "Used at this member", width: 2, from: 640, cell: usageOf },
+  nameColumn("Quota", 2, labelOf, usageOf),
+  {
+    head: "Limit",
+    width: 1,
+    minTableWidth: 640,
+    cell: (row) => amount(row, row.limit),
+  },
+  { head: "Used at this member", width: 2, minTableWidth: 640, cell: usageOf },
   { head: "Refusals", width: 1, cell: refusalsOf },
 ];
 
@@ -48,26 +53,26 @@ const columns = [
  * @param {Child} above
  */
 export function showQuotas(title, above) {
-  const source = live(`v1/namespaces/${encodeURIComponent(page.ns)}`);
+  const source = polled(`v1/namespaces/${encodeURIComponent(page.ns)}`);
   /** @type {{ quota?: Record<string, number>, limits?: Api["QuotaLimit"][] }} */
   const { quota, limits = [] } = source.value ?? {};
   const rows = limits.map((row) => ({ ...row, limit: quota[row.name] }));
-  const chosen = rows.find(({ name }) => name === page.parts[0]);
+  const selected = rows.find(({ name }) => name === page.parts[0]);
   return [
     listing({
       title,
       id: "Quotas",
       source,
-      rows: rows.filter((row) => matches(labelOf(row))),
+      rows: rows.filter((row) => matchesFilter(labelOf(row))),
       columns,
       filter: "Name",
       empty: [
         h("h2", `No quotas in ${page.ns}`),
-        code(`quorate quota set ${page.ns} --writes-per-second 500`),
+        codeBlock(`quorate quota set ${page.ns} --writes-per-second 500`),
       ],
       above,
     }),
-    chosen && details(chosen),
+    selected && details(selected),
   ];
 }
 
@@ -80,7 +85,7 @@ const details = (row) =>
       "Used at this member": usageOf(row),
       "Refused since its start": row.refused,
     }),
-    code(
+    codeBlock(
       `quorate quota set ${page.ns} --${row.name.replaceAll("_", "-")} ${row.limit}`,
     ),
   );

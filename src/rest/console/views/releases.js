@@ -1,12 +1,12 @@
-// The releases of a configuration: the changes of each, and the way back to it.
-import { confirm, here, ifMatch, live, once } from "../app.js";
+// The releases of a configuration: the changes of each, and rollbacks.
+import { confirm, fetchedOnce, hrefWith, ifMatch, polled } from "../app.js";
 import { ago, button, h, panel, quiet, tableOf, tag } from "../components.js";
 import {
   activeRollout,
-  changes,
+  changeList,
   compare,
   compareSchemas,
-  path,
+  configPath,
   schemaOf,
 } from "./items.js";
 import { abortFirst, controls } from "./rollout.js";
@@ -26,23 +26,23 @@ const columns = [
     head: "Message",
     width: 2,
     cell: (row) => row.message,
-    small: (row) => [row.author, " ", ago(row.released_at)],
+    subtitle: (row) => [row.author, " ", ago(row.released_at)],
   },
-  { head: "By", width: "8rem", from: 640, cell: (row) => row.author },
+  { head: "By", width: "8rem", minTableWidth: 640, cell: (row) => row.author },
   {
     head: "When",
     width: "8rem",
-    from: 640,
+    minTableWidth: 640,
     cell: (row) => ago(row.released_at),
   },
 ];
 
 /** @param {Tab} tab */
-export function releases({ app, env, set, chosen }) {
-  const source = live(path(app, env, "/releases?limit=100"));
+export function releases({ app, env, set, selected }) {
+  const source = polled(configPath(app, env, "/releases?limit=100"));
   const rows = source.items;
   /** @param {Api["ListedRelease"]} row */
-  const url = (row) => here({}, [app, env, "releases", row.version]);
+  const url = (row) => hrefWith({}, [app, env, "releases", row.version]);
   /** @param {Api["ListedRelease"]} row */
   const key = (row) => String(row.version);
   return [
@@ -51,10 +51,10 @@ export function releases({ app, env, set, chosen }) {
       rows,
       columns,
       key,
-      selected: chosen,
+      selected,
       url,
     }),
-    chosen !== undefined && details(app, env, set, Number(chosen)),
+    selected !== undefined && details(app, env, set, Number(selected)),
   ];
 }
 
@@ -71,50 +71,54 @@ function details(app, env, set, version) {
    */
   const read = (version, rest = "?view=full") =>
     version
-      ? once(path(app, env, `/releases/${version}${rest}`)).value
+      ? fetchedOnce(configPath(app, env, `/releases/${version}${rest}`)).value
       : { items: {} };
-  const now = read(version);
+  const release = read(version);
   // Old releases expire, so the base can be gone.
   const lacksBase =
-    now?.base && once(path(app, env, `/releases/${now.base}?view=full`)).error;
-  const base = lacksBase ? undefined : now?.base;
+    release?.base &&
+    fetchedOnce(configPath(app, env, `/releases/${release.base}?view=full`))
+      .error;
+  const base = lacksBase ? undefined : release?.base;
   const liveVersion = set?.live?.version;
   const rollout = activeRollout(set);
   const isRolling = version === rollout.version;
-  // From the live release, the way leads back to the one before, unless that
-  // was itself rolled back.
+  // The button rolls back to the shown release. If that one is live, it rolls
+  // back to its base instead, unless that would undo a rollback.
   const target =
     liveVersion &&
     !isRolling &&
-    (version !== liveVersion ? version : !now?.rollback_to && base);
-  const back = target ? read(target, `/diff?against=${liveVersion}`) : [];
+    (version !== liveVersion ? version : !release?.rollback_to && base);
+  const rollbackPatch = target
+    ? read(target, `/diff?against=${liveVersion}`)
+    : [];
   const title = h("h2", `Release ${version}`);
-  const found = [
-    now && read(base),
+  const responses = [
+    release && read(base),
     lacksBase ? [] : read(version, "/diff"),
     read(liveVersion),
     read(target),
-    back,
+    rollbackPatch,
   ];
-  const [before, patch, live, old] = found;
-  const schemas = [before, now, live, old].map((release) =>
-    schemaOf(app, env, release),
+  const [baseRelease, patch, liveRelease, targetRelease] = responses;
+  const schemas = [baseRelease, release, liveRelease, targetRelease].map(
+    (document) => schemaOf(app, env, document),
   );
-  if (!now || [...found, ...schemas].includes(undefined))
+  if (!release || [...responses, ...schemas].includes(undefined))
     return panel(title, quiet("Loading…"));
   /**
    * @param {Api["ReleaseDocument"]} was
    * @param {Api["ReleaseDocument"]} now
    * @param {Patch} patch
    */
-  const rows = (was, now, patch) => [
+  const changedRows = (was, now, patch) => [
     ...compare(was.items, now.items, patch).filter(({ change }) => change),
     ...compareSchemas(
       schemaOf(app, env, was).text,
       schemaOf(app, env, now).text,
     ),
   ];
-  const undone = rows(live, old, back);
+  const undone = changedRows(liveRelease, targetRelease, rollbackPatch);
   const secrets = undone
     .filter(({ was, now }) => was?.secret || now?.secret)
     .map(({ name }) => name);
@@ -122,9 +126,9 @@ function details(app, env, set, version) {
     confirm({
       title: `Roll back to release ${target}?`,
       text: `All clients get its values at once, as release ${set.newest.version + 1}. Later edits of the draft stay.`,
-      more: (form) => [
+      fields: (form) => [
         undone.length
-          ? changes(undone)
+          ? changeList(undone)
           : h("p", "Its values are the same as the live ones."),
         secrets.length > 0 &&
           h(
@@ -137,7 +141,7 @@ function details(app, env, set, version) {
       done: `Rolled back to release ${target}.`,
       request: ({ abort }) => [
         "POST",
-        path(app, env, "/releases"),
+        configPath(app, env, "/releases"),
         {
           rollback_to: target,
           message: `Roll back to release ${target}`,
@@ -148,15 +152,15 @@ function details(app, env, set, version) {
     });
   return panel(
     title,
-    h("p", now.message),
-    quiet(now.author && `${now.author}, `, ago(now.released_at)),
+    h("p", release.message),
+    quiet(release.author && `${release.author}, `, ago(release.released_at)),
     isRolling
       ? controls(app, env, rollout)
       : target &&
           h("div.actions", button(`Roll back to release ${target}…`, rollBack)),
-    h("h3", now.base ? `Changes since release ${now.base}` : "Values"),
+    h("h3", release.base ? `Changes since release ${release.base}` : "Values"),
     lacksBase
-      ? quiet(`Release ${now.base} is not available.`)
-      : changes(rows(before, now, patch)),
+      ? quiet(`Release ${release.base} is not available.`)
+      : changeList(changedRows(baseRelease, release, patch)),
   );
 }

@@ -1,16 +1,16 @@
 // A rollout: its progress, and buttons to pause, resume, promote or abort it.
-import { check, confirm, href, live, mutate } from "../app.js";
+import { bindCheckbox, confirm, href, mutate, polled } from "../app.js";
 import {
   bar,
   button,
-  count,
+  formatCount,
+  formatPairs,
   h,
-  meta,
   plural,
   quiet,
   risky,
 } from "../components.js";
-import { path, states } from "./items.js";
+import { configPath, rolloutLabels } from "./items.js";
 
 /**
  * Another release can be published only after the rollout has been aborted.
@@ -21,8 +21,8 @@ export const abortFirst = (form, { version, state }) =>
   version &&
   h(
     "label.choice.warn",
-    h("input", { ...check(form, "abort"), required: true }),
-    `Abort release ${version}, which is ${states[state]}`,
+    h("input", { ...bindCheckbox(form, "abort"), required: true }),
+    `Abort release ${version}, which is ${rolloutLabels[state]}`,
   );
 
 /**
@@ -31,28 +31,29 @@ export const abortFirst = (form, { version, state }) =>
  * @param {Rollout} rollout
  */
 export function controls(app, env, { version, state, applied }) {
-  /** @param {string} what */
-  const to = (what) => path(app, env, `/rollout/${what}?version=${version}`);
+  /** @param {string} operation */
+  const operationPath = (operation) =>
+    configPath(app, env, `/rollout/${operation}?version=${version}`);
   /**
-   * @param {string} what
+   * @param {string} operation
    * @param {string} done
    */
-  const post = (what, done) => () =>
-    mutate("POST", to(what), undefined, { done });
+  const post = (operation, done) => () =>
+    mutate("POST", operationPath(operation), undefined, { done });
   /**
-   * @param {string} what
+   * @param {string} operation
    * @param {string} title
    * @param {string} action
    * @param {Child} text
    * @param {string} done
    */
-  const confirmAction = (what, title, action, text, done) => () =>
+  const confirmAction = (operation, title, action, text, done) => () =>
     confirm({
       title,
       text,
       action,
-      danger: what === "abort",
-      request: () => ["POST", to(what)],
+      danger: operation === "abort",
+      request: () => ["POST", operationPath(operation)],
       done,
     });
   const promote = confirmAction(
@@ -100,7 +101,7 @@ export function rolloutBanner(app, env, rollout) {
     h(
       "p",
       h("b", `Release ${version} `),
-      `is ${states[state]}`,
+      `is ${rolloutLabels[state]}`,
       failed > 0 && [
         " · ",
         h(
@@ -111,12 +112,12 @@ export function rolloutBanner(app, env, rollout) {
           `${plural(failed, "client")} failed`,
         ),
       ],
-      lost > 0 && ` (${count(lost)} lost)`,
+      lost > 0 && ` (${formatCount(lost)} lost)`,
       cause === "timeout" && " · the step timed out",
     ),
     h(
       "ol",
-      steps.map((_, at) => stage(rollout, at)),
+      steps.map((_, index) => stepProgress(rollout, index)),
     ),
     controls(app, env, rollout),
   );
@@ -134,7 +135,7 @@ export function silentClients(app, env, set) {
   if (cause !== "timeout" || version !== set.newest?.version) return;
   /** @type {Rollout} */
   const { silent_clients: names } =
-    live(path(app, env, "/rollout")).value ?? {};
+    polled(configPath(app, env, "/rollout")).value ?? {};
   return (
     names &&
     h(
@@ -147,19 +148,25 @@ export function silentClients(app, env, set) {
 
 /**
  * @param {Rollout} rollout
- * @param {number} at
+ * @param {number} index
  */
-function stage({ state, step, steps, applied, baking, min_acks: needed }, at) {
-  const { selector, percent, bake } = steps[at];
-  const isDone = at + 1 < step;
-  const isNow = at + 1 === step;
+function stepProgress(
+  { state, step, steps, applied, baking, min_acks: needed },
+  index,
+) {
+  const { selector, percent, bake } = steps[index];
+  const isDone = index + 1 < step;
+  const isCurrent = index + 1 === step;
   const progress = baking
-    ? `${count(applied)} applied; waits for ${bake}`
-    : `${count(applied)} of ${count(needed)}`;
+    ? `${formatCount(applied)} applied; waits for ${bake}`
+    : `${formatCount(applied)} of ${formatCount(needed)}`;
   return h(
     "li",
-    bar(isNow ? applied / (needed || 1) : +isDone, state === "halted" && "bad"),
-    h("span", selector ? meta(selector) : `${percent} %`),
-    quiet(isNow ? progress : isDone ? "done" : "later"),
+    bar(
+      isCurrent ? applied / (needed || 1) : +isDone,
+      state === "halted" && "bad",
+    ),
+    h("span", selector ? formatPairs(selector) : `${percent} %`),
+    quiet(isCurrent ? progress : isDone ? "done" : "later"),
   );
 }

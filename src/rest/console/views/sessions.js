@@ -1,5 +1,13 @@
 // Sessions: the owners of locks and keys.
-import { api, confirm, list, live, memo, page, routeOf } from "../app.js";
+import {
+  apiPath,
+  confirm,
+  memo,
+  page,
+  polled,
+  polledList,
+  routeOf,
+} from "../app.js";
 import {
   button,
   clientName,
@@ -7,19 +15,19 @@ import {
   emptyState,
   filtered,
   formatDuration,
+  formatPairs,
   h,
   kindName,
   link,
   listing,
-  meta,
-  name,
-  named,
-  order,
+  nameColumn,
   panel,
   panelPlaceholder,
   plural,
   quiet,
+  resourceName,
   risky,
+  sortedBy,
   TIME_LEFT_WIDTH,
   timeLeft,
 } from "../components.js";
@@ -28,22 +36,22 @@ export const title = "Sessions";
 
 /** @type {Column<Api["Session"]>[]} */
 const columns = [
-  named(
+  nameColumn(
     "Session",
     1,
     (row) => (row.name ? clientName(row.name) : quiet("unnamed")),
-    (row) => meta(row.labels) || row.id,
+    (row) => formatPairs(row.labels) || row.id,
   ),
   {
     head: "Labels",
     width: 1.6,
-    from: 640,
-    cell: (row) => quiet(meta(row.labels)),
+    minTableWidth: 640,
+    cell: (row) => quiet(formatPairs(row.labels)),
   },
   {
     head: "Id",
     width: "10rem",
-    from: 900,
+    minTableWidth: 900,
     cell: (row) => h("code.quiet", row.id),
   },
   {
@@ -55,22 +63,26 @@ const columns = [
 
 export function show() {
   /** @type {ListSource<Api["Session"]>} */
-  const source = list("sessions");
-  const all = memo("sessions", [source.items], () =>
-    order(source.items, (row) => row.name),
+  const source = polledList("sessions");
+  const sorted = memo("sessions", [source.items], () =>
+    sortedBy(source.items, (row) => row.name),
   );
   return [
     listing({
       title,
       source,
       columns,
-      rows: filtered(title, all, (row) => [row.name, row.id, meta(row.labels)]),
+      rows: filtered(title, sorted, (row) => [
+        row.name,
+        row.id,
+        formatPairs(row.labels),
+      ]),
       filter: "Name, label or id",
       empty: emptyState(
         "open sessions",
         "Clients hold locks and lead elections through a session. Open one:",
         "POST",
-        api("sessions"),
+        apiPath("sessions"),
         { ttl: "1m", name: "me" },
       ),
     }),
@@ -80,9 +92,9 @@ export function show() {
 
 /** @param {string} id */
 function details(id) {
-  const path = api(`sessions/${id}`);
+  const path = apiPath(`sessions/${id}`);
   /** @type {Source<Api["SessionState"]>} */
-  const source = live(path, 2000);
+  const source = polled(path, 2000);
   const { value, error } = source;
   if (!value || error?.status === 404)
     return panelPlaceholder(
@@ -94,7 +106,7 @@ function details(id) {
   const owner = value.name ?? id;
   const waiting = claims.filter(({ state }) => state === "queued").length;
   const held = claims.length - waiting;
-  const end = () =>
+  const confirmClose = () =>
     confirm({
       title: `Close the session of ${owner}?`,
       text: [
@@ -116,7 +128,7 @@ function details(id) {
       held ? ["Holds ", h("b", plural(held, "claim"))] : "Holds nothing",
       waiting > 0 && [", waits for ", h("b", waiting)],
     ),
-    h("div.actions", button("Close…", end, risky)),
+    h("div.actions", button("Close…", confirmClose, risky)),
     definitions({
       "Lease left": timeLeft(id),
       TTL: formatDuration(value.ttl),
@@ -133,7 +145,7 @@ function details(id) {
         return h(
           "li",
           { key: `${resource}/${claim}` },
-          link(url, name(what)),
+          link(url, resourceName(what)),
           quiet(kindName(kind) + (state === "queued" ? ", waiting" : "")),
         );
       }),

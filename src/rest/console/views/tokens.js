@@ -1,13 +1,13 @@
 // The tab of Access for service tokens: lists, creates and revokes them.
 import {
-  bind,
+  bindInput,
   callApi,
-  close,
-  code,
+  closeDialog,
+  codeBlock,
   confirm,
-  live,
-  open,
+  openDialog,
   page,
+  polled,
 } from "../app.js";
 import {
   button,
@@ -15,8 +15,8 @@ import {
   field,
   h,
   listing,
-  matches,
-  named,
+  matchesFilter,
+  nameColumn,
   panel,
   quiet,
   risky,
@@ -37,9 +37,9 @@ function expiryOf({ expired, needs_rotation: isSoon, expires_at: end }) {
 
 /** @type {Column<Token>[]} */
 const columns = [
-  named("Service", 1, (row) => row.name, namespaceOf),
-  { head: "Namespace", width: 1, from: 640, cell: namespaceOf },
-  { head: "Id", width: 1, from: 860, cell: (row) => quiet(row.id) },
+  nameColumn("Service", 1, (row) => row.name, namespaceOf),
+  { head: "Namespace", width: 1, minTableWidth: 640, cell: namespaceOf },
+  { head: "Id", width: 1, minTableWidth: 860, cell: (row) => quiet(row.id) },
   {
     head: "Expires",
     width: 1,
@@ -53,23 +53,25 @@ const columns = [
  * @param {Child} above
  */
 export function showTokens(title, above) {
-  const source = live("v1/tokens", 15000);
+  const source = polled("v1/tokens", 15000);
   /** @type {Token[]} */
   const tokens = source.value?.items ?? [];
-  const chosen = tokens.find(({ id }) => id === page.parts[0]);
+  const selected = tokens.find(({ id }) => id === page.parts[0]);
   return [
     listing({
       title,
       id: "Service tokens",
       source,
-      rows: tokens.filter((row) => matches(row.name, row.id, namespaceOf(row))),
+      rows: tokens.filter((row) =>
+        matchesFilter(row.name, row.id, namespaceOf(row)),
+      ),
       columns,
       filter: "Name, id or namespace",
       empty: "No service tokens yet.",
       tools: source.value && button("Create a token…", create),
       above,
     }),
-    chosen && details(chosen),
+    selected && details(selected),
   ];
 }
 
@@ -108,27 +110,31 @@ const create = () =>
     title: "Create a service token",
     text: "By default, a token can use all recipes in its namespace, and read configurations without their secrets.",
     form: { namespace: page.ns, scopes: "default", expires_in: "90d" },
-    more: (form) => [
+    fields: (form) => [
       field(
         "Service",
         "input",
-        bind(form, "name", {
+        bindInput(form, "name", {
           required: true,
           autofocus: true,
           autocomplete: "off",
         }),
       ),
-      field("Namespace", "input", bind(form, "namespace", { required: true })),
+      field(
+        "Namespace",
+        "input",
+        bindInput(form, "namespace", { required: true }),
+      ),
       field(
         "Prefix of names (optional, such as shop/staging/)",
         "input",
-        bind(form, "prefix"),
+        bindInput(form, "prefix"),
       ),
-      field("Scopes", "input", bind(form, "scopes", { required: true })),
+      field("Scopes", "input", bindInput(form, "scopes", { required: true })),
       field(
         "Expires in (such as 12h, 30d or never)",
         "input",
-        bind(form, "expires_in", { required: true }),
+        bindInput(form, "expires_in", { required: true }),
       ),
     ],
     action: "Create",
@@ -144,7 +150,7 @@ const create = () =>
 
 /** @param {Token} created */
 const showOnce = ({ name, token }) =>
-  open(() =>
+  openDialog(() =>
     h(
       "div.question",
       h("h2", `The token of ${name}`),
@@ -152,7 +158,7 @@ const showOnce = ({ name, token }) =>
         "p",
         "Store it now: you cannot read it again. The SDKs take it from QUORATE_TOKEN.",
       ),
-      code(token, "token"),
-      h("footer", button("Done", close, { class: "primary" })),
+      codeBlock(token, "token"),
+      h("footer", button("Done", closeDialog, { class: "primary" })),
     ),
   );

@@ -96,7 +96,7 @@ export const checks = {
     await page.locator(".row", { hasText: "orders" }).waitFor();
     const refused = page.waitForResponse(
       (response) =>
-        response.url().includes("kind=locks") && response.status() === 401,
+        response.url().includes("/locks?") && response.status() === 401,
     );
     await enable();
     await refused;

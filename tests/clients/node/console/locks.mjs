@@ -2,7 +2,7 @@
 // changes.
 import assert from "node:assert/strict";
 import { audit } from "./browser.mjs";
-import { claimId, member, send as sendToMember, until } from "./members.mjs";
+import { claimId, send as sendToMember, until } from "./members.mjs";
 
 // Parts of a page: a row of the list, the details, and a dialog.
 const row = (page, name) => page.locator(".row", { hasText: name });
@@ -99,33 +99,6 @@ export const checks = {
     await details(page).getByText("This lock is free.").waitFor();
     await hold(page, /billing-7.*abandoned.*keepalives failed/).waitFor();
     assert.deepEqual(await audit(page), []);
-  },
-
-  "a holder is asked to release, and its stream has the reason": async (
-    page,
-    space,
-  ) => {
-    const holder = await space.session("reports-1");
-    await space.claim("exports", holder);
-    const stop = new AbortController();
-    const stream = await fetch(
-      `${member}${space.path}/sessions/${holder}/events`,
-      { headers: { accept: "text/event-stream" }, signal: stop.signal },
-    );
-    await space.open(page, "locks", "exports");
-    await details(page)
-      .getByRole("button", { name: "Ask to release…" })
-      .click();
-    await dialog(page).getByLabel("Reason").fill("the disk is full");
-    await dialog(page)
-      .getByRole("button", { name: "Ask", exact: true })
-      .click();
-    let heard = "";
-    for await (const part of stream.body.pipeThrough(new TextDecoderStream()))
-      if ((heard += part).includes("revoke-requested")) break;
-    stop.abort();
-    assert.match(heard, /the disk is full/);
-    await page.getByText("Asked reports-1 to release exports.").waitFor();
   },
 
   "a leader is removed": async (page, space) => {

@@ -15,6 +15,7 @@ import { checks as failures } from "./failures.mjs";
 import { checks as keys } from "./keys.mjs";
 import { checks as locks } from "./locks.mjs";
 import { origins, space } from "./members.mjs";
+import { checks as polling } from "./polling.mjs";
 import { checks as queues, failureChecks } from "./queues.mjs";
 import { checks as views } from "./views.mjs";
 
@@ -65,6 +66,7 @@ async function run(checks, provokes = provoked) {
 try {
   for (const checks of [locks, configuration, keys, queues, views, docs])
     await run(checks);
+  await run(polling, [...provoked, ...lost]);
   await run({ ...failureChecks, ...failures }, [...provoked, ...lost]);
   if (chosen({ ...access, ...limitedChecks, ...outageChecks }).length)
     await turnOn();
