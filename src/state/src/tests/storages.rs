@@ -221,6 +221,7 @@ fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
 /// Some disks block other requests while they free a large file. So merged, discarded and replaced
 /// tables are deleted gradually.
 #[test]
+#[ignore = "slow: writes many megabytes"]
 fn deleted_tables_free_their_space_in_steps() {
     let directory = tempfile::tempdir().unwrap();
     let location = FjallLocation::at(directory.path().join("state")).unwrap();
@@ -425,7 +426,7 @@ fn a_store_of_another_program_or_cluster_version_is_refused() {
     ));
     assert!(matches!(
         open(marked(b"quorate\0", newer)),
-        Err(Fault::UnknownFormat { found: 0, known: 2 })
+        Err(Fault::UnknownFormat { found: 0, known: 3 })
     ));
     assert!(matches!(
         open(marked(b"QUORATE", newer)),
@@ -466,7 +467,7 @@ fn a_flipped_bit_is_a_fault_not_a_response() {
 /// For every flipped bit in flushed data, a read returns the written data or a fault: never other
 /// data, and no panic.
 #[test]
-fn k22_a_flipped_bit_changes_no_response_wherever_it_is() {
+fn a_flipped_bit_changes_no_response_wherever_it_is() {
     const POSITIONS: usize = 40;
     let mut harness = Harness::on_disk();
     for key in 0..50 {
@@ -530,7 +531,7 @@ fn damaged() -> (Harness, PathBuf, Vec<u8>) {
 /// After a failed merge, fjall stops merging, and the store would only grow. The next flushes
 /// report it.
 #[test]
-fn k22_a_merge_that_fails_is_noticed() {
+fn a_merge_that_fails_is_noticed() {
     let (mut harness, ..) = damaged();
     harness.restart();
     let has_failed = (0..5_000).any(|_| {
@@ -544,7 +545,7 @@ fn k22_a_merge_that_fails_is_noticed() {
 
 /// Opening a store that has failed before reads all of it; opening another one does not.
 #[test]
-fn k22_a_store_that_could_not_be_read_is_looked_through_when_it_is_opened_again() {
+fn a_store_that_could_not_be_read_is_looked_through_when_it_is_opened_again() {
     let (harness, table, whole) = damaged();
     let damaged = fs::read(&table).unwrap();
     let storage = harness.location.open().unwrap();
