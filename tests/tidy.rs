@@ -125,7 +125,17 @@ const LAYERS: &[(&str, &[&str])] = &[
             "ctl",
         ],
     ),
-    ("bench", &["proto", "client", "etcd-client", "net", "tls"]),
+    (
+        "bench",
+        &[
+            "proto",
+            "client",
+            "etcd-client",
+            "net",
+            "tls",
+            "testkit-process",
+        ],
+    ),
     ("testkit", &[]),
     ("testkit-disk", &["disk"]),
     (
@@ -142,6 +152,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "rest",
         ],
     ),
+    ("testkit-process", &["testkit", "proto", "etcd-client"]),
     ("sim", &[]),
     ("age", &["model", "recipes", "state"]),
 ];
@@ -164,6 +175,7 @@ const NAMED_ONLY_BY: &[(&str, &[&str])] = &[
             "etcd-client",
             "bench",
             "testkit-member",
+            "testkit-process",
         ],
     ),
     ("tokio-rustls", &["tls"]),

@@ -20,18 +20,9 @@ impl Certificate {
         &self.0.cert
     }
 
-    /// Returns the flags of etcd and Quorate for TLS with clients, and mTLS with peers.
-    pub(crate) fn flags(&self) -> [String; 6] {
-        let cert = self.0.cert.display();
-        let key = self.0.key.display();
-        [
-            format!("--cert-file={cert}"),
-            format!("--key-file={key}"),
-            format!("--peer-cert-file={cert}"),
-            format!("--peer-key-file={key}"),
-            format!("--peer-trusted-ca-file={cert}"),
-            "--peer-client-cert-auth".to_owned(),
-        ]
+    /// Returns the path of its private key.
+    pub(crate) fn key_path(&self) -> &Path {
+        &self.0.key
     }
 
     /// Returns the client's side of TLS, with these protocols for ALPN.

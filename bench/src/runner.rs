@@ -169,7 +169,7 @@ impl Run {
             progress.end(&step, &outcome);
             if matches!(outcome, Outcome::Failed(_)) {
                 // The server may be broken, so the next scenario starts another one.
-                discard(shared.take()).await;
+                shared = None;
             }
             for results in reports.iter_mut().filter(|own| contender.belongs_in(own)) {
                 results.add(
@@ -180,7 +180,6 @@ impl Run {
                 );
             }
         }
-        discard(shared).await;
     }
 
     async fn trial(
@@ -209,13 +208,5 @@ impl Contender<'_> {
 
     fn belongs_in(self, results: &Results) -> bool {
         self.kind != ServerKind::Quorate || self.build.name == results.build
-    }
-}
-
-/// Waits for the end of a server's processes, so that they do not disturb the next trial.
-async fn discard(server: Option<Server>) {
-    if let Some(mut server) = server {
-        // After an error, the drop kills the other processes.
-        let _ = server.kill().await;
     }
 }

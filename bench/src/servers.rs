@@ -1,26 +1,23 @@
 //! Servers of the benchmark: starts, probes, measures and stops them.
 //!
-//! Each process listens on free loopback ports, and has a separate data directory. It is ended by
-//! its process id. When a run ends or is cancelled, its processes and their data are removed.
+//! `testkit-process` runs the processes. This module adds what a measurement needs: probes over the
+//! benchmark's own connections, and errors that fail one trial instead of the whole run. When a run
+//! ends or is cancelled, its processes and their data are removed.
 
 mod command;
 mod members;
 
 use std::fmt;
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::LazyLock;
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
 use http::HeaderValue;
 use proto::etcdserverpb::{AuthEnableRequest, RangeRequest};
-use rustix::process::{Pid, Signal};
 use tempfile::TempDir;
-use tokio::process::{Child, Command};
+use testkit_process::Member;
+use tokio::process::Command;
 
 use crate::baseline_server;
 use crate::certificate::Certificate;
@@ -39,9 +36,6 @@ const PROBE_LIMIT: Duration = Duration::from_secs(2);
 const PROBE_INTERVAL: Duration = Duration::from_millis(2);
 /// Maximum duration of a stop. After it, the server is killed.
 const STOP_LIMIT: Duration = Duration::from_secs(20);
-/// Ports of the servers. The kernel uses higher ones for outgoing connections, so a port stays free
-/// while its member restarts.
-const PORTS: Range<u16> = 16_000..32_000;
 /// Program of Redis. It must be on the `PATH`.
 const REDIS: &str = "redis-server";
 /// Number of lines of a server's output in an error.
@@ -126,11 +120,8 @@ impl Programs {
     /// Returns the version that the program of `kind` prints: its first line. If the program cannot
     /// run, returns the reason.
     pub(crate) async fn version(&self, kind: ServerKind) -> String {
-        let program = match kind {
-            ServerKind::Etcd => &self.etcd,
-            ServerKind::Quorate => &self.quorate,
-            ServerKind::Redis => Path::new(REDIS),
-            ServerKind::Baseline(..) => return env!("CARGO_PKG_VERSION").to_owned(),
+        let Some(program) = self.path(kind) else {
+            return env!("CARGO_PKG_VERSION").to_owned();
         };
         match Command::new(program)
             .arg("--version")
@@ -146,13 +137,27 @@ impl Programs {
             Err(error) => format!("cannot be run: {error}"),
         }
     }
+
+    /// Returns the program of a server. The baseline has none, as it is a part of the benchmark.
+    fn path(&self, kind: ServerKind) -> Option<&Path> {
+        match kind {
+            ServerKind::Etcd => Some(&self.etcd),
+            ServerKind::Quorate => Some(&self.quorate),
+            ServerKind::Redis => Some(Path::new(REDIS)),
+            ServerKind::Baseline(..) => None,
+        }
+    }
 }
 
 /// A running server: one process, or the members of a cluster. When it is dropped, the processes
 /// are killed and their data removed.
 pub(crate) struct Server {
     kind: ServerKind,
+    // This field stands before `directory`, because fields are dropped in order: the processes must
+    // end before their files are removed.
     members: Vec<Member>,
+    /// The endpoint of each member, without a token.
+    endpoints: Vec<Endpoint>,
     programs: Programs,
     certificate: Certificate,
     /// The tokens are none while authentication is off.
@@ -160,36 +165,7 @@ pub(crate) struct Server {
     root_token: Option<HeaderValue>,
     /// Additional flags of each process.
     flags: Vec<String>,
-    // This field stands before `directory`, because fields are dropped in order: the processes must
-    // end before their files are removed.
-    children: Vec<Child>,
     directory: TempDir,
-}
-
-/// The addresses and the role of a member.
-struct Member {
-    client: Endpoint,
-    peer_url: String,
-    role: Role,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Role {
-    Voter,
-    /// Added by `member add`.
-    Learner,
-    /// Joins by itself, with `--vote=false`.
-    Replica,
-}
-
-impl Member {
-    fn new(role: Role, certificate: &Certificate) -> Result<Self, Failure> {
-        Ok(Self {
-            client: Endpoint::new(free_address()?, certificate)?,
-            peer_url: format!("https://{}", free_address()?),
-            role,
-        })
-    }
 }
 
 impl Server {
@@ -205,27 +181,21 @@ impl Server {
             .prefix(&format!("{kind}-"))
             .tempdir_in(&programs.data_root)?;
         let certificate = Certificate::in_folder(directory.path())?;
-        let count = if kind.has_members() {
-            programs.members
-        } else {
-            1
-        };
-        let members = (0..count)
-            .map(|_| Member::new(Role::Voter, &certificate))
-            .collect::<Result<_, _>>()?;
         let mut server = Self {
             kind,
-            members,
+            members: Vec::new(),
+            endpoints: Vec::new(),
             programs: programs.clone(),
             certificate,
             user_token: None,
             root_token: None,
             flags: Vec::new(),
-            children: Vec::new(),
             directory,
         };
-        server.spawn_all()?;
-        server.wait_until_ready().await?;
+        for _ in 0..server.voters() {
+            server.add_member()?;
+        }
+        server.restart().await?;
         Ok(server)
     }
 
@@ -256,9 +226,7 @@ impl Server {
 
     /// Returns the user's endpoint at a member. Its token may end when a member restarts.
     pub(crate) fn endpoint_of(&self, member: usize) -> Endpoint {
-        self.members[member]
-            .client
-            .with_token(self.user_token.clone())
+        self.endpoints[member].with_token(self.user_token.clone())
     }
 
     /// Returns the user's endpoints at all voters.
@@ -270,17 +238,16 @@ impl Server {
 
     /// Returns root's endpoint at a member.
     pub(crate) fn root_endpoint_of(&self, member: usize) -> Endpoint {
-        self.members[member]
-            .client
-            .with_token(self.root_token.clone())
+        self.endpoints[member].with_token(self.root_token.clone())
     }
 
     /// Returns the number of voters. They are the first members.
     pub(crate) fn voters(&self) -> usize {
-        self.members
-            .iter()
-            .filter(|member| member.role == Role::Voter)
-            .count()
+        if self.kind.has_members() {
+            self.programs.members
+        } else {
+            1
+        }
     }
 
     /// Returns the file that clients must trust.
@@ -294,7 +261,7 @@ impl Server {
     /// A process has ended.
     pub(crate) fn usage(&self) -> Result<Usage, Failure> {
         let mut sum = Usage::default();
-        for member in 0..self.children.len() {
+        for member in 0..self.members.len() {
             sum += self.usage_of(member)?;
         }
         Ok(sum)
@@ -305,31 +272,26 @@ impl Server {
     /// # Errors
     /// Its process has ended.
     pub(crate) fn usage_of(&self, member: usize) -> Result<Usage, Failure> {
-        let pid = self.children[member].id();
-        Usage::new(pid.ok_or_else(|| self.failed("has ended"))?)
+        if !self.members[member].is_running() {
+            return Err(self.failed("has ended"));
+        }
+        Usage::new(self.members[member].pid())
     }
 
     /// Kills the processes, as a crash would.
-    ///
-    /// # Errors
-    /// A process cannot be signalled.
-    pub(crate) async fn kill(&mut self) -> Result<(), Failure> {
-        for child in &mut self.children {
-            child.kill().await?;
+    pub(crate) fn kill(&mut self) {
+        for member in self.members.iter_mut().filter(|member| member.is_running()) {
+            member.kill();
         }
-        Ok(())
     }
 
     /// Stops the processes, and kills those that take too long. Returns the duration.
-    ///
-    /// # Errors
-    /// A process cannot be signalled or awaited.
-    pub(crate) async fn stop(&mut self) -> Result<Duration, Failure> {
+    pub(crate) async fn stop(&mut self) -> Duration {
         let begun = Instant::now();
-        for child in &mut self.children {
-            terminate(child).await?;
+        for member in 0..self.members.len() {
+            self.stop_member(member).await;
         }
-        Ok(begun.elapsed())
+        begun.elapsed()
     }
 
     /// Starts the ended processes again with the same data and addresses. Returns the time until
@@ -339,7 +301,9 @@ impl Server {
     /// A process cannot run, exits, or does not respond in time. The caller fails the trial.
     pub(crate) async fn restart(&mut self) -> Result<Duration, Failure> {
         let begun = Instant::now();
-        self.spawn_all()?;
+        for member in 0..self.members.len() {
+            self.spawn(member, &[])?;
+        }
         self.wait_until_ready().await?;
         Ok(begun.elapsed())
     }
@@ -347,9 +311,9 @@ impl Server {
     /// Stops the processes, and starts them with these additional flags.
     ///
     /// # Errors
-    /// A process cannot be stopped or started, or does not respond in time.
+    /// A process cannot be started, or does not respond in time.
     pub(crate) async fn restart_with(&mut self, flags: &[&str]) -> Result<(), Failure> {
-        self.stop().await?;
+        self.stop().await;
         self.flags = flags.iter().map(ToString::to_string).collect();
         self.restart().await.map(drop)
     }
@@ -364,13 +328,17 @@ impl Server {
         &self.programs
     }
 
-    fn spawn_all(&mut self) -> Result<(), Failure> {
-        self.children.clear();
-        for member in 0..self.members.len() {
-            let child = self.spawn(member)?;
-            self.children.push(child);
-        }
-        Ok(())
+    /// Adds a member that does not run yet, and returns its number.
+    fn add_member(&mut self) -> Result<usize, Failure> {
+        let number = self.members.len();
+        let name = format!("m{}", number + 1);
+        let mut member = Member::new(&name, self.folder().join(&name));
+        member.use_tls(self.certificate.path(), self.certificate.key_path());
+        member.program = self.programs.path(self.kind).map(Path::to_owned);
+        let endpoint = Endpoint::new(member.client_address(), &self.certificate)?;
+        self.endpoints.push(endpoint);
+        self.members.push(member);
+        Ok(number)
     }
 
     /// Waits until each member serves a linearizable read. The response that the server does not
@@ -383,7 +351,8 @@ impl Server {
                     Ok(Ok(()) | Err(Failure::NotOffered(_))) => break,
                     Ok(Err(Failure::Broken(_))) | Err(_) => {}
                 }
-                if let Some(status) = self.children[member].try_wait()? {
+                if self.members[member].has_ended() {
+                    let status = self.members[member].ended().await;
                     return Err(self.failed(&format!("ended with {status}")));
                 }
                 if begun.elapsed() > START_LIMIT {
@@ -417,61 +386,20 @@ impl Server {
     }
 
     async fn log_in(&mut self, member: usize) -> Result<(), Failure> {
-        let anonymous = std::slice::from_ref(&self.members[member].client);
+        let anonymous = std::slice::from_ref(&self.endpoints[member]);
         let connections = Connections::open(anonymous, 1).await?;
         self.root_token = Some(users::log_in(&connections, users::ROOT).await?);
         self.user_token = Some(users::log_in(&connections, users::USER).await?);
         Ok(())
     }
 
-    fn log_path(&self, member: usize) -> PathBuf {
-        self.folder().join(name(member)).with_extension("log")
-    }
-
     fn failed(&self, what: &str) -> Failure {
         let mut tail = String::new();
-        for member in 0..self.members.len() {
-            let log = fs::read_to_string(self.log_path(member)).unwrap_or_default();
+        for member in &self.members {
+            let log = member.output();
             let lines: Vec<&str> = log.lines().collect();
             tail += &lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join(" | ");
         }
         Failure::broken(format!("{} {what}: {tail}", self.kind))
     }
-}
-
-/// Sends SIGTERM to a process, and kills it if it takes too long to stop.
-async fn terminate(child: &mut Child) -> Result<(), Failure> {
-    signal(child, Signal::TERM)?;
-    match tokio::time::timeout(STOP_LIMIT, child.wait()).await {
-        Ok(status) => drop(status?),
-        Err(_) => child.kill().await?,
-    }
-    Ok(())
-}
-
-/// Sends a signal to a process, unless it has ended.
-fn signal(child: &Child, signal: Signal) -> std::io::Result<()> {
-    match child.id().and_then(|pid| Pid::from_raw(pid.cast_signed())) {
-        Some(pid) => Ok(rustix::process::kill_process(pid, signal)?),
-        None => Ok(()),
-    }
-}
-
-/// Returns the name of a member, which is also the name of its directory.
-fn name(member: usize) -> String {
-    format!("m{}", member + 1)
-}
-
-/// Finds a free loopback address. If another process takes it before the server does, the start
-/// fails with that reason.
-fn free_address() -> Result<SocketAddr, Failure> {
-    // A counter, so that two members never get the same port.
-    static NEXT: LazyLock<AtomicU16> = LazyLock::new(|| AtomicU16::new(rand::random()));
-    for _ in PORTS {
-        let port = PORTS.start + NEXT.fetch_add(1, Ordering::Relaxed) % (PORTS.end - PORTS.start);
-        if let Ok(listener) = TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
-            return Ok(listener.local_addr()?);
-        }
-    }
-    Err(Failure::broken("no port is free"))
 }

@@ -8,12 +8,9 @@ use backup::Manifest;
 use etcd_client::request::{get, put};
 use etcd_client::{Client, Config};
 use testkit::Poller;
+use testkit_process::{Cluster, LONG_ELECTION_TIMEOUT, Outcome, Server, fresh, http, quorate};
 
-use crate::cluster::http;
-use crate::cluster::members::{Cluster, LONG_ELECTION_TIMEOUT};
-use crate::commands::{Outcome, quorate};
 use crate::s3::S3;
-use crate::server::{self, Server, fresh};
 use crate::small_disk::SmallDisk;
 
 const SAVED: &str = "saved and verified a backup";
@@ -209,7 +206,7 @@ async fn a_cluster_that_is_behind_its_newest_backup_writes_and_deletes_nothing()
 }
 
 #[tokio::test]
-#[ignore = "needs user namespaces; `make test-all` runs it"]
+#[ignore = "needs user namespaces"]
 async fn a_full_target_is_reported_until_it_has_space() {
     if !SmallDisk::is_supported() {
         return;
@@ -344,7 +341,7 @@ async fn a_snapshot_passes_through_a_pipe_and_replaces_no_file() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs minio; `make test-all` runs it"]
+#[ignore = "needs minio"]
 async fn each_cluster_has_its_own_prefix_in_a_bucket() {
     let s3 = S3::start().await;
     let (folder, _) = fresh();
@@ -356,7 +353,7 @@ async fn each_cluster_has_its_own_prefix_in_a_bucket() {
     let start = |name: &str, variables: &[(&str, &str)]| {
         let data = folder.path().join(name);
         let mut command =
-            server::command(&data, &["--backup-to=s3://backups/prod", "--backup-keep=1"]);
+            testkit_process::command(&data, &["--backup-to=s3://backups/prod", "--backup-keep=1"]);
         command.envs(s3.variables()).envs(variables.iter().copied());
         Server::start_by(command, &data)
     };
@@ -419,7 +416,7 @@ async fn each_cluster_has_its_own_prefix_in_a_bucket() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs minio; `make test-all` runs it"]
+#[ignore = "needs minio"]
 async fn a_new_leader_makes_the_backup_whose_upload_broke() {
     let flags = [
         "--backup-to=s3://backups",

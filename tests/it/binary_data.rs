@@ -8,10 +8,9 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
+use testkit_process::{Outcome, Server, fresh, quorate};
 
-use crate::commands::{Outcome, quorate};
 use crate::etcdctl::ours;
-use crate::server::{Server, fresh};
 
 /// Arguments, standard input, and the end of the standard output. A watch ends when its command
 /// fails, as `printenv` does for a missing variable.
@@ -141,7 +140,7 @@ fn the_commands_of_etcdctl_keep_all_bytes() {
 }
 
 #[test]
-#[ignore = "needs etcdctl; `make test-all` runs it"]
+#[ignore = "needs etcdctl"]
 fn the_real_etcdctl_prints_the_same_bytes() {
     check_etcdctl(Path::new("etcdctl"));
 }

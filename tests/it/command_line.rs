@@ -4,10 +4,8 @@
 use std::process::Command;
 
 use serde_json::{Value, json};
-
-use crate::cluster::http::request;
-use crate::commands::{Outcome, quorate};
-use crate::server::{Server, command, fresh};
+use testkit_process::http::request;
+use testkit_process::{Outcome, Server, command, fresh, quorate};
 
 /// Runs the program with only these variables. Returns stderr, followed by stdout.
 fn output(arguments: &[&str], variables: &[(&str, &str)]) -> String {

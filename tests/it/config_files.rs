@@ -10,9 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use testkit::Poller;
-
-use crate::commands::{Outcome, quorate};
-use crate::server::{Server, fresh};
+use testkit_process::{Outcome, Server, fresh, quorate};
 
 /// A member, and the folder in which the commands run.
 struct Site {

@@ -1,4 +1,4 @@
-//! K22: damaged files in a data directory. No response is wrong. A member with peers heals, and a
+//! Damaged files in a data directory. No response is wrong. A member with peers heals, and a
 //! sole member names the file and the remedy.
 
 use std::collections::BTreeSet;
@@ -17,14 +17,11 @@ use etcd_client::pb::{
 use etcd_client::request::{get_prefix, put, then_put, txn, watch_prefix};
 use futures::{StreamExt, stream};
 use proto::etcdserverpb::kv_client::KvClient;
-use rustix::process::Signal;
 use testkit::{Poller, TIMEOUT};
+use testkit_process::http::exchange;
+use testkit_process::{Cluster, Outcome, Server, client, fresh, quorate, refused};
 
-use crate::cluster::http::exchange;
-use crate::cluster::members::Cluster;
-use crate::commands::{Outcome, quorate};
 use crate::import::keys_at;
-use crate::server::{Server, client, fresh, refused};
 
 /// With these flags, a member purges its log, so it cannot rebuild its store alone.
 const SHORT_LOG: [&str; 2] = ["--snapshot-count=10", "--snapshot-catchup-entries=1"];
@@ -138,8 +135,7 @@ async fn filled_cluster() -> (Cluster, Client) {
 }
 
 async fn stop(cluster: &mut Cluster, member: usize) {
-    cluster.members[member].signal(Signal::TERM);
-    cluster.members[member].ended().await;
+    cluster.members[member].stop().await;
 }
 
 /// Overwrites a key. Returns the revision.
@@ -176,19 +172,19 @@ async fn heal(cluster: &mut Cluster, member: usize, intact: &Client) {
     let poller = Poller::start();
     while compare(cluster, member, intact, newest).await.is_none() {
         if cluster.members[member].has_ended() {
-            assert!(!has_restarted, "{}", cluster.members[member].output());
+            assert!(!has_restarted);
             has_restarted = true;
             cluster.members[member].ended().await;
             cluster.start_member(member);
         }
-        poller.wait(&cluster.members[member].output()).await;
+        poller.wait(&cluster.members[member].log_tail()).await;
     }
     cluster.votes(member).await;
     assert_eq!(cluster.members[member].has_logged("panicked"), 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k22_one_of_three_members_heals_after_damage_of_each_kind_of_file() {
+async fn one_of_three_members_heals_after_damage_of_each_kind_of_file() {
     let (mut cluster, intact) = filled_cluster().await;
     let data = cluster.members[1].data.clone();
     stop(&mut cluster, 1).await;
@@ -220,7 +216,7 @@ async fn k22_one_of_three_members_heals_after_damage_of_each_kind_of_file() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k22_a_bit_in_a_manifest_hides_no_events() {
+async fn a_bit_in_a_manifest_hides_no_events() {
     let (mut cluster, intact) = filled_cluster().await;
     let damaged = client(&cluster.members[1].client_url);
     damaged.defragment().await.unwrap();
@@ -237,7 +233,7 @@ async fn k22_a_bit_in_a_manifest_hides_no_events() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k22_two_damaged_members_exit_one_after_the_other() {
+async fn two_damaged_members_exit_one_after_the_other() {
     let (mut cluster, intact) = filled_cluster().await;
     for member in [1, 2] {
         stop(&mut cluster, member).await;
@@ -300,8 +296,8 @@ async fn a_member_with_peers_exits_and_keeps_data_in_an_unknown_format() {
     let before = fingerprint(&data);
     cluster.start_member(1);
     assert!(!cluster.members[1].ended().await.success());
-    let output = cluster.members[1].output();
-    let versions = "written in format 1, this build reads format 3";
+    let output = cluster.members[1].log_tail();
+    let versions = "written in format 1, this build reads format 4";
     let problem = format!("{}: {versions}", segment.display());
     assert!(output.contains(&problem), "{output}");
     assert!(output.contains("Start the release that wrote"), "{output}");
@@ -326,7 +322,7 @@ async fn a_member_with_peers_exits_and_keeps_data_in_an_unknown_format() {
     fs::remove_file(dir.join("lock")).unwrap();
     cluster.start_member(1);
     assert!(!cluster.members[1].ended().await.success());
-    let output = cluster.members[1].output();
+    let output = cluster.members[1].log_tail();
     let problem = format!("{}: data in an unknown format", data.display());
     assert!(output.contains(&problem), "{output}");
     assert!(output.contains(&*dir.to_string_lossy()), "{output}");
@@ -379,7 +375,7 @@ async fn sole_damaged_member(data: &Path) -> (Server, i64) {
 }
 
 #[tokio::test]
-async fn k22_a_watch_of_damaged_events_ends_but_a_sole_member_does_not() {
+async fn a_watch_of_damaged_events_ends_but_a_sole_member_does_not() {
     let (_folder, data) = fresh();
     let (server, _) = sole_damaged_member(&data).await;
     let request = WatchRequest {
@@ -419,7 +415,7 @@ async fn assert_damage_is_shown(server: &Server) {
 }
 
 #[tokio::test]
-async fn k22_a_sole_member_with_damaged_events_serves_and_its_live_keys_can_be_saved() {
+async fn a_sole_member_with_damaged_events_serves_and_its_live_keys_can_be_saved() {
     let (folder, data) = fresh();
     let (server, revision) = sole_damaged_member(&data).await;
     let compaction = CompactionRequest {
@@ -468,7 +464,7 @@ async fn k22_a_sole_member_with_damaged_events_serves_and_its_live_keys_can_be_s
 }
 
 #[tokio::test]
-async fn k22_the_flushed_store_is_saved_despite_a_damaged_log() {
+async fn the_flushed_store_is_saved_despite_a_damaged_log() {
     let (folder, data) = fresh();
     let server = Server::start(&data, &SHORT_LOG);
     let member = client(&server.url);

@@ -5,9 +5,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use proto::etcdserverpb::{PutRequest, RangeRequest};
 use testkit::{Ca, Poller, Validity};
-
-use crate::cluster::http::{exchange, request};
-use crate::server::{Server, fresh, refused};
+use testkit_process::http::{exchange, request};
+use testkit_process::{Server, fresh, refused};
 
 /// Waits for a log line with this text, and returns it.
 async fn logged(server: &Server, text: &str) -> String {

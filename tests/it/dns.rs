@@ -12,13 +12,13 @@ use proto::etcdserverpb::{PutRequest, RangeRequest};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use testkit::{Poller, TIMEOUT};
+use testkit_process::Server;
+use testkit_process::http::request;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::cluster::http::request;
 use crate::prerequisites::is_available;
-use crate::server::Server;
 
 /// Variable that is set inside the namespaces.
 const INSIDE: &str = "DNS_TEST_IS_ISOLATED";
@@ -86,7 +86,7 @@ async fn dead_dns_and_a_dead_follower_hold_up_no_login_no_large_range_and_no_sto
     let begun = Instant::now();
     let mut rounds = tokio::time::interval(Duration::from_secs(1));
     while !leader.output().contains("a DNS lookup failed") {
-        assert!(begun.elapsed() < 3 * TIMEOUT, "{}", leader.output());
+        assert!(begun.elapsed() < 3 * TIMEOUT);
         rounds.tick().await;
         let read = timeout(TIMEOUT / 2, log_in_and_read(&leader, &root)).await;
         assert_eq!(read.expect("the leader does not wait for DNS"), KEYS);
@@ -157,7 +157,7 @@ impl Cluster {
             format!("--initial-cluster={}", listed.join(",")),
         ];
         let data = self.folder.path().join(format!("n{index}"));
-        let mut command = crate::server::command(&data, more_flags);
+        let mut command = testkit_process::command(&data, more_flags);
         command.args(flags);
         let started = spawn_blocking(move || Server::start_by(command, &data));
         started.await.expect("the member starts")
@@ -192,7 +192,7 @@ fn is_leader(status: &Value) -> bool {
 }
 
 fn has_pending_lookup(member: &Server) -> bool {
-    std::fs::read_dir(format!("/proc/{}/task", member.id()))
+    std::fs::read_dir(format!("/proc/{}/task", member.pid()))
         .expect("a running process")
         .filter_map(|task| std::fs::read_to_string(task.ok()?.path().join("comm")).ok())
         .any(|name| name.trim() == "quorate-dns")

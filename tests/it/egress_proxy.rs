@@ -3,12 +3,11 @@
 use jwt::{Algorithm, EncodingKey, Header};
 use serde_json::json;
 use testkit::{Ca, RSA_KEY};
+use testkit_process::http::request;
+use testkit_process::{Server, command, fresh};
 use tls::{Acceptor, Callers, Policy};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
-
-use crate::cluster::http::request;
-use crate::server::{Server, command, fresh};
 
 /// No DNS server knows this name (RFC 6761), so only the proxy reaches it.
 const HOST: &str = "issuer.invalid";

@@ -4,12 +4,11 @@ use std::process::{Output, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use testkit::{Poller, TIMEOUT};
+use testkit_process::{Server, fresh};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::TcpStream;
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
-
-use crate::server::{Server, fresh};
 
 /// Reports SIGTERM, and has a child process that ignores it.
 const STUBBORN: &str =

@@ -11,10 +11,10 @@ use std::process::{Command, Stdio};
 
 use percent_encoding::{percent_decode_str, percent_encode_byte};
 use rustix::process::{Pid, Signal, kill_process};
+use testkit_process::http::request;
+use testkit_process::{Server, fresh};
 
-use crate::cluster::http::request;
-use crate::differential::target::{Etcd, Target};
-use crate::server::{Server, fresh};
+use crate::differential::target::Release;
 
 /// A command: its arguments and its standard input.
 struct Step {
@@ -145,17 +145,14 @@ fn a_timeout_names_the_silent_endpoint() {
 }
 
 #[tokio::test]
-#[ignore = "needs etcd and etcdctl; `make test-all` runs it"]
+#[ignore = "needs etcd and etcdctl"]
 async fn the_same_commands_say_the_same() {
     let (folder, data) = fresh();
     let own = ours(folder.path());
     let servers = [
-        Etcd::start(&data.with_extension("real")),
-        Etcd::start(&data.with_extension("ours")),
+        Release::V3_4.start(&data.with_extension("real"), &[]),
+        Release::V3_4.start(&data.with_extension("ours"), &[]),
     ];
-    for server in &servers {
-        Target::connect(&server.url).await;
-    }
     let mut real_lease = "no lease".to_owned();
     let mut own_lease = "no lease".to_owned();
     let mut differences = Vec::new();
@@ -679,13 +676,13 @@ fn a_script_ends_when_its_lock_is_lost() {
     );
 
     let mut holder = lock("trap '' TERM; echo begun; while :; do sleep 0.1; done");
-    server.signal(Signal::STOP);
+    server.freeze();
     assert_eq!(
         holder.wait().expect("it ends").code(),
         Some(125),
         "no member responds, and the script ignores SIGTERM"
     );
-    server.signal(Signal::CONT);
+    server.thaw();
 }
 
 /// nohup(1) lets a program ignore SIGHUP, and a script has to inherit that.

@@ -2,9 +2,8 @@
 
 use std::path::Path;
 
-use crate::cluster::http::request;
-use crate::commands::{Outcome, quorate};
-use crate::server::{Server, fresh};
+use testkit_process::http::request;
+use testkit_process::{Outcome, Server, fresh, quorate};
 
 /// Starts a member whose initial password of root is `initial`.
 fn start_with_password(data: &Path) -> Server {

@@ -3,10 +3,10 @@
 use std::process::Command;
 
 use proto::etcdserverpb::{PutRequest, RangeRequest};
+use testkit_process::{Server, command, fresh};
 use tokio::task::JoinSet;
 
 use crate::prerequisites::is_available;
-use crate::server::{Server, command, fresh};
 
 fn put(key: &str) -> PutRequest {
     PutRequest {
@@ -16,11 +16,11 @@ fn put(key: &str) -> PutRequest {
     }
 }
 
-/// K26: after a failed sync, the content of the disk is unknown, and the next sync may report
+/// After a failed sync, the content of the disk is unknown, and the next sync may report
 /// success. So the member ends without an acknowledgement.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs strace; `make test-all` runs it"]
-async fn k26_a_member_whose_disk_fails_to_sync_ends_and_acknowledges_nothing() {
+#[ignore = "needs strace"]
+async fn a_member_whose_disk_fails_to_sync_ends_and_acknowledges_nothing() {
     if !is_available(&["strace", "true"], "install strace, and allow ptrace") {
         return;
     }
@@ -56,9 +56,9 @@ async fn k26_a_member_whose_disk_fails_to_sync_ends_and_acknowledges_nothing() {
     for response in late.join_all().await {
         response.expect_err("nobody knows whether it is on the disk");
     }
-    let ended = server.ended();
+    let ended = server.ended().await;
     assert!(!ended.success(), "{ended}");
-    assert!(server.output().contains("fdatasync"), "{}", server.output());
+    assert!(server.output().contains("fdatasync"));
 
     std::fs::rename(&failing, &segment).expect("the segment moves back");
     let server = Server::start(&data, &[]);

@@ -10,11 +10,10 @@ use proto::etcdserverpb::{
     CompactionRequest, DefragmentRequest, DeleteRangeRequest, PutRequest, RangeRequest,
 };
 use testkit::TIMEOUT;
+use testkit_process::{Outcome, Server, fresh, quorate, refused};
 use tonic::Code;
 use tonic::transport::Channel;
 
-use crate::commands::{Outcome, quorate};
-use crate::server::{Server, fresh, refused};
 use crate::small_disk::SmallDisk;
 
 /// Size of a disk with space for several segments of the log.
@@ -51,11 +50,11 @@ async fn put_until(kv: &mut KvClient<Channel>, is_refused: bool) {
     }
 }
 
-/// K28: on a full disk, a member refuses only requests that need space, and only as long as the
+/// On a full disk, a member refuses only requests that need space, and only as long as the
 /// disk is full.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs user namespaces; `make test-all` runs it"]
-async fn k28_on_a_full_disk_a_member_reads_deletes_and_waits_for_capacity() {
+#[ignore = "needs user namespaces"]
+async fn on_a_full_disk_a_member_reads_deletes_and_waits_for_capacity() {
     if !SmallDisk::is_supported() {
         return;
     }
@@ -139,12 +138,12 @@ async fn k28_on_a_full_disk_a_member_reads_deletes_and_waits_for_capacity() {
     drop(disk);
 }
 
-/// K28: a member ends with one clear log line if it cannot write its log. A member without space
+/// A member ends with one clear log line if it cannot write its log. A member without space
 /// for its log at its first start does the same. When there is space again, the member has all
 /// acknowledged writes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs user namespaces; `make test-all` runs it"]
-async fn k28_a_full_log_ends_the_member_and_loses_nothing() {
+#[ignore = "needs user namespaces"]
+async fn a_full_log_ends_the_member_and_loses_nothing() {
     if !SmallDisk::is_supported() {
         return;
     }
@@ -179,7 +178,7 @@ async fn k28_a_full_log_ends_the_member_and_loses_nothing() {
             break;
         }
     }
-    let status = server.ended();
+    let status = server.ended().await;
     let output = server.output();
     assert_eq!(status.code(), Some(1), "{output}");
     assert_one_line(&output);
@@ -250,30 +249,16 @@ async fn overwrite(kv: &mut KvClient<Channel>, times: usize) -> i64 {
     revision
 }
 
-/// The disk is the smallest one of the sizing guide. Either the history or the log would fill it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs user namespaces; `make faults` runs it"]
-async fn k28_with_default_flags_one_key_does_not_fill_the_disk() {
-    if !SmallDisk::is_supported() {
-        return;
-    }
-    let (_folder, data) = fresh();
-    let _disk = SmallDisk::mount(&data, 1024);
-    let server = Server::start(&data, &[]);
-    overwrite(&mut server.kv().await, 1_000).await;
-    server.terminate().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs user namespaces; `make test-all` runs it"]
-async fn k28_a_compaction_empties_a_disk_that_history_has_filled() {
+#[ignore = "needs user namespaces"]
+async fn a_compaction_empties_a_disk_that_history_has_filled() {
     compact_on_a_full_disk(0).await;
 }
 
 /// The flushes of the deletes start a merge of the history, which runs out of space.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs user namespaces; `make test-all` runs it"]
-async fn k28_a_compaction_ends_a_merge_that_waits_for_space() {
+#[ignore = "needs user namespaces"]
+async fn a_compaction_ends_a_merge_that_waits_for_space() {
     compact_on_a_full_disk(400).await;
 }
 
@@ -326,8 +311,8 @@ async fn compact_on_a_full_disk(deletes: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs user namespaces; `make test-all` runs it"]
-async fn k28_a_defragmentation_and_a_backup_fail_while_the_disk_is_full() {
+#[ignore = "needs user namespaces"]
+async fn a_defragmentation_and_a_backup_fail_while_the_disk_is_full() {
     if !SmallDisk::is_supported() {
         return;
     }
@@ -353,4 +338,24 @@ async fn k28_a_defragmentation_and_a_backup_fail_while_the_disk_is_full() {
         quorate(folder.path(), job).succeeds();
     }
     server.terminate().await;
+}
+
+/// The load of these tests overwhelms unoptimised members, so only `make faults` runs them.
+mod long {
+    use super::*;
+
+    /// The disk is the smallest one of the sizing guide. Either the history or the log would fill
+    /// it.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    #[ignore = "needs user namespaces"]
+    async fn with_default_flags_one_key_does_not_fill_the_disk() {
+        if !SmallDisk::is_supported() {
+            return;
+        }
+        let (_folder, data) = fresh();
+        let _disk = SmallDisk::mount(&data, 1024);
+        let server = Server::start(&data, &[]);
+        overwrite(&mut server.kv().await, 1_000).await;
+        server.terminate().await;
+    }
 }

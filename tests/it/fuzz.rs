@@ -15,9 +15,8 @@ use proto::etcdserverpb::{
     Compare, PutRequest, RangeRequest, RequestOp, SnapshotRequest, TxnRequest,
 };
 use testkit::{Edits, TIMEOUT};
+use testkit_process::{Server, fresh};
 use tokio::runtime::Runtime;
-
-use crate::server::{Server, fresh};
 
 /// Longest time that a client waits for a response before it closes its side. The member drops a
 /// request when it sees the close, so without this delay the tests would check almost no response.
@@ -36,7 +35,7 @@ fn with_member(with: impl FnOnce(&Server, &Runtime)) {
         Ending::Waits,
     );
     assert_eq!(status(&health), 200);
-    assert!(!server.output().contains("panicked"), "{}", server.output());
+    assert!(!server.output().contains("panicked"));
     runtime.block_on(server.terminate());
 }
 

@@ -14,10 +14,9 @@ use etcd_client::pb::{
 use etcd_client::request::{delete, get_prefix, put, then_delete, then_put, txn, watch_prefix};
 use proto::mvccpb::Event;
 use testkit::{Rng, TIMEOUT};
+use testkit_process::{Outcome, Server, client, fresh, quorate};
 
-use crate::commands::{Outcome, quorate};
-use crate::differential::target::{Etcd, Release, Target};
-use crate::server::{Server, client, fresh};
+use crate::differential::target::Release;
 
 const KEYS: [&[u8]; 7] = [b"a", b"a\0", b"a\0\xff", b"ab", b"b", b"c/1", b"\xff"];
 const LEASES: [i64; 2] = [1, 2];
@@ -182,13 +181,12 @@ async fn check_copy(data: &Path, origin: &Client, revisions: RangeInclusive<i64>
 }
 
 #[tokio::test]
-#[ignore = "needs etcd; `make test-all` runs it"]
+#[ignore = "needs etcd"]
 async fn an_import_keeps_a_history_that_etcd_has_written() {
     for (seed, release) in (1..).zip(Release::installed()) {
         println!("{release:?}");
         let (folder, data) = fresh();
-        let etcd = Etcd::start_release(release, &data.with_extension("etcd"));
-        Target::connect(&etcd.url).await;
+        let etcd = release.start(&data.with_extension("etcd"), &[]);
         let origin = client(&etcd.url);
         let revisions = generate(&origin, seed, Writes::OfEtcd).await;
         let mut snapshot = origin.snapshot().await.unwrap();

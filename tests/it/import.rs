@@ -9,9 +9,9 @@ use etcd_client::pb::{
 };
 use etcd_client::request::{delete, get, get_prefix, put, then_delete, then_put, txn};
 use etcd_client::{Client, Config, Credentials};
+use testkit_process::{Server, fresh};
 
-use crate::differential::target::{Etcd, Target};
-use crate::server::{Server, fresh};
+use crate::differential::target::Release;
 
 fn import(file: &Path, data: &Path) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
@@ -92,11 +92,10 @@ pub(crate) async fn keys_at(client: &Client, revision: i64) -> Vec<KeyValue> {
 }
 
 #[tokio::test]
-#[ignore = "needs etcd and etcdctl; `make test-all` runs it"]
+#[ignore = "needs etcd and etcdctl"]
 async fn an_import_keeps_all_data_of_an_etcd() {
     let (folder, data) = fresh();
-    let etcd = Etcd::start(&data.with_extension("etcd"));
-    Target::connect(&etcd.url).await;
+    let etcd = Release::V3_4.start(&data.with_extension("etcd"), &[]);
     let there = Client::new(Config::at([etcd.url.clone()])).expect("a client");
     let lease = fill(&there).await;
     let file = folder.path().join("snapshot.db");
@@ -192,11 +191,10 @@ async fn an_import_keeps_all_data_of_an_etcd() {
 }
 
 #[tokio::test]
-#[ignore = "needs etcd and etcdctl; `make test-all` runs it"]
+#[ignore = "needs etcd and etcdctl"]
 async fn a_file_that_is_no_whole_snapshot_is_refused() {
     let (folder, data) = fresh();
-    let etcd = Etcd::start(&data.with_extension("etcd"));
-    Target::connect(&etcd.url).await;
+    let etcd = Release::V3_4.start(&data.with_extension("etcd"), &[]);
     let there = Client::new(Config::at([etcd.url.clone()])).expect("a client");
     there.put(put("k", "v")).await.expect("a write");
     let file = folder.path().join("snapshot.db");
@@ -220,11 +218,10 @@ async fn a_file_that_is_no_whole_snapshot_is_refused() {
 }
 
 #[tokio::test]
-#[ignore = "needs etcd and etcdctl; `make test-all` runs it"]
+#[ignore = "needs etcd and etcdctl"]
 async fn users_move_in_with_their_passwords_and_rights() {
     let (folder, data) = fresh();
-    let etcd = Etcd::start(&data.with_extension("etcd"));
-    Target::connect(&etcd.url).await;
+    let etcd = Release::V3_4.start(&data.with_extension("etcd"), &[]);
     for words in [
         "put a/1 v",
         "put z v",

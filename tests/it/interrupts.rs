@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use proto::etcdserverpb::RangeRequest;
 use rustix::process::{Pid, Signal, kill_process};
-
-use crate::server::{Server, fresh};
+use testkit_process::{Server, fresh};
 
 /// Time limit for a client to join the queue. It is far longer than necessary.
 const TIMEOUT: Duration = Duration::from_secs(60);

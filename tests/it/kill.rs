@@ -20,10 +20,9 @@ use proto::etcdserverpb::{
 };
 use proto::mvccpb::{Event, KeyValue, event::EventType};
 use testkit::Rng;
+use testkit_process::{Server, fresh};
 use tokio::sync::watch as latest;
 use tonic::Code;
-
-use crate::server::{Server, fresh};
 
 /// Time limit for the writes of one cycle. It is far longer than necessary.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -126,10 +125,10 @@ async fn kill_again_and_again(seed: u64, snapshot_count: &str) {
     );
 }
 
-/// K09: a member applies no entry twice after a kill during a defragmentation. The version of a key
+/// A member applies no entry twice after a kill during a defragmentation. The version of a key
 /// shows the number of its writes.
 #[tokio::test]
-async fn k09_a_kill_within_a_defragmentation_repeats_no_write() {
+async fn a_kill_within_a_defragmentation_repeats_no_write() {
     let (_folder, data) = fresh();
     let mut written = 0;
     for cycle in 0..12 {

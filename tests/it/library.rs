@@ -11,10 +11,8 @@ use etcd_client::request::{
 };
 use etcd_client::{Client, Config, Error, Session};
 use testkit::TIMEOUT;
+use testkit_process::{Cluster, Server, fresh};
 use tokio::time::timeout;
-
-use crate::cluster::members::Cluster;
-use crate::server::{Server, fresh};
 
 fn client_of(server: &Server) -> Client {
     Client::new(Config {

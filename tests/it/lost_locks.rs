@@ -5,14 +5,13 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
+use testkit_process::{Server, fresh};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio::time::timeout;
-
-use crate::server::{Server, fresh};
 
 /// Time limit of a test. It is far longer than necessary.
 const TIMEOUT: Duration = Duration::from_secs(90);

@@ -1,10 +1,8 @@
 //! Tests with real processes and real clients. They start, kill, stop and restart the compiled
 //! program, and use it over the network.
 
-mod commands;
 mod prerequisites;
 mod s3;
-mod server;
 mod small_disk;
 mod stalled_disk;
 

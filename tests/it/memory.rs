@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use serde_json::json;
-
-use crate::cluster::http::request;
-use crate::server::{Server, fresh};
+use testkit_process::http::request;
+use testkit_process::{Server, fresh};
 
 /// Limit in KiB: twice the measured memory of an idle member. Unused statistics would add 32 MiB,
 /// and huge pages 23 MiB.
@@ -24,7 +23,7 @@ async fn an_idle_member_holds_little_memory() {
         let mut ticks = tokio::time::interval(Duration::from_millis(200));
         while {
             ticks.tick().await;
-            held = server.own_memory_kib();
+            held = own_memory_kib(&server);
             held > IDLE_KIB_MAX
         } {}
     });
@@ -61,7 +60,7 @@ async fn a_schema_that_needs_endless_memory_does_not_end_the_member() {
         detail.contains("a check may take at most") || detail.contains("took too long"),
         "{detail}"
     );
-    assert!(server.own_memory_kib() < 10 * IDLE_KIB_MAX);
+    assert!(own_memory_kib(&server) < 10 * IDLE_KIB_MAX);
 
     let refused = publish(json!({"properties": {"size": {"const": 0}}})).await;
     assert_eq!(
@@ -103,4 +102,19 @@ async fn json_inside_of_strings_does_not_overflow_the_stack() {
     let plain: serde_json::Value =
         serde_json::from_str(r#"{"$serde_json::private::RawValue":"1"}"#).unwrap();
     assert!(plain.is_object());
+}
+
+/// Returns the memory of the process in KiB, without the pages of its program. Their size
+/// depends on the build.
+fn own_memory_kib(server: &Server) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid()))
+        .expect("a running process");
+    let line = status
+        .lines()
+        .find_map(|line| line.strip_prefix("RssAnon:"))
+        .expect("the kernel says it");
+    line.split_whitespace()
+        .next()
+        .and_then(|number| number.parse().ok())
+        .expect("a number")
 }

@@ -8,11 +8,10 @@ use etcd_client::pb::{CompactionRequest, Event, PutRequest, RangeRequest, WatchC
 use etcd_client::request::{delete_prefix, get, put, then_put, txn, watch_prefix};
 use etcd_client::{Client, Config, Credentials};
 use rustix::process::{Pid, Signal, kill_process};
+use testkit_process::{Outcome, Server, fresh, quorate, refused};
 
-use crate::commands::{Outcome, quorate};
-use crate::differential::target::{Etcd, Release};
+use crate::differential::target::Release;
 use crate::import::{fill, keys_at};
-use crate::server::{Server, fresh, refused};
 
 fn client(url: &str, user: Option<&str>) -> Client {
     let config = Config {
@@ -26,14 +25,14 @@ fn client(url: &str, user: Option<&str>) -> Client {
     Client::new(config).expect("a client")
 }
 
-/// Waits until the server responds, and returns its revision.
+/// Returns the revision of the server.
 async fn revision(client: &Client) -> i64 {
     let response = client.range(get("a")).await.expect("a read");
     response.header.expect("a header").revision
 }
 
 /// Starts a migration into `data`, and returns when it waits for etcd to stop.
-fn migrate(folder: &Path, etcd: &Etcd) -> Child {
+fn migrate(folder: &Path, etcd: &Server) -> Child {
     let line = format!("migrate from-etcd {} --data-dir data --yes", etcd.url);
     let mut child = quorate(folder, &line)
         .stdout(Stdio::null())
@@ -49,13 +48,12 @@ fn migrate(folder: &Path, etcd: &Etcd) -> Child {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs etcd; `make test-all` runs it"]
+#[ignore = "needs etcd"]
 async fn there_is_no_data_directory_while_a_holder_can_renew_at_etcd() {
     for release in Release::installed() {
         let (folder, data) = fresh();
-        let etcd = Etcd::start_release(release, &data.with_extension("etcd"));
+        let etcd = release.start(&data.with_extension("etcd"), &[]);
         let there = client(&etcd.url, None);
-        revision(&there).await;
         let lease = there.lease_grant(600, 0).await.expect("a lease").id;
         // The comparison needs several pages for these.
         for key in ["a", "b", "c", "lock"] {
@@ -95,12 +93,11 @@ async fn there_is_no_data_directory_while_a_holder_can_renew_at_etcd() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs etcd; `make test-all` runs it"]
+#[ignore = "needs etcd"]
 async fn a_migration_that_does_not_finish_leaves_etcd_writable() {
     let (folder, data) = fresh();
-    let etcd = Etcd::start_release(Release::V3_5, &data.with_extension("etcd"));
+    let etcd = Release::V3_5.start(&data.with_extension("etcd"), &[]);
     let there = client(&etcd.url, None);
-    revision(&there).await;
     let run = |line: &str| quorate(folder.path(), &format!("{line} {}", etcd.url));
     let is_unchanged = async || there.put(put("k", "v")).await.is_ok() && !data.exists();
 
@@ -152,7 +149,7 @@ async fn events(client: &Client, first: i64, last: i64) -> Vec<Event> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs etcd and etcdutl; `make test-all` runs it"]
+#[ignore = "needs etcd and etcdutl"]
 async fn etcd_serves_an_export_with_its_history_leases_and_users() {
     let (folder, data) = fresh();
     let run = |line: &str| quorate(folder.path(), line);
@@ -196,7 +193,7 @@ async fn etcd_serves_an_export_with_its_history_leases_and_users() {
 
     for (number, release) in Release::installed().enumerate() {
         etcdutl(&format!("snapshot restore etcd.db --data-dir {number}"));
-        let etcd = Etcd::start_release(release, &folder.path().join(number.to_string()));
+        let etcd = release.start(&folder.path().join(number.to_string()), &[]);
         let there = client(&etcd.url, Some("root"));
         assert_eq!(revision(&there).await, newest);
         for revision in compacted..=newest {

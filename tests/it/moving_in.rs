@@ -3,12 +3,11 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use rcgen::KeyPair;
 use testkit::{RSA_KEY, free_port, self_signed};
-
-use crate::server::{Server, command, fresh};
+use testkit_process::{Server, command, fresh};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
 
@@ -78,7 +77,7 @@ fn as_initial_member(text: &str) -> String {
 /// arguments.
 fn start(text: &str, is_yaml: bool, folder: &Path) -> Server {
     let mut member = Command::new(PROGRAM);
-    member.current_dir(folder).stdin(Stdio::null());
+    member.current_dir(folder);
     if is_yaml {
         fs::write(folder.join("etcd.yaml"), text).expect("written");
         member.arg("--config-file=etcd.yaml");

@@ -7,9 +7,8 @@ use std::time::Duration;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{PutRequest, RangeRequest, SnapshotRequest};
 use testkit::free_port;
-
-use crate::cluster::http::request;
-use crate::server::{Server, fresh};
+use testkit_process::http::request;
+use testkit_process::{Server, fresh};
 
 /// Time limit for the members to have the same data. It is far longer than necessary.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,22 +1,21 @@
 //! A real S3 server, MinIO, behind a proxy that can break uploads.
 
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tempfile::TempDir;
 use testkit::{Poller, free_port};
+use testkit_process::{Process, http};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-
-use crate::cluster::http;
 
 /// Bytes from the client after which a broken proxy closes a connection.
 const BREAK_AFTER_BYTES: usize = 256 * 1024;
 
 /// A server with the bucket `backups`. It is killed on drop.
 pub(crate) struct S3 {
-    process: Child,
+    _process: Process,
     proxy_url: String,
     is_broken: Arc<AtomicBool>,
     _folder: TempDir,
@@ -28,16 +27,18 @@ impl S3 {
         std::fs::create_dir_all(folder.path().join("data/backups")).expect("a folder");
         let address = format!("127.0.0.1:{}", free_port());
         let proxy = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let mut minio = Command::new("minio");
+        minio
+            .args(["server", "--address", &address, "--certs-dir", "certs"])
+            .arg(folder.path().join("data"))
+            .current_dir(folder.path())
+            .envs([("MINIO_BROWSER", "off"), ("MINIO_UPDATE", "off")]);
+        let mut process = Process::new(folder.path().join("minio.log"));
+        process
+            .spawn(&mut minio)
+            .expect("`make test-all` puts minio on the PATH");
         let server = Self {
-            process: Command::new("minio")
-                .args(["server", "--address", &address, "--certs-dir", "certs"])
-                .arg(folder.path().join("data"))
-                .current_dir(folder.path())
-                .envs([("MINIO_BROWSER", "off"), ("MINIO_UPDATE", "off")])
-                .stdout(Stdio::null())
-                .stderr(Stdio::null())
-                .spawn()
-                .expect("`make test-all` puts minio on the PATH"),
+            _process: process,
             proxy_url: format!("http://{}", proxy.local_addr().expect("an address")),
             is_broken: Arc::default(),
             _folder: folder,
@@ -90,13 +91,6 @@ impl S3 {
             .output()
             .expect("curl runs");
         assert!(output.status.success(), "{output:?}");
-    }
-}
-
-impl Drop for S3 {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

@@ -3,9 +3,9 @@
 
 use std::process::Command;
 
+use rustix::process::Signal;
 use testkit::Poller;
-
-use crate::server::{Server, command, fresh, refused};
+use testkit_process::{Server, command, fresh, refused};
 
 #[test]
 fn the_log_level_follows_the_file_at_a_hang_up() {
@@ -23,7 +23,7 @@ fn the_log_level_follows_the_file_at_a_hang_up() {
         server.output()
     );
     std::fs::write(&file, "name: from-file\nlog-level: info\n").expect("written");
-    server.hang_up();
+    server.signal(Signal::HUP);
     let poller = Poller::start();
     while !server.output().contains("settings reloaded") {
         poller.wait_blocking(&format!(
@@ -138,7 +138,7 @@ fn the_audit_log_is_a_file_that_is_opened_anew_at_a_hang_up() {
     let [path, moved] = ["audit.log", "audit.log.1"].map(|name| folder.path().join(name));
     let server = Server::start(&data, &["--audit-log", path.to_str().expect("text")]);
     std::fs::rename(&path, &moved).expect("the file is there from the start");
-    server.hang_up();
+    server.signal(Signal::HUP);
     let poller = Poller::start();
     while !path.exists() {
         poller.wait_blocking(&format!("no new file was made: {}", server.output()));

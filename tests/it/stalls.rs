@@ -8,13 +8,12 @@ use std::time::Duration;
 use proto::etcdserverpb::PutRequest;
 use proto::etcdserverpb::kv_client::KvClient;
 use testkit::{Poller, TIMEOUT};
+use testkit_process::http::{exchange, request};
+use testkit_process::{Cluster, Server, fresh};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 
-use crate::cluster::http::{exchange, request};
-use crate::cluster::members::Cluster;
-use crate::server::{Server, fresh};
 use crate::stalled_disk::StalledDisk;
 
 fn put(bytes: usize) -> PutRequest {
@@ -51,8 +50,8 @@ async fn metric(url: &str, series: &str) -> f64 {
 
 /// The simulation checks the times, with sessions of 10 seconds.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs strace; `make test-all` runs it"]
-async fn k34_a_leader_with_a_stalled_disk_yields_says_why_and_recovers() {
+#[ignore = "needs strace"]
+async fn a_leader_with_a_stalled_disk_yields_says_why_and_recovers() {
     if !StalledDisk::is_supported() {
         return;
     }
@@ -114,8 +113,8 @@ async fn k34_a_leader_with_a_stalled_disk_yields_says_why_and_recovers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs strace; `make test-all` runs it"]
-async fn k34_a_member_exits_if_a_sync_of_its_log_or_store_does_not_return() {
+#[ignore = "needs strace"]
+async fn a_member_exits_if_a_sync_of_its_log_or_store_does_not_return() {
     if !StalledDisk::is_supported() {
         return;
     }
@@ -123,24 +122,24 @@ async fn k34_a_member_exits_if_a_sync_of_its_log_or_store_does_not_return() {
     let exits = async |call| {
         let (_folder, data) = fresh();
         let mut server = Server::start(&data, &["--disk-stall-timeout=8s", "--snapshot-count=10"]);
-        let stall = StalledDisk::attach(server.id(), call);
+        let stall = StalledDisk::attach(server.pid(), call);
         let _writer = keep_writing(server.channel().await);
         server.logged("quorate: the disk is stalled").await;
         drop(stall);
-        assert_eq!(server.ended().code(), Some(1));
+        assert_eq!(server.ended().await.code(), Some(1));
     };
     tokio::join!(exits("fdatasync"), exits("fsync"));
 }
 
-#[test]
-fn a_member_whose_data_directory_is_deleted_stops() {
+#[tokio::test]
+async fn a_member_whose_data_directory_is_deleted_stops() {
     let (_folder, data) = fresh();
     let mut server = Server::start(&data, &[]);
     // The member may create a file during the removal.
     while let Err(error) = std::fs::remove_dir_all(&data) {
         assert_eq!(error.kind(), std::io::ErrorKind::DirectoryNotEmpty);
     }
-    assert_eq!(server.ended().code(), Some(1));
+    assert_eq!(server.ended().await.code(), Some(1));
     let output = server.output();
     assert!(output.contains("was deleted or replaced"), "{output}");
 }

@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use proto::etcdserverpb::{PutRequest, RangeRequest};
-
-use crate::server::{Server, command, fresh, refused};
+use testkit_process::{Server, command, fresh, refused};
 
 fn assert_refused(data: &std::path::Path, flags: &[&str], reason: &str) {
     let (code, output) = refused(data, flags);
@@ -87,7 +86,7 @@ fn a_member_may_open_as_many_files_as_the_system_lets_it() {
     limited.stdin(Stdio::null()).stdout(Stdio::piped());
     let server = Server::start_by(limited, &data);
     let limits =
-        std::fs::read_to_string(format!("/proc/{}/limits", server.id())).expect("Linux tells");
+        std::fs::read_to_string(format!("/proc/{}/limits", server.pid())).expect("Linux tells");
     let line = limits
         .lines()
         .find(|line| line.starts_with("Max open files"))

@@ -10,9 +10,7 @@ use rustix::io::ioctl_fionbio;
 use rustix::process::{Pid, Signal, getsid, kill_process, kill_process_group};
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
 use testkit::Poller;
-
-use crate::commands::{self, Outcome};
-use crate::server::{Server, fresh};
+use testkit_process::{Outcome, Server, fresh};
 
 const CTRL_C: &str = "\x03";
 const CTRL_Z: &str = "\x1a";
@@ -138,7 +136,7 @@ impl Drop for Shell {
 }
 
 fn quorate(server: &Server, line: &str) -> Command {
-    let mut command = commands::quorate(Path::new("/"), line);
+    let mut command = testkit_process::quorate(Path::new("/"), line);
     command.env("QUORATE", &server.url);
     command
 }

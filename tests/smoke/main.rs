@@ -3,23 +3,23 @@
 //! These are the only process tests that a plain `cargo test` runs, so they are quick and need no
 //! other tool. The thorough ones, with load and a faulty network, are in `tests/it`.
 
-mod cluster;
-
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use client::BoxError;
+use client::{BoxError, Quorate};
 use etcd_client::request::{get, put, watch};
-use serde_json::{Value, json};
+use serde_json::json;
+use testkit::TIMEOUT;
+use testkit_process::{Cluster, http};
 use tokio::sync::watch as latest;
 use tokio::time::timeout;
 
-use cluster::Cluster;
+const MEMBERS: [usize; 3] = [0, 1, 2];
 
 #[tokio::test]
 async fn a_lock_passes_to_a_client_of_another_member_with_a_higher_token() {
     with_cluster(async |cluster| {
-        let (first, second) = (cluster.sdk(0), cluster.sdk(1));
+        let (first, second) = (sdk(cluster, 0), sdk(cluster, 1));
         let held = first.lock("job").await?;
         let token = held.token();
         assert!(second.try_lock("job").await?.is_none());
@@ -34,10 +34,10 @@ async fn a_lock_passes_to_a_client_of_another_member_with_a_higher_token() {
 #[tokio::test]
 async fn each_member_names_the_elected_leader() {
     with_cluster(async |cluster| {
-        let candidate = cluster.sdk(0);
+        let candidate = sdk(cluster, 0);
         let _term = candidate.election("worker").campaign("10.0.0.7").await?;
-        for member in Cluster::MEMBERS {
-            let leader = cluster.sdk(member).election("worker").leader().await?;
+        for member in MEMBERS {
+            let leader = sdk(cluster, member).election("worker").leader().await?;
             assert_eq!(leader.ok_or("no leader")?.value(), b"10.0.0.7");
         }
         Ok(())
@@ -48,7 +48,7 @@ async fn each_member_names_the_elected_leader() {
 #[tokio::test]
 async fn a_follower_of_a_configuration_gets_the_next_release() {
     with_cluster(async |cluster| {
-        let (publisher, follower) = (cluster.sdk(0), cluster.sdk(1));
+        let (publisher, follower) = (sdk(cluster, 0), sdk(cluster, 1));
         publisher
             .publish("shop/prod", json!({"color": "blue"}))
             .await?;
@@ -71,9 +71,12 @@ async fn a_follower_of_a_configuration_gets_the_next_release() {
 #[tokio::test]
 async fn the_api_page_and_its_document_are_served() {
     with_cluster(async |cluster| {
-        assert!(cluster.page(0, "/docs").await?.contains("<html"));
-        let document: Value = serde_json::from_str(&cluster.page(0, "/openapi.json").await?)?;
-        let mut paths = document["paths"].as_object().ok_or("no paths")?.keys();
+        let url = &cluster.members[0].client_url;
+        let page = http::exchange(url, "GET", "/docs", "", "").await?;
+        assert!(page.starts_with("HTTP/1.1 200") && page.contains("<html"));
+        let document = http::request(url, "GET", "/openapi.json", "", "").await?;
+        assert_eq!(document.status, 200);
+        let mut paths = document.body["paths"].as_object().ok_or("no paths")?.keys();
         assert!(paths.any(|path| path.starts_with("/v1/locks/")));
         Ok(())
     })
@@ -83,10 +86,10 @@ async fn the_api_page_and_its_document_are_served() {
 #[tokio::test]
 async fn a_put_over_grpc_reaches_readers_and_watchers_at_other_members() {
     with_cluster(async |cluster| {
-        let mut watcher = cluster.grpc(1).watch(watch("hello")).await?;
-        cluster.grpc(0).put(put("hello", "world")).await?;
+        let mut watcher = grpc(cluster, 1).watch(watch("hello")).await?;
+        grpc(cluster, 0).put(put("hello", "world")).await?;
 
-        let read = cluster.grpc(2).range(get("hello")).await?;
+        let read = grpc(cluster, 2).range(get("hello")).await?;
         assert_eq!(read.kvs[0].value, "world");
         let event = loop {
             if let Some(event) = watcher.next().await?.events.pop() {
@@ -102,12 +105,12 @@ async fn a_put_over_grpc_reaches_readers_and_watchers_at_other_members() {
 #[tokio::test]
 async fn a_holder_keeps_its_lock_when_the_leader_is_killed() {
     with_cluster(async |cluster| {
-        let leader = cluster.wait_for_leader().await;
-        let holder = cluster.sdk(leader);
+        let leader = cluster.leader().await;
+        let holder = sdk(cluster, leader);
         let held = holder.lock("job").await?;
 
-        cluster.kill(leader);
-        let rival = cluster.sdk(cluster.wait_for_leader().await);
+        cluster.members[leader].kill();
+        let rival = sdk(cluster, cluster.leader().await);
         assert!(rival.try_lock("job").await?.is_none());
         // The release fails if the lock was lost, and must reach one of the other members.
         let token = held.token();
@@ -121,14 +124,14 @@ async fn a_holder_keeps_its_lock_when_the_leader_is_killed() {
 #[tokio::test]
 async fn an_acknowledged_put_survives_a_kill_of_all_members() {
     with_cluster(async |cluster| {
-        cluster.grpc(0).put(put("hello", "world")).await?;
+        grpc(cluster, 0).put(put("hello", "world")).await?;
 
-        for member in Cluster::MEMBERS {
-            cluster.kill(member);
+        for member in MEMBERS {
+            cluster.members[member].kill();
         }
-        cluster.start_members().await;
-        for member in Cluster::MEMBERS {
-            let read = cluster.grpc(member).range(get("hello")).await?;
+        start_members(cluster).await;
+        for member in MEMBERS {
+            let read = grpc(cluster, member).range(get("hello")).await?;
             assert_eq!(read.kvs[0].value, "world");
         }
         Ok(())
@@ -137,11 +140,43 @@ async fn an_acknowledged_put_survives_a_kill_of_all_members() {
 }
 
 async fn with_cluster(test: impl AsyncFnOnce(&mut Cluster) -> Result<(), BoxError>) {
-    let mut cluster = Cluster::new();
-    cluster.start_members().await;
+    let mut cluster = Cluster::prepare(MEMBERS.len(), 0, &[]).await;
+    cluster.bypass_network();
+    start_members(&mut cluster).await;
     // The timeout only ends a test that hangs.
     timeout(Duration::from_secs(120), Box::pin(test(&mut cluster)))
         .await
         .expect("the test ends")
         .expect("each call succeeds");
+}
+
+/// Starts all members with the data that they have, and waits until each serves a read.
+async fn start_members(cluster: &mut Cluster) {
+    for member in MEMBERS {
+        cluster.start_member(member);
+    }
+    for member in MEMBERS {
+        let client = grpc(cluster, member);
+        let read = async || client.range(get("any")).await.ok();
+        cluster.until("a read", read).await;
+    }
+}
+
+/// Returns a client of the recipes API that begins at this member, and can fail over.
+fn sdk(cluster: &Cluster, first: usize) -> Quorate {
+    let mut urls = cluster.client_urls();
+    urls.rotate_left(first);
+    Quorate::builder()
+        .endpoints(urls)
+        .endpoints_in_order(true)
+        // Long enough that no stall of a busy machine costs a lock.
+        .ttl(Duration::from_secs(120))
+        .timeout(TIMEOUT)
+        .build()
+        .expect("valid settings")
+}
+
+/// Returns a client of the etcd API for this member alone.
+fn grpc(cluster: &Cluster, member: usize) -> etcd_client::Client {
+    testkit_process::client(&cluster.members[member].client_url)
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use testkit_process::PASSWORD;
 use tokio::process::Command;
 use tokio::time::sleep;
 
@@ -14,7 +15,7 @@ use crate::keys::KeySpace;
 use crate::process::Usage;
 use crate::sample::{Failure, Metric, Sample};
 use crate::servers::Server;
-use crate::users::{PASSWORD, ROOT};
+use crate::users::ROOT;
 
 /// Concurrent clients.
 const CLIENTS: usize = 64;

@@ -42,7 +42,7 @@ pub(super) async fn run(server: &mut Server, plan: &Plan) -> Result<Sample, Fail
     sample.set(Metric::Heap, settled.heap_kib as f64);
     sample.set(Metric::PeakRss, settled.peak_rss_kib as f64);
 
-    server.kill().await?;
+    server.kill();
     sample.set(
         Metric::RestartAfterKill,
         server.restart().await?.as_secs_f64(),
@@ -50,7 +50,7 @@ pub(super) async fn run(server: &mut Server, plan: &Plan) -> Result<Sample, Fail
     sample.set(Metric::RestartedRss, server.usage()?.rss_kib as f64);
     check(server, &keys).await?;
 
-    sample.set(Metric::StopTime, server.stop().await?.as_secs_f64());
+    sample.set(Metric::StopTime, server.stop().await.as_secs_f64());
     sample.set(
         Metric::RestartAfterStop,
         server.restart().await?.as_secs_f64(),

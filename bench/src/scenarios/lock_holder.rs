@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use client::{Builder, Held, Quorate};
 use etcd_client::{Client, Config, Credentials, Session, Tls};
+use testkit_process::PASSWORD;
 use tokio::io::AsyncReadExt as _;
 use tokio::process::{Child, Command};
 use tokio::time::sleep;
@@ -21,7 +22,7 @@ use crate::load::Latencies;
 use crate::redis::Redis;
 use crate::sample::{Failure, Metric, Sample};
 use crate::servers::{Server, ServerKind};
-use crate::users::{PASSWORD, USER};
+use crate::users::USER;
 
 /// TTL of the lock.
 const TTL: Duration = Duration::from_secs(10);

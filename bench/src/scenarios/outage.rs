@@ -80,15 +80,15 @@ pub(super) async fn leader(
         let begun = Instant::now();
         let gap = match outage {
             Outage::Killed => {
-                server.kill_member(leader).await?;
+                server.kill_member(leader).await;
                 clients.next_completion(begun).await?.duration_since(begun)
             }
             Outage::Frozen => {
-                server.freeze_member(leader)?;
+                server.freeze_member(leader);
                 clients.next_completion(begun).await?.duration_since(begun)
             }
             Outage::Stopped => {
-                server.stop_member(leader).await?;
+                server.stop_member(leader).await;
                 clients.next_completion(Instant::now()).await?;
                 clients.longest_gap(begun).0
             }

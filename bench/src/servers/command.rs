@@ -1,21 +1,18 @@
 //! The command line of each kind of server.
 
-use std::fs::File;
-use std::path::Path;
-use std::process::Stdio;
+use std::process::Command;
 
-use tokio::process::{Child, Command};
+use testkit_process::initial_cluster;
 
-use super::{REDIS, Role, Server, ServerKind, name};
+use super::{REDIS, Server, ServerKind};
 use crate::sample::Failure;
 
 impl Server {
-    /// Starts the process of a member.
-    pub(super) fn spawn(&self, member: usize) -> Result<Child, Failure> {
-        let address = self.members[member].client.address;
+    /// Starts the process of a member, with additional flags for this start.
+    pub(super) fn spawn(&mut self, member: usize, flags: &[&str]) -> Result<(), Failure> {
+        let address = self.endpoints[member].address;
         let mut command = match self.kind {
-            ServerKind::Etcd => self.member_command(&self.programs.etcd, member),
-            ServerKind::Quorate => self.member_command(&self.programs.quorate, member),
+            ServerKind::Etcd | ServerKind::Quorate => self.member_command(member),
             ServerKind::Redis => {
                 let mut command = Command::new(REDIS);
                 // Writes are as durable as on the other servers: each is synced before its
@@ -36,47 +33,18 @@ impl Server {
                 command
             }
         };
-        // The log is appended to, so that the output from before a restart stays.
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(self.log_path(member))?;
-        command
-            .args(&self.flags)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .kill_on_drop(true)
-            .spawn()
+        self.members[member]
+            .spawn(command.args(flags).args(&self.flags))
             .map_err(|error| Failure::broken(format!("{} cannot be run: {error}", self.kind)))
     }
 
     /// Makes the command of a member. etcd and Quorate get the same flags.
-    fn member_command(&self, program: &Path, member: usize) -> Command {
+    fn member_command(&self, member: usize) -> Command {
         let own = &self.members[member];
-        let cluster: Vec<String> = self
-            .members
-            .iter()
-            .enumerate()
-            .filter(|(number, other)| other.role == Role::Voter || *number == member)
-            .map(|(number, other)| format!("{}={}", name(number), other.peer_url))
-            .collect();
-        let mut command = Command::new(program);
+        let voters = &self.members[..self.voters()];
+        let joining = (member >= voters.len()).then_some(own);
+        let mut command = own.command(&initial_cluster(voters.iter().chain(joining)));
         command
-            .args(["--name", &name(member)])
-            .arg("--data-dir")
-            .arg(self.folder().join(name(member)))
-            .args(["--listen-client-urls", &own.client.url()])
-            .args(["--advertise-client-urls", &own.client.url()])
-            .args(["--listen-peer-urls", &own.peer_url])
-            .args(["--initial-advertise-peer-urls", &own.peer_url])
-            .args(["--initial-cluster", &cluster.join(",")])
-            .arg(match own.role {
-                Role::Voter => "--initial-cluster-state=new",
-                Role::Learner => "--initial-cluster-state=existing",
-                Role::Replica => "--vote=false",
-            })
-            .args(self.certificate.flags())
             // No scenario measures logins: they are quick, and their tokens outlast a trial.
             .args(["--bcrypt-cost=4", "--auth-token-ttl=3600"])
             .arg("--log-level=error");

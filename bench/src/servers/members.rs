@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use proto::etcdserverpb::{MemberAddRequest, StatusRequest, StatusResponse};
 use rustix::process::Signal;
 
-use super::{Member, PROBE_INTERVAL, PROBE_LIMIT, Role, START_LIMIT, Server, signal, terminate};
+use super::{PROBE_INTERVAL, PROBE_LIMIT, START_LIMIT, STOP_LIMIT, Server};
 use crate::connection::Connections;
 use crate::sample::Failure;
 
@@ -37,19 +37,14 @@ impl Server {
     }
 
     /// Kills a member, as a crash would.
-    ///
-    /// # Errors
-    /// It cannot be signalled.
-    pub(crate) async fn kill_member(&mut self, member: usize) -> Result<(), Failure> {
-        Ok(self.children[member].kill().await?)
+    pub(crate) async fn kill_member(&mut self, member: usize) {
+        self.end_member(member, Signal::KILL).await;
     }
 
     /// Freezes a member with SIGSTOP. It is silent, like a machine without power.
-    ///
-    /// # Errors
-    /// It cannot be signalled.
-    pub(crate) fn freeze_member(&self, member: usize) -> Result<(), Failure> {
-        Ok(signal(&self.children[member], Signal::STOP)?)
+    pub(crate) fn freeze_member(&self, member: usize) {
+        // `freeze` would block the thread of the clients until the signal has taken effect.
+        self.members[member].signal(Signal::STOP);
     }
 
     /// Lets a frozen member continue, and waits until all members respond.
@@ -57,16 +52,13 @@ impl Server {
     /// # Errors
     /// A process exits, or does not respond in time.
     pub(crate) async fn thaw_member(&mut self, member: usize) -> Result<(), Failure> {
-        signal(&self.children[member], Signal::CONT)?;
+        self.members[member].thaw();
         self.wait_until_ready().await
     }
 
     /// Stops a member, and waits until its process has ended.
-    ///
-    /// # Errors
-    /// It cannot be signalled or awaited.
-    pub(crate) async fn stop_member(&mut self, member: usize) -> Result<(), Failure> {
-        terminate(&mut self.children[member]).await
+    pub(crate) async fn stop_member(&mut self, member: usize) {
+        self.end_member(member, Signal::TERM).await;
     }
 
     /// Starts an ended member again, and waits until all members respond.
@@ -74,7 +66,7 @@ impl Server {
     /// # Errors
     /// A process cannot run, exits, or does not respond in time. The caller fails the trial.
     pub(crate) async fn restart_member(&mut self, member: usize) -> Result<(), Failure> {
-        self.children[member] = self.spawn(member)?;
+        self.spawn(member, &[])?;
         self.wait_until_ready().await
     }
 
@@ -86,8 +78,8 @@ impl Server {
     pub(crate) async fn join_member(&mut self) -> Result<(), Failure> {
         let leader = self.leader().await?;
         let goal = self.status(leader).await?.raft_applied_index;
-        let learner = Member::new(Role::Learner, &self.certificate)?;
-        let peer_ur_ls = vec![learner.peer_url.clone()];
+        let member = self.add_member()?;
+        let peer_ur_ls = vec![self.members[member].peer_url.clone()];
         let connections = Connections::open(&[self.root_endpoint_of(leader)], 1).await?;
         connections
             .cluster(0)
@@ -96,7 +88,7 @@ impl Server {
                 is_learner: true,
             })
             .await?;
-        let member = self.start_member(learner)?;
+        self.spawn(member, &["--initial-cluster-state=existing"])?;
         let begun = Instant::now();
         while begun.elapsed() < START_LIMIT {
             if self
@@ -116,7 +108,8 @@ impl Server {
     /// # Errors
     /// It cannot run, exits, or does not respond in time.
     pub(crate) async fn add_replica(&mut self) -> Result<usize, Failure> {
-        let member = self.start_member(Member::new(Role::Replica, &self.certificate)?)?;
+        let member = self.add_member()?;
+        self.spawn(member, &["--vote=false"])?;
         self.wait_until_ready().await?;
         Ok(member)
     }
@@ -136,11 +129,14 @@ impl Server {
             .unwrap_or_else(|_| Err(Failure::broken("no response")))
     }
 
-    fn start_member(&mut self, member: Member) -> Result<usize, Failure> {
-        let number = self.members.len();
-        self.members.push(member);
-        self.children.push(self.spawn(number)?);
-        Ok(number)
+    /// Sends a signal, and lets the clients run until the member has ended. Kills it after
+    /// [`STOP_LIMIT`].
+    async fn end_member(&mut self, member: usize, signal: Signal) {
+        let member = &mut self.members[member];
+        member.signal(signal);
+        if member.ended_within(STOP_LIMIT).await.is_none() {
+            member.kill();
+        }
     }
 }
 

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use proto::etcdserverpb::kv_client::KvClient;
 use testkit::checker::history::{Instant, Outcome, Record, Request};
+use testkit_process::channel;
 use tonic::transport::Channel;
 
 use super::convert::{outcome, send};
-use super::members::channel;
 
 /// Timeout of a request. After it, the outcome is unknown.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);

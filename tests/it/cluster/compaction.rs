@@ -4,11 +4,9 @@ use std::path::Path;
 
 use proto::etcdserverpb::PutRequest;
 use proto::etcdserverpb::kv_client::KvClient;
+use testkit_process::http::exchange;
+use testkit_process::{Cluster, Program};
 use tonic::Code;
-
-use super::http::exchange;
-use super::members::Cluster;
-use super::program::Program;
 
 const COMPACT_REVISION: &str = "etcd_debugging_mvcc_compact_revision";
 const TOTAL_SIZE: &str = "etcd_mvcc_db_total_size_in_bytes";

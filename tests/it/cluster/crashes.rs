@@ -1,13 +1,13 @@
 //! Members that are killed: the leader, and all members at once.
 
-use super::members::{Cluster, LONG_ELECTION_TIMEOUT};
-use super::program::Program;
+use testkit_process::{Cluster, LONG_ELECTION_TIMEOUT, Program};
+
 use super::run::{Run, gaps, report};
 
-/// K07, K15: acknowledged writes survive, all members have the same data, and revisions continue
+/// Acknowledged writes survive, all members have the same data, and revisions continue
 /// without a gap.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k07_a_killed_leader_is_replaced_and_loses_nothing() {
+async fn a_killed_leader_is_replaced_and_loses_nothing() {
     let mut run = Run::start("leader killed", 3, 0, &[]).await;
     let mut kills = Vec::new();
     for _ in 0..8 {
@@ -23,18 +23,13 @@ async fn k07_a_killed_leader_is_replaced_and_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k07_a_leader_whose_port_closes_is_replaced_without_the_election_timeout() {
+async fn a_leader_whose_port_closes_is_replaced_without_the_election_timeout() {
     const FAST_ELECTION: &str = "the leader's port refuses a majority";
     if Program::chosen() == Program::Etcd {
         return;
     }
     let mut cluster = Cluster::prepare(3, 0, &[LONG_ELECTION_TIMEOUT]).await;
-    let mut initial = Vec::new();
-    for member in &mut cluster.members {
-        member.bypass_proxy();
-        initial.push(format!("{}={}", member.name, member.peer_url));
-    }
-    cluster.initial = initial.join(",");
+    cluster.bypass_network();
     (0..3).for_each(|number| cluster.start_member(number));
     // On a machine that stalls for seconds, the timeout may come first.
     for _ in 0..5 {
@@ -50,12 +45,12 @@ async fn k07_a_leader_whose_port_closes_is_replaced_without_the_election_timeout
             return;
         }
     }
-    panic!("only the timeout elects\n{}", cluster.output());
+    panic!("only the timeout elects");
 }
 
 /// A cluster of seven survives the loss of three leaders, one after the other.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k07_seven_members_lose_three_leaders_and_no_write() {
+async fn seven_members_lose_three_leaders_and_no_write() {
     let mut run = Run::start("three of seven killed", 7, 0, &[]).await;
     let mut killed = Vec::new();
     for _ in 0..3 {
@@ -72,7 +67,7 @@ async fn k07_seven_members_lose_three_leaders_and_no_write() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k15_all_members_killed_at_once_come_back_with_everything() {
+async fn all_members_killed_at_once_come_back_with_everything() {
     let mut run = Run::start("all killed", 3, 0, &[]).await;
     for _ in 0..6 {
         for member in &mut run.cluster.members {
@@ -88,7 +83,7 @@ async fn k15_all_members_killed_at_once_come_back_with_everything() {
 
 /// The same load on a single member. Its clients wait until it runs again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k15_a_cluster_of_one_comes_back_with_everything() {
+async fn a_cluster_of_one_comes_back_with_everything() {
     let mut run = Run::start("one killed", 1, 0, &[]).await;
     for _ in 0..8 {
         run.cluster.members[0].kill();

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_client::KvClient;
-use rustix::process::Signal;
 
 use super::convert::{prefix_end, prefix_start};
 use super::run::Run;
@@ -32,18 +31,17 @@ fn tables(folder: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-/// K22, K27: a member detects damaged keys when it reads them. Then it ends, and restarts with the
+/// A member detects damaged keys when it reads them. Then it ends, and restarts with the
 /// state of another member. This works even if it starts before the others, as after a power
 /// failure.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k22_a_member_whose_store_is_damaged_gets_that_of_another() {
+async fn a_member_whose_store_is_damaged_gets_that_of_another() {
     let mut run = Run::start("store damaged", 3, 0, &["--snapshot-count=2000"]).await;
     let leader = run.cluster.leader().await;
     let member = (leader + 1) % 3;
     let others = [leader, (leader + 2) % 3];
     run.flood(3_000).await;
-    run.cluster.members[member].signal(Signal::TERM);
-    run.cluster.members[member].ended().await;
+    run.cluster.members[member].stop().await;
     let mut damaged = 0;
     for table in tables(&run.cluster.members[member].data.join("state")) {
         let mut bytes = fs::read(&table).expect("a table");
@@ -74,9 +72,8 @@ async fn k22_a_member_whose_store_is_damaged_gets_that_of_another() {
         .for_each(|other| run.cluster.members[*other].kill());
     run.cluster.start_member(member);
     asks(&run, member, 1).await;
-    run.cluster.members[member].signal(Signal::TERM);
     assert!(
-        run.cluster.members[member].ended().await.success(),
+        run.cluster.members[member].stop().await.success(),
         "told to stop while it asks, it does"
     );
     run.cluster.start_member(member);

@@ -3,20 +3,19 @@
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 use state::DefaultCompaction;
+use testkit_process::{Cluster, Program};
 use tokio::time::Instant;
 use tonic::Code;
 
 use crate::small_disk::SmallDisk;
 
-use super::members::Cluster;
-use super::program::Program;
 use super::run::Run;
 
-/// K28: a member with a full disk gives up leadership, and the others accept writes. If a second
+/// A member with a full disk gives up leadership, and the others accept writes. If a second
 /// disk is full too, the cluster refuses only requests that need space.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs user namespaces; `make test-all` runs it"]
-async fn k28_writes_go_on_while_most_members_have_capacity() {
+#[ignore = "needs user namespaces"]
+async fn writes_go_on_while_most_members_have_capacity() {
     if !SmallDisk::is_supported() {
         return;
     }
@@ -74,8 +73,8 @@ async fn k28_writes_go_on_while_most_members_have_capacity() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs user namespaces; `make test-all` runs it"]
-async fn k28_full_disks_cut_the_history_only_if_no_majority_has_space() {
+#[ignore = "needs user namespaces"]
+async fn full_disks_cut_the_history_only_if_no_majority_has_space() {
     if !SmallDisk::is_supported() || Program::chosen() == Program::Etcd {
         return;
     }
@@ -127,85 +126,91 @@ async fn k28_full_disks_cut_the_history_only_if_no_majority_has_space() {
     drop(cluster);
 }
 
-/// K28: a member whose log has no space ends, because it cannot keep what it would acknowledge. The
-/// others continue. When there is space again, the member returns with all its data.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs user namespaces; `make faults` runs it"]
-async fn k28_a_member_with_a_full_disk_ends_and_comes_back() {
-    if !SmallDisk::is_supported() {
-        return;
-    }
-    let mut cluster = Cluster::prepare(3, 0, &["--snapshot-count", "1000"]).await;
-    // Only the log: if the state has no space either, the member may pause before its log is full.
-    let data = &cluster.members[1].data;
-    let mut disk = SmallDisk::mount(
-        &if Program::chosen() == Program::Etcd {
-            data.clone()
-        } else {
-            data.join("wal")
-        },
-        448,
-    );
-    (0..3).for_each(|number| cluster.start_member(number));
-    cluster.leader().await;
-    let mut run = Run::from_cluster("full disk", cluster).await;
-    disk.fill();
-    run.flood_until_ended(1).await;
-    run.progress(50).await;
-    disk.empty();
-    // The member receives the missing entries quickly. They are in its log before they are in its
-    // state.
-    disk.resize(1024);
-    run.cluster.start_member(1);
-    let leader = run.cluster.leader().await;
-    run.caught_up(1, leader).await;
-    run.progress(50).await;
-    run.finish().await;
-    drop(disk);
-}
+/// The load of these tests overwhelms unoptimised members, so only `make faults` runs them.
+mod long {
+    use super::*;
 
-/// K28: a member that cannot flush its state stops accepting entries when its queues are full. The
-/// others continue. When there is space again, the member catches up without a restart.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs user namespaces; `make faults` runs it"]
-async fn k28_a_member_whose_state_has_no_space_pauses_and_catches_up() {
-    if !SmallDisk::is_supported() {
-        return;
-    }
-    if Program::chosen() == Program::Etcd {
-        return; // etcd ends in this case.
-    }
-    let mut cluster = Cluster::prepare(3, 0, &[]).await;
-    let mut disk = SmallDisk::mount(&cluster.members[1].data, 448);
-    (0..3).for_each(|number| cluster.start_member(number));
-    cluster.leader().await;
-    disk.fill();
-    let leader = cluster
-        .until("another leader", async || {
-            Some(cluster.leader().await).filter(|now| *now != 1)
-        })
-        .await;
-    let mut kv = KvClient::new(cluster.channel(leader));
-    // The large values fill both memtables, and half of the log's segment. The small ones fill the
-    // queue of 1,024 commits.
-    for (count, bytes) in [(32, 1 << 20), (1_200, 1)] {
-        for _ in 0..count {
-            let put = PutRequest {
-                key: "k".into(),
-                value: vec![0; bytes].into(),
-                ..PutRequest::default()
-            };
-            cluster
-                .until("a write", async || kv.put(put.clone()).await.ok())
-                .await;
+    /// A member whose log has no space ends, because it cannot keep what it would acknowledge. The
+    /// others continue. When there is space again, the member returns with all its data.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "needs user namespaces"]
+    async fn a_member_with_a_full_disk_ends_and_comes_back() {
+        if !SmallDisk::is_supported() {
+            return;
         }
+        let mut cluster = Cluster::prepare(3, 0, &["--snapshot-count", "1000"]).await;
+        // Only the log: if the state has no space either, the member may pause before its log is
+        // full.
+        let data = &cluster.members[1].data;
+        let mut disk = SmallDisk::mount(
+            &if Program::chosen() == Program::Etcd {
+                data.clone()
+            } else {
+                data.join("wal")
+            },
+            448,
+        );
+        (0..3).for_each(|number| cluster.start_member(number));
+        cluster.leader().await;
+        let mut run = Run::from_cluster("full disk", cluster).await;
+        disk.fill();
+        run.flood_until_ended(1).await;
+        run.progress(50).await;
+        disk.empty();
+        // The member receives the missing entries quickly. They are in its log before they are in
+        // its state.
+        disk.resize(1024);
+        run.cluster.start_member(1);
+        let leader = run.cluster.leader().await;
+        run.caught_up(1, leader).await;
+        run.progress(50).await;
+        run.finish().await;
+        drop(disk);
     }
-    let paused = cluster
-        .until("the member's status", async || cluster.status(1).await)
-        .await;
-    assert!(paused.raft_applied_index < 100, "{paused:?}");
-    disk.resize(1024);
-    cluster.agree().await;
-    assert!(!cluster.members[1].has_ended());
-    drop(cluster);
+
+    /// A member that cannot flush its state stops accepting entries when its queues are full. The
+    /// others continue. When there is space again, the member catches up without a restart.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "needs user namespaces"]
+    async fn a_member_whose_state_has_no_space_pauses_and_catches_up() {
+        if !SmallDisk::is_supported() {
+            return;
+        }
+        if Program::chosen() == Program::Etcd {
+            return; // etcd ends in this case.
+        }
+        let mut cluster = Cluster::prepare(3, 0, &[]).await;
+        let mut disk = SmallDisk::mount(&cluster.members[1].data, 448);
+        (0..3).for_each(|number| cluster.start_member(number));
+        cluster.leader().await;
+        disk.fill();
+        let leader = cluster
+            .until("another leader", async || {
+                Some(cluster.leader().await).filter(|now| *now != 1)
+            })
+            .await;
+        let mut kv = KvClient::new(cluster.channel(leader));
+        // The large values fill both memtables, and half of the log's segment. The small ones fill
+        // the queue of 1,024 commits.
+        for (count, bytes) in [(32, 1 << 20), (1_200, 1)] {
+            for _ in 0..count {
+                let put = PutRequest {
+                    key: "k".into(),
+                    value: vec![0; bytes].into(),
+                    ..PutRequest::default()
+                };
+                cluster
+                    .until("a write", async || kv.put(put.clone()).await.ok())
+                    .await;
+            }
+        }
+        let paused = cluster
+            .until("the member's status", async || cluster.status(1).await)
+            .await;
+        assert!(paused.raft_applied_index < 100, "{paused:?}");
+        disk.resize(1024);
+        cluster.agree().await;
+        assert!(!cluster.members[1].has_ended());
+        drop(cluster);
+    }
 }

@@ -4,13 +4,10 @@ use std::process::Command;
 
 use proto::etcdserverpb::PutRequest;
 use proto::etcdserverpb::kv_client::KvClient;
-use rustix::process::Signal;
 use state::{FjallLocation, StoreLocation};
 use testkit::divergence::{Divergence, HEAD_KEY};
+use testkit_process::{Cluster, Program};
 use tonic::Code;
-
-use super::members::Cluster;
-use super::program::Program;
 
 const ADVICE: &str = "differ from those of the majority: move its data directory away";
 
@@ -43,11 +40,7 @@ async fn check_minority(divergence: Divergence, flags: &[&str]) {
     for starts in 1..=2 {
         cluster.start_member(2);
         assert!(!cluster.members[2].ended().await.success());
-        assert!(
-            cluster.members[2].has_logged(ADVICE) >= starts,
-            "{}",
-            cluster.output()
-        );
+        assert!(cluster.members[2].has_logged(ADVICE) >= starts);
     }
     let headline = format!("Degraded: Alarm DIVERGED on {}.", cluster.members[2].name);
     assert_eq!(wait_for_status(&cluster, &headline).await, Some(0));
@@ -91,8 +84,7 @@ async fn start(flags: &[&str]) -> Cluster {
 
 async fn stop_and_change(cluster: &mut Cluster, member: usize, divergence: Divergence) {
     let member = &mut cluster.members[member];
-    member.signal(Signal::TERM);
-    member.ended().await;
+    member.stop().await;
     let location = FjallLocation::at(member.data.join("state")).expect("an unused store");
     let storage = location.open().expect("a store");
     let head = storage.view().get(HEAD_KEY).expect("a readable store");

@@ -9,11 +9,9 @@ use proto::etcdserverpb::{
     PutRequest, RangeRequest, RangeResponse, WatchCreateRequest, WatchProgressRequest,
     WatchRequest, WatchResponse,
 };
-use rustix::process::Signal;
+use testkit_process::{Cluster, Program};
 
 use super::compaction::metric;
-use super::members::Cluster;
-use super::program::Program;
 
 pub(super) const FORCE: &str = "--force-new-cluster";
 
@@ -130,14 +128,14 @@ async fn a_member_that_went_on_alone_stops_when_its_former_cluster_is_back() {
     assert!(next(&mut watch).await.created);
     cluster.members[0].kill();
     for number in [1, 2] {
-        cluster.members[number].signal(Signal::STOP);
+        cluster.members[number].freeze();
     }
     cluster.flags.push(FORCE.to_owned());
     cluster.start_member(0);
     put(&cluster, 0, "alone").await;
     let highest = read(&cluster, 0, "alone").await.kvs[0].mod_revision;
     for number in [1, 2] {
-        cluster.members[number].signal(Signal::CONT);
+        cluster.members[number].thaw();
     }
     cluster.wait_for_log(0, "this member has yielded").await;
     assert!(cluster.status(0).await.is_none(), "it serves no clients");

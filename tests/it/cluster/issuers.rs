@@ -8,13 +8,11 @@ use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use serde_json::json;
 use testkit::{RSA_KEY, TIMEOUT};
+use testkit_process::http::{exchange, request};
+use testkit_process::{Cluster, LONG_ELECTION_TIMEOUT, Outcome, quorate};
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 use tonic::Code;
-
-use super::http::{exchange, request};
-use super::members::{Cluster, LONG_ELECTION_TIMEOUT};
-use crate::commands::{Outcome, quorate};
 
 const ISSUERS: &str = "[{issuer: login, audiences: [quorate], jwks_file: keys, plain_jwt: true, \
                        subjects: {billing: {namespace: pay}}}]";

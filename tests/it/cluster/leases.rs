@@ -4,12 +4,8 @@ use std::time::{Duration, Instant};
 
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveRequest};
-use rustix::process::Signal;
-
-use super::http::request;
-use super::members::{Cluster, LONG_ELECTION_TIMEOUT};
-use super::network::Condition;
-use super::program::Program;
+use testkit_process::http::request;
+use testkit_process::{Cluster, Condition, LONG_ELECTION_TIMEOUT, Program};
 
 const TTL: Duration = Duration::from_secs(6);
 
@@ -40,17 +36,17 @@ async fn renew(cluster: &Cluster, at: usize, id: i64) -> Option<i64> {
         .map(|response| response.ttl)
 }
 
-/// K05: a leader is paused while its clock for a lease runs, and other members renew the lease.
+/// A leader is paused while its clock for a lease runs, and other members renew the lease.
 /// When the old leader runs again, the lease has expired by its clock. The lease must stay valid.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k05_a_leader_of_yesterday_ends_no_lease_that_was_renewed() {
+async fn a_leader_of_yesterday_ends_no_lease_that_was_renewed() {
     let cluster = Cluster::start(3, 0, &[]).await;
     let old = cluster.leader().await;
     let others: Vec<usize> = (0..3).filter(|number| *number != old).collect();
     for round in 1..=3 {
         grant(&cluster, old, round).await;
     }
-    cluster.members[old].signal(Signal::STOP);
+    cluster.members[old].freeze();
     let paused = Instant::now();
     cluster.leader_among(&others).await;
     let mut ticks = tokio::time::interval(TTL / 4);
@@ -65,7 +61,7 @@ async fn k05_a_leader_of_yesterday_ends_no_lease_that_was_renewed() {
             assert!(renewed > 0, "lease {lease} is gone while it is renewed");
         }
     }
-    cluster.members[old].signal(Signal::CONT);
+    cluster.members[old].thaw();
     // By then the old leader has finished its pending work.
     let back = async || {
         cluster
@@ -104,7 +100,7 @@ async fn a_leader_that_is_not_confirmed_renews_nothing() {
     let followers: Vec<usize> = (0..3).filter(|number| *number != leader).collect();
     followers
         .iter()
-        .for_each(|number| cluster.members[*number].signal(Signal::STOP));
+        .for_each(|number| cluster.members[*number].freeze());
     // Its last confirmation stays valid for a moment.
     cluster
         .until("the end of that", async || {
@@ -120,7 +116,7 @@ async fn a_leader_that_is_not_confirmed_renews_nothing() {
     }
     followers
         .iter()
-        .for_each(|number| cluster.members[*number].signal(Signal::CONT));
+        .for_each(|number| cluster.members[*number].thaw());
     cluster.until("a response", renewed).await;
 }
 
@@ -370,10 +366,10 @@ async fn a_follower_that_cannot_catch_up_refuses_a_newer_json_web_token() {
         .await;
 }
 
-/// K32: the leader changes twice during each TTL of a lease. Without renewals, the lease still
+/// The leader changes twice during each TTL of a lease. Without renewals, the lease still
 /// ends. The tests of the lease table check the bound of twice its TTL in virtual time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k32_a_lease_ends_although_the_leader_changes_all_the_time() {
+async fn a_lease_ends_although_the_leader_changes_all_the_time() {
     if Program::chosen() == Program::Etcd {
         // etcd's new leaders restart the full TTL of every lease.
         return;

@@ -4,13 +4,8 @@ use std::path::Path;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use rustix::process::Signal;
-
-use super::http::{exchange, request};
-use super::members::Cluster;
-use super::network::Condition;
-use crate::commands::{Outcome, quorate};
-use crate::server::{Server, fresh};
+use testkit_process::http::{exchange, request};
+use testkit_process::{Cluster, Condition, Outcome, Server, fresh, quorate};
 
 const QUICK_HASHES: &str = "--bcrypt-cost=4";
 const LOGIN: &str = "/v3/auth/authenticate";
@@ -68,8 +63,8 @@ async fn commands_prefer_a_member_with_a_leader_and_read_without_one() {
     prints(&[0, 1, 2], "get k --consistency=s", "new").await;
 
     // These members accept connections, and never respond.
-    cluster.members[1].signal(Signal::STOP);
-    cluster.members[2].signal(Signal::STOP);
+    cluster.members[1].freeze();
+    cluster.members[2].freeze();
     prints(&[1, 2, 0], "status --command-timeout=5s", "No quorum").await;
     assert_eq!(run(&[0], "get k --consistency=s").succeeds(), "k\nold\n");
     run(&[0], "member list --consistency=s").succeeds();

@@ -5,11 +5,10 @@ use std::time::Duration;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{AlarmMember, AlarmRequest, DeleteRangeRequest, PutRequest};
 use serde_json::Value;
+use testkit_process::http::request;
+use testkit_process::{Cluster, LONG_ELECTION_TIMEOUT, Program};
 use tonic::Code;
 
-use super::http::request;
-use super::members::{Cluster, LONG_ELECTION_TIMEOUT};
-use super::program::Program;
 use super::run::Run;
 
 /// Returns all alarms that a member lists.

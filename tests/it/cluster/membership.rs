@@ -8,9 +8,9 @@ use proto::etcdserverpb::{
     MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
     MemberUpdateRequest,
 };
+use testkit_process::Program;
 use tonic::transport::Channel;
 
-use super::program::Program;
 use super::run::Run;
 
 /// Returns the id of a member, by its name.
@@ -76,36 +76,6 @@ async fn add(run: &Run, at: usize, number: usize, is_learner: bool) -> u64 {
     run.cluster.until("an addition", added).await
 }
 
-/// K29, K30: under load, new members with new ids and empty disks replace dead members, the leader
-/// included.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k29_dead_members_are_replaced_under_load() {
-    let mut run = Run::start("members replaced", 3, 3, &[]).await;
-    let mut current = vec![0, 1, 2];
-    for (round, new) in [3, 4, 5].into_iter().enumerate() {
-        let leader = run.cluster.leader_among(&current).await;
-        // A follower first, then a leader.
-        let dead = if round % 2 == 0 {
-            current[(position(&current, leader) + 1) % 3]
-        } else {
-            leader
-        };
-        let id = id_of(&run, leader, dead).await;
-        run.cluster.members[dead].kill();
-        current.retain(|number| *number != dead);
-        let at = run.cluster.leader_among(&current).await;
-        remove(&run, at, id).await;
-        let added = add(&run, at, new, false).await;
-        assert_ne!(added, id, "an id is never used again");
-        run.cluster.join_member(new, &current);
-        current.push(new);
-        // The leader is removed next, and then the cluster needs the vote of the new member.
-        run.cluster.votes(new).await;
-        run.progress(50).await;
-    }
-    run.finish().await;
-}
-
 fn position(numbers: &[usize], number: usize) -> usize {
     numbers
         .iter()
@@ -113,10 +83,10 @@ fn position(numbers: &[usize], number: usize) -> usize {
         .expect("one of them")
 }
 
-/// K29: members lose all their data, one after the other, and return by themselves. Acknowledged
+/// Members lose all their data, one after the other, and return by themselves. Acknowledged
 /// writes do not depend on a lost disk.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k29_each_lost_volume_is_replaced_under_load() {
+async fn each_lost_volume_is_replaced_under_load() {
     if Program::chosen() == Program::Etcd {
         return; // etcd needs commands for this.
     }
@@ -130,41 +100,10 @@ async fn k29_each_lost_volume_is_replaced_under_load() {
     run.finish().await;
 }
 
-/// Two more members with the settings of the first ones join by themselves. The cluster of five
-/// survives two failures.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_members_become_five_and_three_again() {
-    if Program::chosen() == Program::Etcd {
-        return; // etcd needs commands for this.
-    }
-    let mut run = Run::start("scaled", 3, 2, &[]).await;
-    for number in [3, 4] {
-        run.cluster.start_member(number);
-    }
-    for number in [3, 4] {
-        run.cluster.votes(number).await;
-    }
-    run.cluster.members[0].kill();
-    run.cluster.members[1].kill();
-    run.progress(50).await;
-    for number in [0, 1] {
-        run.cluster.start_member(number);
-    }
-    for number in [3, 4] {
-        let id = id_of(&run, 2, number).await;
-        remove(&run, 2, id).await;
-        run.cluster.members[number].ended().await;
-    }
-    run.cluster.members[2].kill();
-    run.progress(50).await;
-    run.cluster.start_member(2);
-    run.finish().await;
-}
-
-/// K30: a learner catches up without a vote and becomes a voter. Then a majority needs one more
+/// A learner catches up without a vote and becomes a voter. Then a majority needs one more
 /// member.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k30_a_learner_is_added_and_promoted_under_load() {
+async fn a_learner_is_added_and_promoted_under_load() {
     let mut run = Run::start("learner", 3, 1, &[]).await;
     let leader = run.cluster.leader().await;
     let id = add(&run, leader, 3, true).await;
@@ -203,11 +142,11 @@ async fn k30_a_learner_is_added_and_promoted_under_load() {
     run.finish().await;
 }
 
-/// K29: a removed member ends by itself, also if it is the leader, and the others continue. Its
+/// A removed member ends by itself, also if it is the leader, and the others continue. Its
 /// exit status prevents a restart by service managers. If an operator starts it again, it stays
 /// outside the cluster until it is added again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k29_a_removed_member_ends_by_itself() {
+async fn a_removed_member_ends_by_itself() {
     let mut run = Run::start("member removed", 3, 0, &[]).await;
     let leader = run.cluster.leader().await;
     let follower = (leader + 1) % 3;
@@ -224,12 +163,7 @@ async fn k29_a_removed_member_ends_by_itself() {
             "etcdctl member add m{leader} --peer-urls={}",
             run.cluster.members[leader].peer_url
         );
-        assert_eq!(
-            run.cluster.members[leader].has_logged(&how),
-            1,
-            "{}",
-            run.cluster.members[leader].output()
-        );
+        assert_eq!(run.cluster.members[leader].has_logged(&how), 1);
         run.cluster.start_member(leader);
         let refusal = run.cluster.refusal_of(&format!("m{leader}")).await;
         assert!(
@@ -254,67 +188,6 @@ async fn cut_off(
     run.cluster.members[leader].kill();
     run.cluster.start_member(leader);
     run.cluster.leader().await
-}
-
-/// K30: the leader is killed during each change. Afterwards the change has happened, or the
-/// operator can request it again. It does not block other changes.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k30_a_change_whose_leader_is_killed_blocks_no_other() {
-    let mut run = Run::start("changes cut off", 3, 3, &[]).await;
-    for new in 3..6 {
-        let after = Duration::from_millis(3) * u32::try_from(new - 3).expect("a small number");
-        let peer_ur_ls = vec![run.cluster.members[new].peer_url.clone()];
-        let request = MemberAddRequest {
-            peer_ur_ls,
-            is_learner: true,
-        };
-        let at = cut_off(
-            &mut run,
-            async |mut at| drop(at.member_add(request).await),
-            after,
-        )
-        .await;
-        let id = add(&run, at, new, true).await;
-        run.cluster.join_member(new, &[0, 1, 2]);
-        let learns = async || {
-            run.cluster
-                .status(new)
-                .await
-                .filter(|status| status.leader != 0)
-        };
-        run.cluster.until("a learner that follows", learns).await;
-
-        let request = MemberPromoteRequest { id };
-        cut_off(
-            &mut run,
-            async |mut at| drop(at.member_promote(request).await),
-            after,
-        )
-        .await;
-        let votes = async || {
-            let leader = run.cluster.leader_among(&[0, 1, 2, new]).await;
-            let _ = run.cluster.membership(leader).member_promote(request).await;
-            run.cluster
-                .status(new)
-                .await
-                .filter(|status| !status.is_learner)
-        };
-        run.cluster
-            .until("a learner that has become a voter", votes)
-            .await;
-
-        let request = MemberRemoveRequest { id };
-        let at = cut_off(
-            &mut run,
-            async |mut at| drop(at.member_remove(request).await),
-            after,
-        )
-        .await;
-        remove(&run, at, id).await;
-        run.cluster.members[new].ended().await;
-        run.progress(30).await;
-    }
-    run.finish().await;
 }
 
 /// The other members reach a member at its new address after the cluster has stored that address.
@@ -351,4 +224,131 @@ async fn a_member_is_followed_to_another_address() {
     run.caught_up(moving, leader).await;
     run.progress(200).await;
     run.finish().await;
+}
+
+/// The load of these tests overwhelms unoptimised members, so only `make faults` runs them.
+mod long {
+    use super::*;
+
+    /// Under load, new members with new ids and empty disks replace dead members, the leader
+    /// included.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn dead_members_are_replaced_under_load() {
+        let mut run = Run::start("members replaced", 3, 3, &[]).await;
+        let mut current = vec![0, 1, 2];
+        for (round, new) in [3, 4, 5].into_iter().enumerate() {
+            let leader = run.cluster.leader_among(&current).await;
+            // A follower first, then a leader.
+            let dead = if round % 2 == 0 {
+                current[(position(&current, leader) + 1) % 3]
+            } else {
+                leader
+            };
+            let id = id_of(&run, leader, dead).await;
+            run.cluster.members[dead].kill();
+            current.retain(|number| *number != dead);
+            let at = run.cluster.leader_among(&current).await;
+            remove(&run, at, id).await;
+            let added = add(&run, at, new, false).await;
+            assert_ne!(added, id, "an id is never used again");
+            run.cluster.join_member(new, &current);
+            current.push(new);
+            // The leader is removed next, and then the cluster needs the vote of the new member.
+            run.cluster.votes(new).await;
+            run.progress(50).await;
+        }
+        run.finish().await;
+    }
+
+    /// Two more members with the settings of the first ones join by themselves. The cluster of five
+    /// survives two failures.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn three_members_become_five_and_three_again() {
+        if Program::chosen() == Program::Etcd {
+            return; // etcd needs commands for this.
+        }
+        let mut run = Run::start("scaled", 3, 2, &[]).await;
+        for number in [3, 4] {
+            run.cluster.start_member(number);
+        }
+        for number in [3, 4] {
+            run.cluster.votes(number).await;
+        }
+        run.cluster.members[0].kill();
+        run.cluster.members[1].kill();
+        run.progress(50).await;
+        for number in [0, 1] {
+            run.cluster.start_member(number);
+        }
+        for number in [3, 4] {
+            let id = id_of(&run, 2, number).await;
+            remove(&run, 2, id).await;
+            run.cluster.members[number].ended().await;
+        }
+        run.cluster.members[2].kill();
+        run.progress(50).await;
+        run.cluster.start_member(2);
+        run.finish().await;
+    }
+
+    /// The leader is killed during each change. Afterwards the change has happened, or the
+    /// operator can request it again. It does not block other changes.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_change_whose_leader_is_killed_blocks_no_other() {
+        let mut run = Run::start("changes cut off", 3, 3, &[]).await;
+        for new in 3..6 {
+            let after = Duration::from_millis(3) * u32::try_from(new - 3).expect("a small number");
+            let peer_ur_ls = vec![run.cluster.members[new].peer_url.clone()];
+            let request = MemberAddRequest {
+                peer_ur_ls,
+                is_learner: true,
+            };
+            let at = cut_off(
+                &mut run,
+                async |mut at| drop(at.member_add(request).await),
+                after,
+            )
+            .await;
+            let id = add(&run, at, new, true).await;
+            run.cluster.join_member(new, &[0, 1, 2]);
+            let learns = async || {
+                run.cluster
+                    .status(new)
+                    .await
+                    .filter(|status| status.leader != 0)
+            };
+            run.cluster.until("a learner that follows", learns).await;
+
+            let request = MemberPromoteRequest { id };
+            cut_off(
+                &mut run,
+                async |mut at| drop(at.member_promote(request).await),
+                after,
+            )
+            .await;
+            let votes = async || {
+                let leader = run.cluster.leader_among(&[0, 1, 2, new]).await;
+                let _ = run.cluster.membership(leader).member_promote(request).await;
+                run.cluster
+                    .status(new)
+                    .await
+                    .filter(|status| !status.is_learner)
+            };
+            run.cluster
+                .until("a learner that has become a voter", votes)
+                .await;
+
+            let request = MemberRemoveRequest { id };
+            let at = cut_off(
+                &mut run,
+                async |mut at| drop(at.member_remove(request).await),
+                after,
+            )
+            .await;
+            remove(&run, at, id).await;
+            run.cluster.members[new].ended().await;
+            run.progress(30).await;
+        }
+        run.finish().await;
+    }
 }

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use testkit::TIMEOUT;
+use testkit_process::{Condition, Network};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-
-use super::network::{Condition, Network};
 
 /// Time in which a byte arrives on most machines, unless the network holds it back.
 const A_WHILE: Duration = Duration::from_millis(200);
@@ -43,7 +42,7 @@ async fn is_silent(stream: &mut TcpStream) -> bool {
 
 #[tokio::test]
 async fn a_cut_holds_one_direction_back_until_it_heals() {
-    let network = Network::new();
+    let network = Network::start();
     let (mut dialer, mut member) = connected(&network).await;
     network.set(0, 1, Condition::Cut);
     dialer.write_u8(2).await.expect("a write");
@@ -60,7 +59,7 @@ async fn a_cut_holds_one_direction_back_until_it_heals() {
 
 #[tokio::test]
 async fn a_closed_port_holds_back_what_comes_to_it_and_no_responses() {
-    let network = Network::new();
+    let network = Network::start();
     let (mut dialer, mut member) = connected(&network).await;
     network.close_port(0, 1);
     member.write_u8(1).await.expect("a write");
@@ -78,7 +77,7 @@ async fn a_closed_port_holds_back_what_comes_to_it_and_no_responses() {
 
 #[tokio::test]
 async fn the_end_of_a_connection_is_not_seen_through_a_cut() {
-    let network = Network::new();
+    let network = Network::start();
     let (dialer, mut member) = connected(&network).await;
     network.around(1, Condition::Cut);
     drop(dialer);
@@ -92,7 +91,7 @@ async fn the_end_of_a_connection_is_not_seen_through_a_cut() {
 
 #[tokio::test]
 async fn slow_directions_deliver_everything_late() {
-    let network = Network::new();
+    let network = Network::start();
     let (mut dialer, mut member) = connected(&network).await;
     for slow in [
         Condition::Late(Duration::from_millis(50)),

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::http::request;
-use super::members::LONG_ELECTION_TIMEOUT;
-use super::network::{Condition, Network};
+use testkit_process::http::request;
+use testkit_process::{Condition, LONG_ELECTION_TIMEOUT, Network};
+
 use super::run::{Run, longest_gap};
 
 /// Duration of the faults. An isolated member would start several elections in this time.
@@ -26,64 +26,10 @@ async fn leadership(run: &Run, member: usize) -> (u64, u64) {
     (status.raft_term, status.leader)
 }
 
-/// K31: an isolated member neither deposes the leader nor raises the term when it returns.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k31_an_isolated_follower_returns_without_an_election() {
-    let run = Run::start("follower isolated", 3, 0, &[LONG_ELECTION_TIMEOUT]).await;
-    let leader = run.cluster.leader().await;
-    let before = leadership(&run, leader).await;
-    let follower = (leader + 1) % 3;
-    let from = run.now();
-    run.cluster.network.around(follower, Condition::Cut);
-    run.progress(50).await;
-    run.sleep(ISOLATION).await;
-    run.progress(50).await;
-    let alone = run
-        .cluster
-        .until("what one says that is alone", async || {
-            run.cluster.status(follower).await
-        })
-        .await;
-    assert_eq!(
-        (alone.raft_term, alone.leader),
-        (before.0, 0),
-        "what the follower knows when it was alone for long"
-    );
-    let sessions = request(
-        &run.cluster.members[follower].client_url,
-        "GET",
-        "/v1/sessions?ids=1f",
-        "",
-        "",
-    )
-    .await;
-    assert_eq!(
-        sessions.unwrap().status,
-        503,
-        "the follower cannot know that a session has ended"
-    );
-    run.cluster.network.heal();
-    run.caught_up(follower, leader).await;
-    let to = run.now();
-    assert_eq!(
-        leadership(&run, leader).await,
-        before,
-        "term and leader, after the follower's return"
-    );
-    assert_eq!(
-        leadership(&run, follower).await,
-        before,
-        "what the follower knows of it"
-    );
-    let history = run.finish().await;
-    let gap = longest_gap(&history, from, to);
-    println!("follower isolated: longest write gap {gap:?}");
-}
-
-/// K21, K31: the majority elects a new leader. The isolated old leader serves nothing, and becomes
+/// The majority elects a new leader. The isolated old leader serves nothing, and becomes
 /// a follower when it returns.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k21_an_isolated_leader_is_replaced_and_follows_on_return() {
+async fn an_isolated_leader_is_replaced_and_follows_on_return() {
     let run = Run::start("leader isolated", 3, 0, &[LONG_ELECTION_TIMEOUT]).await;
     let old = run.cluster.leader().await;
     let others: Vec<usize> = (0..3).filter(|number| *number != old).collect();
@@ -106,74 +52,10 @@ async fn k21_an_isolated_leader_is_replaced_and_follows_on_return() {
     run.finish().await;
 }
 
-/// K31: a member that can only send, or only receive, changes nothing for the others.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k31_one_way_cuts_of_a_follower_change_no_leader() {
-    let run = Run::start("one way", 3, 0, &[LONG_ELECTION_TIMEOUT]).await;
-    let leader = run.cluster.leader().await;
-    let before = leadership(&run, leader).await;
-    let deaf = (leader + 1) % 3;
-    let mute = (leader + 2) % 3;
-    for other in [leader, mute] {
-        run.cluster.network.set(other, deaf, Condition::Cut);
-    }
-    run.sleep(ISOLATION / 2).await;
-    run.progress(20).await;
-    assert_eq!(
-        leadership(&run, leader).await,
-        before,
-        "term and leader, while a follower hears nothing"
-    );
-    run.cluster.network.heal();
-    run.caught_up(deaf, leader).await;
-    for other in [leader, deaf] {
-        run.cluster.network.set(mute, other, Condition::Cut);
-    }
-    run.sleep(ISOLATION / 2).await;
-    run.progress(20).await;
-    assert_eq!(
-        leadership(&run, leader).await,
-        before,
-        "term and leader, while a follower is not heard"
-    );
-    run.cluster.network.heal();
-    run.caught_up(mute, leader).await;
-    assert_eq!(
-        leadership(&run, leader).await,
-        before,
-        "term and leader in the end"
-    );
-    run.finish().await;
-}
-
-/// K25: a leader is replaced if none of its messages arrive, if it receives none, or if no member
-/// can call it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k25_a_leader_cut_off_in_one_direction_is_replaced() {
-    let run = Run::start("leader one way", 3, 0, &[]).await;
-    let cuts: [fn(&Network, usize, usize); 3] = [
-        |network, leader, other| network.set(leader, other, Condition::Cut),
-        |network, leader, other| network.set(other, leader, Condition::Cut),
-        |network, leader, other| network.close_port(leader, other),
-    ];
-    for cut in cuts {
-        let old = run.cluster.leader().await;
-        let others: Vec<usize> = (0..3).filter(|number| *number != old).collect();
-        others
-            .iter()
-            .for_each(|other| cut(&run.cluster.network, old, *other));
-        run.cluster.leader_among(&others).await;
-        run.progress(50).await;
-        run.cluster.network.heal();
-        run.progress(50).await;
-    }
-    run.finish().await;
-}
-
-/// K25: the link between the leader and one follower is cut, and both reach the third member. The
+/// The link between the leader and one follower is cut, and both reach the third member. The
 /// leader stays.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k25_a_bridge_between_two_members_is_enough() {
+async fn a_bridge_between_two_members_is_enough() {
     let run = Run::start("bridge", 3, 0, &[]).await;
     let leader = run.cluster.leader().await;
     let cut_off = (leader + 1) % 3;
@@ -184,38 +66,6 @@ async fn k25_a_bridge_between_two_members_is_enough() {
     run.cluster.network.heal();
     let leader = run.cluster.leader().await;
     run.caught_up(cut_off, leader).await;
-    run.finish().await;
-}
-
-/// K25: of five members, the leader reaches only one, and that one reaches all. The other four are
-/// a majority and elect a new leader. The old leader does not disturb it (openraft #2080).
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k25_a_leader_that_reaches_one_of_four_is_replaced_permanently() {
-    let run = Run::start("bridge of five", 5, 0, &[LONG_ELECTION_TIMEOUT]).await;
-    let old = run.cluster.leader().await;
-    let bridge = (old + 1) % 5;
-    let others: Vec<usize> = (0..5).filter(|number| *number != old).collect();
-    for other in others.iter().filter(|number| **number != bridge) {
-        run.cluster.network.set(old, *other, Condition::Cut);
-        run.cluster.network.set(*other, old, Condition::Cut);
-    }
-    let new = run.cluster.leader_among(&others).await;
-    run.progress(50).await;
-    let elected = leadership(&run, new).await;
-    run.sleep(ISOLATION / 2).await;
-    run.progress(50).await;
-    assert_eq!(
-        leadership(&run, new).await,
-        elected,
-        "term and leader, while the old leader reaches one member"
-    );
-    run.cluster.network.heal();
-    run.caught_up(old, new).await;
-    assert_eq!(
-        leadership(&run, old).await,
-        elected,
-        "what the old leader knows of it"
-    );
     run.finish().await;
 }
 
@@ -247,4 +97,159 @@ async fn slow_links_slow_writes_down_and_change_no_leader() {
     run.cluster.network.heal();
     run.caught_up(follower, leader).await;
     run.finish().await;
+}
+
+/// The load of these tests overwhelms unoptimised members, so only `make faults` runs them.
+mod long {
+    use super::*;
+
+    /// An isolated member neither deposes the leader nor raises the term when it returns.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn an_isolated_follower_returns_without_an_election() {
+        let run = Run::start("follower isolated", 3, 0, &[LONG_ELECTION_TIMEOUT]).await;
+        let leader = run.cluster.leader().await;
+        let before = leadership(&run, leader).await;
+        let follower = (leader + 1) % 3;
+        let from = run.now();
+        run.cluster.network.around(follower, Condition::Cut);
+        run.progress(50).await;
+        run.sleep(ISOLATION).await;
+        run.progress(50).await;
+        let alone = run
+            .cluster
+            .until("what one says that is alone", async || {
+                run.cluster.status(follower).await
+            })
+            .await;
+        assert_eq!(
+            (alone.raft_term, alone.leader),
+            (before.0, 0),
+            "what the follower knows when it was alone for long"
+        );
+        let sessions = request(
+            &run.cluster.members[follower].client_url,
+            "GET",
+            "/v1/sessions?ids=1f",
+            "",
+            "",
+        )
+        .await;
+        assert_eq!(
+            sessions.unwrap().status,
+            503,
+            "the follower cannot know that a session has ended"
+        );
+        run.cluster.network.heal();
+        run.caught_up(follower, leader).await;
+        let to = run.now();
+        assert_eq!(
+            leadership(&run, leader).await,
+            before,
+            "term and leader, after the follower's return"
+        );
+        assert_eq!(
+            leadership(&run, follower).await,
+            before,
+            "what the follower knows of it"
+        );
+        let history = run.finish().await;
+        let gap = longest_gap(&history, from, to);
+        println!("follower isolated: longest write gap {gap:?}");
+    }
+
+    /// A member that can only send, or only receive, changes nothing for the others.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn one_way_cuts_of_a_follower_change_no_leader() {
+        let run = Run::start("one way", 3, 0, &[LONG_ELECTION_TIMEOUT]).await;
+        let leader = run.cluster.leader().await;
+        let before = leadership(&run, leader).await;
+        let deaf = (leader + 1) % 3;
+        let mute = (leader + 2) % 3;
+        for other in [leader, mute] {
+            run.cluster.network.set(other, deaf, Condition::Cut);
+        }
+        run.sleep(ISOLATION / 2).await;
+        run.progress(20).await;
+        assert_eq!(
+            leadership(&run, leader).await,
+            before,
+            "term and leader, while a follower hears nothing"
+        );
+        run.cluster.network.heal();
+        run.caught_up(deaf, leader).await;
+        for other in [leader, deaf] {
+            run.cluster.network.set(mute, other, Condition::Cut);
+        }
+        run.sleep(ISOLATION / 2).await;
+        run.progress(20).await;
+        assert_eq!(
+            leadership(&run, leader).await,
+            before,
+            "term and leader, while a follower is not heard"
+        );
+        run.cluster.network.heal();
+        run.caught_up(mute, leader).await;
+        assert_eq!(
+            leadership(&run, leader).await,
+            before,
+            "term and leader in the end"
+        );
+        run.finish().await;
+    }
+
+    /// A leader is replaced if none of its messages arrive, if it receives none, or if no member
+    /// can call it.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_leader_cut_off_in_one_direction_is_replaced() {
+        let run = Run::start("leader one way", 3, 0, &[]).await;
+        let cuts: [fn(&Network, usize, usize); 3] = [
+            |network, leader, other| network.set(leader, other, Condition::Cut),
+            |network, leader, other| network.set(other, leader, Condition::Cut),
+            |network, leader, other| network.close_port(leader, other),
+        ];
+        for cut in cuts {
+            let old = run.cluster.leader().await;
+            let others: Vec<usize> = (0..3).filter(|number| *number != old).collect();
+            others
+                .iter()
+                .for_each(|other| cut(&run.cluster.network, old, *other));
+            run.cluster.leader_among(&others).await;
+            run.progress(50).await;
+            run.cluster.network.heal();
+            run.progress(50).await;
+        }
+        run.finish().await;
+    }
+
+    /// Of five members, the leader reaches only one, and that one reaches all. The other four are
+    /// a majority and elect a new leader. The old leader does not disturb it (openraft #2080).
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_leader_that_reaches_one_of_four_is_replaced_permanently() {
+        let run = Run::start("bridge of five", 5, 0, &[LONG_ELECTION_TIMEOUT]).await;
+        let old = run.cluster.leader().await;
+        let bridge = (old + 1) % 5;
+        let others: Vec<usize> = (0..5).filter(|number| *number != old).collect();
+        for other in others.iter().filter(|number| **number != bridge) {
+            run.cluster.network.set(old, *other, Condition::Cut);
+            run.cluster.network.set(*other, old, Condition::Cut);
+        }
+        let new = run.cluster.leader_among(&others).await;
+        run.progress(50).await;
+        let elected = leadership(&run, new).await;
+        run.sleep(ISOLATION / 2).await;
+        run.progress(50).await;
+        assert_eq!(
+            leadership(&run, new).await,
+            elected,
+            "term and leader, while the old leader reaches one member"
+        );
+        run.cluster.network.heal();
+        run.caught_up(old, new).await;
+        assert_eq!(
+            leadership(&run, old).await,
+            elected,
+            "what the old leader knows of it"
+        );
+        run.finish().await;
+    }
 }

@@ -6,37 +6,36 @@ use proto::etcdserverpb::LeaseGrantRequest;
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::v3electionpb::election_client::ElectionClient;
 use proto::v3electionpb::{CampaignRequest, LeaderRequest, ResignRequest};
-use rustix::process::Signal;
 use testkit::checker::history::{Done, Op, Outcome, Request};
+use testkit_process::http::{claim_id, request};
+use testkit_process::{Cluster, LONG_ELECTION_TIMEOUT};
 
 use super::client::{Client, Clock, Failover};
-use super::http::{claim_id, request};
-use super::members::{Cluster, LONG_ELECTION_TIMEOUT};
 use super::run::{Run, gaps, report};
 
-/// K04, K05, K20: a leader that was deposed during a pause acknowledges no renewal, no write and no
+/// A leader that was deposed during a pause acknowledges no renewal, no write and no
 /// read.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k04_k20_a_leader_that_was_paused_serves_nothing_stale() {
+async fn a_leader_that_was_paused_serves_nothing_stale() {
     let run = Run::start("leader paused", 3, 0, &[]).await;
     let mut pauses = Vec::new();
     for _ in 0..5 {
         let leader = run.cluster.leader().await;
         let others: Vec<usize> = (0..3).filter(|number| *number != leader).collect();
         pauses.push(run.now());
-        run.cluster.members[leader].signal(Signal::STOP);
+        run.cluster.members[leader].freeze();
         run.cluster.leader_among(&others).await;
         run.progress(50).await;
-        run.cluster.members[leader].signal(Signal::CONT);
+        run.cluster.members[leader].thaw();
         run.progress(50).await;
     }
     let history = run.finish().await;
     report("leader paused", gaps(&history, &pauses));
 }
 
-/// K20, K21: a member without a majority serves no linearizable read and no write.
+/// A member without a majority serves no linearizable read and no write.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k20_a_majority_that_was_paused_goes_on() {
+async fn a_majority_that_was_paused_goes_on() {
     let run = Run::start("majority paused", 3, 0, &[]).await;
     for round in 0..4 {
         let leader = run.cluster.leader().await;
@@ -49,9 +48,9 @@ async fn k20_a_majority_that_was_paused_goes_on() {
         let paused = (0..3).filter(|number| *number != awake);
         paused
             .clone()
-            .for_each(|number| run.cluster.members[number].signal(Signal::STOP));
+            .for_each(|number| run.cluster.members[number].freeze());
         run.sleep(Duration::from_millis(2500)).await;
-        paused.for_each(|number| run.cluster.members[number].signal(Signal::CONT));
+        paused.for_each(|number| run.cluster.members[number].thaw());
         run.progress(50).await;
     }
     run.finish().await;
@@ -90,12 +89,12 @@ async fn a_wait_that_ends_late_releases_no_lock_that_is_held() {
     let queued = async || (send(&awake, "GET", &claims[1], "").await.status == 200).then_some(());
     cluster.until("a waiting claim", queued).await;
 
-    cluster.members[sleeper].signal(Signal::STOP);
+    cluster.members[sleeper].freeze();
     assert_eq!(send(&awake, "DELETE", &claims[0], "").await.status, 204);
     let held = send(&awake, "PUT", &claims[1], "").await;
     assert_eq!(held.status, 200, "{held:?}");
     tokio::time::sleep(WAIT).await;
-    cluster.members[sleeper].signal(Signal::CONT);
+    cluster.members[sleeper].thaw();
     let late = first.await.expect("no panic");
     let now = send(&awake, "GET", &claims[1], "").await;
     assert_eq!(
@@ -158,7 +157,7 @@ async fn a_leader_that_was_notified_so_elsewhere_goes_on_leading() {
     };
     cluster.until("two candidates", both).await;
 
-    cluster.members[sleeper].signal(Signal::STOP);
+    cluster.members[sleeper].freeze();
     let resign = ResignRequest {
         leader: Some(first),
     };
@@ -172,7 +171,7 @@ async fn a_leader_that_was_notified_so_elsewhere_goes_on_leading() {
         waiting.await.is_err(),
         "a member that sleeps tells nobody that it leads"
     );
-    cluster.members[sleeper].signal(Signal::CONT);
+    cluster.members[sleeper].thaw();
     let mut woken = Client::new(
         &cluster.client_urls(),
         sleeper,

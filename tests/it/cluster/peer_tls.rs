@@ -6,10 +6,9 @@ use proto::etcdserverpb::MemberUpdateRequest;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::SanType;
 use testkit::{Ca, Validity, self_signed};
+use testkit_process::http::exchange;
+use testkit_process::{Cluster, Program};
 
-use super::http::exchange;
-use super::members::Cluster;
-use super::program::Program;
 use super::run::Run;
 
 /// Members use certificates of a CA, or issue them from a shared secret. One member is down
@@ -112,11 +111,7 @@ async fn both_sides_warn_about_a_refused_certificate() {
         ((refuses(0) || refuses(1)) && logged(2, "WARN a member cannot be reached")).then_some(())
     };
     cluster.until("a warning on both sides", both_warn).await;
-    assert!(
-        !logged(2, "ready to serve client requests"),
-        "{}",
-        cluster.output()
-    );
+    assert!(!logged(2, "ready to serve client requests"));
 
     cluster.members[2].kill();
     cluster.flags = flags("allowed", &allowed);

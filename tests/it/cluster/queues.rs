@@ -7,11 +7,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use serde_json::Value;
+use testkit_process::http::{self, Reply};
+use testkit_process::{Cluster, Program};
 use tokio::task::JoinSet;
-
-use super::http::{self, Reply};
-use super::members::Cluster;
-use super::program::Program;
 
 const QUEUE: &str = "/v1/queues/jobs";
 

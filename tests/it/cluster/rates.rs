@@ -5,17 +5,14 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use testkit_process::http::request;
+use testkit_process::{Cluster, LONG_ELECTION_TIMEOUT, Outcome, Server, fresh};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
-use super::http::request;
-use super::members::{Cluster, LONG_ELECTION_TIMEOUT};
-use crate::commands::{self, Outcome};
-use crate::server::{Server, fresh};
-
 fn quorate(url: &str, line: &str) -> Command {
-    let mut command = commands::quorate(Path::new("/"), line);
+    let mut command = testkit_process::quorate(Path::new("/"), line);
     command.env("QUORATE", url);
     command
 }

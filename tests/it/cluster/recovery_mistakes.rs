@@ -5,10 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use proto::etcdserverpb::ResponseHeader;
+use testkit_process::{Cluster, Program};
 
 use super::force_new_cluster::{FORCE, put, read};
-use super::members::Cluster;
-use super::program::Program;
 
 const OTHER_HISTORY: &str = "serves another history";
 
@@ -113,7 +112,7 @@ async fn start_outdated(cluster: &mut Cluster, number: usize) {
         }
         cluster.members[number].kill();
     }
-    panic!("it serves: {}", cluster.members[number].output());
+    panic!("it serves: {}", cluster.members[number].log_tail());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -7,13 +7,9 @@ use proto::etcdserverpb::{
     MemberAddRequest, MemberRemoveRequest, MoveLeaderRequest, PutRequest, WatchCreateRequest,
     WatchRequest,
 };
-use rustix::process::Signal;
+use testkit_process::{Cluster, Condition, LONG_ELECTION_TIMEOUT, Program};
 use tokio_stream::StreamExt;
 use tonic::{Code, Request, Response, Status};
-
-use super::members::{Cluster, LONG_ELECTION_TIMEOUT};
-use super::network::Condition;
-use super::program::Program;
 
 #[track_caller]
 fn assert_refused<T: std::fmt::Debug>(
@@ -164,7 +160,7 @@ async fn the_leadership_is_not_transferred_to_a_silent_member() {
     let target = (leader + 1) % 3;
     let target_id = status(target).await.header.expect("a header").member_id;
     // The leader had contact with the target a moment ago.
-    cluster.members[target].signal(Signal::STOP);
+    cluster.members[target].freeze();
     let moved = cluster
         .maintenance(leader)
         .move_leader(MoveLeaderRequest { target_id })
@@ -179,7 +175,7 @@ async fn the_leadership_is_not_transferred_to_a_silent_member() {
         (after.leader, after.raft_term),
         (before.leader, before.raft_term)
     );
-    cluster.members[target].signal(Signal::CONT);
+    cluster.members[target].thaw();
     cluster.hand_over(target).await;
 }
 

@@ -6,18 +6,16 @@ use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     MemberListRequest, PutRequest, RangeRequest, WatchCreateRequest, WatchRequest, WatchResponse,
 };
-use rustix::process::Signal;
 use serde_json::json;
 use testkit::TIMEOUT;
+use testkit_process::http::{exchange, request};
+use testkit_process::{Cluster, Condition};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_stream::StreamExt;
 use tonic::{Request, Streaming};
 
-use super::http::{exchange, request};
-use super::members::Cluster;
-use super::network::Condition;
 use super::run::Run;
 
 /// The clients of the load read, write, watch, renew leases and take locks at all three members.
@@ -28,10 +26,10 @@ async fn replicas_serve_a_load_and_never_vote() {
     start_replica(&mut cluster, 2).await;
     let mut run = Run::from_cluster("replicas", cluster).await;
 
-    run.cluster.members[1].signal(Signal::STOP);
+    run.cluster.members[1].freeze();
     run.cluster.lose(2);
     run.progress(30).await;
-    run.cluster.members[1].signal(Signal::CONT);
+    run.cluster.members[1].thaw();
     start_replica(&mut run.cluster, 2).await;
     // `finish` needs more than 200 responses, however few the other clients get on a slow machine.
     run.progress(120).await;
@@ -61,7 +59,7 @@ async fn a_frozen_replica_stops_no_write_and_catches_up() {
     let flags = ["--snapshot-count=10", "--snapshot-catchup-entries=5"];
     let mut cluster = Cluster::start(1, 1, &flags).await;
     start_replica(&mut cluster, 1).await;
-    cluster.members[1].signal(Signal::STOP);
+    cluster.members[1].freeze();
     let put = PutRequest {
         key: "k".into(),
         value: vec![7; 256 << 10].into(),
@@ -74,7 +72,7 @@ async fn a_frozen_replica_stops_no_write_and_catches_up() {
             .await;
     }
 
-    cluster.members[1].signal(Signal::CONT);
+    cluster.members[1].thaw();
     let get = RangeRequest {
         key: "k".into(),
         ..RangeRequest::default()

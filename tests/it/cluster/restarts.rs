@@ -1,13 +1,11 @@
 //! Rolling restarts: members end in order, one after the other.
 
-use rustix::process::Signal;
 use testkit::TIMEOUT;
+use testkit_process::{Cluster, LONG_ELECTION_TIMEOUT, Program};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::load::retries;
-use super::members::{Cluster, LONG_ELECTION_TIMEOUT};
-use super::program::Program;
 use super::run::{Run, longest_gap, report};
 
 #[tokio::test]
@@ -28,9 +26,8 @@ async fn a_leader_hands_over_before_it_drains_its_clients() {
     client.read_exact(&mut status).await.unwrap();
     assert_eq!(&status, b"HTTP/1.1 100");
 
-    leader.signal(Signal::TERM);
-    assert!(leader.ended().await.success());
-    let log = leader.output();
+    assert!(leader.stop().await.success());
+    let log = leader.log_tail();
     let position = |text: &str| log.find(text).expect(&log);
     assert!(
         position("the leadership over") < position("requests did not end in time"),
@@ -53,14 +50,13 @@ async fn a_rolling_restart_fails_no_request_that_is_retried() {
             (leader + 1) % 3
         };
         let from = run.now();
-        run.cluster.members[number].signal(Signal::TERM);
-        let status = run.cluster.members[number].ended().await;
+        let status = run.cluster.members[number].stop().await;
         // etcd ends with the status of the signal.
         let clean = status.success() || Program::chosen() == Program::Etcd;
         assert!(clean, "a member that was asked to end ended with {status}");
         let member = &run.cluster.members[number];
         let errors = member.has_logged("RaftCore stopped");
-        assert_eq!(errors, 0, "{}", member.output());
+        assert_eq!(errors, 0);
         run.progress(30).await;
         if number == leader {
             hand_overs.push((from, run.now()));

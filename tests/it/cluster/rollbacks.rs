@@ -5,17 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use etcd_client::request::{get_prefix, put};
-use rustix::process::Signal;
+use testkit_process::{Cluster, Outcome, Program, Server, client, quorate};
 
-use super::members::Cluster;
-use super::program::Program;
-use crate::commands::{Outcome, quorate};
-use crate::server::{Server, client};
-
-/// K29: the leader must not replace its heartbeats by entries that the follower refuses, because
+/// The leader must not replace its heartbeats by entries that the follower refuses, because
 /// the follower learns of its loss from a heartbeat.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k29_a_follower_with_a_shorter_log_rejoins_while_a_client_writes() {
+async fn a_follower_with_a_shorter_log_rejoins_while_a_client_writes() {
     if Program::chosen() == Program::Etcd {
         return; // etcd panics in this case.
     }
@@ -41,7 +36,7 @@ async fn k29_a_follower_with_a_shorter_log_rejoins_while_a_client_writes() {
             if applied.is_some_and(|(own, leader)| own.raft_applied_index >= leader.raft_index) {
                 break;
             }
-            poller.wait(&cluster.output()).await;
+            poller.wait("the follower has not rejoined").await;
         }
         cluster.votes(2).await;
         cluster.agree().await;
@@ -60,8 +55,7 @@ async fn the_only_member_with_a_lost_write_keeps_it_and_is_not_blamed() {
     cluster.members[2].kill();
     write(&cluster, 0, "lost").await;
     cluster.members[1].kill();
-    cluster.members[0].signal(Signal::TERM);
-    cluster.members[0].ended().await;
+    cluster.members[0].stop().await;
     roll_back(&cluster, 1, &copy);
     cluster.start_member(1);
     cluster.start_member(2);
@@ -73,7 +67,7 @@ async fn the_only_member_with_a_lost_write_keeps_it_and_is_not_blamed() {
         assert!(!cluster.members[0].ended().await.success());
         let member = &cluster.members[0];
         let stops = member.has_logged("quorate: the other members have lost entries");
-        assert_eq!(stops, starts, "{}", member.output());
+        assert_eq!(stops, starts);
         write(&cluster, 1, "later").await;
     }
     let data = &cluster.members[0].data;
@@ -122,12 +116,12 @@ async fn write(cluster: &Cluster, member: usize, key: &str) {
 fn copy_data(cluster: &Cluster, member: usize) -> PathBuf {
     let member = &cluster.members[member];
     let copy = member.data.with_extension("copy");
-    member.signal(Signal::STOP);
+    member.freeze();
     let copied = Command::new("cp")
         .arg("-a")
         .args([&member.data, &copy])
         .status();
-    member.signal(Signal::CONT);
+    member.thaw();
     assert!(copied.expect("cp runs").success());
     copy
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use testkit::checker::history::{History, Instant, Op, Outcome};
 use testkit::{TIMEOUT, checker};
+use testkit_process::Cluster;
 
 use super::load::Load;
-use super::members::Cluster;
 
 /// Time in microseconds for which a lease may exist after twice its TTL, if the leader never
 /// changed.
@@ -63,11 +63,7 @@ impl Run {
             .await
             .is_err()
         {
-            panic!(
-                "{}: no {writes} writes within {TIMEOUT:?}\n{}",
-                self.name,
-                self.cluster.output()
-            );
+            panic!("{}: no {writes} writes within {TIMEOUT:?}", self.name);
         }
     }
 
@@ -82,12 +78,7 @@ impl Run {
             .await
             .is_err()
         {
-            panic!(
-                "{}: no {writes} writes within {:?}\n{}",
-                self.name,
-                2 * TIMEOUT,
-                self.cluster.output()
-            );
+            panic!("{}: no {writes} writes within {:?}", self.name, 2 * TIMEOUT);
         }
     }
 
@@ -99,11 +90,7 @@ impl Run {
             }
             self.load.flood_large().await;
         }
-        panic!(
-            "{}: member {number} goes on\n{}",
-            self.name,
-            self.cluster.output()
-        );
+        panic!("{}: member {number} goes on", self.name);
     }
 
     /// Waits until a member has applied all current entries of another one.
@@ -136,10 +123,7 @@ impl Run {
         let mut history = tokio::time::timeout(TIMEOUT, load.finish())
             .await
             .unwrap_or_else(|_| {
-                panic!(
-                    "{name}: the clients did not end within {TIMEOUT:?}\n{}",
-                    cluster.output()
-                );
+                panic!("{name}: the clients did not end within {TIMEOUT:?}");
             });
         cluster.agree().await;
         // A new leader extends leases. Other tests check by how much.

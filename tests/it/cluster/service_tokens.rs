@@ -6,15 +6,11 @@ use std::process::{Command, Output};
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
-use rustix::process::Signal;
 use serde_json::Value;
 use testkit::TIMEOUT;
+use testkit_process::http::request;
+use testkit_process::{Cluster, LONG_ELECTION_TIMEOUT, Outcome, Server, fresh, refused};
 use tokio::time::timeout;
-
-use super::http::request;
-use super::members::{Cluster, LONG_ELECTION_TIMEOUT};
-use crate::commands::{self, Outcome};
-use crate::server::{Server, fresh, refused};
 
 const QUICK_HASHES: &str = "--bcrypt-cost=4";
 
@@ -73,8 +69,7 @@ async fn every_member_begins_with_authentication_and_follows_the_tokens() {
 
     // The password of a member that joins has no effect.
     std::fs::write(folder.path().join("password"), "second").expect("a file");
-    cluster.members[2].signal(Signal::TERM);
-    cluster.members[2].ended().await;
+    cluster.members[2].stop().await;
     std::fs::remove_dir_all(&cluster.members[2].data).expect("a folder");
     cluster.start_member(2);
     assert_eq!(status(&cluster, 2, "/v1/me", "").await, 401);
@@ -166,7 +161,7 @@ async fn the_command_quota_limits_the_grpc_writes_of_a_token() {
     let server = Server::start(&data, &[&flag, QUICK_HASHES]);
     let [_, token] = create_token(&server.url).await;
     let command = |line: &str, variable: &str, value: &str| {
-        let mut command = commands::quorate(folder.path(), line);
+        let mut command = testkit_process::quorate(folder.path(), line);
         command.env("QUORATE", &server.url).env(variable, value);
         command
     };

@@ -7,16 +7,15 @@ use std::time::Duration;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::{LeaseGrantRequest, PutRequest, RangeRequest};
+use testkit_process::{Cluster, Condition};
 
-use super::members::Cluster;
-use super::network::Condition;
 use crate::stalled_disk::StalledDisk;
 
 /// A round trip takes at least the default heartbeat interval.
 const DISTANT: Condition = Condition::Late(Duration::from_millis(50));
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs strace; `make test-all` runs it"]
+#[ignore = "needs strace"]
 async fn members_with_slow_syncs_replace_a_killed_leader() {
     if !StalledDisk::is_supported() {
         return;
@@ -44,7 +43,7 @@ async fn round_trips_above_the_heartbeat_interval_cause_no_election() {
     set_all_links(&cluster, DISTANT);
     // The cluster is idle, so only heartbeats confirm the leader.
     tokio::time::sleep(Duration::from_secs(12)).await;
-    assert_eq!(term(&cluster).await, before, "{}", cluster.output());
+    assert_eq!(term(&cluster).await, before);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -74,7 +73,7 @@ async fn a_silence_within_the_election_timeout_causes_no_election() {
     cluster.network.around(leader, Condition::Cut);
     tokio::time::sleep(Duration::from_secs(6)).await;
     cluster.network.heal();
-    assert_eq!(term(&cluster).await, before, "{}", cluster.output());
+    assert_eq!(term(&cluster).await, before);
 }
 
 /// One copy of the value takes more than three election timeouts.
@@ -100,7 +99,7 @@ async fn a_large_put_commits_over_slow_links_and_small_puts_follow() {
             return cluster.agree().await;
         }
     }
-    panic!("the large put never commits\n{}", cluster.output());
+    panic!("the large put never commits");
 }
 
 /// Starts three members, and waits until each one votes.

@@ -1,8 +1,8 @@
 //! Members that were disconnected for so long that the leader no longer has the log entries. They
 //! must receive a snapshot.
 
-use super::network::Condition;
-use super::program::Program;
+use testkit_process::{Condition, Program};
+
 use super::run::Run;
 
 /// Flags for frequent snapshots and a short log.
@@ -22,29 +22,10 @@ async fn forgetful(name: &'static str) -> (Run, u64) {
     }
 }
 
-/// K17: a member with watchers receives two snapshots directly one after the other. In the end all
-/// members have the same data.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k17_two_snapshots_in_a_row_bring_a_member_up_to_date() {
-    let (mut run, enough) = forgetful("snapshots").await;
-    let leader = run.cluster.leader().await;
-    let follower = (leader + 1) % 3;
-    let mut rounds = 0;
-    while !was_sent(&run, follower, 2, rounds) {
-        rounds += 1;
-        run.cluster.members[follower].kill();
-        run.flood(enough).await;
-        run.cluster.start_member(follower);
-        let leader = run.cluster.leader().await;
-        run.caught_up(follower, leader).await;
-    }
-    run.finish().await;
-}
-
-/// K12, K17: a disconnected, running follower receives a snapshot. Its watchers receive all events,
+/// A disconnected, running follower receives a snapshot. Its watchers receive all events,
 /// and each only once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k12_a_member_that_was_cut_off_is_sent_a_snapshot_and_its_watchers_miss_nothing() {
+async fn a_member_that_was_cut_off_is_sent_a_snapshot_and_its_watchers_miss_nothing() {
     let (mut run, enough) = forgetful("snapshot while watched").await;
     let leader = run.cluster.leader().await;
     let follower = (leader + 1) % 3;
@@ -74,4 +55,28 @@ fn was_sent(run: &Run, number: usize, snapshots: usize, rounds: usize) -> bool {
         "{installed} snapshots were installed, not {snapshots}"
     );
     installed >= snapshots
+}
+
+/// The load of these tests overwhelms unoptimised members, so only `make faults` runs them.
+mod long {
+    use super::*;
+
+    /// A member with watchers receives two snapshots directly one after the other. In the end all
+    /// members have the same data.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn two_snapshots_in_a_row_bring_a_member_up_to_date() {
+        let (mut run, enough) = forgetful("snapshots").await;
+        let leader = run.cluster.leader().await;
+        let follower = (leader + 1) % 3;
+        let mut rounds = 0;
+        while !was_sent(&run, follower, 2, rounds) {
+            rounds += 1;
+            run.cluster.members[follower].kill();
+            run.flood(enough).await;
+            run.cluster.start_member(follower);
+            let leader = run.cluster.leader().await;
+            run.caught_up(follower, leader).await;
+        }
+        run.finish().await;
+    }
 }

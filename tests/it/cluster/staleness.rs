@@ -3,13 +3,11 @@
 use futures::future::join_all;
 use serde_json::{Value, json};
 use testkit::TIMEOUT;
+use testkit_process::http::{exchange, request};
+use testkit_process::{Cluster, Condition, LONG_ELECTION_TIMEOUT};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-
-use super::http::{exchange, request};
-use super::members::{Cluster, LONG_ELECTION_TIMEOUT};
-use super::network::Condition;
 
 const SET: &str = "/v1/configs/shop/prod";
 const EVENTS: &str = "/v1/configs/shop/prod/events";
@@ -31,7 +29,6 @@ async fn a_member_that_is_cut_off_ends_all_streams() {
         &format!("{SET}/ofrep/v1/events"),
         &format!("{session}/events"),
         "/v1/watch?prefix=a",
-        "/v1/events?kind=locks",
         "/v1/locks/a/events",
         "/v1/elections/a/events",
         "/v1/groups/a/events",

@@ -3,9 +3,7 @@
 use std::process::Command;
 
 use serde_json::Value;
-
-use super::member::MemberProcess;
-use super::members::{Cluster, LONG_ELECTION_TIMEOUT};
+use testkit_process::{Cluster, LONG_ELECTION_TIMEOUT, Member};
 
 /// Runs etcdctl, which must succeed. Returns its output.
 async fn etcdctl(endpoints: &[String], arguments: &[&str]) -> String {
@@ -54,7 +52,7 @@ async fn changed(endpoints: &[String], arguments: &[&str], done: &str) -> Option
 
 /// Returns a member's id in the format of etcdctl. It comes from the list of the first three
 /// members, because a learner refuses to list members.
-async fn id_of(cluster: &Cluster, member: &MemberProcess) -> String {
+async fn id_of(cluster: &Cluster, member: &Member) -> String {
     let list = etcdctl(&cluster.client_urls()[..3], &["member", "list"]).await;
     let line = list
         .lines()
@@ -64,7 +62,7 @@ async fn id_of(cluster: &Cluster, member: &MemberProcess) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs etcdctl; `make test-all` runs it"]
+#[ignore = "needs etcdctl"]
 async fn etcdctl_administers_a_cluster() {
     let mut cluster = Cluster::start(3, 1, &[LONG_ELECTION_TIMEOUT]).await;
     let all = cluster.client_urls()[..3].to_vec();

@@ -3,9 +3,8 @@
 
 use std::path::PathBuf;
 
-use rustix::process::Signal;
+use testkit_process::Cluster;
 
-use super::members::Cluster;
 use super::run::Run;
 
 /// Log message of a member after the cluster has changed to the next cluster version.
@@ -23,8 +22,7 @@ fn previous() -> Option<PathBuf> {
 /// Ends a member, and starts `program` on its data.
 async fn exchange(run: &mut Run, number: usize, program: Option<PathBuf>) {
     let member = &mut run.cluster.members[number];
-    member.signal(Signal::TERM);
-    assert!(member.ended().await.success(), "{}", member.output());
+    assert!(member.stop().await.success());
     member.program = program;
     run.progress(30).await;
     run.cluster.start_member(number);
@@ -67,11 +65,7 @@ async fn a_cluster_is_upgraded_member_by_member_and_can_go_back_until_its_cluste
     run.cluster.start_member(0);
     let member = &mut run.cluster.members[0];
     assert!(!member.ended().await.success());
-    assert!(
-        member.has_logged("these data are at version 2; this build") > 0,
-        "{}",
-        member.output()
-    );
+    assert!(member.has_logged("these data are at version 2; this build") > 0);
     member.program = None;
     run.cluster.start_member(0);
     run.finish().await;

@@ -4,11 +4,8 @@ use std::process::Command;
 
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{MemberRemoveRequest, PutRequest};
-use rustix::process::Signal;
+use testkit_process::{Cluster, Condition, LONG_ELECTION_TIMEOUT};
 use tokio::task::spawn_blocking;
-
-use super::members::{Cluster, LONG_ELECTION_TIMEOUT};
-use super::network::Condition;
 
 #[tokio::test]
 async fn a_leader_that_stops_hands_over_to_the_highest_priority() {
@@ -27,7 +24,7 @@ async fn a_leader_that_stops_hands_over_to_the_highest_priority() {
         for (leader, next) in [(near[0], near[1]), (near[1], near[0])] {
             write_through_all(&cluster).await;
             stop(&mut cluster, leader).await;
-            assert_eq!(cluster.leader().await, next, "{}", cluster.output());
+            assert_eq!(cluster.leader().await, next);
             start(&mut cluster).await;
         }
     }
@@ -74,8 +71,7 @@ async fn start(cluster: &mut Cluster) {
 }
 
 async fn stop(cluster: &mut Cluster, number: usize) {
-    cluster.members[number].signal(Signal::TERM);
-    assert!(cluster.members[number].ended().await.success());
+    assert!(cluster.members[number].stop().await.success());
 }
 
 async fn write_through_all(cluster: &Cluster) {

@@ -23,9 +23,9 @@ mod users;
 mod watches;
 
 use proto::etcdserverpb::CompactionRequest;
+use testkit_process::{Server, fresh};
 
-use crate::server::{Server, fresh};
-use target::{Etcd, Release, Step, Target};
+use target::{Release, Step, Target};
 
 /// Cases that differ by design, with the releases and the reason.
 const KNOWN_DIFFERENCES: &[(&[Release], &str, &str)] = &[
@@ -48,7 +48,7 @@ const KNOWN_DIFFERENCES: &[(&[Release], &str, &str)] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs etcd 3.4, 3.5 and 3.6; `make test-all` runs it"]
+#[ignore = "needs etcd 3.4, 3.5 and 3.6"]
 async fn responses_match_those_of_etcd() {
     for release in Release::installed() {
         responses_match_those_of_release(release).await;
@@ -57,7 +57,7 @@ async fn responses_match_those_of_etcd() {
 
 async fn responses_match_those_of_release(release: Release) {
     let (folder, data) = fresh();
-    let etcd = Etcd::start_release(release, &folder.path().join("etcd"));
+    let etcd = release.start(&folder.path().join("etcd"), &[]);
     let server = Server::start(&data, &[]);
     let mut theirs = Target::connect(&etcd.url).await;
     let mut ours = Target::connect(&server.url).await;
@@ -129,12 +129,12 @@ async fn unexpected(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs etcd 3.4, 3.5 and 3.6; `make test-all` runs it"]
+#[ignore = "needs etcd 3.4, 3.5 and 3.6"]
 async fn permission_checks_match_those_of_etcd() {
     let mut wrong = Vec::new();
     for release in Release::installed() {
         let (folder, data) = fresh();
-        let etcd = Etcd::start_with(release, &folder.path().join("etcd"), &["--bcrypt-cost=4"]);
+        let etcd = release.start(&folder.path().join("etcd"), &["--bcrypt-cost=4"]);
         let server = Server::start(&data, &["--bcrypt-cost=4"]);
         let mut theirs = Target::connect(&etcd.url).await;
         let mut ours = Target::connect(&server.url).await;
@@ -162,13 +162,13 @@ async fn permission_checks_match_those_of_etcd() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs etcd 3.4, 3.5 and 3.6; `make test-all` runs it"]
+#[ignore = "needs etcd 3.4, 3.5 and 3.6"]
 async fn progress_of_watches_is_etcds() {
     let often = "--experimental-watch-progress-notify-interval=100ms";
     let mut wrong = Vec::new();
     for release in Release::installed() {
         let (folder, data) = fresh();
-        let etcd = Etcd::start_with(release, &folder.path().join("etcd"), &[often]);
+        let etcd = release.start(&folder.path().join("etcd"), &[often]);
         let server = Server::start(&data, &[often]);
         let mut theirs = Target::connect(&etcd.url).await;
         let mut ours = Target::connect(&server.url).await;
@@ -210,7 +210,7 @@ async fn progress_of_watches_is_etcds() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs etcd 3.4, 3.5 and 3.6; `make test-all` runs it"]
+#[ignore = "needs etcd 3.4, 3.5 and 3.6"]
 async fn locks_and_elections_are_etcds() {
     for release in Release::installed() {
         locks_and_elections_are_etcds_of(release).await;
@@ -219,7 +219,7 @@ async fn locks_and_elections_are_etcds() {
 
 async fn locks_and_elections_are_etcds_of(release: Release) {
     let (folder, data) = fresh();
-    let etcd = Etcd::start_release(release, &folder.path().join("etcd"));
+    let etcd = release.start(&folder.path().join("etcd"), &[]);
     let server = Server::start(&data, &[]);
     let mut theirs = Target::connect(&etcd.url).await;
     let mut ours = Target::connect(&server.url).await;
@@ -228,7 +228,7 @@ async fn locks_and_elections_are_etcds_of(release: Release) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs etcd 3.4, 3.5 and 3.6; `make test-all` runs it"]
+#[ignore = "needs etcd 3.4, 3.5 and 3.6"]
 async fn the_json_of_both_gateways_is_the_same() {
     for release in Release::installed() {
         the_json_of_both_gateways_is_the_same_of(release).await;
@@ -237,11 +237,8 @@ async fn the_json_of_both_gateways_is_the_same() {
 
 async fn the_json_of_both_gateways_is_the_same_of(release: Release) {
     let (folder, data) = fresh();
-    let etcd = Etcd::start_release(release, &folder.path().join("etcd"));
+    let etcd = release.start(&folder.path().join("etcd"), &[]);
     let server = Server::start(&data, &[]);
-    for url in [&etcd.url, &server.url] {
-        Target::connect(url).await;
-    }
     let mut wrong = Vec::new();
     for (path, body) in gateway::REQUESTS {
         // The gateway of etcd 3.6 refuses it. Quorate treats it as an empty message, like older

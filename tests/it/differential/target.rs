@@ -2,8 +2,6 @@
 
 use std::fmt::Debug;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::kv_client::KvClient;
@@ -21,7 +19,7 @@ use proto::v3electionpb::election_client::ElectionClient;
 use proto::v3electionpb::{CampaignRequest, LeaderRequest, ProclaimRequest, ResignRequest};
 use proto::v3lockpb::lock_client::LockClient;
 use proto::v3lockpb::{LockRequest, UnlockRequest};
-use testkit::free_port;
+use testkit_process::Server;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Endpoint;
 use tonic::{Response, Status};
@@ -83,6 +81,11 @@ impl Release {
             .filter(move |release| *release != Self::V3_6 || has_3_6)
     }
 
+    /// Starts a single member of this release, and waits until it is ready.
+    pub(crate) fn start(self, data: &Path, flags: &[&str]) -> Server {
+        Server::start_etcd(self.program(), data, flags)
+    }
+
     /// Returns the name under which scripts/tools.sh puts the program on the `PATH`.
     fn program(self) -> &'static str {
         match self {
@@ -90,60 +93,6 @@ impl Release {
             Self::V3_5 => "etcd-3.5",
             Self::V3_6 => "etcd-3.6",
         }
-    }
-}
-
-/// A real etcd. It is killed on drop.
-pub(crate) struct Etcd {
-    process: Child,
-    pub(crate) url: String,
-}
-
-impl Etcd {
-    pub(crate) fn start(data: &Path) -> Self {
-        Self::start_release(Release::V3_4, data)
-    }
-
-    pub(crate) fn start_release(release: Release, data: &Path) -> Self {
-        Self::start_with(release, data, &[])
-    }
-
-    pub(crate) fn start_with(release: Release, data: &Path, flags: &[&str]) -> Self {
-        let [client, peer] = [(); 2].map(|()| format!("http://127.0.0.1:{}", free_port()));
-        let process = Command::new(release.program())
-            .args([
-                "--name",
-                "e",
-                "--listen-client-urls",
-                &client,
-                "--advertise-client-urls",
-                &client,
-            ])
-            .args([
-                "--listen-peer-urls",
-                &peer,
-                "--initial-advertise-peer-urls",
-                &peer,
-            ])
-            .args(["--initial-cluster", &format!("e={peer}"), "--data-dir"])
-            .arg(data)
-            .args(flags)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("`make test-all` puts etcd on the PATH");
-        Self {
-            process,
-            url: client,
-        }
-    }
-}
-
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
@@ -160,39 +109,21 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// Connects, and waits until the server responds.
     pub(crate) async fn connect(url: &str) -> Self {
         let endpoint = Endpoint::from_shared(url.to_owned()).expect("a valid address");
-        let mut ticks = tokio::time::interval(Duration::from_millis(20));
-        for _ in 0..1500 {
-            ticks.tick().await;
-            let Ok(channel) = endpoint.connect().await else {
-                continue;
-            };
-            let signer = Signer::default();
-            let signed = InterceptedService::new(channel.clone(), signer.clone());
-            let mut kv = KvClient::new(signed.clone());
-            if kv
-                .range(RangeRequest {
-                    key: "k".into(),
-                    ..RangeRequest::default()
-                })
-                .await
-                .is_ok()
-            {
-                return Self {
-                    kv,
-                    lease: LeaseClient::new(signed.clone()),
-                    watch: WatchClient::new(signed.clone()),
-                    lock: LockClient::new(signed.clone()),
-                    election: ElectionClient::new(signed.clone()),
-                    maintenance: MaintenanceClient::new(signed.clone()),
-                    cluster: ClusterClient::new(signed),
-                    users: Users::new(channel, signer),
-                };
-            }
+        let channel = endpoint.connect().await.expect("the server listens");
+        let signer = Signer::default();
+        let signed = InterceptedService::new(channel.clone(), signer.clone());
+        Self {
+            kv: KvClient::new(signed.clone()),
+            lease: LeaseClient::new(signed.clone()),
+            watch: WatchClient::new(signed.clone()),
+            lock: LockClient::new(signed.clone()),
+            election: ElectionClient::new(signed.clone()),
+            maintenance: MaintenanceClient::new(signed.clone()),
+            cluster: ClusterClient::new(signed),
+            users: Users::new(channel, signer),
         }
-        panic!("{url} does not respond");
     }
 
     /// Runs a step. Returns the response as text, without values that differ between any two

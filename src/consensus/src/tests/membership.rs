@@ -12,7 +12,7 @@ use crate::{Error, MemberChange, MembersError};
 /// A follower that restarts with an empty disk, and meets the leader that has acknowledgements of
 /// its former log, reports the loss and stops.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k29_a_member_that_lost_acknowledged_entries_stops() {
+async fn a_member_that_lost_acknowledged_entries_stops() {
     let mut cluster = Cluster::stable(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
     let member = cluster.follower().await;
@@ -74,7 +74,7 @@ async fn a_removal_that_is_asked_for_again_is_not_served_before_it_is_agreed_on(
 
 /// A learner gets no messages after its removal.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k29_a_learner_that_was_removed_finds_out() {
+async fn a_learner_that_was_removed_finds_out() {
     let mut cluster = Cluster::stable(&[1]).await;
     cluster
         .change_members(1, MemberChange::Add(learner(2)))

@@ -88,7 +88,7 @@ async fn after_a_power_cut_a_confirmed_read_sees_everything_acknowledged() {
 }
 
 #[tokio::test]
-async fn k08_a_response_is_given_only_when_its_entry_is_synced() {
+async fn a_response_is_given_only_when_its_entry_is_synced() {
     let disks = Disks::new();
     let member = disks.start().await;
     for n in 0..50 {

@@ -208,7 +208,7 @@ async fn one_that_lost_the_election_proclaims_nothing() {
 }
 
 #[tokio::test]
-async fn k02_a_candidate_whose_session_ended_is_not_told_that_it_leads() {
+async fn a_candidate_whose_session_ended_is_not_told_that_it_leads() {
     let member = Member::start().await;
     grant(&member, 2).await;
     elected(&member, 1, "one").await;

@@ -237,7 +237,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     (
         "mutex: session is expired",
         "src/etcd-api/tests/wire/lock.rs",
-        "k01_a_waiter_whose_session_ends_is_notified_at_once",
+        "a_waiter_whose_session_ends_is_notified_at_once",
     ),
     (
         "auth: authentication failed, password was given for no password user",

@@ -36,7 +36,7 @@ fn delete(key: &'static str) -> DeleteRangeRequest {
 /// exactly that revision. The deleted version is gone, though, which kube-apiserver takes as the
 /// sign that it is too late.
 #[tokio::test]
-async fn k16_a_delete_at_the_compact_revision_is_still_delivered() {
+async fn a_delete_at_the_compact_revision_is_still_delivered() {
     let member = Member::start().await;
     let mut kv = member.kv().await;
     kv.put(put("k", "v")).await.expect("a put");
@@ -73,7 +73,7 @@ async fn k16_a_delete_at_the_compact_revision_is_still_delivered() {
 
 /// 20221: a watcher from a future revision received events and progress of earlier ones.
 #[tokio::test]
-async fn k19_a_watcher_of_the_future_receives_nothing_of_the_past() {
+async fn a_watcher_of_the_future_receives_nothing_of_the_past() {
     let member = Member::start().await;
     let mut kv = member.kv().await;
     let mut stream = Stream::open(&member).await;
@@ -93,10 +93,10 @@ async fn k19_a_watcher_of_the_future_receives_nothing_of_the_past() {
     member.stop().await;
 }
 
-/// K23: at the ends of the history, a watch began at another revision than requested. 0 is from now
+/// At the ends of the history, a watch began at another revision than requested. 0 is from now
 /// on. 1 is from the beginning, which is gone after a compaction.
 #[tokio::test]
-async fn k23_a_watch_begins_exactly_where_it_is_asked_to() {
+async fn a_watch_begins_exactly_where_it_is_asked_to() {
     let member = Member::start().await;
     let mut kv = member.kv().await;
     for revision in 2..=5 {
@@ -161,7 +161,7 @@ async fn received_until(stream: &mut Stream, last: i64) -> Vec<i64> {
 
 /// 15220, 17507: a progress notification came before the events that it covers.
 #[tokio::test]
-async fn k11_progress_never_overtakes_events() {
+async fn progress_never_overtakes_events() {
     let member = Member::start().await;
     let mut stream = Stream::open(&member).await;
     stream.create(watch("k", 0)).await;
@@ -223,7 +223,7 @@ async fn a_revoked_lease_is_not_kept_alive() {
 /// 18667, 21432: a read in a transaction at an explicit revision depended on the progress of the
 /// member's compaction.
 #[tokio::test]
-async fn k18_a_transaction_that_reads_what_was_compacted_is_refused_as_a_whole() {
+async fn a_transaction_that_reads_what_was_compacted_is_refused_as_a_whole() {
     let member = Member::start().await;
     let mut kv = member.kv().await;
     for value in ["2", "3", "4"] {

@@ -168,7 +168,7 @@ async fn a_released_lock_goes_to_the_next_client() {
 }
 
 #[tokio::test]
-async fn k06_a_repeated_release_leaves_a_newer_claim_alone() {
+async fn a_repeated_release_leaves_a_newer_claim_alone() {
     let member = RestMember::start().await;
     let client = member.client;
     let claim = claim(client).await;

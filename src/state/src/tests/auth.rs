@@ -236,7 +236,7 @@ fn the_revision_counts_changes_that_invalidate_tokens() {
 }
 
 #[test]
-fn k10_everything_is_kept_sent_and_the_same_on_every_member() {
+fn everything_is_kept_sent_and_the_same_on_every_member() {
     for [mut harness, mut other] in [
         [Harness::on_disk(), Harness::in_memory()],
         [Harness::in_memory(), Harness::on_disk()],

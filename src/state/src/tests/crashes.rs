@@ -74,7 +74,7 @@ fn script() -> Vec<Command> {
 }
 
 #[test]
-fn k09_wherever_an_ingestion_fails_the_log_makes_up_for_it() {
+fn wherever_an_ingestion_fails_the_log_makes_up_for_it() {
     let script = script();
     let mut whole = Harness::in_memory();
     whole.apply(script.clone());

@@ -1,4 +1,4 @@
-//! K22: damaged files of a store. A read returns the right data or a fault, and the fault names the
+//! Damaged files of a store. A read returns the right data or a fault, and the fault names the
 //! file.
 
 use std::fs;
@@ -57,7 +57,7 @@ fn flip(file: &Path, bit: usize) {
 }
 
 #[test]
-fn k22_a_change_of_any_byte_of_a_manifest_is_refused() {
+fn a_change_of_any_byte_of_a_manifest_is_refused() {
     let harness = closed();
     let before = records(&harness);
     for keyspace in keyspaces(&harness) {
@@ -74,7 +74,7 @@ fn k22_a_change_of_any_byte_of_a_manifest_is_refused() {
 }
 
 #[test]
-fn k22_a_truncated_or_missing_file_is_named_and_nothing_else_is_deleted() {
+fn a_truncated_or_missing_file_is_named_and_nothing_else_is_deleted() {
     let harness = closed();
     let before = records(&harness);
     let mut files = vec![harness.path().join("1/version")];
@@ -96,7 +96,7 @@ fn k22_a_truncated_or_missing_file_is_named_and_nothing_else_is_deleted() {
 }
 
 #[test]
-fn k22_a_table_of_another_partition_is_refused() {
+fn a_table_of_another_partition_is_refused() {
     let mut harness = Harness::on_disk();
     // One flush gives the tables of old versions and of events the same number.
     harness.put("k", "1");
@@ -116,7 +116,7 @@ fn k22_a_table_of_another_partition_is_refused() {
 }
 
 #[test]
-fn k22_a_wrong_number_of_sections_in_a_table_allocates_nothing() {
+fn a_wrong_number_of_sections_in_a_table_allocates_nothing() {
     let harness = closed();
     let table = &harness.tables()[0];
     let content = fs::read(table).unwrap();
@@ -127,7 +127,7 @@ fn k22_a_wrong_number_of_sections_in_a_table_allocates_nothing() {
 }
 
 #[test]
-fn k22_writes_after_the_loss_of_the_empty_journal_replace_older_ones() {
+fn writes_after_the_loss_of_the_empty_journal_replace_older_ones() {
     let mut harness = closed();
     fs::remove_file(harness.path().join("1/0.jnl")).unwrap();
     harness.restart();
@@ -139,7 +139,7 @@ fn k22_writes_after_the_loss_of_the_empty_journal_replace_older_ones() {
 }
 
 #[test]
-fn k22_a_damaged_pointer_does_not_lead_to_an_incomplete_store() {
+fn a_damaged_pointer_does_not_lead_to_an_incomplete_store() {
     let harness = closed();
     let root = harness.path();
     let staged = harness.location.stage().unwrap();
@@ -151,7 +151,7 @@ fn k22_a_damaged_pointer_does_not_lead_to_an_incomplete_store() {
 }
 
 #[test]
-fn k22_a_state_that_has_lost_a_key_is_neither_imported_nor_a_valid_backup() {
+fn a_state_that_has_lost_a_key_is_neither_imported_nor_a_valid_backup() {
     let mut harness = Harness::in_memory();
     harness.apply([put("a", "1"), put("b", "1")]);
     harness.flush();

@@ -76,7 +76,7 @@ async fn create_many(stream: &WatchStream, count: usize, request: &WatchRequest)
 }
 
 #[tokio::test]
-async fn k14_ten_thousand_watchers_on_one_stream_get_everything() {
+async fn ten_thousand_watchers_on_one_stream_get_everything() {
     const WATCHERS: usize = 10_000;
     let hub = Running::start(&TestStore::with_read_max(0));
     let stream = hub.handle.open_stream(128);

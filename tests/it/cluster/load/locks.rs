@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use testkit::Rng;
 use testkit::checker::history::{Hold, Instant, Op, Request, Revision, Test};
+use testkit_process::http::{self, Reply};
 
 use super::super::client::{Client, Failover};
-use super::super::http::{self, Reply};
 use super::{Recorded, Shared};
 
 /// Prefixes of the keys of all claims and candidates.

@@ -14,11 +14,11 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use testkit::checker::history::{
     History, Hold, Instant, LeaseRecord, Outcome, Record, Request, Revision, WatchRecord,
 };
+use testkit_process::Program;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::client::{Client, Clock, Failover};
-use super::program::Program;
 
 /// Number of writers. Half of them always use the same member.
 const WRITERS: usize = 6;

@@ -11,13 +11,13 @@ use proto::etcdserverpb::{
     watch_request::RequestUnion,
 };
 use testkit::checker::history::{Delivery, Revision, WatchRecord};
+use testkit_process::Program;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use super::super::client::{Client, Failover};
 use super::super::convert::{event, prefix_end, prefix_start};
-use super::super::program::Program;
 use super::{Recorded, Shared};
 
 /// Time without a message after which a watcher changes to another member. Probes write all the

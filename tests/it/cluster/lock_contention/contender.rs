@@ -10,10 +10,10 @@ use proto::v3lockpb::lock_client::LockClient;
 use proto::v3lockpb::{LockRequest, UnlockRequest};
 use testkit::Rng;
 use testkit::checker::history::{Done, Hold, Instant, Op, Outcome, Request, Revision, Test};
+use testkit_process::http::{self, Reply};
 use tokio::time::timeout;
 
 use crate::cluster::client::{Client, Failover, TIMEOUT};
-use crate::cluster::http::{self, Reply};
 
 use super::program::Holder;
 use super::{CLAIMS, ClientKind, Contest, GUARDED, LOCK};

@@ -16,18 +16,17 @@ use std::time::Duration;
 
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, watch_request::RequestUnion};
-use rustix::process::Signal;
 use testkit::checker::history::{
     Delivery, Done, History, Hold, Op, Outcome, Request, Revision, WatchRecord,
 };
 use testkit::checker::locks;
 use testkit::checker::log::Log;
+use testkit_process::{Cluster, Condition};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::client::{Client, Clock, Failover};
 use super::convert::{event, prefix_end, prefix_start};
-use super::members::Cluster;
 use contender::Contender;
 use program::Programs;
 
@@ -70,40 +69,37 @@ struct Contest {
 
 impl Contest {
     /// Waits until the holders from now on satisfy `enough`.
-    async fn until(&self, cluster: &Cluster, what: &str, enough: impl Fn(&[ClientKind]) -> bool) {
+    async fn until(&self, what: &str, enough: impl Fn(&[ClientKind]) -> bool) {
         let mut held = self.held.subscribe();
         let before = held.borrow().len();
         let since =
             tokio::time::timeout(TIMEOUT, held.wait_for(|held| enough(&held[before..]))).await;
         if since.is_err() {
             let seen = self.held.borrow()[before..].to_vec();
-            panic!(
-                "{what}: within {TIMEOUT:?} only {seen:?} held\n{}",
-                cluster.output()
-            );
+            panic!("{what}: within {TIMEOUT:?} only {seen:?} held");
         }
     }
 
     /// Waits until each sort of client has held the lock again, and the lock has had several new
     /// holders.
-    async fn all_have_held(&self, cluster: &Cluster, what: &str) {
+    async fn all_have_held(&self, what: &str) {
         let sorts = self.programs.sorts();
-        self.until(cluster, what, |held| {
+        self.until(what, |held| {
             held.len() >= 12 && sorts.iter().all(|sort| held.contains(sort))
         })
         .await;
     }
 
     /// Waits until the lock has had several new holders during a failure.
-    async fn goes_on(&self, cluster: &Cluster, what: &str) {
-        self.until(cluster, what, |held| held.len() >= 3).await;
+    async fn goes_on(&self, what: &str) {
+        self.until(what, |held| held.len() >= 3).await;
     }
 }
 
-/// K03: a lock has only one holder at a time, with all sorts of clients.
+/// A lock has only one holder at a time, with all sorts of clients.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs etcdctl and Go; `make test-all` runs it"]
-async fn k03_one_lock_has_one_holder_whoever_asks_and_whatever_fails() {
+#[ignore = "needs etcdctl and Go"]
+async fn one_lock_has_one_holder_whoever_asks_and_whatever_fails() {
     let programs = Programs::find();
     let mut cluster = Cluster::start(3, 0, &[]).await;
     let contest = Arc::new(Contest {
@@ -124,36 +120,32 @@ async fn k03_one_lock_has_one_holder_whoever_asks_and_whatever_fails() {
     {
         contenders.spawn(Contender::new(contest.clone(), sort, number).contend());
     }
-    contest.all_have_held(&cluster, "at first").await;
+    contest.all_have_held("at first").await;
 
     let leader = cluster.leader().await;
     cluster.members[leader].kill();
-    contest.all_have_held(&cluster, "leader killed").await;
+    contest.all_have_held("leader killed").await;
     cluster.start_member(leader);
 
     let (leader, others) = leader_and_others(&cluster).await;
-    cluster.members[leader].signal(Signal::STOP);
+    cluster.members[leader].freeze();
     cluster.leader_among(&others).await;
-    contest.goes_on(&cluster, "leader paused").await;
-    cluster.members[leader].signal(Signal::CONT);
-    contest.all_have_held(&cluster, "leader awake").await;
+    contest.goes_on("leader paused").await;
+    cluster.members[leader].thaw();
+    contest.all_have_held("leader awake").await;
 
     let (leader, others) = leader_and_others(&cluster).await;
-    cluster
-        .network
-        .around(leader, super::network::Condition::Cut);
+    cluster.network.around(leader, Condition::Cut);
     cluster.leader_among(&others).await;
-    contest.goes_on(&cluster, "leader cut off").await;
+    contest.goes_on("leader cut off").await;
     cluster.network.heal();
-    contest.all_have_held(&cluster, "leader back").await;
+    contest.all_have_held("leader back").await;
 
     contest
         .victim
         .send_replace(contest.programs.sorts().into_iter().collect());
-    contest
-        .all_have_held(&cluster, "each sort's next holder dies")
-        .await;
-    contest.all_have_held(&cluster, "holders dead").await;
+    contest.all_have_held("each sort's next holder dies").await;
+    contest.all_have_held("holders dead").await;
     assert!(contest.victim.borrow().is_empty());
 
     contest.over.send_replace(true);

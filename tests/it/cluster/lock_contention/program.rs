@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
+use testkit_process::Program;
 
 use super::{CLAIMS, ClientKind, LOCK};
-use crate::cluster::program::Program;
 use crate::prerequisites::is_available;
 
 /// Time limit for a program to get the lock, and to end. After it, the program is killed. A program

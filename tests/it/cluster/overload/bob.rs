@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
+use testkit_process::http::claim_id;
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::connection::Connection;
 use super::{HANG_TIMEOUT, sized};
-use crate::cluster::http::claim_id;
 
 /// The request timeout of a member with default flags.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);

@@ -1,4 +1,4 @@
-//! S1 to S7: Alice overloads all members. She may be refused, and Bob may not.
+//! Alice overloads all members. She may be refused, and Bob may not.
 
 use std::cell::{Cell, RefCell};
 use std::path::Path;
@@ -11,13 +11,13 @@ use jwt::{Algorithm, EncodingKey, Header};
 use proto::v3lockpb::LockRequest;
 use serde_json::json;
 use testkit::RSA_KEY;
+use testkit_process::http;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::connection::{Connection, Reply};
 use super::requests::{RANGE, concurrently, field, list};
 use super::stage::{Authentication, MEMBERS, Stage};
 use super::{HANG_TIMEOUT, KIB, MIB, overload_duration, sized};
-use crate::cluster::http;
 
 /// Names of locks whose wait queues contain each other. A member caches only four such queues.
 const NESTED_LOCKS: [&str; 5] = ["/a/1", "/a/1/2", "/a/1/2/3", "/a/1/2/3/4", "/a/1/2/3/4/5"];
@@ -29,7 +29,7 @@ const NESTED_KEYS: &str = "/a/1/2/3/4/5/key";
 const PAUSE: Duration = Duration::from_millis(250);
 
 #[tokio::test]
-async fn s1_locks_with_a_long_uncached_queue_and_then_a_crash() -> Result<()> {
+async fn locks_with_a_long_uncached_queue_and_then_a_crash() -> Result<()> {
     let mut stage = Stage::start(Authentication::On, &[]).await?;
     let lease = fill_nested_locks(&stage).await?;
     stage.beside_bob(lock_outermost(&stage, lease)).await?;
@@ -48,7 +48,7 @@ async fn s1_locks_with_a_long_uncached_queue_and_then_a_crash() -> Result<()> {
 }
 
 #[tokio::test]
-async fn s2_locks_over_tombstones() -> Result<()> {
+async fn locks_over_tombstones() -> Result<()> {
     let stage = Stage::start(Authentication::On, &[]).await?;
     let lease = fill_nested_locks(&stage).await?;
     let alice = stage.alice(0).await?;
@@ -61,7 +61,7 @@ async fn s2_locks_over_tombstones() -> Result<()> {
 }
 
 #[tokio::test]
-async fn s3_large_values_and_deletes_of_their_range() -> Result<()> {
+async fn large_values_and_deletes_of_their_range() -> Result<()> {
     // The threat model promises no space without a quota.
     let stage = Stage::start(Authentication::On, &["--quota-backend-bytes=17179869184"]).await?;
     let load = repeat(&stage, sized(3, 64), async |alice, client| {
@@ -74,7 +74,7 @@ async fn s3_large_values_and_deletes_of_their_range() -> Result<()> {
 }
 
 #[tokio::test]
-async fn s4_many_sessions_expire_together() -> Result<()> {
+async fn many_sessions_expire_together() -> Result<()> {
     let stage = Stage::start(Authentication::On, &[]).await?;
     let alice = stage.alice_everywhere().await?;
     let begun = Instant::now();
@@ -113,7 +113,7 @@ async fn s4_many_sessions_expire_together() -> Result<()> {
 }
 
 #[tokio::test]
-async fn s5_scans_as_json() -> Result<()> {
+async fn scans_as_json() -> Result<()> {
     let stage = Stage::start(Authentication::On, &[]).await?;
     let keys = sized(1200, 500_000);
     stage
@@ -136,17 +136,17 @@ async fn s5_scans_as_json() -> Result<()> {
 }
 
 #[tokio::test]
-async fn s6_writes_wake_many_streams() -> Result<()> {
+async fn writes_wake_many_streams() -> Result<()> {
     wake_streams(Authentication::On).await
 }
 
 #[tokio::test]
-async fn s6_without_authentication() -> Result<()> {
+async fn writes_wake_many_streams_without_authentication() -> Result<()> {
     wake_streams(Authentication::Off).await
 }
 
 #[tokio::test]
-async fn s7_many_subjects_read_nothing() -> Result<()> {
+async fn many_subjects_read_nothing() -> Result<()> {
     const REQUESTS_EACH: usize = 8;
     const VALUE_BYTES: usize = 64 * KIB;
     let memory_max = sized(64, 512) * MIB;

@@ -1,4 +1,4 @@
-//! H1 to H5: workloads that etcd serves. All clients are one user at one address, and use one
+//! Workloads that etcd serves. All clients are one user at one address, and use one
 //! member. The healthy ones get etcd's results. The last test checks that the estimates of work fit
 //! an honest consumer.
 
@@ -14,19 +14,19 @@ use proto::etcdserverpb::{
     WatchResponse,
 };
 use serde_json::json;
+use testkit_process::{Server, fresh};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::connection::{Connection, Reply};
 use super::requests::{RANGE, TXN, concurrently, field, list, put, txn};
 use super::stage::{Authentication, MEMBERS, Stage};
 use super::{HANG_TIMEOUT, MIB, chart_memory, sized};
-use crate::server::{Server, fresh};
 
 /// Longest time from a put to its event.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[tokio::test]
-async fn h1_a_frozen_client_stops_no_other_watch() -> Result<()> {
+async fn a_frozen_client_stops_no_other_watch() -> Result<()> {
     // So little that the frozen client fills its account on any machine.
     let bytes = sized(64 * MIB, chart_memory().unwrap_or(2048 * MIB));
     let memory = format!("--max-client-memory={bytes}");
@@ -52,7 +52,7 @@ async fn h1_a_frozen_client_stops_no_other_watch() -> Result<()> {
 }
 
 #[tokio::test]
-async fn h2_many_lists_at_once_are_served_and_so_is_their_neighbour() -> Result<()> {
+async fn many_lists_at_once_are_served_and_so_is_their_neighbour() -> Result<()> {
     with_and_without_authentication(&[], async |stage| {
         let keys = sized(200, 2000);
         let neighbour = stage.alice(stage.follower).await?;
@@ -91,7 +91,7 @@ async fn h2_many_lists_at_once_are_served_and_so_is_their_neighbour() -> Result<
 }
 
 #[tokio::test]
-async fn h3_a_transaction_reads_two_large_ranges_of_the_past() -> Result<()> {
+async fn a_transaction_reads_two_large_ranges_of_the_past() -> Result<()> {
     with_and_without_authentication(&[], async |stage| {
         let keys = sized(40, 4000);
         let alice = stage.alice(stage.follower).await?;
@@ -122,7 +122,7 @@ async fn h3_a_transaction_reads_two_large_ranges_of_the_past() -> Result<()> {
 }
 
 #[tokio::test]
-async fn h3_beyond_the_response_limit_writes_nothing() -> Result<()> {
+async fn a_transaction_beyond_the_response_limit_writes_nothing() -> Result<()> {
     let (_folder, data) = fresh();
     let server = Server::start(&data, &[]);
     let client = Connection::open(&server.url, None).await?;
@@ -161,7 +161,7 @@ async fn h3_beyond_the_response_limit_writes_nothing() -> Result<()> {
 }
 
 #[tokio::test]
-async fn h4_one_connection_has_many_streams() -> Result<()> {
+async fn one_connection_has_many_streams() -> Result<()> {
     with_and_without_authentication(&[], async |stage| {
         let alice = stage.alice(stage.follower).await?;
         // With the chart's memory, the limit for a user at one address is about 5,800.
@@ -175,7 +175,7 @@ async fn h4_one_connection_has_many_streams() -> Result<()> {
 }
 
 #[tokio::test]
-async fn h5_bursts_of_requests_wait_for_memory() -> Result<()> {
+async fn bursts_of_requests_wait_for_memory() -> Result<()> {
     let flag = sized("--max-client-memory=64MiB", "--quota-backend-bytes=8GiB");
     with_and_without_authentication(&[flag], async |stage| {
         let puts = sized(20, 300);

@@ -8,13 +8,13 @@ use futures::future::try_join_all;
 use proto::etcdserverpb::WatchResponse;
 use serde_json::json;
 use testkit::TIMEOUT;
+use testkit_process::{Server, fresh};
 use tokio::time::{sleep, timeout};
 
 use super::connection::{Connection, Reply};
 use super::requests::concurrently;
 use super::{HANG_TIMEOUT, KIB};
 use crate::prerequisites::is_available;
-use crate::server::{Server, fresh};
 
 /// An address then has 8 MiB for responses.
 const MEMORY: &str = "--max-client-memory=64MiB";

@@ -1,12 +1,9 @@
 //! The cluster of a scenario, with its users.
 
 use anyhow::{Result, ensure};
-use proto::authpb::{Permission, permission};
 use proto::etcdserverpb::auth_client::AuthClient;
-use proto::etcdserverpb::{
-    AuthEnableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthUserAddRequest,
-    AuthUserGrantRoleRequest, AuthenticateRequest, RangeResponse,
-};
+use proto::etcdserverpb::{AuthEnableRequest, RangeResponse};
+use testkit_process::{Cluster, LONG_ELECTION_TIMEOUT, Users};
 use tokio::time::timeout;
 
 use super::bob::Bob;
@@ -14,11 +11,8 @@ use super::connection::Connection;
 use super::requests::{RANGE, list};
 use super::{HANG_TIMEOUT, chart_memory, full_program, sized};
 use crate::cluster::convert::prefix_end;
-use crate::cluster::members::{Cluster, LONG_ELECTION_TIMEOUT};
 
 pub(super) const MEMBERS: usize = 3;
-
-const PASSWORD: &str = "password";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Authentication {
@@ -68,39 +62,13 @@ impl Stage {
 
     pub(super) async fn enable_authentication(&mut self) -> Result<()> {
         let mut auth = AuthClient::new(self.cluster.channel(0));
+        let mut users = Users(auth.clone());
         for (name, prefix) in [("root", "/"), ("alice", "/a/"), ("bob", "/b/")] {
-            let permission = Permission {
-                perm_type: permission::Type::Readwrite.into(),
-                key: prefix.into(),
-                range_end: prefix_end(prefix),
-            };
-            auth.role_add(AuthRoleAddRequest { name: name.into() })
-                .await?;
-            auth.role_grant_permission(AuthRoleGrantPermissionRequest {
-                name: name.into(),
-                perm: Some(permission),
-            })
-            .await?;
-            auth.user_add(AuthUserAddRequest {
-                name: name.into(),
-                password: PASSWORD.into(),
-                ..AuthUserAddRequest::default()
-            })
-            .await?;
-            auth.user_grant_role(AuthUserGrantRoleRequest {
-                user: name.into(),
-                role: name.into(),
-            })
-            .await?;
+            users.add(name, prefix.into(), prefix_end(prefix)).await?;
         }
         auth.auth_enable(AuthEnableRequest {}).await?;
-        for (name, token) in [("bob", &mut self.bob), ("alice", &mut self.alice)] {
-            let login = AuthenticateRequest {
-                name: name.into(),
-                password: PASSWORD.into(),
-            };
-            *token = Some(auth.authenticate(login).await?.into_inner().token);
-        }
+        self.bob = Some(users.log_in("bob").await?);
+        self.alice = Some(users.log_in("alice").await?);
         for alice in self.alice_everywhere().await? {
             let knows_token = async || alice.count("/a/").await.ok();
             self.cluster

@@ -145,9 +145,9 @@ fn a_forged_token_has_no_identity() {
     assert!(jwt.identity(&token).is_some());
 }
 
-/// K33: the check has no tolerance for wrong clocks, so no token is valid after its expiry.
+/// The check has no tolerance for wrong clocks, so no token is valid after its expiry.
 #[test]
-fn k33_a_token_ends_on_time_and_says_all_that_it_must() {
+fn a_token_ends_on_time_and_says_all_that_it_must() {
     let directory = tempfile::tempdir().unwrap();
     let jwt = load(directory.path(), "HS256", None, Some("a secret")).unwrap();
     assert_eq!(

@@ -12,7 +12,7 @@ use crate::testing;
 const DAY_MS: u64 = 24 * 3600 * 1000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k33_a_clock_that_jumps_by_days_ends_no_lease_and_keeps_none() {
+async fn a_clock_that_jumps_by_days_ends_no_lease_and_keeps_none() {
     let directory = tempfile::tempdir().unwrap();
     let clock = Arc::new(AtomicU64::new(100 * DAY_MS));
     let shown = Arc::clone(&clock);

@@ -185,7 +185,7 @@ fn tenures(ttl: i64) -> impl Iterator<Item = Duration> {
 }
 
 #[test]
-fn k32_whenever_leaders_change_a_lease_that_nobody_renews_ends_in_time() {
+fn whenever_leaders_change_a_lease_that_nobody_renews_ends_in_time() {
     for ttl in [2, 5, 10, 60] {
         for tenure in tenures(ttl) {
             for phase in (0..8).map(|eighth| tenure * eighth / 8) {
@@ -204,7 +204,7 @@ fn k32_whenever_leaders_change_a_lease_that_nobody_renews_ends_in_time() {
 }
 
 #[test]
-fn k32_a_leader_change_every_half_ttl_does_not_keep_a_lease_alive() {
+fn a_leader_change_every_half_ttl_does_not_keep_a_lease_alive() {
     for ttl in [6, 30, 60, 300] {
         let tenure = seconds(ttl) / 2;
         let run = check(Plan {

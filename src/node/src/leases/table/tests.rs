@@ -84,7 +84,7 @@ fn an_expired_lease_cannot_be_renewed_before_it_is_taken() {
 }
 
 #[test]
-fn k32_a_new_leader_lets_leases_live_longer_but_not_for_ever() {
+fn a_new_leader_lets_leases_live_longer_but_not_for_ever() {
     let start = Instant::now();
     let mut table = LeaseTable::default();
     table.grant(id(1), 600, start);
@@ -139,7 +139,7 @@ fn k32_a_new_leader_lets_leases_live_longer_but_not_for_ever() {
 }
 
 #[test]
-fn k32_a_leader_that_is_unsure_again_and_again_keeps_no_lease_alive() {
+fn a_leader_that_is_unsure_again_and_again_keeps_no_lease_alive() {
     let start = Instant::now();
     let mut table = leading(start);
     table.grant(id(1), 10, start);
@@ -175,7 +175,7 @@ fn k32_a_leader_that_is_unsure_again_and_again_keeps_no_lease_alive() {
 }
 
 #[test]
-fn k05_a_lease_whose_revocation_may_be_in_the_log_is_renewed_no_more() {
+fn a_lease_whose_revocation_may_be_in_the_log_is_renewed_no_more() {
     let start = Instant::now();
     let mut table = leading(start);
     table.grant(id(1), 10, start);

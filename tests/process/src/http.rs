@@ -6,15 +6,20 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// A response: its status and its document. The document is null if there is none.
+/// A response.
 #[derive(Debug)]
-pub(crate) struct Reply {
-    pub(crate) status: u16,
-    pub(crate) body: Value,
+pub struct Reply {
+    /// The status code.
+    pub status: u16,
+    /// The JSON document, or null if the body is empty.
+    pub body: Value,
 }
 
 /// Sends one request to `http://HOST:PORT` and reads its response to the end.
-pub(crate) async fn request(
+///
+/// # Errors
+/// The connection fails, or the body is not JSON.
+pub async fn request(
     base: &str,
     method: &str,
     path: &str,
@@ -26,7 +31,10 @@ pub(crate) async fn request(
 }
 
 /// As [`request`], but returns the head and the body as text.
-pub(crate) async fn exchange(
+///
+/// # Errors
+/// The connection fails.
+pub async fn exchange(
     base: &str,
     method: &str,
     path: &str,
@@ -47,9 +55,14 @@ pub(crate) async fn exchange(
 }
 
 /// Returns the microseconds of a duration in a response, such as `"6.666s"`.
-pub(crate) fn micros(duration: &Value) -> Option<u64> {
+pub fn micros(duration: &Value) -> Option<u64> {
     let seconds = duration.as_str()?.strip_suffix('s')?.parse().ok()?;
     u64::try_from(Duration::try_from_secs_f64(seconds).ok()?.as_micros()).ok()
+}
+
+/// Returns the id of a claim, for a session that has only one claim on its lock at a time.
+pub fn claim_id(session: &str) -> String {
+    format!("{session}.0123456789abcdef")
 }
 
 fn parse(response: &str) -> Option<Reply> {
@@ -62,9 +75,4 @@ fn parse(response: &str) -> Option<Reply> {
         serde_json::from_str(body).ok()?
     };
     Some(Reply { status, body })
-}
-
-/// Returns the id of a claim, for a session that has only one claim on its lock at a time.
-pub(crate) fn claim_id(session: &str) -> String {
-    format!("{session}.0123456789abcdef")
 }

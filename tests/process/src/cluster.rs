@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use etcd_client::request::get_prefix;
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -14,15 +15,14 @@ use testkit::TIMEOUT;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::transport::{Channel, Endpoint};
 
-use super::convert::{prefix_end, prefix_start};
-use super::http::request;
-use super::member::MemberProcess;
-use super::network::Network;
-use super::program::Program;
+use crate::http::request;
+use crate::member::{Member, initial_cluster};
+use crate::network::Network;
+use crate::program::Program;
 
 /// Long election timeout, for tests whose leader must stay although the machine does other work for
 /// four seconds.
-pub(crate) const LONG_ELECTION_TIMEOUT: &str = "--election-timeout=9000";
+pub const LONG_ELECTION_TIMEOUT: &str = "--election-timeout=9000";
 
 /// Timeout of one request. The tests repeat requests after it.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
@@ -33,12 +33,15 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 static CLUSTER_PERMITS: Semaphore = Semaphore::const_new(2);
 
 /// Members, the network between them, and the folder with their data.
-pub(crate) struct Cluster {
-    pub(crate) members: Vec<MemberProcess>,
-    pub(crate) network: Network,
-    pub(crate) flags: Vec<String>,
+pub struct Cluster {
+    /// The members, running or not. Methods name a member by its index here.
+    pub members: Vec<Member>,
+    /// The proxies between the members.
+    pub network: Network,
+    /// Additional flags of each member that starts from now on.
+    pub flags: Vec<String>,
     /// The `--initial-cluster` of the members.
-    pub(crate) initial: String,
+    pub initial: String,
     _folder: TempDir,
     _permit: SemaphorePermit<'static>,
 }
@@ -46,89 +49,87 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts `size` members and waits until they have a leader. `spare` more members exist and do
     /// not run yet.
-    pub(crate) async fn start(size: usize, spare: usize, flags: &[&str]) -> Self {
+    pub async fn start(size: usize, spare: usize, flags: &[&str]) -> Self {
         let mut cluster = Self::prepare(size, spare, flags).await;
         for number in 0..size {
             cluster.start_member(number);
         }
         cluster.leader().await;
-        let alarms: usize = cluster
-            .members
-            .iter()
-            .map(|member| member.has_logged("lost their data"))
-            .sum();
-        assert_eq!(
-            alarms,
-            0,
-            "a new cluster reports a loss\n{}",
-            cluster.output()
-        );
+        for member in &cluster.members {
+            assert_eq!(member.has_logged("lost their data"), 0, "a false alarm");
+        }
         cluster
     }
 
     /// Returns a cluster whose members do not run yet, for tests that change something first.
     /// Members use TLS between each other if a flag is about that.
-    pub(crate) async fn prepare(size: usize, spare: usize, flags: &[&str]) -> Self {
-        let index = CLUSTER_PERMITS
+    pub async fn prepare(size: usize, spare: usize, flags: &[&str]) -> Self {
+        let permit = CLUSTER_PERMITS
             .acquire()
             .await
             .expect("the semaphore is never closed");
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let network = Network::new();
+        let network = Network::start();
         let is_about_tls =
             |flag: &&str| flag.starts_with("--peer-") || flag.starts_with("--cluster-secret-");
-        let scheme = if flags.iter().any(is_about_tls) {
-            "https"
-        } else {
-            "http"
-        };
-        let members: Vec<MemberProcess> = (0..size + spare)
-            .map(|number| MemberProcess::new(number, folder.path(), &network, scheme))
-            .collect();
-        let initial: Vec<String> = members[..size]
-            .iter()
-            .map(|member| format!("{}={}", member.name, member.peer_url))
-            .collect();
+        let mut members = Vec::new();
+        for number in 0..size + spare {
+            let name = format!("m{number}");
+            let mut member = Member::new(&name, folder.path().join(&name));
+            member.move_peers(number, &network);
+            if flags.iter().any(is_about_tls) {
+                member.use_peer_tls();
+            }
+            // Machines for tests have few cores, and a single thread would hide races.
+            let threads = (1 + number % 3).to_string();
+            member.variables.push(("TOKIO_WORKER_THREADS", threads));
+            members.push(member);
+        }
+        let initial = initial_cluster(&members[..size]);
         let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
         Self {
             members,
             network,
             flags,
-            initial: initial.join(","),
+            initial,
             _folder: folder,
-            _permit: index,
+            _permit: permit,
         }
+    }
+
+    /// Lets the members of a prepared cluster without spares dial each other directly. A member's
+    /// port then closes with its process, unlike that of a proxy, and the test needs no `/proc`.
+    pub fn bypass_network(&mut self) {
+        for member in &mut self.members {
+            member.peer_url = member.listen_peer_url();
+        }
+        self.initial = initial_cluster(&self.members);
     }
 
     /// Starts a member with the list of the first members. The member is one of these, has data
     /// already, or joins by itself.
-    pub(crate) fn start_member(&mut self, number: usize) {
-        let pid = self.members[number].start(&self.initial.clone(), "new", &self.flags);
-        self.network.is(number, pid);
+    pub fn start_member(&mut self, number: usize) {
+        self.members[number].start(&self.initial, "new", &self.flags);
+        self.network.is(number, self.members[number].pid());
     }
 
     /// Starts a member that an operator has added to the running cluster. Its list has the
     /// addresses of the members `others`.
-    pub(crate) fn join_member(&mut self, number: usize, others: &[usize]) {
-        let named = |number: &usize| {
-            format!(
-                "{}={}",
-                self.members[*number].name, self.members[*number].peer_url
-            )
-        };
-        let cluster: Vec<String> = others.iter().chain(&[number]).map(named).collect();
-        let pid = self.members[number].start(&cluster.join(","), "existing", &self.flags);
-        self.network.is(number, pid);
+    pub fn join_member(&mut self, number: usize, others: &[usize]) {
+        let listed = others.iter().chain([&number]);
+        let list = initial_cluster(listed.map(|number| &self.members[*number]));
+        self.members[number].start(&list, "existing", &self.flags);
+        self.network.is(number, self.members[number].pid());
     }
 
     /// Kills a member and deletes its data.
-    pub(crate) fn lose(&mut self, number: usize) {
+    pub fn lose(&mut self, number: usize) {
         self.members[number].kill();
         std::fs::remove_dir_all(&self.members[number].data).expect("a folder of its own");
     }
 
     /// Returns the client URLs of all members, running or not.
-    pub(crate) fn client_urls(&self) -> Vec<String> {
+    pub fn client_urls(&self) -> Vec<String> {
         self.members
             .iter()
             .map(|member| member.client_url.clone())
@@ -136,20 +137,22 @@ impl Cluster {
     }
 
     /// Returns a connection to one member. It connects at the first use.
-    pub(crate) fn channel(&self, number: usize) -> Channel {
+    pub fn channel(&self, number: usize) -> Channel {
         channel(&self.members[number].client_url)
     }
 
-    pub(crate) fn membership(&self, number: usize) -> ClusterClient<Channel> {
+    /// Returns a client of the Cluster service of one member.
+    pub fn membership(&self, number: usize) -> ClusterClient<Channel> {
         ClusterClient::new(self.channel(number))
     }
 
-    pub(crate) fn maintenance(&self, number: usize) -> MaintenanceClient<Channel> {
+    /// Returns a client of the Maintenance service of one member.
+    pub fn maintenance(&self, number: usize) -> MaintenanceClient<Channel> {
         MaintenanceClient::new(self.channel(number))
     }
 
     /// Returns the status of a member, if it responds.
-    pub(crate) async fn status(&self, number: usize) -> Option<StatusResponse> {
+    pub async fn status(&self, number: usize) -> Option<StatusResponse> {
         let mut maintenance = self.maintenance(number);
         let request = maintenance.status(StatusRequest {});
         let responded = tokio::time::timeout(Duration::from_millis(500), request)
@@ -159,7 +162,7 @@ impl Cluster {
     }
 
     /// Returns a member's description of the cluster (`GET /v1/cluster`), if it responds.
-    pub(crate) async fn known(&self, number: usize) -> Option<Value> {
+    pub async fn known(&self, number: usize) -> Option<Value> {
         let request = request(
             &self.members[number].client_url,
             "GET",
@@ -178,7 +181,7 @@ impl Cluster {
 
     /// Waits until a member is a voter. With etcd, every member with a leader is one, except
     /// learners.
-    pub(crate) async fn votes(&self, number: usize) {
+    pub async fn votes(&self, number: usize) {
         let name = self.members[number].name.as_str();
         let has_vote = async || {
             self.status(number)
@@ -198,7 +201,7 @@ impl Cluster {
     }
 
     /// Waits until the leader reports that it does not admit a member. Returns the reason.
-    pub(crate) async fn refusal_of(&self, name: &str) -> String {
+    pub async fn refusal_of(&self, name: &str) -> String {
         let reported = async || {
             let known = self.known(self.leader().await).await?;
             let refused = known["waiting"]
@@ -212,41 +215,35 @@ impl Cluster {
 
     /// Waits for a leader. Returns the running member that reports itself as the leader in the
     /// highest term.
-    pub(crate) async fn leader(&self) -> usize {
+    pub async fn leader(&self) -> usize {
         self.leader_among(&(0..self.members.len()).collect::<Vec<_>>())
             .await
     }
 
     /// Waits for a leader among some of the members, if the others cannot reach it.
-    pub(crate) async fn leader_among(&self, numbers: &[usize]) -> usize {
+    pub async fn leader_among(&self, numbers: &[usize]) -> usize {
         let found = self.until("a leader", async || {
-            let mut leads = None;
+            let mut reports = Vec::new();
             for number in numbers {
                 let Some(status) = self.status(*number).await else {
                     continue;
                 };
-                let itself = status
+                let is_leader = status
                     .header
                     .as_ref()
                     .is_some_and(|header| header.member_id == status.leader);
-                match leads {
-                    Some((term, _)) if status.raft_term > term => {
-                        leads = Some((status.raft_term, itself.then_some(*number)))
-                    }
-                    Some((term, None)) if status.raft_term == term && itself => {
-                        leads = Some((term, Some(*number)))
-                    }
-                    None => leads = Some((status.raft_term, itself.then_some(*number))),
-                    Some(_) => {}
-                }
+                reports.push((status.raft_term, is_leader, *number));
             }
-            leads.and_then(|(_, leader)| leader)
+            // A member with a higher term shows that a leader is deposed, even if that leader has
+            // not noticed yet.
+            let (_, is_leader, number) = reports.into_iter().max()?;
+            is_leader.then_some(number)
         });
         found.await
     }
 
     /// Returns the id of a running member.
-    pub(crate) async fn id_of(&self, number: usize) -> u64 {
+    pub async fn id_of(&self, number: usize) -> u64 {
         self.until("a member's id", async || {
             Some(self.status(number).await?.header?.member_id)
         })
@@ -254,7 +251,7 @@ impl Cluster {
     }
 
     /// Transfers the leadership to a member, unless it is the leader.
-    pub(crate) async fn hand_over(&self, next: usize) {
+    pub async fn hand_over(&self, next: usize) {
         let target_id = self.id_of(next).await;
         let moved = async || {
             // The leader may have changed by itself, or the response to an earlier attempt was
@@ -267,12 +264,8 @@ impl Cluster {
         self.until("a change of the leader", moved).await;
     }
 
-    /// Repeats a request until it has a response. Fails with the members' logs after a time limit.
-    pub(crate) async fn until<T>(
-        &self,
-        what: &str,
-        mut request: impl AsyncFnMut() -> Option<T>,
-    ) -> T {
+    /// Repeats a request until it has a response. Fails after [`TIMEOUT`].
+    pub async fn until<T>(&self, what: &str, mut request: impl AsyncFnMut() -> Option<T>) -> T {
         let mut ticks = tokio::time::interval(Duration::from_millis(20));
         let deadline = tokio::time::Instant::now() + TIMEOUT;
         while tokio::time::Instant::now() < deadline {
@@ -281,19 +274,16 @@ impl Cluster {
                 return response;
             }
         }
-        panic!("no success within {TIMEOUT:?}: {what}\n{}", self.output());
+        panic!("no success within {TIMEOUT:?}: {what}");
     }
 
     /// Waits until a member has logged a text.
-    pub(crate) async fn wait_for_log(&self, number: usize, text: &str) {
-        self.until(text, async || {
-            (self.members[number].has_logged(text) > 0).then_some(())
-        })
-        .await;
+    pub async fn wait_for_log(&self, number: usize, text: &str) {
+        self.members[number].logged(text).await;
     }
 
     /// Waits until all running members have applied the same entries, and compares their hashes.
-    pub(crate) async fn agree(&self) {
+    pub async fn agree(&self) {
         let running: Vec<usize> = (0..self.members.len())
             .filter(|number| self.members[*number].is_running())
             .collect();
@@ -322,11 +312,9 @@ impl Cluster {
     /// Fails with the differences between the members.
     async fn differ(&self, running: &[usize], hashes: &[(i64, i64, u32)]) -> ! {
         let everything = RangeRequest {
-            key: prefix_start(""),
-            range_end: prefix_end(""),
             revision: hashes[0].0,
             serializable: true,
-            ..RangeRequest::default()
+            ..get_prefix("")
         };
         let mut stored = Vec::new();
         let mut again = Vec::new();
@@ -356,16 +344,13 @@ impl Cluster {
             })
             .take(10)
             .collect();
-        panic!(
-            "members differ: {hashes:?}; then {again:?}; by what they store: {odd:?}\n{}",
-            self.output()
-        );
+        panic!("members differ: {hashes:?}; then {again:?}; by what they store: {odd:?}");
     }
 
-    /// Returns the end of each member's log, for failed tests.
-    pub(crate) fn output(&self) -> String {
+    /// Returns the end of each member's log, for a test that fails without a panic.
+    pub fn output(&self) -> String {
         let output =
-            |member: &MemberProcess| format!("--- {} said:\n{}\n", member.name, member.output());
+            |member: &Member| format!("--- {} said:\n{}\n", member.name, member.log_tail());
         self.members
             .iter()
             .filter(|member| member.is_running())
@@ -375,7 +360,7 @@ impl Cluster {
 }
 
 /// Returns a connection to a URL. It connects at the first use.
-pub(crate) fn channel(url: &str) -> Channel {
+pub fn channel(url: &str) -> Channel {
     let endpoint = Endpoint::from_shared(url.to_owned()).expect("a valid address");
     endpoint
         .connect_timeout(Duration::from_millis(500))

@@ -22,7 +22,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{oneshot, watch};
 
 /// Largest number of members in a network, including those that join later.
-pub(crate) const MEMBERS_MAX: usize = 7;
+const MEMBERS_MAX: usize = 7;
 
 /// Largest number of bytes that a proxy holds for one direction of one connection.
 const CHUNK_BYTES: usize = 32 * 1024;
@@ -32,7 +32,8 @@ const REDIAL: Duration = Duration::from_millis(50);
 
 /// Effect on the bytes from one member to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Condition {
+pub enum Condition {
+    /// The bytes pass.
     Open,
     /// The bytes wait until the end of the cut.
     Cut,
@@ -59,7 +60,7 @@ impl Condition {
 
 /// All directions between all members.
 #[derive(Clone)]
-pub(crate) struct Network {
+pub struct Network {
     shared: Arc<Shared>,
     runtime: tokio::runtime::Handle,
     /// The thread ends when the last of these is dropped.
@@ -80,7 +81,7 @@ struct Shared {
 
 impl Network {
     /// Starts the thread of a network without faults.
-    pub(crate) fn new() -> Self {
+    pub fn start() -> Self {
         let open = |_| std::array::from_fn(|_| watch::Sender::new(Condition::Open));
         let dialed = std::array::from_fn(open);
         let accepted = std::array::from_fn(open);
@@ -111,7 +112,7 @@ impl Network {
     }
 
     /// Opens the proxy in front of a member that listens on `port`. Returns the port of the proxy.
-    pub(crate) fn open(&self, member: usize, port: u16) -> u16 {
+    pub fn open(&self, member: usize, port: u16) -> u16 {
         let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let proxy_port = listener.local_addr().expect("an address").port();
         listener.set_nonblocking(true).expect("a socket of our own");
@@ -132,24 +133,24 @@ impl Network {
     }
 
     /// Sets the process id of a member.
-    pub(crate) fn is(&self, member: usize, pid: u32) {
+    pub fn is(&self, member: usize, pid: u32) {
         self.shared.pids[member].store(pid, Ordering::Relaxed);
     }
 
     /// Sets the condition of one direction.
-    pub(crate) fn set(&self, from: usize, to: usize, condition: Condition) {
+    pub fn set(&self, from: usize, to: usize, condition: Condition) {
         self.shared.dialed[from][to].send_replace(condition);
         self.shared.accepted[from][to].send_replace(condition);
     }
 
     /// Closes the port of member `of` for member `to`, as a firewall does: holds back the bytes
     /// that `to` sends over connections that it dials. Connections that `of` dials still work.
-    pub(crate) fn close_port(&self, of: usize, to: usize) {
+    pub fn close_port(&self, of: usize, to: usize) {
         self.shared.dialed[to][of].send_replace(Condition::Cut);
     }
 
     /// Sets the condition of all directions to and from a member.
-    pub(crate) fn around(&self, member: usize, condition: Condition) {
+    pub fn around(&self, member: usize, condition: Condition) {
         for other in 0..MEMBERS_MAX {
             self.set(member, other, condition);
             self.set(other, member, condition);
@@ -157,7 +158,7 @@ impl Network {
     }
 
     /// Removes all faults.
-    pub(crate) fn heal(&self) {
+    pub fn heal(&self) {
         for member in 0..MEMBERS_MAX {
             self.around(member, Condition::Open);
         }

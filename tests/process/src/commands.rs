@@ -3,9 +3,11 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use crate::program::Program;
+
 /// Returns a command that runs in `folder`. Spaces separate its arguments.
-pub(crate) fn quorate(folder: &Path, line: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+pub fn quorate(folder: &Path, line: &str) -> Command {
+    let mut command = Program::Quorate.command();
     command
         .args(line.split(' '))
         .current_dir(folder)
@@ -16,7 +18,7 @@ pub(crate) fn quorate(folder: &Path, line: &str) -> Command {
 }
 
 /// Runs a command with an expected outcome.
-pub(crate) trait Outcome {
+pub trait Outcome {
     /// Returns its standard output.
     fn succeeds(&mut self) -> String;
 

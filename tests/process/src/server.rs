@@ -1,0 +1,166 @@
+//! A single member, with connections to it. A socket in the place of systemd's tells when the
+//! member is ready.
+
+use std::ops::{Deref, DerefMut};
+use std::os::unix::net::UnixDatagram;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::watch_client::WatchClient;
+use tempfile::TempDir;
+use testkit::{Poller, TIMEOUT};
+use tonic::transport::{Channel, Endpoint};
+
+use crate::member::{Member, initial_cluster};
+use crate::process::Process;
+use crate::program::Program;
+
+/// The [`Process`] of a member that serves. Its log is beside its data directory.
+pub struct Server {
+    /// The URL for clients.
+    pub url: String,
+    process: Process,
+    systemd: UnixDatagram,
+}
+
+impl Server {
+    /// Starts Quorate with the data directory `data`, and waits until it is ready.
+    pub fn start(data: &Path, flags: &[&str]) -> Self {
+        Self::start_by(command(data, flags), data)
+    }
+
+    /// As [`Self::start`], with a changed [`command`].
+    pub fn start_by(mut command: Command, data: &Path) -> Self {
+        Self::start_notifying(&mut command, data, |status| {
+            let urls = status.strip_prefix("\nSTATUS=serves ").expect("a status");
+            urls.split(',').next().unwrap_or_default().to_owned()
+        })
+    }
+
+    /// As [`Self::start`], with the etcd that has the name `program` on the `PATH`.
+    pub fn start_etcd(program: &str, data: &Path, flags: &[&str]) -> Self {
+        let mut member = Member::new("e", data.to_owned());
+        member.program = Some(program.into());
+        let mut command = member.command(&initial_cluster([&member]));
+        Self::start_notifying(command.args(flags), data, |_| member.client_url.clone())
+    }
+
+    /// Kills the member.
+    pub fn kill(mut self) {
+        self.process.kill();
+    }
+
+    /// Stops the member, and checks that it tells systemd and ends without an error.
+    pub async fn terminate(mut self) {
+        let status = self.stop().await;
+        assert!(status.success(), "the member ended with {status}");
+        assert_eq!(notification(&self.systemd).as_deref(), Some("STOPPING=1"));
+    }
+
+    /// Returns a client of the KV service.
+    pub async fn kv(&self) -> KvClient<Channel> {
+        KvClient::new(self.channel().await).max_decoding_message_size(usize::MAX)
+    }
+
+    /// Returns a client of the Watch service.
+    pub async fn watch(&self) -> WatchClient<Channel> {
+        WatchClient::new(self.channel().await).max_decoding_message_size(usize::MAX)
+    }
+
+    /// Opens a connection to the member.
+    pub async fn channel(&self) -> Channel {
+        let endpoint = Endpoint::from_shared(self.url.clone()).expect("a valid address");
+        endpoint.connect().await.expect("the member listens")
+    }
+
+    /// `url` gets the text that follows `READY=1` in the member's notification.
+    fn start_notifying(command: &mut Command, data: &Path, url: impl Fn(&str) -> String) -> Self {
+        let socket = data.with_added_extension("notify");
+        let _ = std::fs::remove_file(&socket);
+        let systemd = UnixDatagram::bind(&socket).expect("a socket");
+        systemd.set_nonblocking(true).expect("a socket of our own");
+        let mut process = Process::new(data.with_added_extension("log"));
+        process
+            .spawn(command.env("NOTIFY_SOCKET", &socket))
+            .expect("the program starts; `make test-all` puts etcd on the PATH");
+        let poller = Poller::start();
+        let message = loop {
+            if let Some(message) = notification(&systemd) {
+                break message;
+            }
+            assert!(!process.has_ended(), "the member did not start");
+            poller.wait_blocking("the member is not ready");
+        };
+        Self {
+            url: url(message.strip_prefix("READY=1").expect("readiness")),
+            process,
+            systemd,
+        }
+    }
+}
+
+impl Deref for Server {
+    type Target = Process;
+
+    fn deref(&self) -> &Process {
+        &self.process
+    }
+}
+
+impl DerefMut for Server {
+    fn deref_mut(&mut self) -> &mut Process {
+        &mut self.process
+    }
+}
+
+/// Returns a temporary folder, and the path of a data directory in it that does not exist yet.
+pub fn fresh() -> (TempDir, PathBuf) {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let data = folder.path().join("data");
+    (folder, data)
+}
+
+/// Runs a member that must not start. Returns its exit code and its standard error.
+pub fn refused(data: &Path, flags: &[&str]) -> (Option<i32>, String) {
+    // The log is elsewhere, because the disk of `data` may be full.
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let mut process = Process::new(folder.path().join("refused.log"));
+    process
+        .spawn_logging_stderr(command(data, flags).stdout(Stdio::null()))
+        .expect("the program starts");
+    let poller = Poller::start();
+    loop {
+        if let Some(status) = process.exit_status() {
+            return (status.code(), process.output());
+        }
+        poller.wait_blocking("the member still runs");
+    }
+}
+
+/// Returns the command for a member with a data directory, on a port that the kernel selects.
+pub fn command(data: &Path, flags: &[&str]) -> Command {
+    let mut command = Program::Quorate.command();
+    command
+        .arg("--data-dir")
+        .arg(data)
+        .args(["--listen-client-urls", "http://127.0.0.1:0"])
+        .args(flags);
+    command
+}
+
+/// Returns a client of one member. Its timeout suits a busy machine.
+pub fn client(url: &str) -> etcd_client::Client {
+    let config = etcd_client::Config {
+        request_timeout: TIMEOUT,
+        ..etcd_client::Config::at([url])
+    };
+    etcd_client::Client::new(config).expect("a client")
+}
+
+/// Returns the next message for systemd, if one has arrived.
+fn notification(systemd: &UnixDatagram) -> Option<String> {
+    let mut buffer = [0; 1024];
+    let length = systemd.recv(&mut buffer).ok()?;
+    Some(String::from_utf8_lossy(&buffer[..length]).trim().to_owned())
+}

@@ -1,0 +1,99 @@
+//! Members with the settings that `quorate init` writes, so with TLS and authentication.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::process::Command;
+
+use tempfile::TempDir;
+use testkit::free_port;
+
+use crate::commands::{Outcome, quorate};
+use crate::process::Process;
+
+/// A temporary folder in which `quorate init prod` has run, and its members by name.
+pub struct Site {
+    /// The members that run. The log of each begins at its latest start.
+    pub running: BTreeMap<&'static str, Process>,
+    /// Client ports. Peers use the next one.
+    ports: BTreeMap<&'static str, u16>,
+    folder: TempDir,
+}
+
+impl Site {
+    /// Writes the settings of the `first` members, and of those that may join `later`.
+    pub fn init(first: &[&'static str], later: &[&'static str]) -> Self {
+        let names = first.iter().chain(later);
+        let site = Self {
+            running: BTreeMap::new(),
+            ports: names.map(|name| (*name, free_port_pair())).collect(),
+            folder: tempfile::tempdir().expect("a temporary folder"),
+        };
+        let member = |name: &str| format!("{name}=127.0.0.1:{}", site.ports[name]);
+        let mut init = site.command("init prod");
+        for name in first {
+            init.arg("--member").arg(member(name));
+        }
+        init.succeeds();
+        for name in later {
+            site.command(&format!("init add-member prod {}", member(name)))
+                .succeeds();
+        }
+        site
+    }
+
+    /// Starts a member, and does not wait until it serves.
+    pub fn start(&mut self, name: &'static str, flags: &[&str]) {
+        let line = format!("--config-file prod/{name}/quorate.yaml --bcrypt-cost 4");
+        let mut process = Process::new(self.folder.path().join(format!("{name}.log")));
+        process
+            .spawn(self.command(&line).args(flags))
+            .expect("the program starts");
+        self.running.insert(name, process);
+    }
+
+    /// Kills a member.
+    pub fn kill(&mut self, name: &str) {
+        self.running.remove(name).expect("a running member").kill();
+    }
+
+    /// Deletes the data directory of a member.
+    pub fn empty(&self, name: &str) {
+        fs::remove_dir_all(self.folder.path().join(format!("prod/{name}/data"))).expect("a folder");
+    }
+
+    /// Returns a command of root at one member.
+    pub fn client(&self, name: &str, line: &str) -> Command {
+        let file = self.folder.path().join("prod/admin/root-password");
+        let password = fs::read_to_string(file).expect("`init` has written it");
+        let mut command = self.command(line);
+        command
+            .env("QUORATE", self.client_url(name))
+            .env("QUORATE_CA_FILE", "prod/admin/ca.pem")
+            .env("QUORATE_USER", format!("root:{}", password.trim()));
+        command
+    }
+
+    /// Returns a command that runs in the folder. Spaces separate its arguments.
+    pub fn command(&self, line: &str) -> Command {
+        quorate(self.folder.path(), line)
+    }
+
+    /// Returns a member's URL for clients.
+    pub fn client_url(&self, name: &str) -> String {
+        format!("https://127.0.0.1:{}", self.ports[name])
+    }
+
+    /// Returns a member's URL for peers.
+    pub fn peer_url(&self, name: &str) -> String {
+        format!("https://127.0.0.1:{}", self.ports[name] + 1)
+    }
+}
+
+fn free_port_pair() -> u16 {
+    loop {
+        let port = free_port();
+        if free_port() == port + 1 {
+            return port;
+        }
+    }
+}
