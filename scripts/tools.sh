@@ -41,24 +41,13 @@ left_out() { # FILE
     sed -n 's/^\([^# ][^ ]*\) *#.*/--deselect=\1/p' "$1"
 }
 
-# Prints the URL of a member that serves clients, from its log. Prints nothing before that time.
-served_url() { # LOG
-    # The member's shell creates the log when it starts.
-    [ ! -e "$1" ] || sed -n 's/.* ready to serve .* urls=\(http[^ ,]*\).*/\1/p' "$1"
+# Starts the calling script again under the harness, and sets $work. See tests/harness/README.md.
+use_harness() { # ARGUMENT OF THE SCRIPT...
+    # A script that another one has started gets a harness of its own.
+    [ "${HARNESS_PID:-}" = "$PPID" ] || exec python3 -m quorate_harness run "$BASH" "$0" "$@"
+    work=$HARNESS_WORK
 }
 
-# Prints the first of COUNT consecutive free ports. They are below those that the system and
-# tests/it select.
-free_ports() { # COUNT
-    local first port
-    for _ in $(seq 100); do
-        first=$((10000 + RANDOM % 599 * 10))
-        for port in $(seq "$first" $((first + $1 - 1))); do
-            ! (exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null || continue 2
-        done
-        echo "$first"
-        return
-    done
-    echo "no free ports" >&2
-    return 1
+harness() { # COMMAND ARGUMENT...
+    python3 -m quorate_harness "$@"
 }

@@ -10,21 +10,18 @@ import json
 import re
 import subprocess
 import sys
-import tempfile
-import time
 import urllib.request
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
+
+from quorate_harness import TIMEOUT, Cluster, eventually, work_directory
 
 REFERENCE = Path(__file__).resolve().parents[2] / "docs/reference"
 NOTICE = "<!-- `make reference` writes this page from the program. Do not edit it. -->"
-TIMEOUT_SECONDS = 180
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 # The member has TLS and an audit log, because some metrics exist only with them.
 MEMBER_FLAGS = [
-    "--listen-client-urls=http://127.0.0.1:0",
-    "--listen-peer-urls=http://127.0.0.1:0",
     "--listen-metrics-urls=https://127.0.0.1:0",
     "--auto-tls",
     "--audit-log=audit.log",
@@ -58,7 +55,9 @@ def main():
     arguments = parser.parse_args()
     program = arguments.program.resolve()
 
-    with member(program) as url:
+    with work_directory() as work, Cluster(program, work, size=1, flags=MEMBER_FLAGS) as cluster:
+        cluster.start()
+        (url,) = cluster.urls
         pages = {"flags.md": flags(program), "commands.md": commands(program), "metrics.md": metrics(url), "problems.md": problems(url)}
         texts = {name: "\n\n".join([*paragraphs, NOTICE]) + "\n" for name, paragraphs in pages.items()}
     differences = []
@@ -138,11 +137,11 @@ def options(entries):
 
 def metrics(url):
     def complete_page():
-        with HTTP.open(f"{url}/v1/watch?prefix=reference", timeout=TIMEOUT_SECONDS):
+        with suppress(OSError), HTTP.open(f"{url}/v1/watch?prefix=reference", timeout=TIMEOUT):
             page = get(f"{url}/metrics")
-        return all(f"# HELP {name} " in page for name in LATE_METRICS) and page
+            return all(f"# HELP {name} " in page for name in LATE_METRICS) and page
 
-    page = wait_for(f"the metrics {LATE_METRICS}", complete_page)
+    page = eventually(complete_page, f"the metrics {LATE_METRICS}")
     types = dict(re.findall(r"^# TYPE (\S+) (.*)", page, re.MULTILINE))
     groups = {"quorate": []}
     for name, description in sorted(re.findall(r"^# HELP (\S+) (.*)", page, re.MULTILINE)):
@@ -156,7 +155,7 @@ def metrics(url):
 
 def problems(url):
     yield PROBLEMS
-    kinds = json.loads(wait_for("the problem codes", lambda: get(f"{url}/problems")))["items"]
+    kinds = json.loads(get(f"{url}/problems"))["items"]
     for kind in sorted(kinds, key=lambda kind: kind["code"]):
         retryable = ", retryable" if kind["retryable"] else ""
         yield f"## {kind['code']}"
@@ -168,39 +167,9 @@ def escape(text):
     return re.sub(r"`[^`]*`|([<*|])", lambda match: f"\\{match[1]}" if match[1] else match[0], text)
 
 
-@contextmanager
-def member(program):
-    """Runs a member, and yields its URL."""
-    with tempfile.TemporaryDirectory(prefix="quorate-reference-") as folder:
-        log = Path(folder, "log")
-        with log.open("w") as output:
-            process = subprocess.Popen(["quorate", *MEMBER_FLAGS], executable=program, cwd=folder, env={}, stdout=output, stderr=output)
-
-        def served_url():
-            if process.poll() is not None:
-                sys.exit(f"the member has ended:\n{log.read_text()}")
-            return re.search(r"ready to serve .* urls=(http://[^\s,]+)[\s,]", log.read_text())
-
-        try:
-            yield wait_for("the member", served_url)[1]
-        finally:
-            process.kill()
-            process.wait()
-
-
 def get(url):
-    with HTTP.open(url, timeout=TIMEOUT_SECONDS) as response:
+    with HTTP.open(url, timeout=TIMEOUT) as response:
         return response.read().decode()
-
-
-def wait_for(subject, attempt):
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while time.monotonic() < deadline:
-        with suppress(OSError):
-            if result := attempt():
-                return result
-        time.sleep(0.1)
-    sys.exit(f"timeout while waiting for {subject}")
 
 
 main()

@@ -4,13 +4,12 @@ import os
 import shutil
 import tempfile
 import uuid
-from contextlib import closing
 
 import pytest
 
 from harness.api import Api
-from harness.cluster import Cluster
-from harness.processes import Program
+from harness.cluster import new_cluster
+from harness.programs import Program
 
 
 def pytest_addoption(parser):
@@ -86,7 +85,7 @@ def driver_names(options):
 
 @pytest.fixture(scope="session")
 def shared_cluster(tmp_path_factory):
-    with closing(Cluster(tmp_path_factory.mktemp("members"))) as cluster:
+    with new_cluster(tmp_path_factory.mktemp("members")) as cluster:
         yield cluster
 
 

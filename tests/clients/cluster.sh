@@ -1,30 +1,23 @@
 #!/usr/bin/env bash
 # Tests a cluster of three as in docs/tutorial.md and docs/operations/, with the program at $1 and
-# etcdctl (Debian's, 3.4). deploy/local/cluster.sh starts it. The test reads and writes through
-# every member, adds a fourth, loses one for ever, moves the leader, and restarts one member after
-# the other. It ends every process by its id.
+# etcdctl (Debian's, 3.4). The test reads and writes through every member, adds a fourth, loses one
+# for ever, moves the leader, and restarts one member after the other.
+#
+# It also tests deploy/local/cluster.sh and the output of "member add", so those start the members.
+# The harness reserves their ports, and ends them.
 set -euo pipefail
 . "$(dirname "$0")/expect.sh"
 . "$(dirname "$0")/../../scripts/tools.sh"
+use_harness "$@"
 cd "$root"
 binary=$1
 # With this election timeout, the leader stays although the machine does other work for three
 # seconds.
 export ETCDCTL_API=3 ETCDCTL_COMMAND_TIMEOUT=30s ETCD_ELECTION_TIMEOUT=6000
 unset ETCDCTL_ENDPOINTS
-work=$(mktemp -d)
-fourth=
 
-finish() {
-    [ -z "$fourth" ] || kill "$fourth" 2>/dev/null || true
-    [ -z "$fourth" ] || wait "$fourth" 2>/dev/null || true
-    local_cluster stop || true
-    rm -rf "$work"
-}
-
-port=$(free_ports 8)
-local_cluster() { deploy/local/cluster.sh --binary "$binary" --dir "$work/cluster" --port "$port" "$@"; }
-trap finish EXIT
+port=$(harness ports 8)
+local_cluster() { deploy/local/cluster.sh --binary "$binary" --dir "$work" --port "$port" "$@"; }
 
 address() { echo "127.0.0.1:$((port + 2 * ($1 - 1)))"; }
 peer() { echo "http://127.0.0.1:$((port + 2 * ($1 - 1) + 1))"; }
@@ -79,6 +72,7 @@ learner_at() { at "$1" endpoint status | cut -d, -f6; }
 add_fourth() {
     ctl member add n4 --learner --peer-urls="$(peer 4)" | grep '^ETCD_' >"$work/n4.env"
 }
+# The harness would pass flags of its own, but the variables of "member add" must be enough.
 start_fourth() {
     (
         set -a
@@ -96,9 +90,8 @@ await_end_of_fourth() {
         kill -0 "$fourth" 2>/dev/null || break
         sleep 0.1
     done
-    ! kill -0 "$fourth" 2>/dev/null || { echo "the fourth member goes on"; cat "$work/n4.log"; exit 1; }
-    wait "$fourth" || { echo "the fourth member ended with an error"; cat "$work/n4.log"; exit 1; }
-    fourth=
+    ! kill -0 "$fourth" 2>/dev/null || { echo "the fourth member goes on"; exit 1; }
+    wait "$fourth" || { echo "the fourth member ended with an error"; exit 1; }
 }
 
 local_cluster start >"$work/started"
@@ -152,7 +145,7 @@ soon $' started, n1, false\n started, n2, false\n started, n3, false' members
 
 # A member that has lost its data returns by itself.
 local_cluster stop n3
-rm -rf "$work/cluster/n3"
+rm -rf "$work/n3"
 soon OK at 1 put without-n3 written
 local_cluster start n3 >/dev/null
 soon ok curl -sf "http://$(address 3)/readyz"
@@ -164,7 +157,7 @@ local_cluster stop n3
 n3=$(id_of n3)
 soon "$n3 removed" remove "$n3"
 ctl member add n3 --learner --peer-urls="$(peer 3)" >/dev/null
-rm -rf "$work/cluster/n3"
+rm -rf "$work/n3"
 ETCD_INITIAL_CLUSTER_STATE=existing local_cluster start n3 >/dev/null
 soon ' true' learner_at 3
 soon 0 promote n3
@@ -190,3 +183,4 @@ expect away at 3 get while-3 --print-value-only --consistency=s
 local_cluster start n1 n2 >/dev/null
 soon ok curl -sf "http://$(address 3)/readyz"
 soon OK at 3 put found majority
+local_cluster stop

@@ -3,16 +3,11 @@
 # $1. The tests also stop and start the members.
 set -euo pipefail
 . "$(dirname "$0")/../../scripts/tools.sh"
+use_harness "$@"
 CHROMIUM=$(browser)
-export CHROMIUM
-work=$(mktemp -d)
-port=$(free_ports 6)
-options=(--binary "$1" --dir "$work/cluster" --port "$port")
-export NODE_PACKAGES=$tools/node CLUSTER_SCRIPT=$root/deploy/local/cluster.sh CLUSTER_OPTIONS="${options[*]}"
-export MEMBERS=http://127.0.0.1:$port,http://127.0.0.1:$((port + 2)),http://127.0.0.1:$((port + 4))
 # With this election timeout, the leader stays although the machine does other work for a while.
-export ETCD_ELECTION_TIMEOUT=3000
-trap '"$CLUSTER_SCRIPT" "${options[@]}" stop || true; rm -rf "$work"' EXIT
+MEMBERS=$(harness create --size 3 "$1" --election-timeout 3000)
+export CHROMIUM MEMBERS NODE_PACKAGES=$tools/node
 
-"$CLUSTER_SCRIPT" "${options[@]}" start >/dev/null
+harness start
 node "$root/tests/clients/node/console/main.mjs"

@@ -4,9 +4,8 @@
 # a service token.
 set -euo pipefail
 . "$(dirname "$0")/../../scripts/tools.sh"
+use_harness "$@"
 quorate=$(realpath "${!#}")
-work=$(mktemp -d)
-trap 'kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$work"' EXIT
 
 typescript_client() {
     ln -s "$tools/node/node_modules" node_modules
@@ -41,13 +40,9 @@ java_client() {
 
 cd "$work"
 echo secret >password
-"$quorate" --data-dir data --listen-client-urls http://127.0.0.1:0 \
-    --initial-root-password-file password --bcrypt-cost 4 2>log &
-until QUORATE=$(served_url log) && [ -n "$QUORATE" ] && curl -sf -o /dev/null "$QUORATE/readyz"; do
-    kill -0 $! || { cat log && exit 1; }
-    sleep 0.05
-done
+QUORATE=$(harness create "$quorate" --initial-root-password-file password --bcrypt-cost 4)
 export QUORATE
+harness start
 # A busy machine can stall for seconds.
 QUORATE_TOKEN=$(QUORATE_USER=root:secret QUORATE_COMMAND_TIMEOUT=60s QUORATE_DIAL_TIMEOUT=30s \
     "$quorate" token create billing --namespace payments --scope default,config:publish)

@@ -3,14 +3,14 @@
 # the guide. Both services stay up, so only the probes decide where a request goes.
 set -euo pipefail
 . "$(dirname "$0")/../../scripts/tools.sh"
+use_harness "$@"
 quorate=$1
-work=$(mktemp -d)
-port=$(free_ports 6)
-export QUORATE=http://127.0.0.1:$((port + 1))
-declare -A service_ports=([a]=$((port + 2)) [b]=$((port + 3)))
-declare -A probe_ports=([a]=$((port + 4)) [b]=$((port + 5)))
+QUORATE=$(harness create "$quorate")
+export QUORATE
+port=$(harness ports 5)
+declare -A service_ports=([a]=$((port + 1)) [b]=$((port + 2)))
+declare -A probe_ports=([a]=$((port + 3)) [b]=$((port + 4)))
 declare -A candidates
-trap 'kill -KILL $(jobs -p) 2>/dev/null || true; wait; rm -rf "$work"' EXIT
 
 eventually() { # COMMAND...
     local deadline=$((SECONDS + 60))
@@ -36,14 +36,13 @@ routes_only_to() { # REPLICA
     done
 }
 
-"$quorate" --data-dir "$work/data" --listen-client-urls "$QUORATE" &
+harness start
 for replica in a b; do
     mkdir "$work/$replica"
     echo "$replica" >"$work/$replica/index.html"
     python3 -m http.server -b 127.0.0.1 -d "$work/$replica" "${service_ports[$replica]}" 2>/dev/null &
     eventually curl -sf "http://127.0.0.1:${service_ports[$replica]}/"
 done
-eventually curl -sf "$QUORATE/readyz"
 
 awk '/^```/ { inside = /haproxy/; next } inside' "$root/docs/recipes/election/program.md" |
     sed -e "s/bind :80/bind 127.0.0.1:$port/" \

@@ -5,35 +5,14 @@
 # At the end, strict clients verify a renewed certificate.
 set -euo pipefail
 . "$(dirname "$0")/../../scripts/tools.sh"
+use_harness "$@"
 . "$root/tests/clients/s3.sh"
 quorate=$1
 python=$tools/python-sdk/bin/python3
-export PYTHONPATH=$root/sdk/python/src
+export PYTHONPATH=$root/sdk/python/src:$PYTHONPATH
 # A busy machine can stall for seconds.
-export QUORATE_COMMAND_TIMEOUT=60s QUORATE_DIAL_TIMEOUT=30s QUORATE_ELECTION_TIMEOUT=5000
+export QUORATE_COMMAND_TIMEOUT=60s QUORATE_DIAL_TIMEOUT=30s
 backups=s3://backups/prod
-work=$(mktemp -d)
-members=()
-s3_pid=
-
-kill_members() {
-    [ "${#members[@]}" != 0 ] || return 0
-    kill -KILL "${members[@]}" || true
-    wait "${members[@]}" || true
-    members=()
-} 2>/dev/null
-
-finish() {
-    local status=$?
-    kill_members
-    if [ -n "$s3_pid" ]; then
-        kill "$s3_pid" || true
-        wait "$s3_pid" || true
-    fi
-    [ "$status" = 0 ] || tail -n 30 "$work"/n?.log || true
-    rm -rf "$work"
-}
-trap finish EXIT
 
 fail() {
     echo "$*" >&2
@@ -50,11 +29,7 @@ eventually() { # COMMAND...
 }
 
 start_members() {
-    local name
-    for name in n1 n2 n3; do
-        "$quorate" --config-file "prod/$name/quorate.yaml" >>"$name.log" 2>&1 &
-        members+=($!)
-    done
+    harness start
     eventually has_three_voters
 }
 
@@ -124,8 +99,8 @@ JAVA
 }
 
 cd "$work"
-start_s3 "$work/s3"
-port=$(free_ports 6)
+start_s3 "$work/s3" "127.0.0.1:$(harness ports 1)"
+port=$(harness ports 6)
 url=https://127.0.0.1:$port
 
 "$quorate" init written --san lb.example.com \
@@ -135,6 +110,7 @@ mv written prod
 echo "backup-to: $backups" | tee -a prod/n?/quorate.yaml
 # shellcheck disable=SC1091 # init has written it.
 . prod/admin/env
+harness create --size 3 --init prod "$quorate" --election-timeout 5000
 start_members
 
 status=$(curl -s -o /dev/null -w '%{http_code}' --cacert "$QUORATE_CA_FILE" "$url/v1/locks")
@@ -153,7 +129,7 @@ folder=$(dirname "${saved#Snapshot saved at }")
 # The backup does not have this fencing token.
 lost=$(lock)
 
-kill_members
+harness kill
 rm -r prod/n?/data
 "$quorate" snapshot restore "$backups" --config-file prod/n1/quorate.yaml
 start_members

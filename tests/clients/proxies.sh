@@ -3,10 +3,8 @@
 # proxies.sh quick|long PROGRAM. `long` has waits beyond the default timeouts of both proxies.
 set -euo pipefail
 . "$(dirname "$0")/../../scripts/tools.sh"
-work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
 CHROMIUM=$(browser)
 export CHROMIUM NODE_PACKAGES=$tools/node
 
 # This environment has gRPC, and the messages of etcd's API.
-"$tools/python-clients/bin/python" -B "$root/tests/clients/proxies/run.py" "$1" "$(realpath "$2")" "$work" "$(free_ports 8)"
+"$tools/python-clients/bin/python" -B "$root/tests/clients/proxies/run.py" "$@"

@@ -17,47 +17,46 @@ cd "$(dirname "$0")/../.."
 # The tools of sdk/tests, with all SDKs.
 drivers='python-scenarios python-sdk node go-sdk maven'
 proxies='nginx haproxy python-clients node-packages chromium'
-# name | command | its tools of install.sh | title. The command gets the URL of a member. After "!"
-# it gets the program instead, and starts its own members. Suites with "@" need Quorate. Long suites
-# come first, but those of the SDKs follow all others.
+# name | tier | command | its tools of install.sh | title. The tier is `long` if a suite takes minutes
+# on two slow cores. The command gets the URL of a member. After "!" it gets the program instead, and
+# starts its own members. Suites with "@" need Quorate. Slow suites come first, but those of the SDKs
+# follow all others.
 suites="
-console      | !console.sh        | node-packages chromium               | the console in Chromium
-aetcd        | aetcd.sh           | aetcd-tests etcd-3.5                 | aetcd (Python), its own tests
-etcd3-python | etcd3_python.sh    | etcd3-tests etcd-3.5                 | etcd3 (Python), its own tests
-tooz         | tooz.sh            | python-clients                       | tooz (Python) on etcd3gw, its own tests
-cluster      | !cluster.sh        | etcd-3.4                             | etcdctl and a cluster, as in the tutorial
-docs         | !docs.sh           | python-sdk node-packages ip etcd-3.5 | the commands of the README and the guides
-production   | !production.sh     | python-sdk node go java minio        | a secure cluster, from init to a restore
-schemathesis | @schemathesis.sh   | python-openapi                       | schemathesis over /openapi.json
-etcd-client  | etcd_client.sh     | etcd-client-tests etcd-3.4           | etcd-client (Rust), its own tests
-etcd3gw      | etcd3gw.sh         | python-clients                       | etcd3gw (Python), its own tests
-go           | go.sh              | go-client                            | client v3 and concurrency (Go)
-go-bursts    | !go_bursts.sh      | go-client                            | client v3 (Go), bursts at a follower
-generated    | !generated.sh typescript python | python-openapi node-packages | generated clients (TypeScript, Python)
-generated-long | !generated.sh go java | openapi-generator go maven      | generated clients (Go, Java)
-proxies      | !proxies.sh quick  | $proxies                             | clients behind nginx and HAProxy
-proxies-long | !proxies.sh long   | $proxies                             | clients behind nginx and HAProxy, with long waits
-flags        | @flags.sh          | node-packages                        | feature flags, compared with flagd
-etcd3-node   | etcd3_node.sh      | node-packages                        | etcd3 (npm)
-haproxy      | !haproxy.sh        | haproxy python                       | HAProxy follows the leader of an election
-tls          | !tls.sh            | etcd-3.4                             | etcdctl and curl over TLS
-etcdctl      | etcdctl.sh         | etcd-3.4                             | etcdctl 3.4
-auth         | auth.sh            | etcd-3.4                             | etcdctl 3.4, users and roles
-etcdctl-3.5  | etcdctl_35.sh      | etcd-3.5                             | etcdctl 3.5
-examples     | @examples.sh       | python node                          | examples/
-reference    | !reference.sh      | python                               | the generated pages in docs/reference
-stored-data  | !stored_data.sh    | python                               | the committed data directories and backups
-sdk          | !sdk.sh all        | $drivers ruff libfaketime            | the shared scenarios, with mixed SDKs
-services     | !sdk.sh services   | $drivers nginx                       | rolling restarts of the example services
-guides       | !sdk.sh guides     | $drivers                             | the code of the guides, with each SDK
-sdk-java     | !sdk.sh java       | maven google-java-format             | the SDK for Java, its own tests
-sdk-go       | !sdk.sh go         | go-sdk                               | the SDK for Go, its own tests
-sdk-node     | !sdk.sh typescript | node                                 | the SDK for TypeScript, its own tests
-sdk-python   | !sdk.sh python     | python-sdk mypy ruff uwsgi           | the SDK for Python, its own tests
-fleet        | !sdk.sh fleet      | $drivers nginx node-packages chromium | a fleet through bad releases and outages
+console        | long  | !console.sh        | node-packages chromium               | the console in Chromium
+aetcd          | quick | aetcd.sh           | aetcd-tests etcd-3.5                 | aetcd (Python), its own tests
+etcd3-python   | quick | etcd3_python.sh    | etcd3-tests etcd-3.5                 | etcd3 (Python), its own tests
+tooz           | quick | tooz.sh            | python-clients                       | tooz (Python) on etcd3gw, its own tests
+cluster        | quick | !cluster.sh        | etcd-3.4                             | etcdctl and a cluster, as in the tutorial
+docs           | quick | !docs.sh           | python-sdk node-packages ip etcd-3.5 | the commands of the README and the guides
+production     | quick | !production.sh     | python-sdk node go java minio        | a secure cluster, from init to a restore
+schemathesis   | long  | @schemathesis.sh   | python-openapi                       | schemathesis over /openapi.json
+etcd-client    | quick | etcd_client.sh     | etcd-client-tests etcd-3.4           | etcd-client (Rust), its own tests
+etcd3gw        | quick | etcd3gw.sh         | python-clients                       | etcd3gw (Python), its own tests
+go             | quick | go.sh              | go-client                            | client v3 and concurrency (Go)
+go-bursts      | quick | !go_bursts.sh      | go-client                            | client v3 (Go), bursts at a follower
+generated      | quick | !generated.sh typescript python | python-openapi node-packages         | generated clients (TypeScript, Python)
+generated-long | long  | !generated.sh go java | openapi-generator go maven           | generated clients (Go, Java)
+proxies        | quick | !proxies.sh quick  | $proxies                             | clients behind nginx and HAProxy
+proxies-long   | long  | !proxies.sh long   | $proxies                             | clients behind nginx and HAProxy, with long waits
+flags          | quick | @flags.sh          | node-packages                        | feature flags, compared with flagd
+etcd3-node     | quick | etcd3_node.sh      | node-packages                        | etcd3 (npm)
+haproxy        | quick | !haproxy.sh        | haproxy python                       | HAProxy follows the leader of an election
+tls            | quick | !tls.sh            | etcd-3.4                             | etcdctl and curl over TLS
+etcdctl        | quick | etcdctl.sh         | etcd-3.4                             | etcdctl 3.4
+auth           | quick | auth.sh            | etcd-3.4                             | etcdctl 3.4, users and roles
+etcdctl-3.5    | quick | etcdctl_35.sh      | etcd-3.5                             | etcdctl 3.5
+examples       | quick | @examples.sh       | python node                          | examples/
+reference      | quick | !reference.sh      | python                               | the generated pages in docs/reference
+stored-data    | quick | !stored_data.sh    | python                               | the committed data directories and backups
+sdk            | quick | !sdk.sh all        | $drivers ruff libfaketime            | the shared scenarios, with mixed SDKs
+services       | long  | !sdk.sh services   | $drivers nginx                       | rolling restarts of the example services
+guides         | quick | !sdk.sh guides     | $drivers                             | the code of the guides, with each SDK
+sdk-java       | quick | !sdk.sh java       | maven google-java-format             | the SDK for Java, its own tests
+sdk-go         | quick | !sdk.sh go         | go-sdk                               | the SDK for Go, its own tests
+sdk-node       | quick | !sdk.sh typescript | node                                 | the SDK for TypeScript, its own tests
+sdk-python     | quick | !sdk.sh python     | python-sdk mypy ruff uwsgi           | the SDK for Python, its own tests
+fleet          | quick | !sdk.sh fleet      | $drivers nginx node-packages chromium | a fleet through bad releases and outages
 "
-# On two slow cores, each of these takes minutes.
-long=' console schemathesis generated-long proxies-long services '
 at_once=3
 # Time limit in seconds, for suites that hang. It is high because some compile their client first,
 # and a browser is slow on a busy machine.
@@ -68,39 +67,17 @@ common_tools=(curl openssl)
 work=$(mktemp -d)
 trap 'wait; rm -rf "$work"' EXIT
 
-# Starts a member of "$of" with an empty directory. Sets $server and $url.
-start() { # directory flags...
-    if [ "$of" = etcd ]; then
-        local first=$((20000 + RANDOM % 4000 * 2))
-        url=http://127.0.0.1:$first
-        etcd-3.5 --data-dir "$1/data" --listen-client-urls "$url" --advertise-client-urls "$url" --log-level error \
-            --listen-peer-urls "http://127.0.0.1:$((first + 1))" --initial-advertise-peer-urls "http://127.0.0.1:$((first + 1))" \
-            --initial-cluster "default=http://127.0.0.1:$((first + 1))" "${@:2}" >"$1/out" 2>"$1/log" &
-    else
-        "$binary" --data-dir "$1/data" --listen-client-urls http://127.0.0.1:0 "${@:2}" >"$1/out" 2>"$1/log" &
-    fi
-    server=$!
-    for _ in $(seq 400); do
-        [ "$of" = etcd ] || url=$(served_url "$1/log")
-        [ -z "$url" ] || ! curl -sf "$url/health" >/dev/null || return 0
-        kill -0 "$server" 2>/dev/null || break
-        sleep 0.05
-    done
-    cat "$1/log"
-    echo "the member did not start"
-    return 1
-}
-
 # Runs one suite. Writes its output and its verdict (ok, FAILED, SKIPPED) to files. Exit status 77
 # skips a suite; its last line has the reason.
 suite() { # name command tools
-    local name=$1 command=$2 server='' url='' verdict=ok status=0 began=$SECONDS
-    local own=$work/$name flags=() words needed
+    local name=$1 command=$2 verdict=ok status=0 began=$SECONDS
+    local own=$work/$name member=("$binary") words needed
     read -ra words <<<"tests/clients/${command#[@!]}"
     read -ra needed <<<"$3"
     mkdir "$own"
+    [ "$of" != etcd ] || member=(etcd-3.5 --log-level error)
     # The tests of etcd-client wait until a token has expired.
-    [ "$name" != etcd-client ] || flags=(--auth-token-ttl 6)
+    [ "$name" != etcd-client ] || member+=(--auth-token-ttl 6)
     (need "${common_tools[@]}" "${needed[@]}") >"$own/output" 2>&1 || status=$?
     if [ "$status" != 0 ]; then
         : # The output names the tool.
@@ -110,12 +87,7 @@ suite() { # name command tools
         echo "only Quorate has this"
         status=77
     else
-        start "$own" "${flags[@]}" && timeout "$seconds_max" "${words[@]}" "$url" || status=$?
-        kill "$server" 2>/dev/null || true
-        if ! wait "$server" && [ "$of" != etcd ]; then
-            echo "the member did not end cleanly"
-            status=1
-        fi
+        timeout "$seconds_max" tests/clients/with_member.sh "${words[0]}" "${member[@]}" || status=$?
     fi >>"$own/output" 2>&1
     case $status in 0) ;; 77) verdict=SKIPPED ;; *) verdict=FAILED ;; esac
     echo $((SECONDS - began)) >"$own/seconds"
@@ -136,14 +108,12 @@ only_install=false
 [ "${1:-}" != --install ] || { only_install=true && shift; }
 group=server known=' server sdks quick long '
 names=() commands=() tool_lists=() titles=()
-while IFS='|' read -r name command tool_list title; do
-    read -r name command <<<"$name $command"
+while IFS='|' read -r name tier command tool_list title; do
+    read -r name tier command <<<"$name $tier $command"
     [ -n "$name" ] || continue
     known+="$name "
     [ "$name" != sdk ] || group=sdks
-    length=quick
-    [[ $long != *" $name "* ]] || length=long
-    [[ $# == 0 || " $* " =~ \ ($name|$group|$length)\  ]] || continue
+    [[ $# == 0 || " $* " =~ \ ($name|$group|$tier)\  ]] || continue
     names+=("$name") commands+=("$command") tool_lists+=("$tool_list") titles+=("${title# }")
 done <<<"$suites"
 for name; do

@@ -1,22 +1,18 @@
 # An S3 server for the suites. Source it from bash, after tools.sh.
 # shellcheck shell=bash
 
-# Starts MinIO with the bucket "backups", and exports the AWS_* variables for it. The caller ends
-# the process $s3_pid.
-start_s3() { # FOLDER [HOST]
-    local address
-    address=${2:-127.0.0.1}:$(free_ports 1)
+# Starts MinIO as a background job with the bucket "backups", and exports the AWS_* variables for it.
+start_s3() { # FOLDER HOST:PORT
+    local address=$2
     export AWS_ACCESS_KEY_ID=minioadmin AWS_SECRET_ACCESS_KEY=minioadmin AWS_REGION=us-east-1
     export AWS_ENDPOINT_URL=http://$address AWS_ALLOW_HTTP=true
     mkdir -p "$1/data/backups"
     MINIO_BROWSER=off MINIO_UPDATE=off minio server --quiet --address "$address" \
         --certs-dir "$1/certs" "$1/data" >"$1/log" 2>&1 &
-    s3_pid=$!
     for _ in $(seq 600); do
         ! curl --silent --fail "$AWS_ENDPOINT_URL/minio/health/cluster" || return 0
         sleep 0.1
     done
-    kill "$s3_pid"
     cat "$1/log" >&2
     return 1
 }

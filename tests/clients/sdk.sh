@@ -20,8 +20,9 @@ drivers=("${languages[@]}" python-threads)
 
 case $1 in
 all)
-    ruff format --check --no-cache sdk/tests bench
+    ruff format --check --no-cache sdk/tests tests/harness bench
     (cd sdk/tests && ruff check --no-cache)
+    ruff check --no-cache tests/harness
     sdk/tests/run.sh --quiet --sdk "$(IFS=+ && echo "${drivers[*]}")"
     ;;
 each)

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
 # Checks that the program at $1 opens the data in tests/compatibility.
 set -euo pipefail
-exec "$(dirname "$0")/../compatibility/check.py" "$1"
+. "$(dirname "$0")/../../scripts/tools.sh"
+exec "$root/tests/compatibility/check.py" "$1"

@@ -3,21 +3,13 @@
 # certificate, without one, and with one that is revoked while the member runs. OpenSSL creates the
 # certificates.
 set -euo pipefail
-cd "$(dirname "$0")/../.."
-. scripts/tools.sh
+. "$(dirname "$0")/../../scripts/tools.sh"
+use_harness "$@"
 binary=$1
 export ETCDCTL_API=3
 unset ETCDCTL_ENDPOINTS
-work=$(mktemp -d)
-server=
 
-finish() {
-    [ -z "$server" ] || kill "$server" 2>/dev/null || true
-    [ -z "$server" ] || wait "$server" 2>/dev/null || true
-    rm -rf "$work"
-}
-trap finish EXIT
-fail() { echo "$*" >&2; cat "$work/log" >&2; exit 1; }
+fail() { echo "$*" >&2; exit 1; }
 
 key() { openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out "$work/$1.key" 2>/dev/null; }
 sign() { # name
@@ -56,21 +48,15 @@ echo 01 >"$work/crlnumber"
 key ca
 openssl req -x509 -key "$work/ca.key" -subj "/CN=test CA" -days 2 -addext keyUsage=critical,keyCertSign,cRLSign -out "$work/ca.pem"
 sign member
+mv "$work/member.pem" "$work/cert.pem"
+mv "$work/member.key" "$work/key.pem"
 sign anna
 sign berta
 revocations
 
-"$binary" --data-dir "$work/data" --listen-client-urls https://127.0.0.1:0 --cert-file "$work/member.pem" --key-file "$work/member.key" \
-    --client-cert-auth --trusted-ca-file "$work/ca.pem" --client-crl-file "$work/crl.pem" >"$work/out" 2>"$work/log" &
-server=$!
-url=
-for _ in $(seq 200); do
-    url=$(served_url "$work/log")
-    [ -z "$url" ] || break
-    kill -0 "$server" 2>/dev/null || break
-    sleep 0.05
-done
-[ -n "$url" ] || fail "the member did not start"
+url=$(harness create --certificates "$work" "$binary" \
+    --client-cert-auth --trusted-ca-file "$work/ca.pem" --client-crl-file "$work/crl.pem")
+harness start
 
 timeout=20s
 as() { # name, command...
@@ -99,7 +85,5 @@ for _ in $(seq 100); do
 done
 ! timeout=3s as berta get greeting >/dev/null 2>&1 || fail "the member accepted berta after her certificate was revoked"
 [ "$(as anna get greeting --print-value-only)" = hello ] || fail "the member refuses anna too"
-grep -q 'WARN .*the TLS handshake with a client failed' "$work/log" || fail "the member logged no refused client"
-kill "$server"
-wait "$server" || fail "the member did not end cleanly"
-server=
+grep -q 'WARN .*the TLS handshake with a client failed' "$work/n1.log" || fail "the member logged no refused client"
+harness stop

@@ -9,10 +9,10 @@ have new fields.
 import json
 import sys
 import tarfile
-import tempfile
 from pathlib import Path
 
-from member import Failure, Member, encode, minor_release
+from member import Member, encode, minor_release
+from quorate_harness import Failure, work_directory
 
 HERE = Path(__file__).resolve().parent
 ADVICE = """\
@@ -27,7 +27,7 @@ def main(program):
         sys.exit(f"tests/compatibility has no data of release {own}: run `make stored-data`")
     for release in sorted(HERE.glob("[0-9]*")):
         for name, prepare in [("data directory", unpack), ("backup", restore)]:
-            with tempfile.TemporaryDirectory() as folder, Member(program, folder) as member:
+            with work_directory() as folder, Member(program, folder) as member:
                 try:
                     check(member, prepare(member, release))
                 except Failure as failure:
@@ -40,7 +40,7 @@ def unpack(member, release):
     with tarfile.open(release / "data.tar.xz") as archive:
         # Python warns without a filter, but has one only since 3.11.4.
         archive.extraction_filter = getattr(tarfile, "data_filter", None)
-        archive.extractall(member.folder)
+        archive.extractall(member.directory)
     return reads_of(release)
 
 

@@ -18,10 +18,10 @@ import re
 import shutil
 import sys
 import tarfile
-import tempfile
 from pathlib import Path
 
-from member import ROOT_PASSWORD, Failure, Member, encode, minor_release
+from member import ROOT_PASSWORD, Member, encode, minor_release
+from quorate_harness import Failure, work_directory
 
 HERE = Path(__file__).resolve().parent
 # These fields follow the clock, the member's memory, the cluster id, or writes of other data.
@@ -58,7 +58,7 @@ class Recorder:
 
 
 def main(program):
-    with tempfile.TemporaryDirectory() as folder, Member(program, folder) as member:
+    with work_directory() as folder, Member(program, folder) as member:
         data = Recorder(member)
         member.start()
         recover(data)
@@ -77,7 +77,7 @@ def main(program):
         member.set_alarm("ACTIVATE")
         member.kill()
         check_log(member, flushed)
-        pack(member.folder / "data", member.folder / "data.tar.xz")
+        pack(member.directory / "data", member.directory / "data.tar.xz")
 
         # This backup comes after the archive, because it flushes the store too.
         member.start()
@@ -86,7 +86,7 @@ def main(program):
         release = HERE / minor_release(program)
         release.mkdir(exist_ok=True)
         for name in ["data.tar.xz", "backup.snapshot"]:
-            shutil.copyfile(member.folder / name, release / name)
+            shutil.copyfile(member.directory / name, release / name)
         (release / "responses.json").write_text(f"[\n{lines}\n]\n")
 
 
@@ -96,7 +96,7 @@ def recover(data):
     former = data.etcd("maintenance/status")["header"]["cluster_id"]
     save(member, "empty.snapshot")
     member.stop()
-    shutil.rmtree(member.folder / "data")
+    shutil.rmtree(member.directory / "data")
     member.restore("empty.snapshot")
     member.start("--snapshot-catchup-entries=1")
     data.call("PUT", f"/v1/cluster/recoveries/{int(former):016x}/confirmation")
@@ -230,7 +230,10 @@ def locks(data, base, session):
     claim, waiter = (f"{session}.{letter * 16}" for letter in "ab")
     data.call("PUT", f"{base}/locks/job/claims/{claim}", {"meta": {"pod": "billing-1"}})
     data.call("PUT", f"{base}/locks/job/claims/{waiter}", {"keep_position": True, "wait": "0s"})
-    data.call("POST", f"{base}/locks/job/claims/{claim}/revocation-requests", {"reason": "stop"})
+    data.call("PATCH", f"{base}/locks/job/claims/{waiter}", {"meta": {"pod": "billing-2"}})
+    # Breaking a claim leaves a notice to its session.
+    data.call("PUT", f"{base}/locks/broken/claims/{claim}", {})
+    data.call("DELETE", f"{base}/locks/broken/claims/{claim}?force=true&reason=stuck")
     data.call("PUT", f"{base}/rw-locks/catalog/claims/{claim}", {"mode": "shared"})
     data.call("PUT", f"{base}/semaphores/workers", {"limit": 3})
     data.call("PUT", f"{base}/semaphores/workers/claims/{claim}", {"permits": 2})
@@ -367,12 +370,12 @@ def due_schedule(data, base):
 
 def save(member, file):
     user = {"QUORATE_USER": f"root:{ROOT_PASSWORD}"} if member.token else {}
-    member.command("snapshot", "save", file, QUORATE=member.address, **user)
+    member.run("snapshot", "save", file, **user)
 
 
 def check_log(member, flushed):
     """Fails unless the log has each type of record, and the store ends at the index `flushed`."""
-    dump = member.command("wal", "dump", "data/wal")
+    dump = member.run("wal", "dump", "data/wal")
     # src/wal/src/format.rs lists the types.
     for record in ["metadata", "entry", "state", "crc", "snapshot", "purge"]:
         if not re.search(rf"^ *\d+ {record} ", dump, re.MULTILINE):

@@ -12,11 +12,11 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
+from quorate_harness import TIMEOUT, Process, eventually, fetch, reserve_port
 
-from harness.api import Api, fetch
-from harness.processes import Process, Program, reserve_port
+from harness.api import Api
 from harness.production import ProductionCluster
-from harness.waiting import TIMEOUT, eventually
+from harness.programs import Program
 
 SET = "configs/shop/prod"
 # Seconds after which the first canary reports a hang. A good release must take less.

@@ -6,11 +6,11 @@ It has nginx, a page in Chromium, and a service of each chosen SDK.
 from contextlib import ExitStack, closing
 
 import pytest
+from quorate_harness import TIMEOUT, eventually
 
 from harness.api import Api
 from harness.fleet import Browser, Service, WebServer
 from harness.production import ProductionCluster
-from harness.waiting import TIMEOUT, eventually
 
 SET = "configs/shop/prod"
 
@@ -24,7 +24,7 @@ class Fleet:
         self._stack = stack
         self.cluster = self._own(ProductionCluster(directory / "prod"))
         self.cluster.start()
-        token = self.cluster.run("token", "create", "shop", "--namespace=default")
+        token = self.cluster.create_token("shop", "--namespace=default")
         self._env = self.cluster.environment(token)
         self.api = Api(self.cluster, "default")
         self.api.token = token
@@ -149,7 +149,7 @@ def a_release_completes_during_a_rolling_deployment(fleet):
 def followers_leave_a_member_that_is_cut_off(fleet, cut_each):
     outages = fleet.browser.outages()
     for member in reversed(fleet.cluster.members):
-        with member.cut_off():
+        with fleet.cluster.cut_off(member):
             fleet.api.get(f"{SET}?consistency=linearizable")
             fleet.apply_good_release()
             fleet.await_release()

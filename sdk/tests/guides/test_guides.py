@@ -1,9 +1,9 @@
 """Runs the code of the guides with each SDK, and compares it with the pages."""
 
+from quorate_harness import eventually
 from snippets import FOLLOWERS, PROGRAMS, SDK, pages, snippets, updated, updated_readme
 
-from harness.processes import Program
-from harness.waiting import eventually
+from harness.programs import Program
 
 # Of the lock, one of the two sorted locks, the reader, the writer, the permit and the leader.
 TOKEN_COUNT = 6

@@ -2,32 +2,12 @@
 
 import json
 import uuid
-from http.client import HTTPException
-from urllib.error import HTTPError
-from urllib.request import Request, urlopen
+
+from quorate_harness import eventually
 
 from .driver import data
-from .waiting import eventually
 
 _TXN_OPS_MAX = 100
-
-
-def fetch(method, url, body=None, headers=None, tls=None, timeout=10):
-    """Sends one request. Returns the status and the body, or None and the error."""
-    headers = dict(headers or {})
-    if isinstance(body, dict | str):
-        body = json.dumps(body).encode()
-        headers["content-type"] = "application/json"
-    request = Request(url, body, headers, method=method)
-    try:
-        try:
-            response = urlopen(request, timeout=timeout, context=tls)
-        except HTTPError as refusal:
-            response = refusal
-        with response:
-            return response.status, response.read()
-    except (OSError, HTTPException) as error:
-        return None, error
 
 
 def select(document, path):
@@ -69,8 +49,7 @@ class Api:
 
         def ask_members():
             for member in self._cluster.running():
-                url = member.url + path
-                status, text = fetch(method, url, body, headers, self._cluster.tls)
+                status, text = member.fetch(method, path, body, headers)
                 if status and status < 500 and status != 429:
                     return status, json.loads(text or "{}")
             return None

@@ -8,7 +8,7 @@ import time
 from collections import defaultdict
 from subprocess import PIPE
 
-from .waiting import TIMEOUT, eventually
+from quorate_harness import TIMEOUT, eventually
 
 _ids = itertools.count(1)
 

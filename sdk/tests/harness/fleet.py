@@ -9,10 +9,10 @@ import threading
 from collections import Counter
 from itertools import groupby
 
+from quorate_harness import TIMEOUT, Process, eventually, fetch, reserve_port
+
 from . import nginx
-from .api import fetch
-from .processes import ROOT, Process, Program, reserve_port
-from .waiting import TIMEOUT, eventually
+from .programs import ROOT, Program
 
 _ROUND_ROBIN = """
     upstream members {{ {servers} }}

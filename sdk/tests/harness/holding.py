@@ -1,6 +1,6 @@
 """Takes a lock for a scenario that then attacks the session's stream."""
 
-from .waiting import eventually
+from quorate_harness import eventually
 
 
 def session_of(request):

@@ -7,7 +7,7 @@ import grp
 import os
 import pwd
 
-from .processes import Process, reserve_port
+from quorate_harness import Process, reserve_port
 
 _CONFIGURATION = """
 daemon off;

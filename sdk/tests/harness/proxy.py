@@ -14,8 +14,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from functools import partial
 
-from .cluster import Member
-from .waiting import TIMEOUT, eventually
+from quorate_harness import TIMEOUT, Member, eventually
 
 SESSION_STREAM = "sessions/.*/events"
 _HEARTBEAT_CHUNK = b"1\r\n\n\r\n"

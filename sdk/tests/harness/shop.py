@@ -7,9 +7,7 @@ import uuid
 from collections import Counter
 from contextlib import suppress
 
-from .api import fetch
-from .processes import reserve_port
-from .waiting import TIMEOUT, eventually
+from quorate_harness import TIMEOUT, eventually, fetch, reserve_port
 
 
 class Journal:

@@ -8,7 +8,7 @@ from contextlib import ExitStack, closing
 import pytest
 
 from harness.driver import Client, DriverPool
-from harness.processes import Program
+from harness.programs import Program
 from harness.proxy import Proxy
 
 # No stall of the machine ends such a session. Nor does it expire while a test waits.

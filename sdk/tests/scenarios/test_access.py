@@ -1,14 +1,12 @@
 """TLS, passwords and tokens, on a member of their own."""
 
-from contextlib import closing
-
 import pytest
+from quorate_harness import eventually, make_certificates
 
 from harness.api import Api
-from harness.cluster import Cluster, make_certificates
+from harness.cluster import new_cluster
 from harness.driver import data
 from harness.proxy import Action
-from harness.waiting import eventually
 
 
 @pytest.fixture
@@ -23,7 +21,7 @@ def scheme():
 
 @pytest.fixture
 def cluster(tmp_path, size, scheme):
-    with closing(Cluster(tmp_path, size=size, scheme=scheme)) as cluster:
+    with new_cluster(tmp_path, size=size, scheme=scheme) as cluster:
         cluster.start()
         yield cluster
 
@@ -113,6 +111,6 @@ def test_lock_survives_a_member_that_freezes_in_a_login(each_sdk, api, cluster):
 
 
 def test_wrong_ca_fails_before_the_deadline(connect, tmp_path):
-    a = connect(ca=make_certificates(tmp_path / "other"), timeout=600)
+    a = connect(ca=str(make_certificates(tmp_path / "other") / "ca.pem"), timeout=600)
     error = a.do("lock", name="x").fails("Invalid")
     assert "certif" in error["message"].lower()

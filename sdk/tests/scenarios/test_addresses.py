@@ -5,9 +5,10 @@ A name with several members needs a resolver of its own, so each SDK tests that 
 
 from contextlib import closing
 
+from quorate_harness import eventually
+
 from harness.driver import Client
 from harness.eavesdropper import Eavesdropper
-from harness.waiting import eventually
 
 TRIES = 5
 # A client that shuffled both families of `localhost` would hardly pass so often.

@@ -3,10 +3,10 @@
 import time
 
 import pytest
+from quorate_harness import eventually
 
 from harness.driver import data
 from harness.proxy import Action
-from harness.waiting import eventually
 
 
 @pytest.mark.parametrize("status, code", [(401, "unauthenticated"), (502, None)])

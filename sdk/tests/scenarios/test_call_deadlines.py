@@ -1,9 +1,9 @@
 """A deadline covers the whole call. test_access.py has the wrong CA."""
 
 import pytest
+from quorate_harness import eventually
 
 from harness.proxy import Action
-from harness.waiting import eventually
 
 
 @pytest.mark.parametrize("session", ["open", "none"])

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from harness.waiting import eventually
+from quorate_harness import eventually
 
 WAITERS = 1000
 

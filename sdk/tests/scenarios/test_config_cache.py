@@ -3,10 +3,9 @@
 from functools import partial
 
 import pytest
+from quorate_harness import eventually, reserve_port
 
-from harness.processes import reserve_port
 from harness.proxy import Action
-from harness.waiting import eventually
 
 
 @pytest.fixture

@@ -2,9 +2,9 @@
 
 import time
 
-from harness.api import fetch
+from quorate_harness import eventually, fetch
+
 from harness.proxy import Action
-from harness.waiting import eventually
 
 STREAM = "GET .*/configs/.*/events"
 REPORT = "PUT .*/clients/"
@@ -174,14 +174,14 @@ def test_a_stale_member_starts_a_service_but_takes_none_back(
     api.publish({"size": 1})
     url = f"{behind.url}/v1/ns/{api.namespace}/configs/shop/prod"
     eventually(lambda: fetch("GET", url)[0] == 200, "the release at the member")
-    behind.terminate()
+    behind.stop()
     api.publish({"size": 2})
     newer = start_all(cached=True, version=2)
     for config in newer:
         await_settings(config, stale=False)
     for member in others:
         member.kill()
-    cluster.start_alone(behind)
+    behind.start()
     newer += start_all(cached=True, version=2, stale=True)
     for proxy in proxies.values():
         await_stale_events(proxy, behind)

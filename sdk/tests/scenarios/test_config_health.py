@@ -2,8 +2,9 @@
 
 import json
 
+from quorate_harness import eventually
+
 from harness.proxy import Action
-from harness.waiting import eventually
 
 
 def start(client, api, **fields):

@@ -2,7 +2,7 @@
 
 import json
 
-from harness.processes import ROOT
+from harness.programs import ROOT
 
 CASES = json.loads((ROOT / "sdk/tests/bindings.json").read_text())
 

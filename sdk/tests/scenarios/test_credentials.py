@@ -3,11 +3,11 @@
 from contextlib import closing
 
 import pytest
+from quorate_harness import eventually
 
-from harness.cluster import Cluster
+from harness.cluster import new_cluster
 from harness.driver import Client
 from harness.eavesdropper import Eavesdropper
-from harness.waiting import eventually
 
 TOKEN = "secret-access-token"
 TLS_HANDSHAKE = b"\x16\x03"
@@ -16,7 +16,7 @@ TLS_HANDSHAKE = b"\x16\x03"
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     directory = tmp_path_factory.mktemp("member")
-    with closing(Cluster(directory, size=1, scheme="https")) as cluster:
+    with new_cluster(directory, size=1, scheme="https") as cluster:
         cluster.start()
         yield cluster
 

@@ -1,11 +1,11 @@
 """A stop takes no new work, withdraws requests, waits for handlers, and releases."""
 
 import pytest
+from quorate_harness import eventually
 
 from harness.driver import data
 from harness.holding import session_of
 from harness.proxy import Action
-from harness.waiting import eventually
 
 TAKE = "POST .*/queues/jobs/claims$"
 

@@ -1,11 +1,11 @@
 """A client prefers the endpoints that are listed first. Each SDK runs each scenario."""
 
 import pytest
+from quorate_harness import eventually
 
 from harness.driver import Client, data
 from harness.proxy import SESSION_STREAM, Action
 from harness.routing import attempts
-from harness.waiting import eventually
 
 
 def test_client_returns_to_the_first_ready_endpoint(each_sdk, api, cluster):

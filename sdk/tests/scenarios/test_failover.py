@@ -1,8 +1,9 @@
 """When the session moves to another member, streams and waits move too."""
 
+from quorate_harness import eventually
+
 from harness.driver import data
 from harness.proxy import Action
-from harness.waiting import eventually
 
 
 def test_all_waits_leave_a_paused_member(connect, api, proxy):
@@ -21,7 +22,7 @@ def test_all_waits_leave_a_paused_member(connect, api, proxy):
     eventually(lambda: proxy.pending("queues/jobs/claims"), "an open poll")
 
     member = proxy.session_member()
-    member.pause()
+    member.freeze()
     eventually(lambda: proxy.session_member() is not member, "the session's move")
     # The streams must not wait for their own timeouts. When they reconnect depends on
     # the load of the machine.

@@ -7,10 +7,11 @@ import time
 from collections import Counter
 from itertools import pairwise
 
+from quorate_harness import eventually
+
 from harness.driver import Client
 from harness.holding import hold_with_stream
 from harness.proxy import SESSION_STREAM, Action
-from harness.waiting import eventually
 
 TRIES = 5
 # Without overload, the other streams of a client reconnect within a third of this.

@@ -6,9 +6,9 @@ A caller that gets `LockHeld` skips its work, because it relies on the holder to
 import time
 
 import pytest
+from quorate_harness import eventually
 
 from harness.proxy import SESSION_STREAM, Action
-from harness.waiting import eventually
 
 CLAIM = "PUT .*/(claims|candidates)/"
 

@@ -3,10 +3,10 @@
 from contextlib import ExitStack, closing
 
 import pytest
+from quorate_harness import eventually
 
-from harness.cluster import Cluster
+from harness.cluster import new_cluster
 from harness.relay import Relay
-from harness.waiting import eventually
 
 # A stall of the machine can cause a failover, or make a prompt close look late.
 TRIES = 5
@@ -16,7 +16,7 @@ CALL_SECONDS = 8
 
 @pytest.fixture
 def cluster(tmp_path):
-    with closing(Cluster(tmp_path, size=1, scheme="https")) as cluster:
+    with new_cluster(tmp_path, size=1, scheme="https") as cluster:
         cluster.start()
         yield cluster
 

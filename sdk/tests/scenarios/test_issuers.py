@@ -4,13 +4,11 @@ import json
 import subprocess
 import time
 from base64 import urlsafe_b64encode
-from contextlib import closing
 
 import pytest
+from quorate_harness import eventually, fetch
 
-from harness.api import fetch
-from harness.cluster import Cluster
-from harness.waiting import eventually
+from harness.cluster import new_cluster
 
 NAMESPACE = "pay"
 
@@ -62,7 +60,7 @@ def cluster(tmp_path):
     def statuses():
         return [fetch("GET", f"{url}/v1/me", None, headers)[0] for url in cluster.urls]
 
-    with closing(Cluster(tmp_path, flags=flags)) as cluster:
+    with new_cluster(tmp_path, flags=flags) as cluster:
         cluster.start()
         eventually(lambda: statuses() == [200, 200, 200], "members with keys")
         (tmp_path / "keys").unlink()

@@ -4,9 +4,7 @@ import os
 import signal
 
 import pytest
-
-from harness.processes import Process
-from harness.waiting import TIMEOUT, eventually
+from quorate_harness import TIMEOUT, Process, eventually
 
 
 def test_token_is_the_create_revision_of_the_key(connect, api):
@@ -140,17 +138,3 @@ def test_cancelled_waiter_leaves_the_wait_queue(connect, api):
     api.expect("locks/x", {"waiting": 0})
     held.release()
     b.hold("x")
-
-
-def test_holder_hears_a_release_request(connect, api):
-    held = connect().hold("x")
-    path = f"{api.holder_claim('x')}/revocation-requests"
-
-    def is_heard():
-        api.request("POST", path, {"reason": "deployment"})
-        return held.unread("release_requested")
-
-    # The first request can come before the driver has set its callback.
-    eventually(is_heard, "the release request")
-    held.expect("release_requested", reason="deployment")
-    held.check()

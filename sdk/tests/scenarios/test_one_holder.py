@@ -3,11 +3,11 @@
 import time
 
 import pytest
+from quorate_harness import eventually
 
 from harness.clock import WallClock
 from harness.holding import hold_with_stream, session_of
 from harness.proxy import Action
-from harness.waiting import eventually
 
 
 def test_heartbeats_of_an_isolated_member_keep_no_lock(connect, each_sdk):

@@ -2,8 +2,9 @@
 
 import signal
 
+from quorate_harness import eventually
+
 from harness.driver import data
-from harness.waiting import eventually
 
 EACH_SECOND = "* * * * * *"
 

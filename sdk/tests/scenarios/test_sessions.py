@@ -8,10 +8,10 @@ import signal
 import time
 
 import pytest
+from quorate_harness import eventually
 
 from harness.holding import hold_with_stream, session_of
 from harness.proxy import SESSION_STREAM, Action
-from harness.waiting import eventually
 
 
 def hold_at(member, cluster, client, proxy, name):
@@ -69,7 +69,7 @@ def test_short_pause_keeps_the_lock(connect):
     held.release()
 
 
-@pytest.mark.parametrize("failure", ["kill", "terminate", "leader"])
+@pytest.mark.parametrize("failure", ["kill", "stop", "leader"])
 def test_lock_survives_member_failure(connect, api, cluster, proxy, failure):
     member = cluster.members[0]
     held = hold_at(member, cluster, connect("a", via=proxy, ttl=None), proxy, "x")
@@ -143,8 +143,8 @@ def test_default_holder_survives_a_restart_of_all_members_in_8_seconds(
 def test_holder_gives_up_without_a_quorum(connect, cluster):
     held = connect("a", ttl=5).hold("x")
     waiter = connect("b").do("lock", name="x")
-    cluster.leader().pause()
-    cluster.running()[0].pause()
+    cluster.leader().freeze()
+    cluster.running()[0].freeze()
     held.expect("lost")
     cluster.start()
     assert waiter.held().token > held.token

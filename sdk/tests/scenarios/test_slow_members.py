@@ -6,10 +6,10 @@ A stall of the machine can use up the time that is left, so a scenario has sever
 import time
 
 import pytest
+from quorate_harness import eventually
 
 from harness.proxy import Action
 from harness.routing import attempts
-from harness.waiting import eventually
 
 # TCP, TLS, the request and the quorum, with round trips of 300 ms.
 DISTANT_SECONDS = 1.2

@@ -7,19 +7,19 @@ import re
 from contextlib import ExitStack, closing
 
 import pytest
+from quorate_harness import eventually
 
-from harness.cluster import Cluster
+from harness.cluster import new_cluster
 from harness.nginx import Nginx
-from harness.processes import Program
+from harness.programs import Program
 from harness.shop import Journal, Load, Replica
-from harness.waiting import eventually
 
 
 @pytest.fixture(scope="module")
 def shared_cluster(tmp_path_factory):
     # No member fails here, so a stall of the machine should start no election.
     flags = ["--election-timeout=5000", "--heartbeat-interval=500"]
-    with closing(Cluster(tmp_path_factory.mktemp("members"), flags=flags)) as cluster:
+    with new_cluster(tmp_path_factory.mktemp("members"), flags=flags) as cluster:
         yield cluster
 
 

@@ -4,17 +4,15 @@ import getpass
 import grp
 import json
 import os
-import signal
-import ssl
-import subprocess
 import time
 from http.client import HTTPException, HTTPSConnection
 from pathlib import Path
 
+from quorate_harness import TIMEOUT, Process, SecureCluster, reserve_port
+
 ROOT = Path(__file__).resolve().parents[3]
 NAMES = ["n1", "n2", "n3"]
-# A busy machine can stall for seconds.
-TIMEOUT = 120
+FLAGS = ["--trusted-proxies=127.0.0.1", "--bcrypt-cost=4", "--audit-log-scope=changes"]
 
 # What a distribution's own files would have. The shipped ones are included in them.
 NGINX_MAIN = """
@@ -53,51 +51,23 @@ def eventually(check, *arguments):
 
 
 class Deployment:
-    """Owns all processes. The members use six ports from `port` on, and the proxies the next two."""
+    """Owns all processes. `members` and `proxies` have their ports by name."""
 
-    def __init__(self, program, work, port):
-        self.program, self.work, self.processes = program, work, {}
-        self.members = {name: port + 2 * index for index, name in enumerate(NAMES)}
-        self.proxies = {"nginx": port + 6, "haproxy": port + 7}
-        self.ca = work / "prod/admin/ca.pem"
+    def __init__(self, program, work):
+        self.work, self.processes = work, []
+        self.cluster = SecureCluster(program, work / "prod", sans=["quorate.example.com"], flags=FLAGS, logs=work)
+        self.members = {member.name: member.port for member in self.cluster.members}
+        self.proxies = {"nginx": reserve_port(), "haproxy": reserve_port()}
+        self.ca, self.tls = Path(self.cluster.ca), self.cluster.tls
         self.token = None
 
     def start(self):
-        members = [f"--member={name}=127.0.0.1:{port}" for name, port in self.members.items()]
-        self.quorate("init prod --san quorate.example.com", *members)
-        self.tls = ssl.create_default_context(cafile=self.ca)
-        for name in NAMES:
-            self.start_member(name)
-        for port in self.members.values():
-            eventually(self.call, port, "GET", "/readyz")
-        self.token = self.quorate("token create billing --namespace payments --scope default,config:publish")
+        self.cluster.start()
+        self.token = self.cluster.create_token("billing", "--namespace=payments", "--scope=default,config:publish")
         self.start_proxies()
 
-    def quorate(self, command, *arguments):
-        """Runs a command as root, directly at the members. Returns its output."""
-        script = '[ ! -e prod ] || . prod/admin/env; QUORATE_COMMAND_TIMEOUT=60s QUORATE_DIAL_TIMEOUT=30s exec "$@"'
-        words = ["bash", "-c", script, "bash", self.program, *command.split(), *arguments]
-        return subprocess.check_output(words, cwd=self.work, text=True).strip()
-
     def spawn(self, name, *command, **options):
-        with open(self.work / f"{name}.log", "a") as log:
-            self.processes[name] = subprocess.Popen(command, cwd=self.work, stdout=log, stderr=log, **options)
-
-    def start_member(self, name):
-        flags = f"--config-file prod/{name}/quorate.yaml --trusted-proxies 127.0.0.1 --bcrypt-cost 4"
-        self.spawn(name, self.program, *flags.split(), "--audit-log-scope", "changes")
-
-    def stop(self, name):
-        process = self.processes.pop(name)
-        if process.stdin:
-            process.stdin.close()
-        else:
-            process.terminate()
-            process.send_signal(signal.SIGCONT)
-        try:
-            process.wait(TIMEOUT)
-        finally:
-            process.kill()
+        self.processes.append(Process(command, self.work / f"{name}.log", cwd=self.work, **options))
 
     def start_proxies(self):
         member = self.work / "prod/n1"
@@ -126,8 +96,7 @@ class Deployment:
         """Sends one request with the service token, and checks its status. Returns the body."""
         if isinstance(body, dict):
             body, headers = json.dumps(body), {"Content-Type": "application/json", **headers}
-        if self.token:
-            headers = {"Authorization": f"Bearer {self.token}", **headers}
+        headers = {"Authorization": f"Bearer {self.token}", **headers}
         connection = HTTPSConnection("127.0.0.1", port, timeout=timeout, context=self.tls)
         try:
             connection.request(method, path, body, headers)
@@ -138,12 +107,6 @@ class Deployment:
         assert response.status in expect, f"{method} {path} at {port}: {response.status} {content[:300]}"
         return json.loads(content) if "json" in response.getheader("Content-Type", "") else content
 
-    def leader(self):
-        metrics = {name: self.call(port, "GET", "/metrics") for name, port in self.members.items()}
-        leaders = [name for name in NAMES if b"\netcd_server_is_leader 1" in metrics[name]]
-        assert len(leaders) == 1, leaders
-        return leaders[0]
-
     def log(self, name):
         return (self.work / f"{name}.log").read_text()
 
@@ -153,5 +116,9 @@ class Deployment:
         return [json.loads(line) for line in lines if line.startswith("{") and line.endswith("}\n")]
 
     def close(self):
-        for name in reversed(list(self.processes)):
-            self.stop(name)
+        for process in reversed(self.processes):
+            with process:
+                # At the end of its input, the browser's driver deletes its profile.
+                if process.stdin:
+                    process.communicate(timeout=TIMEOUT)
+        self.cluster.close()

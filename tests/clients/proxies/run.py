@@ -1,11 +1,10 @@
-"""Tests the clients of one address, behind each shipped proxy: run.py quick|long PROGRAM FOLDER PORT
+"""Tests the clients of one address, behind each shipped proxy: run.py quick|long PROGRAM
 
 Both proxies stand in front of the same cluster, so each failure happens once for both.
 """
 
 import queue
 import re
-import signal
 import subprocess
 import sys
 import time
@@ -13,12 +12,12 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from http.client import HTTPSConnection
-from pathlib import Path
 
 import grpc
 from aetcd import rpc
+from quorate_harness import TIMEOUT, Member, work_directory
 
-from deployment import NAMES, ROOT, TIMEOUT, Deployment, eventually
+from deployment import NAMES, ROOT, Deployment, eventually
 
 CONFIG = "/v1/configs/shop/prod"
 SSE = {"Accept": "text/event-stream"}
@@ -26,9 +25,8 @@ SSE = {"Accept": "text/event-stream"}
 WAIT_SECONDS = {"quick": 2, "long": 65}
 
 
-def main(length, program, work, port):
-    site = Deployment(program, Path(work), int(port))
-    try:
+def main(length, program):
+    with work_directory() as work, closing(Deployment(program, work)) as site:
         step(Deployment.start, site)
         followers = step(Followers, site)
         for check in (names_keep_their_slashes, a_large_value_passes, the_audit_log_has_the_client):
@@ -42,12 +40,6 @@ def main(length, program, work, port):
         if length == "long":
             step(the_quorum_is_lost, site)
         step(all_members_stop, site, followers)
-    except BaseException:
-        for log in sorted(site.work.glob("*.log")):
-            print(f"--- {log.name}", *log.read_text().splitlines()[-15:], sep="\n")
-        raise
-    finally:
-        site.close()
 
 
 def step(function, *arguments):
@@ -178,17 +170,14 @@ def a_waiter_that_disconnects_leaves(site, proxy):
 
 def the_leader_freezes(site, holders, followers):
     """The leader stays frozen until each follower has left it."""
-    name = eventually(site.leader)
-    leader = site.processes[name]
+    leader = site.cluster.leader()
     holders.renew()
-    leader.send_signal(signal.SIGSTOP)
+    leader.freeze()
     holders.renew()
     followers.publish({"pool.size": 2, "old": None})
     holders.renew()
-    eventually(haproxy_avoids, site, name)
-    leader.send_signal(signal.SIGCONT)
-    for port in site.members.values():
-        eventually(site.call, port, "GET", "/readyz")
+    eventually(haproxy_avoids, site, leader.name)
+    site.cluster.start()
 
 
 def haproxy_avoids(site, member):
@@ -232,11 +221,10 @@ def a_grpc_watch_waits(site, proxy, seconds):
 
 
 def members_restart(site, holders, followers):
-    for name, port in site.members.items():
-        site.stop(name)
+    for member in site.cluster.members:
+        member.stop()
         holders.renew()
-        site.start_member(name)
-        eventually(site.call, port, "GET", "/readyz")
+        site.cluster.start(member)
     followers.publish({"pool.size": 3, "new": True})
 
 
@@ -250,8 +238,8 @@ def the_quorum_is_lost(site):
         assert site.call(site.proxies[proxy], "GET", CONFIG)["values"]["pool.size"] == 3
 
     seen = len(site.log("haproxy"))
-    site.stop("n1")
-    site.stop("n2")
+    for member in site.cluster.members[:2]:
+        member.stop()
     eventually(has_no_checked_member)
     at_each_proxy(site, reads_configuration)
 
@@ -264,8 +252,7 @@ def all_members_stop(site, followers):
         for accept in ("application/json", "application/x-ndjson"):
             site.call(site.proxies[proxy], "GET", f"{CONFIG}/events", headers={"Accept": accept}, expect=[502, 503])
 
-    running = [name for name in NAMES if name in site.processes]
-    at_once(site.stop, running)
+    at_once(Member.stop, site.cluster.running())
     at_each_proxy(site, asks_to_reconnect)
     followers.are_current()
     for access_log in ("quorate", "haproxy"):
@@ -273,6 +260,4 @@ def all_members_stop(site, followers):
 
 
 if __name__ == "__main__":
-    # After a timeout of the suite, too, the processes must end.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     main(*sys.argv[1:])

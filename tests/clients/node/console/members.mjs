@@ -10,12 +10,9 @@ export const [member] = members;
 export const origins = new Set(members);
 export const json = { "content-type": "application/json" };
 
-// Stops and starts `n1`, `n2` and `n3`, with the script that has started them.
+// Stops and starts `n1`, `n2` and `n3`, with the harness that has started them.
 export const control = (...command) =>
-  promisify(execFile)(process.env.CLUSTER_SCRIPT, [
-    ...process.env.CLUSTER_OPTIONS.split(" "),
-    ...command,
-  ]);
+  promisify(execFile)("python3", ["-m", "quorate_harness", ...command]);
 
 let token;
 export const signIn = (found) => {
