@@ -258,7 +258,7 @@ impl StateMachine {
             self.roster.set(membership.clone());
             self.membership = membership;
         }
-        debug_assert_eq!(
+        assert_eq!(
             self.parts.watermark.next() + count as u64,
             last.index + 1,
             "a group of {count} entries must begin at the watermark"
@@ -331,7 +331,7 @@ impl StateMachine {
     fn hand_over(&mut self, job: state::FlushJob, last: RaftLogId) {
         // The log is purged up to the durable state. If a flush replaced that state by an older
         // one, the entries in between could not be replayed.
-        debug_assert!(
+        assert!(
             self.parts
                 .maintenance
                 .durable()

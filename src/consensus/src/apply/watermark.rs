@@ -33,7 +33,7 @@ impl Watermark {
     pub(crate) fn advance(&self, next: u64) {
         let before = self.next.swap(next, Ordering::Release);
         // A read that has passed the watermark relies on the entries below it.
-        debug_assert!(
+        assert!(
             next >= before,
             "the watermark must not go back from {before} to {next}"
         );

@@ -212,7 +212,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let state = self.update_state(|state| {
             // A member that returned to an earlier term could vote twice in it.
-            debug_assert!(
+            assert!(
                 state.voted_for.is_none() || vote.leader_id().term >= state.term,
                 "the vote {vote:?} is older than the saved term {}",
                 state.term
@@ -244,7 +244,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         // No caller waits for the commit mark, and a separate request would wake the writer once
         // more for every group of entries. So it is written with the next entries.
         self.update_state(|state| {
-            debug_assert!(
+            // A log that has lost its end does not break this rule: the WAL lowers the commit index
+            // while it opens, and openraft begins with that value.
+            assert!(
                 committed.map(|id| id.index) >= state.commit.map(|id| id.index),
                 "the commit must not go back from {:?} to {committed:?}",
                 state.commit

@@ -200,6 +200,39 @@ async fn a_log_that_was_notified_of_a_state_is_not_blank() {
     );
 }
 
+#[tokio::test]
+#[should_panic(expected = "is older than the saved term 3")]
+async fn a_falling_term_stops_the_member() {
+    let (mut log, _thread) = open(&Disks::new());
+    log.save_vote(&Vote::new(3, 9)).await.unwrap();
+    log.save_vote(&Vote::new(2, 9)).await.unwrap();
+}
+
+#[tokio::test]
+#[should_panic(expected = "the commit must not go back")]
+async fn a_falling_commit_index_stops_the_member() {
+    let (mut log, _thread) = open(&Disks::new());
+    log.save_committed(Some(log_id(1, 2))).await.unwrap();
+    log.save_committed(Some(log_id(1, 1))).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_log_that_ends_before_its_commit_mark_commits_the_missing_entries_again() {
+    let disks = Disks::new();
+    let (mut log, thread) = open(&disks);
+    log.blocking_append([entry(1, 0, 10)]).await.unwrap();
+    log.save_committed(Some(log_id(1, 5))).await.unwrap();
+    drop(log);
+    thread.stop().await.unwrap();
+
+    let (mut log, thread) = open(&disks);
+    assert_eq!(log.read_committed().await.unwrap(), Some(log_id(1, 0)));
+    log.blocking_append([entry(1, 1, 10)]).await.unwrap();
+    log.save_committed(Some(log_id(1, 1))).await.unwrap();
+    drop(log);
+    thread.stop().await.unwrap();
+}
+
 /// A majority that has lost data could otherwise delete the last copy.
 #[tokio::test]
 async fn a_committed_entry_is_not_truncated() {

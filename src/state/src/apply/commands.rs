@@ -451,7 +451,7 @@ impl Machine {
             revision: self.head.revision.next(),
             events: events.into(),
         };
-        debug_assert_follows(&change, group.changes.last());
+        assert_follows(&change, group.changes.last());
         if !self.shared.quota_accounts.read().is_empty() {
             let mut quota_accounts = self.shared.quota_accounts.write();
             change
@@ -641,13 +641,14 @@ fn usage_of(name: &[u8], view: &ReadView) -> Result<Usage, Fault> {
 
 /// Checks that a change has a higher revision than the one before, and that all its events have
 /// this revision. Watchers resume by revision, and fencing tokens are revisions.
-fn debug_assert_follows(change: &Change, before: Option<&Change>) {
+fn assert_follows(change: &Change, before: Option<&Change>) {
     let revision = change.revision;
     let before = before.map(|before| before.revision);
-    debug_assert!(
+    assert!(
         before < Some(revision),
         "the revision must grow from {before:?} to {revision:?}"
     );
+    // This visits each event, so release builds leave it out.
     debug_assert_eq!(
         change
             .events
