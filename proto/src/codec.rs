@@ -21,9 +21,9 @@ const BUFFER_BYTES: usize = 1024;
 /// Number of encoded bytes at which a stream sends them, without waiting for more messages.
 const YIELD_BYTES: usize = 32 * 1024;
 
-/// Encodes `T` and decodes `U`.
+/// The codec of a gRPC method: it encodes messages of type `T`, and decodes those of type `U`.
 #[derive(Debug)]
-pub(crate) struct Codec<T, U>(PhantomData<(T, U)>);
+pub struct Codec<T, U>(PhantomData<(T, U)>);
 
 impl<T, U> Default for Codec<T, U> {
     fn default() -> Self {
@@ -55,7 +55,7 @@ where
 
 /// Decodes `U`.
 #[derive(Debug)]
-pub(crate) struct Decoder<U>(ProstDecoder<U>);
+pub struct Decoder<U>(ProstDecoder<U>);
 
 impl<U: Message + Default + 'static> codec::Decoder for Decoder<U> {
     type Item = U;

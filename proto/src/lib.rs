@@ -12,6 +12,8 @@
 mod codec;
 mod txn_size;
 
+pub use codec::Codec;
+
 /// Descriptors of the client API (all packages but [`quoratepb`]), encoded as a
 /// `FileDescriptorSet`. gRPC reflection serves them.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("generated/client_api.bin");

@@ -26,6 +26,341 @@ impl Auth {
         Self { context }
     }
 
+    pub(super) async fn auth_enable(
+        &self,
+        request: Request<pb::AuthEnableRequest>,
+    ) -> GrpcResult<pb::AuthEnableResponse> {
+        self.change(
+            Method::AuthEnable,
+            request,
+            |_| AuthCommand::Enable,
+            |header| pb::AuthEnableResponse { header },
+        )
+        .await
+    }
+
+    pub(super) async fn auth_disable(
+        &self,
+        request: Request<pb::AuthDisableRequest>,
+    ) -> GrpcResult<pb::AuthDisableResponse> {
+        self.change(
+            Method::AuthDisable,
+            request,
+            |_| AuthCommand::Disable,
+            |header| pb::AuthDisableResponse { header },
+        )
+        .await
+    }
+
+    pub(super) async fn auth_status(
+        &self,
+        request: Request<pb::AuthStatusRequest>,
+    ) -> GrpcResult<pb::AuthStatusResponse> {
+        let result = self
+            .context
+            .respond(Method::AuthStatus, request, async |caller, _| {
+                let auth = self
+                    .context
+                    .handle()
+                    .auth()
+                    .all(&caller)
+                    .await
+                    .map_err(status)?;
+                let enabled = auth.is_enabled();
+                let auth_revision = auth.revision();
+                Ok(pb::AuthStatusResponse {
+                    header: self.header(),
+                    enabled,
+                    auth_revision,
+                })
+            });
+        result.await
+    }
+
+    /// Logs a user in. The request needs no token.
+    pub(super) async fn authenticate(
+        &self,
+        request: Request<pb::AuthenticateRequest>,
+    ) -> GrpcResult<pb::AuthenticateResponse> {
+        let call = self.context.unary(Method::Authenticate, &request);
+        let response = async {
+            self.context.admit(request.metadata())?;
+            let login = self
+                .context
+                .begin_login(&request, &request.get_ref().name)
+                .await;
+            let priority = login.as_ref().map_or(LoginPriority::High, Login::priority);
+            let is_local = is_local_login(request.metadata());
+            let from = request.extensions().get::<LoginFrom>().copied();
+            let pb::AuthenticateRequest { name, password } = request.into_inner();
+            // The rate comes after the wait, so that it sees the results of concurrent guesses.
+            let rate = self.context.password_rate();
+            if let Some(from) = from {
+                rate.admit(from, &name)?;
+            }
+            let auth = self.context.handle().auth();
+            let authenticated = if is_local {
+                auth.authenticate_locally(name.clone(), password, priority)
+                    .await
+            } else {
+                auth.authenticate(name.clone(), password, priority).await
+            };
+            if let Some(from) = from {
+                rate.record(from, &name, &authenticated);
+            }
+            let (revision, token) = authenticated.map_err(status)?;
+            login.into_iter().for_each(Login::succeed);
+            Ok(pb::AuthenticateResponse {
+                header: Some(self.context.header(revision)),
+                token,
+            })
+        };
+        call.respond(response.await)
+    }
+
+    pub(super) async fn user_add(
+        &self,
+        request: Request<pb::AuthUserAddRequest>,
+    ) -> GrpcResult<pb::AuthUserAddResponse> {
+        let result = self
+            .context
+            .respond(Method::UserAdd, request, async |caller, request| {
+                let pb::AuthUserAddRequest {
+                    name,
+                    password,
+                    options,
+                    hashed_password,
+                } = request;
+                let has_password = !options.is_some_and(|options| options.no_password);
+                let password = if has_password {
+                    Some(self.hash(password, &hashed_password).await?)
+                } else {
+                    None
+                };
+                let header = self
+                    .execute(caller, AuthCommand::UserAdd { name, password })
+                    .await?;
+                Ok(pb::AuthUserAddResponse { header })
+            });
+        result.await
+    }
+
+    pub(super) async fn user_get(
+        &self,
+        request: Request<pb::AuthUserGetRequest>,
+    ) -> GrpcResult<pb::AuthUserGetResponse> {
+        let result = self
+            .context
+            .respond(Method::UserGet, request, async |caller, request| {
+                let roles = self
+                    .context
+                    .handle()
+                    .auth()
+                    .user_roles(&caller, &request.name)
+                    .await
+                    .map_err(status)?;
+                Ok(pb::AuthUserGetResponse {
+                    header: self.header(),
+                    roles,
+                })
+            });
+        result.await
+    }
+
+    pub(super) async fn user_list(
+        &self,
+        request: Request<pb::AuthUserListRequest>,
+    ) -> GrpcResult<pb::AuthUserListResponse> {
+        let result = self
+            .context
+            .respond(Method::UserList, request, async |caller, _| {
+                let auth = self
+                    .context
+                    .handle()
+                    .auth()
+                    .all(&caller)
+                    .await
+                    .map_err(status)?;
+                Ok(pb::AuthUserListResponse {
+                    header: self.header(),
+                    users: auth.users().map(str::to_owned).collect(),
+                })
+            });
+        result.await
+    }
+
+    pub(super) async fn user_delete(
+        &self,
+        request: Request<pb::AuthUserDeleteRequest>,
+    ) -> GrpcResult<pb::AuthUserDeleteResponse> {
+        let command =
+            |request: pb::AuthUserDeleteRequest| AuthCommand::UserDelete { name: request.name };
+        self.change(Method::UserDelete, request, command, |header| {
+            pb::AuthUserDeleteResponse { header }
+        })
+        .await
+    }
+
+    pub(super) async fn user_change_password(
+        &self,
+        request: Request<pb::AuthUserChangePasswordRequest>,
+    ) -> GrpcResult<pb::AuthUserChangePasswordResponse> {
+        let result = self.context.respond(
+            Method::UserChangePassword,
+            request,
+            async |caller, request| {
+                let password = self
+                    .hash(request.password, &request.hashed_password)
+                    .await?;
+                let header = self
+                    .execute(
+                        caller,
+                        AuthCommand::UserChangePassword {
+                            name: request.name,
+                            password,
+                        },
+                    )
+                    .await?;
+                Ok(pb::AuthUserChangePasswordResponse { header })
+            },
+        );
+        result.await
+    }
+
+    pub(super) async fn user_grant_role(
+        &self,
+        request: Request<pb::AuthUserGrantRoleRequest>,
+    ) -> GrpcResult<pb::AuthUserGrantRoleResponse> {
+        let command =
+            |pb::AuthUserGrantRoleRequest { user, role }| AuthCommand::UserGrantRole { user, role };
+        self.change(Method::UserGrantRole, request, command, |header| {
+            pb::AuthUserGrantRoleResponse { header }
+        })
+        .await
+    }
+
+    pub(super) async fn user_revoke_role(
+        &self,
+        request: Request<pb::AuthUserRevokeRoleRequest>,
+    ) -> GrpcResult<pb::AuthUserRevokeRoleResponse> {
+        let command = |pb::AuthUserRevokeRoleRequest { name, role }| AuthCommand::UserRevokeRole {
+            user: name,
+            role,
+        };
+        self.change(Method::UserRevokeRole, request, command, |header| {
+            pb::AuthUserRevokeRoleResponse { header }
+        })
+        .await
+    }
+
+    pub(super) async fn role_add(
+        &self,
+        request: Request<pb::AuthRoleAddRequest>,
+    ) -> GrpcResult<pb::AuthRoleAddResponse> {
+        let command = |request: pb::AuthRoleAddRequest| AuthCommand::RoleAdd { name: request.name };
+        self.change(Method::RoleAdd, request, command, |header| {
+            pb::AuthRoleAddResponse { header }
+        })
+        .await
+    }
+
+    pub(super) async fn role_get(
+        &self,
+        request: Request<pb::AuthRoleGetRequest>,
+    ) -> GrpcResult<pb::AuthRoleGetResponse> {
+        let result = self
+            .context
+            .respond(Method::RoleGet, request, async |caller, request| {
+                let permissions = self
+                    .context
+                    .handle()
+                    .auth()
+                    .role_permissions(&caller, &request.role)
+                    .await
+                    .map_err(status)?;
+                Ok(pb::AuthRoleGetResponse {
+                    header: self.header(),
+                    perm: permissions.into_iter().map(to_wire).collect(),
+                })
+            });
+        result.await
+    }
+
+    pub(super) async fn role_list(
+        &self,
+        request: Request<pb::AuthRoleListRequest>,
+    ) -> GrpcResult<pb::AuthRoleListResponse> {
+        let result = self
+            .context
+            .respond(Method::RoleList, request, async |caller, _| {
+                let auth = self
+                    .context
+                    .handle()
+                    .auth()
+                    .all(&caller)
+                    .await
+                    .map_err(status)?;
+                Ok(pb::AuthRoleListResponse {
+                    header: self.header(),
+                    roles: auth.roles().map(str::to_owned).collect(),
+                })
+            });
+        result.await
+    }
+
+    pub(super) async fn role_delete(
+        &self,
+        request: Request<pb::AuthRoleDeleteRequest>,
+    ) -> GrpcResult<pb::AuthRoleDeleteResponse> {
+        let command =
+            |request: pb::AuthRoleDeleteRequest| AuthCommand::RoleDelete { name: request.role };
+        self.change(Method::RoleDelete, request, command, |header| {
+            pb::AuthRoleDeleteResponse { header }
+        })
+        .await
+    }
+
+    pub(super) async fn role_grant_permission(
+        &self,
+        request: Request<pb::AuthRoleGrantPermissionRequest>,
+    ) -> GrpcResult<pb::AuthRoleGrantPermissionResponse> {
+        let result = self.context.respond(
+            Method::RoleGrantPermission,
+            request,
+            async |caller, request| {
+                let permission = from_wire(request.perm).map_err(status)?;
+                let command = AuthCommand::RoleGrantPermission {
+                    role: request.name,
+                    permission,
+                };
+                Ok(pb::AuthRoleGrantPermissionResponse {
+                    header: self.execute(caller, command).await?,
+                })
+            },
+        );
+        result.await
+    }
+
+    pub(super) async fn role_revoke_permission(
+        &self,
+        request: Request<pb::AuthRoleRevokePermissionRequest>,
+    ) -> GrpcResult<pb::AuthRoleRevokePermissionResponse> {
+        let command = |pb::AuthRoleRevokePermissionRequest {
+                           role,
+                           key,
+                           range_end,
+                       }| {
+            AuthCommand::RoleRevokePermission {
+                role,
+                range: KeyRange::from_wire(key, range_end),
+            }
+        };
+        self.change(Method::RoleRevokePermission, request, command, |header| {
+            pb::AuthRoleRevokePermissionResponse { header }
+        })
+        .await
+    }
+
     fn header(&self) -> Option<pb::ResponseHeader> {
         Some(self.context.header_now())
     }
@@ -104,343 +439,5 @@ fn to_wire(permission: Permission) -> authpb::Permission {
         perm_type: access.into(),
         key,
         range_end,
-    }
-}
-
-#[tonic::async_trait]
-impl pb::auth_server::Auth for Auth {
-    async fn auth_enable(
-        &self,
-        request: Request<pb::AuthEnableRequest>,
-    ) -> GrpcResult<pb::AuthEnableResponse> {
-        self.change(
-            Method::AuthEnable,
-            request,
-            |_| AuthCommand::Enable,
-            |header| pb::AuthEnableResponse { header },
-        )
-        .await
-    }
-
-    async fn auth_disable(
-        &self,
-        request: Request<pb::AuthDisableRequest>,
-    ) -> GrpcResult<pb::AuthDisableResponse> {
-        self.change(
-            Method::AuthDisable,
-            request,
-            |_| AuthCommand::Disable,
-            |header| pb::AuthDisableResponse { header },
-        )
-        .await
-    }
-
-    async fn auth_status(
-        &self,
-        request: Request<pb::AuthStatusRequest>,
-    ) -> GrpcResult<pb::AuthStatusResponse> {
-        let result = self
-            .context
-            .respond(Method::AuthStatus, request, async |caller, _| {
-                let auth = self
-                    .context
-                    .handle()
-                    .auth()
-                    .all(&caller)
-                    .await
-                    .map_err(status)?;
-                let enabled = auth.is_enabled();
-                let auth_revision = auth.revision();
-                Ok(pb::AuthStatusResponse {
-                    header: self.header(),
-                    enabled,
-                    auth_revision,
-                })
-            });
-        result.await
-    }
-
-    /// Logs a user in. The request needs no token.
-    async fn authenticate(
-        &self,
-        request: Request<pb::AuthenticateRequest>,
-    ) -> GrpcResult<pb::AuthenticateResponse> {
-        let call = self.context.unary(Method::Authenticate, &request);
-        let response = async {
-            self.context.admit(request.metadata())?;
-            let login = self
-                .context
-                .begin_login(&request, &request.get_ref().name)
-                .await;
-            let priority = login.as_ref().map_or(LoginPriority::High, Login::priority);
-            let is_local = is_local_login(request.metadata());
-            let from = request.extensions().get::<LoginFrom>().copied();
-            let pb::AuthenticateRequest { name, password } = request.into_inner();
-            // The rate comes after the wait, so that it sees the results of concurrent guesses.
-            let rate = self.context.password_rate();
-            if let Some(from) = from {
-                rate.admit(from, &name)?;
-            }
-            let auth = self.context.handle().auth();
-            let authenticated = if is_local {
-                auth.authenticate_locally(name.clone(), password, priority)
-                    .await
-            } else {
-                auth.authenticate(name.clone(), password, priority).await
-            };
-            if let Some(from) = from {
-                rate.record(from, &name, &authenticated);
-            }
-            let (revision, token) = authenticated.map_err(status)?;
-            login.into_iter().for_each(Login::succeed);
-            Ok(pb::AuthenticateResponse {
-                header: Some(self.context.header(revision)),
-                token,
-            })
-        };
-        call.respond(response.await)
-    }
-
-    async fn user_add(
-        &self,
-        request: Request<pb::AuthUserAddRequest>,
-    ) -> GrpcResult<pb::AuthUserAddResponse> {
-        let result = self
-            .context
-            .respond(Method::UserAdd, request, async |caller, request| {
-                let pb::AuthUserAddRequest {
-                    name,
-                    password,
-                    options,
-                    hashed_password,
-                } = request;
-                let has_password = !options.is_some_and(|options| options.no_password);
-                let password = if has_password {
-                    Some(self.hash(password, &hashed_password).await?)
-                } else {
-                    None
-                };
-                let header = self
-                    .execute(caller, AuthCommand::UserAdd { name, password })
-                    .await?;
-                Ok(pb::AuthUserAddResponse { header })
-            });
-        result.await
-    }
-
-    async fn user_get(
-        &self,
-        request: Request<pb::AuthUserGetRequest>,
-    ) -> GrpcResult<pb::AuthUserGetResponse> {
-        let result = self
-            .context
-            .respond(Method::UserGet, request, async |caller, request| {
-                let roles = self
-                    .context
-                    .handle()
-                    .auth()
-                    .user_roles(&caller, &request.name)
-                    .await
-                    .map_err(status)?;
-                Ok(pb::AuthUserGetResponse {
-                    header: self.header(),
-                    roles,
-                })
-            });
-        result.await
-    }
-
-    async fn user_list(
-        &self,
-        request: Request<pb::AuthUserListRequest>,
-    ) -> GrpcResult<pb::AuthUserListResponse> {
-        let result = self
-            .context
-            .respond(Method::UserList, request, async |caller, _| {
-                let auth = self
-                    .context
-                    .handle()
-                    .auth()
-                    .all(&caller)
-                    .await
-                    .map_err(status)?;
-                Ok(pb::AuthUserListResponse {
-                    header: self.header(),
-                    users: auth.users().map(str::to_owned).collect(),
-                })
-            });
-        result.await
-    }
-
-    async fn user_delete(
-        &self,
-        request: Request<pb::AuthUserDeleteRequest>,
-    ) -> GrpcResult<pb::AuthUserDeleteResponse> {
-        let command =
-            |request: pb::AuthUserDeleteRequest| AuthCommand::UserDelete { name: request.name };
-        self.change(Method::UserDelete, request, command, |header| {
-            pb::AuthUserDeleteResponse { header }
-        })
-        .await
-    }
-
-    async fn user_change_password(
-        &self,
-        request: Request<pb::AuthUserChangePasswordRequest>,
-    ) -> GrpcResult<pb::AuthUserChangePasswordResponse> {
-        let result = self.context.respond(
-            Method::UserChangePassword,
-            request,
-            async |caller, request| {
-                let password = self
-                    .hash(request.password, &request.hashed_password)
-                    .await?;
-                let header = self
-                    .execute(
-                        caller,
-                        AuthCommand::UserChangePassword {
-                            name: request.name,
-                            password,
-                        },
-                    )
-                    .await?;
-                Ok(pb::AuthUserChangePasswordResponse { header })
-            },
-        );
-        result.await
-    }
-
-    async fn user_grant_role(
-        &self,
-        request: Request<pb::AuthUserGrantRoleRequest>,
-    ) -> GrpcResult<pb::AuthUserGrantRoleResponse> {
-        let command =
-            |pb::AuthUserGrantRoleRequest { user, role }| AuthCommand::UserGrantRole { user, role };
-        self.change(Method::UserGrantRole, request, command, |header| {
-            pb::AuthUserGrantRoleResponse { header }
-        })
-        .await
-    }
-
-    async fn user_revoke_role(
-        &self,
-        request: Request<pb::AuthUserRevokeRoleRequest>,
-    ) -> GrpcResult<pb::AuthUserRevokeRoleResponse> {
-        let command = |pb::AuthUserRevokeRoleRequest { name, role }| AuthCommand::UserRevokeRole {
-            user: name,
-            role,
-        };
-        self.change(Method::UserRevokeRole, request, command, |header| {
-            pb::AuthUserRevokeRoleResponse { header }
-        })
-        .await
-    }
-
-    async fn role_add(
-        &self,
-        request: Request<pb::AuthRoleAddRequest>,
-    ) -> GrpcResult<pb::AuthRoleAddResponse> {
-        let command = |request: pb::AuthRoleAddRequest| AuthCommand::RoleAdd { name: request.name };
-        self.change(Method::RoleAdd, request, command, |header| {
-            pb::AuthRoleAddResponse { header }
-        })
-        .await
-    }
-
-    async fn role_get(
-        &self,
-        request: Request<pb::AuthRoleGetRequest>,
-    ) -> GrpcResult<pb::AuthRoleGetResponse> {
-        let result = self
-            .context
-            .respond(Method::RoleGet, request, async |caller, request| {
-                let permissions = self
-                    .context
-                    .handle()
-                    .auth()
-                    .role_permissions(&caller, &request.role)
-                    .await
-                    .map_err(status)?;
-                Ok(pb::AuthRoleGetResponse {
-                    header: self.header(),
-                    perm: permissions.into_iter().map(to_wire).collect(),
-                })
-            });
-        result.await
-    }
-
-    async fn role_list(
-        &self,
-        request: Request<pb::AuthRoleListRequest>,
-    ) -> GrpcResult<pb::AuthRoleListResponse> {
-        let result = self
-            .context
-            .respond(Method::RoleList, request, async |caller, _| {
-                let auth = self
-                    .context
-                    .handle()
-                    .auth()
-                    .all(&caller)
-                    .await
-                    .map_err(status)?;
-                Ok(pb::AuthRoleListResponse {
-                    header: self.header(),
-                    roles: auth.roles().map(str::to_owned).collect(),
-                })
-            });
-        result.await
-    }
-
-    async fn role_delete(
-        &self,
-        request: Request<pb::AuthRoleDeleteRequest>,
-    ) -> GrpcResult<pb::AuthRoleDeleteResponse> {
-        let command =
-            |request: pb::AuthRoleDeleteRequest| AuthCommand::RoleDelete { name: request.role };
-        self.change(Method::RoleDelete, request, command, |header| {
-            pb::AuthRoleDeleteResponse { header }
-        })
-        .await
-    }
-
-    async fn role_grant_permission(
-        &self,
-        request: Request<pb::AuthRoleGrantPermissionRequest>,
-    ) -> GrpcResult<pb::AuthRoleGrantPermissionResponse> {
-        let result = self.context.respond(
-            Method::RoleGrantPermission,
-            request,
-            async |caller, request| {
-                let permission = from_wire(request.perm).map_err(status)?;
-                let command = AuthCommand::RoleGrantPermission {
-                    role: request.name,
-                    permission,
-                };
-                Ok(pb::AuthRoleGrantPermissionResponse {
-                    header: self.execute(caller, command).await?,
-                })
-            },
-        );
-        result.await
-    }
-
-    async fn role_revoke_permission(
-        &self,
-        request: Request<pb::AuthRoleRevokePermissionRequest>,
-    ) -> GrpcResult<pb::AuthRoleRevokePermissionResponse> {
-        let command = |pb::AuthRoleRevokePermissionRequest {
-                           role,
-                           key,
-                           range_end,
-                       }| {
-            AuthCommand::RoleRevokePermission {
-                role,
-                range: KeyRange::from_wire(key, range_end),
-            }
-        };
-        self.change(Method::RoleRevokePermission, request, command, |header| {
-            pb::AuthRoleRevokePermissionResponse { header }
-        })
-        .await
     }
 }

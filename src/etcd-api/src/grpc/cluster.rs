@@ -21,42 +21,7 @@ impl Cluster {
         Self { context }
     }
 
-    async fn change(
-        &self,
-        caller: &Identity,
-        change: MemberChange,
-    ) -> Result<Vec<pb::Member>, Status> {
-        self.context
-            .handle()
-            .auth()
-            .confirm_root(caller)
-            .await
-            .map_err(status)?;
-        let changed = self.context.handle().cluster().change_members(change).await;
-        changed.map(members).map_err(members_status)
-    }
-
-    /// The header of this service's responses. It has no revision, because they are not about the
-    /// store.
-    fn header(&self) -> Option<pb::ResponseHeader> {
-        Some(self.context.header(Revision::ZERO))
-    }
-}
-
-fn members(members: Vec<Member>) -> Vec<pb::Member> {
-    let member = |member: Member| pb::Member {
-        is_learner: member.is_learner(),
-        id: member.id.get(),
-        name: member.info.name,
-        peer_ur_ls: member.info.peer_urls,
-        client_ur_ls: member.info.client_urls,
-    };
-    members.into_iter().map(member).collect()
-}
-
-#[tonic::async_trait]
-impl pb::cluster_server::Cluster for Cluster {
-    async fn member_list(
+    pub(super) async fn member_list(
         &self,
         request: Request<pb::MemberListRequest>,
     ) -> GrpcResult<pb::MemberListResponse> {
@@ -79,7 +44,7 @@ impl pb::cluster_server::Cluster for Cluster {
         result.await
     }
 
-    async fn member_add(
+    pub(super) async fn member_add(
         &self,
         request: Request<pb::MemberAddRequest>,
     ) -> GrpcResult<pb::MemberAddResponse> {
@@ -115,7 +80,7 @@ impl pb::cluster_server::Cluster for Cluster {
         result.await
     }
 
-    async fn member_remove(
+    pub(super) async fn member_remove(
         &self,
         request: Request<pb::MemberRemoveRequest>,
     ) -> GrpcResult<pb::MemberRemoveResponse> {
@@ -133,7 +98,7 @@ impl pb::cluster_server::Cluster for Cluster {
         result.await
     }
 
-    async fn member_update(
+    pub(super) async fn member_update(
         &self,
         request: Request<pb::MemberUpdateRequest>,
     ) -> GrpcResult<pb::MemberUpdateResponse> {
@@ -154,7 +119,7 @@ impl pb::cluster_server::Cluster for Cluster {
         result.await
     }
 
-    async fn member_promote(
+    pub(super) async fn member_promote(
         &self,
         request: Request<pb::MemberPromoteRequest>,
     ) -> GrpcResult<pb::MemberPromoteResponse> {
@@ -171,4 +136,36 @@ impl pb::cluster_server::Cluster for Cluster {
                 });
         result.await
     }
+
+    async fn change(
+        &self,
+        caller: &Identity,
+        change: MemberChange,
+    ) -> Result<Vec<pb::Member>, Status> {
+        self.context
+            .handle()
+            .auth()
+            .confirm_root(caller)
+            .await
+            .map_err(status)?;
+        let changed = self.context.handle().cluster().change_members(change).await;
+        changed.map(members).map_err(members_status)
+    }
+
+    /// The header of this service's responses. It has no revision, because they are not about the
+    /// store.
+    fn header(&self) -> Option<pb::ResponseHeader> {
+        Some(self.context.header(Revision::ZERO))
+    }
+}
+
+fn members(members: Vec<Member>) -> Vec<pb::Member> {
+    let member = |member: Member| pb::Member {
+        is_learner: member.is_learner(),
+        id: member.id.get(),
+        name: member.info.name,
+        peer_ur_ls: member.info.peer_urls,
+        client_ur_ls: member.info.client_urls,
+    };
+    members.into_iter().map(member).collect()
 }

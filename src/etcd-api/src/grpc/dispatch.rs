@@ -1,24 +1,26 @@
-//! Dispatches a request to its service by its path.
+//! Dispatches a request to the handler of its method, by its path.
+//!
+//! The handlers are plain `async fn`, and do not implement the server traits that tonic generates.
+//! Those use `async_trait`, whose lifetime bounds keep the compiler from caching its proof that the
+//! member's types are `Send` (<https://github.com/rust-lang/rust/issues/157595>). Repeating that
+//! proof for each method would triple the compile time of this crate.
 
-use futures::TryFutureExt;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures::{FutureExt, TryFutureExt};
 use http::Request;
-use proto::etcdserverpb::auth_server::AuthServer;
-use proto::etcdserverpb::cluster_server::ClusterServer;
-use proto::etcdserverpb::kv_server::KvServer;
-use proto::etcdserverpb::lease_server::LeaseServer;
-use proto::etcdserverpb::maintenance_server::MaintenanceServer;
-use proto::etcdserverpb::watch_server::WatchServer;
-use proto::v3electionpb::election_server::ElectionServer;
-use proto::v3lockpb::lock_server::LockServer;
+use proto::Codec;
 use server::GrpcFuture;
 use server::frame::CallBody;
 use server::methods::Method;
 use tonic::body::Body;
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::Service;
-use tonic::server::NamedService;
+use tonic::server::{Grpc, NamedService};
 use tonic::service::Routes;
 use tonic_health::pb::health_server::HealthServer;
+use tower::service_fn;
 
 use crate::grpc::auth::Auth;
 use crate::grpc::cluster::Cluster;
@@ -30,18 +32,6 @@ use crate::grpc::maintenance::Maintenance;
 use crate::grpc::service_context::ServiceContext;
 use crate::grpc::unserved::with_reason;
 use crate::grpc::watch::Watch;
-
-/// Services in gRPC reflection.
-const SERVED: [&str; 8] = [
-    KvServer::<()>::NAME,
-    WatchServer::<()>::NAME,
-    LeaseServer::<()>::NAME,
-    ClusterServer::<()>::NAME,
-    MaintenanceServer::<()>::NAME,
-    LockServer::<()>::NAME,
-    ElectionServer::<()>::NAME,
-    AuthServer::<()>::NAME,
-];
 
 /// Ready-made services of tonic.
 const READY_MADE: [&str; 3] = [
@@ -62,78 +52,122 @@ macro_rules! open_to_gzip {
 /// All services of a member.
 #[derive(Debug)]
 pub(crate) struct Services {
-    kv: KvServer<Kv>,
-    watch: WatchServer<Watch>,
-    lease: LeaseServer<Lease>,
-    cluster: ClusterServer<Cluster>,
-    maintenance: MaintenanceServer<Maintenance>,
-    lock: LockServer<Lock>,
-    election: ElectionServer<Election>,
-    auth: AuthServer<Auth>,
+    kv: Kv,
+    watch: Watch,
+    lease: Lease,
+    cluster: Cluster,
+    maintenance: Maintenance,
+    lock: Lock,
+    election: Election,
+    auth: Auth,
     /// Health and reflection, which are rarely called.
     others: Routes,
+    message_bytes_max: usize,
 }
 
 impl Services {
     pub(crate) fn new(context: ServiceContext) -> Self {
-        let message_bytes_max = context.message_bytes_max();
-        // The request body already refuses a message that is too large. tonic has a limit of its
-        // own, which must not be lower, or it would refuse allowed messages.
-        macro_rules! serve {
-            ($server:ident, $service:ident) => {
-                open_to_gzip!($server::new($service::new(context.clone())))
-                    .max_decoding_message_size(message_bytes_max)
-            };
-        }
         Self {
-            kv: serve!(KvServer, Kv),
-            watch: serve!(WatchServer, Watch),
-            lease: serve!(LeaseServer, Lease),
-            cluster: serve!(ClusterServer, Cluster),
-            maintenance: serve!(MaintenanceServer, Maintenance),
-            lock: serve!(LockServer, Lock),
-            election: serve!(ElectionServer, Election),
-            auth: serve!(AuthServer, Auth),
+            kv: Kv::new(context.clone()),
+            watch: Watch::new(context.clone()),
+            lease: Lease::new(context.clone()),
+            cluster: Cluster::new(context.clone()),
+            maintenance: Maintenance::new(context.clone()),
+            lock: Lock::new(context.clone()),
+            election: Election::new(context.clone()),
+            auth: Auth::new(context.clone()),
             others: others(),
+            message_bytes_max: context.message_bytes_max(),
         }
     }
 
     /// Responds to a gRPC request.
-    pub(crate) fn call(&self, request: Request<CallBody>) -> GrpcFuture {
+    pub(crate) fn call(self: &Arc<Self>, request: Request<CallBody>) -> GrpcFuture {
         if let Some(method) = Method::from_grpc_path(request.uri().path()) {
-            let (service, _) = method.names();
-            return self.call_service(service, request);
+            return Arc::clone(self).call_method(method, request);
         }
         let path = request.uri().path().to_owned();
-        let response = self.call_service(service_name(&path), request);
+        let response = self.others.clone().call(request.map(Body::new));
         Box::pin(response.map_ok(move |response| with_reason(&path, response)))
     }
 
-    fn call_service(&self, service: &str, request: Request<CallBody>) -> GrpcFuture {
-        match service {
-            KvServer::<()>::NAME => self.kv.clone().call(request),
-            WatchServer::<()>::NAME => self.watch.clone().call(request),
-            LeaseServer::<()>::NAME => self.lease.clone().call(request),
-            ClusterServer::<()>::NAME => self.cluster.clone().call(request),
-            MaintenanceServer::<()>::NAME => self.maintenance.clone().call(request),
-            LockServer::<()>::NAME => self.lock.clone().call(request),
-            ElectionServer::<()>::NAME => self.election.clone().call(request),
-            AuthServer::<()>::NAME => self.auth.clone().call(request),
-            _ => Box::pin(self.others.clone().call(request.map(Body::new))),
+    fn call_method(self: Arc<Self>, method: Method, request: Request<CallBody>) -> GrpcFuture {
+        // `$kind` is the function of `Grpc` that decodes the request, calls the handler, and
+        // encodes its response.
+        macro_rules! serve {
+            ($kind:ident, $service:ident.$handler:ident) => {{
+                // The request body already refuses a message that is too large. tonic has a limit
+                // of its own, which must not be lower, or it would refuse allowed messages.
+                let mut grpc = open_to_gzip!(Grpc::new(Codec::default()))
+                    .max_decoding_message_size(self.message_bytes_max);
+                let handler = service_fn(move |request| {
+                    let services = Arc::clone(&self);
+                    async move { services.$service.$handler(request).await }.boxed()
+                });
+                Box::pin(async move { Ok(grpc.$kind(handler, request).await) })
+            }};
+        }
+        match method {
+            Method::Range => serve!(unary, kv.range),
+            Method::RangeStream => serve!(server_streaming, kv.range_stream),
+            Method::Put => serve!(unary, kv.put),
+            Method::DeleteRange => serve!(unary, kv.delete_range),
+            Method::Txn => serve!(unary, kv.txn),
+            Method::Compact => serve!(unary, kv.compact),
+            Method::Watch => serve!(streaming, watch.watch),
+            Method::LeaseGrant => serve!(unary, lease.lease_grant),
+            Method::LeaseRevoke => serve!(unary, lease.lease_revoke),
+            Method::LeaseKeepAlive => serve!(streaming, lease.lease_keep_alive),
+            Method::LeaseTimeToLive => serve!(unary, lease.lease_time_to_live),
+            Method::LeaseLeases => serve!(unary, lease.lease_leases),
+            Method::MemberList => serve!(unary, cluster.member_list),
+            Method::MemberAdd => serve!(unary, cluster.member_add),
+            Method::MemberRemove => serve!(unary, cluster.member_remove),
+            Method::MemberUpdate => serve!(unary, cluster.member_update),
+            Method::MemberPromote => serve!(unary, cluster.member_promote),
+            Method::MoveLeader => serve!(unary, maintenance.move_leader),
+            Method::Alarm => serve!(unary, maintenance.alarm),
+            Method::Status => serve!(unary, maintenance.status),
+            Method::Defragment => serve!(unary, maintenance.defragment),
+            Method::Hash => serve!(unary, maintenance.hash),
+            Method::HashKV => serve!(unary, maintenance.hash_kv),
+            Method::Snapshot => serve!(server_streaming, maintenance.snapshot),
+            Method::Downgrade => serve!(unary, maintenance.downgrade),
+            Method::AuthEnable => serve!(unary, auth.auth_enable),
+            Method::AuthDisable => serve!(unary, auth.auth_disable),
+            Method::AuthStatus => serve!(unary, auth.auth_status),
+            Method::Authenticate => serve!(unary, auth.authenticate),
+            Method::UserAdd => serve!(unary, auth.user_add),
+            Method::UserGet => serve!(unary, auth.user_get),
+            Method::UserList => serve!(unary, auth.user_list),
+            Method::UserDelete => serve!(unary, auth.user_delete),
+            Method::UserChangePassword => serve!(unary, auth.user_change_password),
+            Method::UserGrantRole => serve!(unary, auth.user_grant_role),
+            Method::UserRevokeRole => serve!(unary, auth.user_revoke_role),
+            Method::RoleAdd => serve!(unary, auth.role_add),
+            Method::RoleGet => serve!(unary, auth.role_get),
+            Method::RoleList => serve!(unary, auth.role_list),
+            Method::RoleDelete => serve!(unary, auth.role_delete),
+            Method::RoleGrantPermission => serve!(unary, auth.role_grant_permission),
+            Method::RoleRevokePermission => serve!(unary, auth.role_revoke_permission),
+            Method::Lock => serve!(unary, lock.lock),
+            Method::Unlock => serve!(unary, lock.unlock),
+            Method::Campaign => serve!(unary, election.campaign),
+            Method::Proclaim => serve!(unary, election.proclaim),
+            Method::Leader => serve!(unary, election.leader),
+            Method::Observe => serve!(server_streaming, election.observe),
+            Method::Resign => serve!(unary, election.resign),
         }
     }
-}
-
-/// The service in a path such as "/package.Service/Method".
-fn service_name(path: &str) -> &str {
-    path.strip_prefix('/')
-        .and_then(|path| path.rsplit_once('/'))
-        .map_or("", |(service, _)| service)
 }
 
 /// Whether a service with this name exists.
 pub(crate) fn is_service(name: &str) -> bool {
-    SERVED.contains(&name) || READY_MADE.contains(&name)
+    etcd_services().contains(name) || READY_MADE.contains(&name)
+}
+
+fn etcd_services() -> BTreeSet<&'static str> {
+    Method::ALL.iter().map(|method| method.names().0).collect()
 }
 
 /// The ready-made services of tonic.
@@ -143,7 +177,7 @@ fn others() -> Routes {
         let builder = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(proto::FILE_DESCRIPTOR_SET)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET);
-        SERVED
+        etcd_services()
             .iter()
             .fold(builder, |builder, name| builder.with_service_name(*name))
     };
@@ -157,14 +191,6 @@ fn others() -> Routes {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_path_names_its_service() {
-        assert_eq!(service_name("/etcdserverpb.KV/Range"), "etcdserverpb.KV");
-        for path in ["", "/", "Range", "/Range"] {
-            assert_eq!(service_name(path), "", "{path}");
-        }
-    }
 
     #[test]
     fn descriptors_are_valid() {

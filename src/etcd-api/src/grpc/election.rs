@@ -55,6 +55,134 @@ impl Election {
         Self { context }
     }
 
+    pub(super) async fn campaign(
+        &self,
+        request: Request<pb::CampaignRequest>,
+    ) -> GrpcResult<pb::CampaignResponse> {
+        let call = self.context.unary(Method::Campaign, &request);
+        call.respond(
+            self.context
+                .unless_stopping(self.serve_campaign(request))
+                .await,
+        )
+    }
+
+    pub(super) async fn proclaim(
+        &self,
+        request: Request<pb::ProclaimRequest>,
+    ) -> GrpcResult<pb::ProclaimResponse> {
+        let result = self
+            .context
+            .respond(Method::Proclaim, request, async |caller, request| {
+                if let Some(leader) = &request.leader {
+                    self.context.write_rates(&caller).claim(&leader.key)?;
+                }
+                let leader = request
+                    .leader
+                    .ok_or_else(|| Status::unknown(LEADER_MISSING))?;
+                let revision = if needs_recipe(&caller, &leader.key) {
+                    Box::pin(self.proclaim_by_recipe(caller, leader, request.value))
+                        .await
+                        .map_err(status)?
+                } else {
+                    let done = self
+                        .context
+                        .handle()
+                        .txn(caller, put_of(leader, request.value))
+                        .await
+                        .map_err(status)?;
+                    done.succeeded.then_some(done.revision)
+                };
+                let revision = revision.ok_or_else(|| Status::unknown(NOT_LEADER))?;
+                Ok(pb::ProclaimResponse {
+                    header: Some(self.context.header(revision)),
+                })
+            });
+        result.await
+    }
+
+    pub(super) async fn leader(
+        &self,
+        request: Request<pb::LeaderRequest>,
+    ) -> GrpcResult<pb::LeaderResponse> {
+        let result = self
+            .context
+            .respond(Method::Leader, request, async |caller, request| {
+                let range = RangeRequest {
+                    order: SortOrder::Ascend,
+                    target: SortTarget::Create,
+                    ..RangeRequest::new(KeyRange::prefix(prefix_of(&request.name))).with_limit(1)
+                };
+                let read = self
+                    .context
+                    .handle()
+                    .range(&caller, range)
+                    .await
+                    .map_err(status)?;
+                let leader = read
+                    .kvs
+                    .into_iter()
+                    .next()
+                    .ok_or_else(|| Status::unknown(NO_LEADER))?;
+                let kv = Some(convert::key_value(leader));
+                Ok(pb::LeaderResponse {
+                    header: Some(self.context.header(read.revision)),
+                    kv,
+                })
+            });
+        result.await
+    }
+
+    pub(super) async fn observe(
+        &self,
+        request: Request<pb::LeaderRequest>,
+    ) -> GrpcResult<BoxStream<pb::LeaderResponse>> {
+        let begun = self
+            .context
+            .stream(Method::Observe, request, async |caller, request, end| {
+                let range = KeyRange::prefix(prefix_of(&request.name));
+                let follower = self
+                    .context
+                    .coordinator()
+                    .follow_keys(&caller, range)
+                    .await
+                    .map_err(status)?;
+                Ok(Observation {
+                    context: self.context.clone(),
+                    follower,
+                    end,
+                    last_sent: None,
+                })
+            });
+        begun.await
+    }
+
+    /// Resigns. As in etcd, resigning from a past term succeeds.
+    pub(super) async fn resign(
+        &self,
+        request: Request<pb::ResignRequest>,
+    ) -> GrpcResult<pb::ResignResponse> {
+        let result = self
+            .context
+            .respond(Method::Resign, request, async |caller, request| {
+                let leader = request
+                    .leader
+                    .ok_or_else(|| Status::unknown(LEADER_MISSING))?;
+                election::resign(
+                    self.context.coordinator(),
+                    caller,
+                    leader.key,
+                    Revision::new(leader.rev),
+                )
+                .await
+                .map_err(status)?;
+                Ok(pb::ResignResponse {
+                    header: Some(self.context.header_now()),
+                })
+            });
+        result.await
+    }
+
     async fn serve_campaign(
         &self,
         request: Request<pb::CampaignRequest>,
@@ -247,132 +375,5 @@ impl StreamHandler for Observation {
                 update = self.follower.next_update() => update.map_err(end_status)?,
             };
         }
-    }
-}
-
-#[tonic::async_trait]
-impl pb::election_server::Election for Election {
-    async fn campaign(
-        &self,
-        request: Request<pb::CampaignRequest>,
-    ) -> GrpcResult<pb::CampaignResponse> {
-        let call = self.context.unary(Method::Campaign, &request);
-        call.respond(
-            self.context
-                .unless_stopping(self.serve_campaign(request))
-                .await,
-        )
-    }
-
-    async fn proclaim(
-        &self,
-        request: Request<pb::ProclaimRequest>,
-    ) -> GrpcResult<pb::ProclaimResponse> {
-        let result = self
-            .context
-            .respond(Method::Proclaim, request, async |caller, request| {
-                if let Some(leader) = &request.leader {
-                    self.context.write_rates(&caller).claim(&leader.key)?;
-                }
-                let leader = request
-                    .leader
-                    .ok_or_else(|| Status::unknown(LEADER_MISSING))?;
-                let revision = if needs_recipe(&caller, &leader.key) {
-                    Box::pin(self.proclaim_by_recipe(caller, leader, request.value))
-                        .await
-                        .map_err(status)?
-                } else {
-                    let done = self
-                        .context
-                        .handle()
-                        .txn(caller, put_of(leader, request.value))
-                        .await
-                        .map_err(status)?;
-                    done.succeeded.then_some(done.revision)
-                };
-                let revision = revision.ok_or_else(|| Status::unknown(NOT_LEADER))?;
-                Ok(pb::ProclaimResponse {
-                    header: Some(self.context.header(revision)),
-                })
-            });
-        result.await
-    }
-
-    async fn leader(&self, request: Request<pb::LeaderRequest>) -> GrpcResult<pb::LeaderResponse> {
-        let result = self
-            .context
-            .respond(Method::Leader, request, async |caller, request| {
-                let range = RangeRequest {
-                    order: SortOrder::Ascend,
-                    target: SortTarget::Create,
-                    ..RangeRequest::new(KeyRange::prefix(prefix_of(&request.name))).with_limit(1)
-                };
-                let read = self
-                    .context
-                    .handle()
-                    .range(&caller, range)
-                    .await
-                    .map_err(status)?;
-                let leader = read
-                    .kvs
-                    .into_iter()
-                    .next()
-                    .ok_or_else(|| Status::unknown(NO_LEADER))?;
-                let kv = Some(convert::key_value(leader));
-                Ok(pb::LeaderResponse {
-                    header: Some(self.context.header(read.revision)),
-                    kv,
-                })
-            });
-        result.await
-    }
-
-    type ObserveStream = BoxStream<pb::LeaderResponse>;
-
-    async fn observe(
-        &self,
-        request: Request<pb::LeaderRequest>,
-    ) -> GrpcResult<Self::ObserveStream> {
-        let begun = self
-            .context
-            .stream(Method::Observe, request, async |caller, request, end| {
-                let range = KeyRange::prefix(prefix_of(&request.name));
-                let follower = self
-                    .context
-                    .coordinator()
-                    .follow_keys(&caller, range)
-                    .await
-                    .map_err(status)?;
-                Ok(Observation {
-                    context: self.context.clone(),
-                    follower,
-                    end,
-                    last_sent: None,
-                })
-            });
-        begun.await
-    }
-
-    /// Resigns. As in etcd, resigning from a past term succeeds.
-    async fn resign(&self, request: Request<pb::ResignRequest>) -> GrpcResult<pb::ResignResponse> {
-        let result = self
-            .context
-            .respond(Method::Resign, request, async |caller, request| {
-                let leader = request
-                    .leader
-                    .ok_or_else(|| Status::unknown(LEADER_MISSING))?;
-                election::resign(
-                    self.context.coordinator(),
-                    caller,
-                    leader.key,
-                    Revision::new(leader.rev),
-                )
-                .await
-                .map_err(status)?;
-                Ok(pb::ResignResponse {
-                    header: Some(self.context.header_now()),
-                })
-            });
-        result.await
     }
 }

@@ -36,6 +36,137 @@ impl Lease {
     pub(crate) fn new(context: ServiceContext) -> Self {
         Self { context }
     }
+
+    pub(super) async fn lease_grant(
+        &self,
+        request: Request<pb::LeaseGrantRequest>,
+    ) -> GrpcResult<pb::LeaseGrantResponse> {
+        let credentials = Credentials::from_call(request.metadata(), request.extensions());
+        let result = self
+            .context
+            .respond(Method::LeaseGrant, request, async |caller, request| {
+                self.context.count_lease(&caller, &credentials).await?;
+                let granted = self
+                    .context
+                    .handle()
+                    .leases()
+                    .grant(caller, LeaseId::new(request.id), request.ttl)
+                    .await;
+                let (revision, id, ttl) = granted.map_err(status)?;
+                let header = Some(self.context.header(revision));
+                Ok(pb::LeaseGrantResponse {
+                    header,
+                    id: id.get(),
+                    ttl,
+                    error: String::new(),
+                })
+            });
+        result.await
+    }
+
+    pub(super) async fn lease_revoke(
+        &self,
+        request: Request<pb::LeaseRevokeRequest>,
+    ) -> GrpcResult<pb::LeaseRevokeResponse> {
+        let result = self
+            .context
+            .respond(Method::LeaseRevoke, request, async |caller, request| {
+                let id = LeaseId::new(request.id);
+                let revision = self
+                    .context
+                    .handle()
+                    .leases()
+                    .revoke(caller, id)
+                    .await
+                    .map_err(status)?;
+                Ok(pb::LeaseRevokeResponse {
+                    header: Some(self.context.header(revision)),
+                })
+            });
+        result.await
+    }
+
+    pub(super) async fn lease_keep_alive(
+        &self,
+        request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
+    ) -> GrpcResult<BoxStream<'static, Result<pb::LeaseKeepAliveResponse, Status>>> {
+        let (call, end) = self
+            .context
+            .begin_stream(Method::LeaseKeepAlive, request.metadata())
+            .await?;
+        let large = self.context.large_messages(&request);
+        let (metadata, extensions, requests) = request.into_parts();
+        self.context
+            .recognize(&Credentials::from_call(&metadata, &extensions))
+            .await;
+        let keep_alives = KeepAlives {
+            context: self.context.clone(),
+            metadata,
+            extensions,
+            requests,
+            end,
+            renewals: FuturesOrdered::new(),
+            outcome: None,
+        };
+        Ok(responses(keep_alives, call, large))
+    }
+
+    pub(super) async fn lease_time_to_live(
+        &self,
+        request: Request<pb::LeaseTimeToLiveRequest>,
+    ) -> GrpcResult<pb::LeaseTimeToLiveResponse> {
+        let result =
+            self.context
+                .respond(Method::LeaseTimeToLive, request, async |caller, request| {
+                    let pb::LeaseTimeToLiveRequest { id, keys } = request;
+                    let lease = self
+                        .context
+                        .handle()
+                        .leases()
+                        .time_to_live(&caller, LeaseId::new(id), keys)
+                        .await
+                        .map_err(status)?;
+                    let header = Some(self.context.header_now());
+                    Ok(match lease {
+                        Some((lifetime, keys)) => pb::LeaseTimeToLiveResponse {
+                            header,
+                            id,
+                            ttl: lifetime.remaining,
+                            granted_ttl: lifetime.granted_ttl,
+                            keys,
+                        },
+                        None => pb::LeaseTimeToLiveResponse {
+                            header,
+                            id,
+                            ttl: TTL_OF_NO_LEASE,
+                            ..Default::default()
+                        },
+                    })
+                });
+        result.await
+    }
+
+    pub(super) async fn lease_leases(
+        &self,
+        request: Request<pb::LeaseLeasesRequest>,
+    ) -> GrpcResult<pb::LeaseLeasesResponse> {
+        let result = self
+            .context
+            .respond(Method::LeaseLeases, request, async |caller, _| {
+                let auth = self.context.handle().auth();
+                let leases = auth
+                    .with_catch_up(&caller, || auth.leases_for(&caller))
+                    .await
+                    .map_err(status)?
+                    .into_iter();
+                let leases = leases.map(|id| pb::LeaseStatus { id: id.get() }).collect();
+                Ok(pb::LeaseLeasesResponse {
+                    header: Some(self.context.header_now()),
+                    leases,
+                })
+            });
+        result.await
+    }
 }
 
 /// One stream of keepalives. Its responses have the order of its requests.
@@ -155,140 +286,4 @@ fn may_have_other_leases(handle: &Handle, caller: &Identity, refused: LeaseId) -
             .current()
             .present_rights(caller)
             .is_ok_and(may_write)
-}
-
-#[tonic::async_trait]
-impl pb::lease_server::Lease for Lease {
-    async fn lease_grant(
-        &self,
-        request: Request<pb::LeaseGrantRequest>,
-    ) -> GrpcResult<pb::LeaseGrantResponse> {
-        let credentials = Credentials::from_call(request.metadata(), request.extensions());
-        let result = self
-            .context
-            .respond(Method::LeaseGrant, request, async |caller, request| {
-                self.context.count_lease(&caller, &credentials).await?;
-                let granted = self
-                    .context
-                    .handle()
-                    .leases()
-                    .grant(caller, LeaseId::new(request.id), request.ttl)
-                    .await;
-                let (revision, id, ttl) = granted.map_err(status)?;
-                let header = Some(self.context.header(revision));
-                Ok(pb::LeaseGrantResponse {
-                    header,
-                    id: id.get(),
-                    ttl,
-                    error: String::new(),
-                })
-            });
-        result.await
-    }
-
-    async fn lease_revoke(
-        &self,
-        request: Request<pb::LeaseRevokeRequest>,
-    ) -> GrpcResult<pb::LeaseRevokeResponse> {
-        let result = self
-            .context
-            .respond(Method::LeaseRevoke, request, async |caller, request| {
-                let id = LeaseId::new(request.id);
-                let revision = self
-                    .context
-                    .handle()
-                    .leases()
-                    .revoke(caller, id)
-                    .await
-                    .map_err(status)?;
-                Ok(pb::LeaseRevokeResponse {
-                    header: Some(self.context.header(revision)),
-                })
-            });
-        result.await
-    }
-
-    type LeaseKeepAliveStream = BoxStream<'static, Result<pb::LeaseKeepAliveResponse, Status>>;
-
-    async fn lease_keep_alive(
-        &self,
-        request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
-    ) -> GrpcResult<Self::LeaseKeepAliveStream> {
-        let (call, end) = self
-            .context
-            .begin_stream(Method::LeaseKeepAlive, request.metadata())
-            .await?;
-        let large = self.context.large_messages(&request);
-        let (metadata, extensions, requests) = request.into_parts();
-        self.context
-            .recognize(&Credentials::from_call(&metadata, &extensions))
-            .await;
-        let keep_alives = KeepAlives {
-            context: self.context.clone(),
-            metadata,
-            extensions,
-            requests,
-            end,
-            renewals: FuturesOrdered::new(),
-            outcome: None,
-        };
-        Ok(responses(keep_alives, call, large))
-    }
-
-    async fn lease_time_to_live(
-        &self,
-        request: Request<pb::LeaseTimeToLiveRequest>,
-    ) -> GrpcResult<pb::LeaseTimeToLiveResponse> {
-        let result =
-            self.context
-                .respond(Method::LeaseTimeToLive, request, async |caller, request| {
-                    let pb::LeaseTimeToLiveRequest { id, keys } = request;
-                    let lease = self
-                        .context
-                        .handle()
-                        .leases()
-                        .time_to_live(&caller, LeaseId::new(id), keys)
-                        .await
-                        .map_err(status)?;
-                    let header = Some(self.context.header_now());
-                    Ok(match lease {
-                        Some((lifetime, keys)) => pb::LeaseTimeToLiveResponse {
-                            header,
-                            id,
-                            ttl: lifetime.remaining,
-                            granted_ttl: lifetime.granted_ttl,
-                            keys,
-                        },
-                        None => pb::LeaseTimeToLiveResponse {
-                            header,
-                            id,
-                            ttl: TTL_OF_NO_LEASE,
-                            ..Default::default()
-                        },
-                    })
-                });
-        result.await
-    }
-
-    async fn lease_leases(
-        &self,
-        request: Request<pb::LeaseLeasesRequest>,
-    ) -> GrpcResult<pb::LeaseLeasesResponse> {
-        let result = self
-            .context
-            .respond(Method::LeaseLeases, request, async |caller, _| {
-                let auth = self.context.handle().auth();
-                let leases = auth
-                    .with_catch_up(&caller, || auth.leases_for(&caller))
-                    .await
-                    .map_err(status)?
-                    .into_iter();
-                let leases = leases.map(|id| pb::LeaseStatus { id: id.get() }).collect();
-                Ok(pb::LeaseLeasesResponse {
-                    header: Some(self.context.header_now()),
-                    leases,
-                })
-            });
-        result.await
-    }
 }

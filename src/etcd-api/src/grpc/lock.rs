@@ -37,6 +37,47 @@ impl Lock {
         Self { context }
     }
 
+    pub(super) async fn lock(
+        &self,
+        request: Request<pb::LockRequest>,
+    ) -> GrpcResult<pb::LockResponse> {
+        let call = self.context.unary(Method::Lock, &request);
+        call.respond(self.context.unless_stopping(self.serve_lock(request)).await)
+    }
+
+    pub(super) async fn unlock(
+        &self,
+        request: Request<pb::UnlockRequest>,
+    ) -> GrpcResult<pb::UnlockResponse> {
+        let result = self
+            .context
+            .respond(Method::Unlock, request, async |caller, request| {
+                let Some(lease) = ClaimId::from_key(&request.key).map(ClaimId::lease) else {
+                    return Ok(pb::UnlockResponse {
+                        header: Some(self.context.header_now()),
+                    });
+                };
+                let handle = self.context.handle();
+                let key = request.key;
+                let revision = if needs_recipe(&caller, &key) {
+                    Box::pin(handle.run(caller, Unlock { key, token: None }))
+                        .await
+                        .map_err(status)?
+                        .0
+                } else {
+                    handle
+                        .txn(caller, delete_of(key, lease))
+                        .await
+                        .map_err(status)?
+                        .revision
+                };
+                Ok(pb::UnlockResponse {
+                    header: Some(self.context.header(revision)),
+                })
+            });
+        result.await
+    }
+
     async fn serve_lock(
         &self,
         request: Request<pb::LockRequest>,
@@ -92,43 +133,5 @@ fn delete_of(key: Bytes, lease: LeaseId) -> TxnRequest {
         compares: vec![is_claim],
         success: vec![delete],
         failure: vec![],
-    }
-}
-
-#[tonic::async_trait]
-impl pb::lock_server::Lock for Lock {
-    async fn lock(&self, request: Request<pb::LockRequest>) -> GrpcResult<pb::LockResponse> {
-        let call = self.context.unary(Method::Lock, &request);
-        call.respond(self.context.unless_stopping(self.serve_lock(request)).await)
-    }
-
-    async fn unlock(&self, request: Request<pb::UnlockRequest>) -> GrpcResult<pb::UnlockResponse> {
-        let result = self
-            .context
-            .respond(Method::Unlock, request, async |caller, request| {
-                let Some(lease) = ClaimId::from_key(&request.key).map(ClaimId::lease) else {
-                    return Ok(pb::UnlockResponse {
-                        header: Some(self.context.header_now()),
-                    });
-                };
-                let handle = self.context.handle();
-                let key = request.key;
-                let revision = if needs_recipe(&caller, &key) {
-                    Box::pin(handle.run(caller, Unlock { key, token: None }))
-                        .await
-                        .map_err(status)?
-                        .0
-                } else {
-                    handle
-                        .txn(caller, delete_of(key, lease))
-                        .await
-                        .map_err(status)?
-                        .revision
-                };
-                Ok(pb::UnlockResponse {
-                    header: Some(self.context.header(revision)),
-                })
-            });
-        result.await
     }
 }

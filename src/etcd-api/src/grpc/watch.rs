@@ -54,16 +54,11 @@ impl Watch {
     pub(crate) fn new(context: ServiceContext) -> Self {
         Self { context }
     }
-}
 
-#[tonic::async_trait]
-impl pb::watch_server::Watch for Watch {
-    type WatchStream = BoxStream<'static, Result<pb::WatchResponse, Status>>;
-
-    async fn watch(
+    pub(super) async fn watch(
         &self,
         request: Request<Streaming<pb::WatchRequest>>,
-    ) -> GrpcResult<Self::WatchStream> {
+    ) -> GrpcResult<BoxStream<'static, Result<pb::WatchResponse, Status>>> {
         let (call, end) = self
             .context
             .begin_stream(Method::Watch, request.metadata())
