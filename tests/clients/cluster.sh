@@ -72,7 +72,6 @@ learner_at() { at "$1" endpoint status | cut -d, -f6; }
 add_fourth() {
     ctl member add n4 --learner --peer-urls="$(peer 4)" | grep '^ETCD_' >"$work/n4.env"
 }
-# The harness would pass flags of its own, but the variables of "member add" must be enough.
 start_fourth() {
     (
         set -a

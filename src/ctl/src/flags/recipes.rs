@@ -45,9 +45,10 @@ pub(crate) enum Recipe {
     },
     /// Breaks a lock that another client holds
     ///
-    /// The next client in the queue gets it at once, while the holder still learns of it
+    /// The next client in the queue gets it at once, possibly before the holder notices its loss
     #[command(after_help = EXIT_CODES)]
     Unlock {
+        /// Name of a plain lock, not of a read-write lock or a semaphore
         name: String,
         /// Reason, for the history, the leader's log, and the events of the holder's session
         #[arg(long, value_name = "TEXT")]

@@ -27,7 +27,9 @@ pub(crate) async fn unlock(
     let holder = call(context, Method::GET, &lock, None).await?["holder"].take();
     if holder.is_null() {
         return Err(Exit::absent(format!(
-            "the lock {name:?} is free; if it is in another namespace, name that with --ns"
+            "the lock {name:?} is free; if it is in another namespace, name that with --ns. \
+             To break a claim on a read-write lock or a semaphore, send DELETE \
+             …/claims/ID?force=true"
         )));
     }
     let reason = reason
