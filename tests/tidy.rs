@@ -522,7 +522,9 @@ fn only_recipes_spells_the_layout_of_keys() {
         spellings.push(format!("\"/{{}}/{folder}/"));
         spellings.push(format!("}}{folder}/{{"));
     }
-    let spells_a_key = |line: &str| spellings.iter().any(|text| line.contains(text.as_str()));
+    let spells_a_key = |line: &str| {
+        line.contains('/') && spellings.iter().any(|text| line.contains(text.as_str()))
+    };
     assert!(!product_lines(&["recipes"], spells_a_key).is_empty());
     let wrong = product_lines(&["src"], spells_a_key);
     assert!(wrong.is_empty(), "ask `recipes` for the keys in {wrong:#?}");

@@ -182,6 +182,8 @@ impl Member {
     }
 
     /// Stops the server, then the member. The data exists until the returned value is dropped.
+    ///
+    /// Drop raw connections first. Otherwise the server waits for them until its drain deadline.
     pub async fn stop(self) -> TempDir {
         self.begin_shutdown();
         tokio::time::timeout(TIMEOUT, self.serving)

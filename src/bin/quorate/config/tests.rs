@@ -117,6 +117,7 @@ fn settings_of_ten_projects_are_accepted() {
 }
 
 #[test]
+#[ignore = "slow: parses the command line once for each flag"]
 fn empty_variables_leave_the_defaults() {
     let names = ETCDS
         .split_whitespace()

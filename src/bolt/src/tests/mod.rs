@@ -140,7 +140,7 @@ fn pages_in_a_circle_are_noticed() {
 }
 
 #[test]
-#[ignore = "slow; `make test-all` runs it"]
+#[ignore = "slow: writes trees with several levels"]
 fn a_written_tree_of_any_depth_has_all_events() {
     let kv = |revision| KeyValue {
         key: "k".into(),

@@ -29,7 +29,7 @@ const BATCH_MAX: usize = 4_096;
 const PROMPT_CALLS: usize = 4;
 
 /// The TTL in the leader's response for a lease that the follower must ask about again.
-pub(crate) const RETRY_BACKOFF: i64 = -1;
+pub(crate) const UNCONFIRMED_TTL: i64 = -1;
 
 /// A keepalive to send.
 pub(crate) struct Keepalive {
@@ -79,7 +79,7 @@ async fn call(peers: &Peers, log: &LogView, leader: MemberId, batch: Vec<Keepali
     for renewal in batch {
         let renewed = ttls
             .next()
-            .filter(|ttl| *ttl != RETRY_BACKOFF)
+            .filter(|ttl| *ttl != UNCONFIRMED_TTL)
             .map(|ttl| (ttl > 0).then_some(ttl))
             .ok_or(NotLeading);
         // The caller may have given up.

@@ -25,7 +25,7 @@ use crate::fault::FaultReport;
 use crate::handle::Handle;
 use crate::leader::announcements::Announcement;
 use crate::leader::failover;
-use crate::leader::keepalives::RETRY_BACKOFF;
+use crate::leader::keepalives::UNCONFIRMED_TTL;
 use crate::leader::known_commit::KnownCommit;
 use crate::leader::lease_source::{LeaseSource, NotLeading};
 use crate::log::log_reader::LogView;
@@ -310,7 +310,7 @@ impl Service {
                 }
                 let ttls = ttls
                     .into_iter()
-                    .map(|ttl| ttl.map_or(RETRY_BACKOFF, Option::unwrap_or_default))
+                    .map(|ttl| ttl.map_or(UNCONFIRMED_TTL, Option::unwrap_or_default))
                     .collect();
                 Outcome::Renewed(pb::RenewedLeases { ttls })
             }

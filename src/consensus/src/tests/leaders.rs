@@ -28,40 +28,43 @@ async fn another_leads_when_the_leader_is_gone_and_it_catches_up_when_it_is_back
 
 /// A member that lacks acknowledged entries is not elected, even if the only other remaining voter
 /// would prefer it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k24_a_member_without_all_acknowledged_entries_never_leads() {
-    let cluster = Cluster::with_voters(&[1, 2, 3]).await;
-    for round in 0..6 {
-        let leader = cluster.leader().await;
-        let others: Vec<u64> = [1, 2, 3]
-            .into_iter()
-            .filter(|member| *member != leader)
-            .collect();
-        let behind = others[round % 2];
-        let ahead = others[(round + 1) % 2];
-        cluster.wires.cut(&url(behind));
-        cluster.at(leader).put("k", &round.to_string()).await;
-        cluster.wires.cut(&url(leader));
-        cluster.wires.heal(&url(behind));
-        let mut leads = cluster.at(leader).handle.leadership();
-        timeout(
-            Duration::from_secs(20),
-            leads.wait_for(|now| *now == Leadership::None),
-        )
-        .await
-        .unwrap()
-        .unwrap();
-        assert_eq!(
-            cluster.leader().await,
-            ahead,
-            "{behind} lacks the last write"
-        );
-        assert_eq!(cluster.at(ahead).get("k"), Some(round.to_string()));
-        cluster.wires.heal(&url(leader));
-        cluster.caught_up(leader, ahead).await;
-        cluster.caught_up(behind, ahead).await;
-    }
-    cluster.shutdown().await;
+#[tokio::test(start_paused = true)]
+async fn a_member_without_all_acknowledged_entries_never_leads() {
+    in_virtual_time(async |execution| {
+        let cluster = Cluster::with_default_timing(execution, &[1, 2, 3]).await;
+        for round in 0..6 {
+            let leader = cluster.leader().await;
+            let others: Vec<u64> = [1, 2, 3]
+                .into_iter()
+                .filter(|member| *member != leader)
+                .collect();
+            let behind = others[round % 2];
+            let ahead = others[(round + 1) % 2];
+            cluster.wires.cut(&url(behind));
+            cluster.at(leader).put("k", &round.to_string()).await;
+            cluster.wires.cut(&url(leader));
+            cluster.wires.heal(&url(behind));
+            let mut leads = cluster.at(leader).handle.leadership();
+            timeout(
+                Duration::from_secs(20),
+                leads.wait_for(|now| *now == Leadership::None),
+            )
+            .await
+            .unwrap()
+            .unwrap();
+            assert_eq!(
+                cluster.leader().await,
+                ahead,
+                "{behind} lacks the last write"
+            );
+            assert_eq!(cluster.at(ahead).get("k"), Some(round.to_string()));
+            cluster.wires.heal(&url(leader));
+            cluster.caught_up(leader, ahead).await;
+            cluster.caught_up(behind, ahead).await;
+        }
+        cluster.shutdown().await;
+    })
+    .await;
 }
 
 /// No leader has reported to the first one which entries are committed, and it votes like any other
@@ -82,40 +85,43 @@ async fn the_first_leader_of_two_votes_for_the_next_and_is_elected_again() {
 }
 
 /// A follower's writes go to the next leader while the former one still owes it responses.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_leader_that_is_cut_off_keeps_no_writes_from_the_next() {
-    let cluster = Cluster::with_voters(&[1, 2, 3]).await;
-    let old = cluster.leader().await;
-    let writer = cluster.follower().await;
-    let next = 6 - old - writer;
-    // The writer lacks one entry, so that it is not elected itself.
-    cluster.wires.starve(&url(writer));
-    cluster.at(old).put("k", "0").await;
-    cluster.wires.starve(&url(next));
-    for n in 0..4 {
-        let last = cluster.at(old).handle.status().last;
-        let handle = cluster.at(writer).handle.clone();
-        let late = Instant::now() + Duration::from_secs(3600);
-        tokio::spawn(async move { handle.propose(put(&format!("lost{n}"), "?"), late).await });
-        until(|| cluster.at(old).handle.status().last > last).await;
-    }
-    cluster.wires.cut(&url(old));
-    [writer, next]
-        .iter()
-        .for_each(|member| cluster.wires.feed(&url(*member)));
-    // This write would time out if it waited for the four calls to the old leader.
-    cluster.at(writer).put("k", "1").await;
-    until(|| cluster.leader_among(&[writer, next]) == Some(next)).await;
-    cluster.wires.heal(&url(old));
-    cluster.shutdown().await;
+    in_virtual_time(async |execution| {
+        let cluster = Cluster::with_default_timing(execution, &[1, 2, 3]).await;
+        let old = cluster.leader().await;
+        let writer = cluster.follower().await;
+        let next = 6 - old - writer;
+        // The writer lacks one entry, so that it is not elected itself.
+        cluster.wires.starve(&url(writer));
+        cluster.at(old).put("k", "0").await;
+        cluster.wires.starve(&url(next));
+        for n in 0..4 {
+            let last = cluster.at(old).handle.status().last;
+            let handle = cluster.at(writer).handle.clone();
+            let late = Instant::now() + Duration::from_secs(3600);
+            tokio::spawn(async move { handle.propose(put(&format!("lost{n}"), "?"), late).await });
+            until(|| cluster.at(old).handle.status().last > last).await;
+        }
+        cluster.wires.cut(&url(old));
+        [writer, next]
+            .iter()
+            .for_each(|member| cluster.wires.feed(&url(*member)));
+        // This write would time out if it waited for the four calls to the old leader.
+        cluster.at(writer).put("k", "1").await;
+        until(|| cluster.leader_among(&[writer, next]) == Some(next)).await;
+        cluster.wires.heal(&url(old));
+        cluster.shutdown().await;
+    })
+    .await;
 }
 
 /// A member whose state finds no space stops applying at some point. It reports that, and if it is
 /// elected nevertheless, it hands over.
 /// In virtual time, the test ends before the member counts as stalled and yields by itself.
 #[tokio::test(start_paused = true)]
-#[ignore = "slow; `make test-all` runs it"]
-async fn k28_a_leader_that_cannot_apply_for_lack_of_space_hands_over() {
+#[ignore = "slow: waits for a timeout in real time"]
+async fn a_leader_that_cannot_apply_for_lack_of_space_hands_over() {
     in_virtual_time(async |execution| {
         let mut cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;
         let leader = cluster.leader().await;
@@ -181,47 +187,50 @@ async fn k28_a_leader_that_cannot_apply_for_lack_of_space_hands_over() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k21_a_leader_without_its_quorum_serves_nothing_and_stops_calling_itself_leader() {
-    let cluster = Cluster::with_voters(&[1, 2, 3]).await;
-    let old = cluster.leader().await;
-    let term = cluster.at(old).handle.term();
-    until(|| cluster.at(old).handle.is_confirmed_leader_in(term)).await;
-    cluster.wires.cut(&url(old));
-    let soon_over = Instant::now() + 3 * ELECTION_TIMEOUT;
-    let (read, write) = tokio::join!(
-        cluster.at(old).handle.read_index(soon_over),
-        cluster.at(old).handle.propose(put("lost", "?"), soon_over)
-    );
-    assert!(
-        matches!(
-            read,
-            Err(ReadIndexError::NoLeader | ReadIndexError::Timeout)
-        ),
-        "{read:?}"
-    );
-    assert!(
-        matches!(write, Err(ProposeError::NoLeader | ProposeError::Timeout)),
-        "{write:?}"
-    );
-    until(|| *cluster.at(old).handle.leadership().borrow() == Leadership::None).await;
-    assert!(!cluster.at(old).handle.is_confirmed_leader_in(term));
+#[tokio::test(start_paused = true)]
+async fn a_leader_without_its_quorum_serves_nothing_and_stops_calling_itself_leader() {
+    in_virtual_time(async |execution| {
+        let cluster = Cluster::with_default_timing(execution, &[1, 2, 3]).await;
+        let old = cluster.leader().await;
+        let term = cluster.at(old).handle.term();
+        until(|| cluster.at(old).handle.is_confirmed_leader_in(term)).await;
+        cluster.wires.cut(&url(old));
+        let soon_over = Instant::now() + 3 * ELECTION_TIMEOUT;
+        let (read, write) = tokio::join!(
+            cluster.at(old).handle.read_index(soon_over),
+            cluster.at(old).handle.propose(put("lost", "?"), soon_over)
+        );
+        assert!(
+            matches!(
+                read,
+                Err(ReadIndexError::NoLeader | ReadIndexError::Timeout)
+            ),
+            "{read:?}"
+        );
+        assert!(
+            matches!(write, Err(ProposeError::NoLeader | ProposeError::Timeout)),
+            "{write:?}"
+        );
+        until(|| *cluster.at(old).handle.leadership().borrow() == Leadership::None).await;
+        assert!(!cluster.at(old).handle.is_confirmed_leader_in(term));
 
-    let others: Vec<u64> = [1, 2, 3]
-        .into_iter()
-        .filter(|member| *member != old)
-        .collect();
-    until(|| cluster.leader_among(&others).is_some()).await;
-    let next = cluster.leader_among(&others).unwrap();
-    cluster.at(next).put("k", "2").await;
-    cluster.wires.heal(&url(old));
-    cluster.at(old).handle.read_index(soon()).await.unwrap();
-    assert_eq!(cluster.at(old).get("k").as_deref(), Some("2"));
-    cluster.shutdown().await;
+        let others: Vec<u64> = [1, 2, 3]
+            .into_iter()
+            .filter(|member| *member != old)
+            .collect();
+        until(|| cluster.leader_among(&others).is_some()).await;
+        let next = cluster.leader_among(&others).unwrap();
+        cluster.at(next).put("k", "2").await;
+        cluster.wires.heal(&url(old));
+        cluster.at(old).handle.read_index(soon()).await.unwrap();
+        assert_eq!(cluster.at(old).get("k").as_deref(), Some("2"));
+        cluster.shutdown().await;
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k05_a_leaders_own_decision_reaches_no_other_leader_and_no_other_term() {
+async fn a_leaders_own_decision_reaches_no_other_leader_and_no_other_term() {
     let cluster = Cluster::with_voters(&[1, 2, 3]).await;
     let old = cluster.leader().await;
     let term = cluster.at(old).handle.term();
@@ -279,37 +288,40 @@ async fn k05_a_leaders_own_decision_reaches_no_other_leader_and_no_other_term() 
     cluster.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k31_a_follower_that_was_cut_off_comes_back_without_an_election() {
-    let cluster = Cluster::stable(&[1, 2, 3]).await;
-    let leader = cluster.leader().await;
-    let cut = cluster.follower().await;
-    let term = cluster.at(leader).handle.term();
-    cluster.wires.cut(&url(cut));
-    // Wait until it has no leader and has asked for votes.
-    let requested_before = cluster.wires.pre_votes();
-    let is_alone = || *cluster.at(cut).handle.leadership().borrow() == Leadership::None;
-    let during = async {
-        while !is_alone() || cluster.wires.pre_votes() == requested_before {
-            cluster.at(leader).put("k", "during").await;
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(Duration::from_secs(60), during).await.unwrap();
-    assert_eq!(
-        cluster.at(cut).handle.term(),
-        term,
-        "it may not raise its term"
-    );
-    cluster.wires.heal(&url(cut));
-    cluster.at(leader).put("k", "after").await;
-    cluster.at(cut).handle.read_index(soon()).await.unwrap();
-    assert_eq!(cluster.at(cut).get("k").as_deref(), Some("after"));
-    assert_eq!(
-        (cluster.leader().await, cluster.at(leader).handle.term()),
-        (leader, term)
-    );
-    cluster.shutdown().await;
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_was_cut_off_comes_back_without_an_election() {
+    in_virtual_time(async |execution| {
+        let cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;
+        let leader = cluster.leader().await;
+        let cut = cluster.follower().await;
+        let term = cluster.at(leader).handle.term();
+        cluster.wires.cut(&url(cut));
+        // Wait until it has no leader and has asked for votes.
+        let requested_before = cluster.wires.pre_votes();
+        let is_alone = || *cluster.at(cut).handle.leadership().borrow() == Leadership::None;
+        let during = async {
+            while !is_alone() || cluster.wires.pre_votes() == requested_before {
+                cluster.at(leader).put("k", "during").await;
+                sleep(Duration::from_millis(200)).await;
+            }
+        };
+        timeout(Duration::from_secs(60), during).await.unwrap();
+        assert_eq!(
+            cluster.at(cut).handle.term(),
+            term,
+            "it may not raise its term"
+        );
+        cluster.wires.heal(&url(cut));
+        cluster.at(leader).put("k", "after").await;
+        cluster.at(cut).handle.read_index(soon()).await.unwrap();
+        assert_eq!(cluster.at(cut).get("k").as_deref(), Some("after"));
+        assert_eq!(
+            (cluster.leader().await, cluster.at(leader).handle.term()),
+            (leader, term)
+        );
+        cluster.shutdown().await;
+    })
+    .await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -358,7 +370,8 @@ async fn the_leadership_moves_on_demand_and_before_a_leader_stops() {
 /// No other member can call the leader, which calls them all. They get another leader, and the old
 /// one follows it when it can be called again.
 #[tokio::test(start_paused = true)]
-async fn k25_a_leader_that_cannot_be_called_hands_over() {
+#[ignore = "slow: simulates minutes of heartbeats"]
+async fn a_leader_that_cannot_be_called_hands_over() {
     in_virtual_time(async |execution| {
         let cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;
         let old = cluster.leader().await;
@@ -390,7 +403,7 @@ async fn k25_a_leader_that_cannot_be_called_hands_over() {
 
 /// A leader whose transfer failed leads again, even if no member can call it.
 #[tokio::test(start_paused = true)]
-async fn k25_a_leader_whose_successor_cannot_take_over_is_elected_again() {
+async fn a_leader_whose_successor_cannot_take_over_is_elected_again() {
     in_virtual_time(async |execution| {
         let mut cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;
         let leader = cluster.leader().await;

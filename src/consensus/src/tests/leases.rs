@@ -16,7 +16,7 @@ use transport::Header;
 use super::cluster::{Cluster, LONG_ELECTION_TIMEOUT, id, in_virtual_time, url};
 use super::member::Gate;
 use super::{Disks, RaftMember, config, put, soon};
-use crate::leader::keepalives::RETRY_BACKOFF;
+use crate::leader::keepalives::UNCONFIRMED_TTL;
 use crate::leader::read_index::READ_INBOX;
 use crate::{KeepaliveResult, LeaseLifetime, LeaseSource, NotLeading};
 
@@ -59,7 +59,7 @@ impl LeaseSource for Arc<OddLeases> {
 
 /// Another member may lead by the time when a paused leader resumes.
 #[tokio::test(start_paused = true)]
-async fn k04_after_a_pause_a_leader_is_confirmed_before_it_responds_for_leases() {
+async fn after_a_pause_a_leader_is_confirmed_before_it_responds_for_leases() {
     in_virtual_time(async |execution| {
         let cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;
         let leader = cluster.leader().await;
@@ -353,7 +353,7 @@ async fn a_leader_that_does_not_apply_renews_the_leases_that_its_backlog_leaves_
     commit(&leader, proposal(1002, shorten)).await;
 
     // The leader does not know lease 7.
-    let expected = vec![1, RETRY_BACKOFF, RETRY_BACKOFF, RETRY_BACKOFF];
+    let expected = vec![1, UNCONFIRMED_TTL, UNCONFIRMED_TTL, UNCONFIRMED_TTL];
     assert_eq!(renewed(&leader, &[1, 3, 5, 7], long).await, Some(expected));
     let is_renewed_here = async |id, limit| {
         let renew = || future::ready(Ok::<(), NotLeading>(()));

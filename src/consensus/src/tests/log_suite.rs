@@ -4,6 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
+use futures::FutureExt;
 use futures::{Stream, TryStreamExt};
 use model::{ClusterId, MemberId};
 use openraft::alias::{SnapshotMetaOf, SnapshotOf};
@@ -162,16 +163,16 @@ impl StoreBuilder<TypeConfig, FromAnyIndex, Memo, LogThread> for Builder {
     }
 }
 
-/// Runs tests of the suite, each on a log of its own.
+/// Runs tests of the suite, each on a log of its own. Many of them sleep, so all run at once.
 macro_rules! run {
     ($($test:ident,)*) => {
-        $({
+        futures::future::join_all([$(async {
             let (thread, log, machine) = Builder.build().await.unwrap();
             TheSuite::$test(log, machine).await.unwrap_or_else(
                 |error| panic!("{}: {error}", stringify!($test))
             );
             thread.stop().await.unwrap();
-        })*
+        }.boxed_local()),*]).await;
     };
 }
 

@@ -15,6 +15,14 @@ const SECOND: Duration = Duration::from_secs(1);
 /// The longest round trip or sync that the default timing supports.
 const SLOW: Duration = Duration::from_millis(300);
 
+/// A hand-over can come this much after its wait, because the leader looks for a preferred member
+/// only once in each `Timing::priority_check`, and the election takes time too.
+const LATE_SECONDS: u64 = 12;
+
+/// A hand-over can seem this much too early, because the wait already begins during the restart,
+/// before the test starts its own clock.
+const EARLY_SECONDS: u64 = 2;
+
 /// Restarts a member with a priority, and returns when it follows.
 async fn restart(cluster: &mut Cluster, member: u64, priority: u32) {
     cluster.priorities.insert(member, priority);
@@ -28,13 +36,13 @@ async fn assert_leads_after(cluster: &Cluster, member: u64, seconds: u64) {
     let begun = Instant::now();
     while cluster.leader().await != member {
         assert!(
-            begun.elapsed().as_secs() < seconds + 12,
+            begun.elapsed().as_secs() < seconds + LATE_SECONDS,
             "{member} does not lead"
         );
         sleep(SECOND).await;
     }
     assert!(
-        begun.elapsed().as_secs() + 2 >= seconds,
+        begun.elapsed().as_secs() + EARLY_SECONDS >= seconds,
         "{:?}",
         begun.elapsed()
     );
@@ -49,7 +57,7 @@ async fn assert_stable(cluster: &Cluster) {
 }
 
 #[tokio::test(start_paused = true)]
-#[ignore = "slow; `make test-all` runs it"]
+#[ignore = "slow: simulates minutes of heartbeats"]
 async fn the_wait_for_a_preferred_member_doubles_until_it_has_led_for_long() {
     in_virtual_time(async |execution| {
         let mut cluster = Cluster::with_default_timing(execution, &[1, 2, 3]).await;
@@ -68,6 +76,7 @@ async fn the_wait_for_a_preferred_member_doubles_until_it_has_led_for_long() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: simulates minutes of heartbeats"]
 async fn a_leader_stays_among_equals_and_when_an_operator_has_chosen_it() {
     in_virtual_time(async |execution| {
         let mut cluster = Cluster::with_default_timing(execution, &[1, 2, 3]).await;

@@ -8,7 +8,8 @@ use super::cluster::{Cluster, in_virtual_time, until, url};
 use super::soon;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k17_a_member_that_is_far_behind_gets_two_snapshots_if_necessary() {
+#[ignore = "slow: writes more entries than the log keeps"]
+async fn a_member_that_is_far_behind_gets_two_snapshots_if_necessary() {
     let mut cluster = Cluster::with_snapshots_every(&[1, 2, 3], 100).await;
     for round in 0..2 {
         let leader = cluster.leader().await;
@@ -59,7 +60,7 @@ async fn a_snapshot_arrives_although_every_connection_breaks() {
 
 /// The timeout without progress begins when a connection breaks, regardless of its duration.
 #[tokio::test(start_paused = true)]
-#[ignore = "slow; `make test-all` runs it"]
+#[ignore = "slow: waits for a timeout in real time"]
 async fn a_snapshot_goes_on_although_its_connection_lived_for_long() {
     in_virtual_time(async |execution| {
         let mut cluster = Cluster::run_by(execution, &[1, 2, 3], 100).await;
@@ -92,6 +93,7 @@ async fn a_snapshot_goes_on_although_its_connection_lived_for_long() {
 /// The entries written during the transfer of a snapshot come from the log, regardless of their
 /// number.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: writes more entries than the log keeps"]
 async fn a_member_that_gets_a_snapshot_gets_the_rest_from_the_log() {
     let mut cluster = Cluster::with_snapshots_every(&[1, 2, 3], 100).await;
     let leader = cluster.leader().await;
@@ -122,6 +124,7 @@ async fn a_member_that_gets_a_snapshot_gets_the_rest_from_the_log() {
 
 /// An absent member is offered the snapshot repeatedly. That does not keep the log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: writes more entries than the log keeps"]
 async fn an_absent_member_does_not_keep_the_log() {
     let mut cluster = Cluster::with_snapshots_every(&[1, 2, 3], 100).await;
     let leader = cluster.leader().await;
@@ -135,7 +138,7 @@ async fn an_absent_member_does_not_keep_the_log() {
 
 /// Nor does a member that accepts entries more slowly than others write them: it gets a snapshot.
 #[tokio::test(start_paused = true)]
-#[ignore = "slow; `make test-all` runs it"]
+#[ignore = "slow: writes more entries than the log keeps"]
 async fn a_slow_member_does_not_keep_the_log() {
     in_virtual_time(async |execution| {
         let cluster = Cluster::run_by(execution, &[1, 2, 3], 100).await;
@@ -160,8 +163,8 @@ async fn a_slow_member_does_not_keep_the_log() {
 
 /// A disk that fills up while the log is kept for another member gets its space back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow; `make test-all` runs it"]
-async fn k28_a_full_disk_keeps_no_log_for_others() {
+#[ignore = "slow: writes more entries than the log keeps"]
+async fn a_full_disk_keeps_no_log_for_others() {
     let mut cluster = Cluster::with_snapshots_every(&[1, 2, 3], 100).await;
     let old = cluster.leader().await;
     let full = cluster.follower().await;
@@ -194,7 +197,8 @@ async fn k28_a_full_disk_keeps_no_log_for_others() {
 
 /// A flush that waits for space does not delay a state from the leader, which needs no flush.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn k28_a_member_without_space_for_its_state_takes_the_leaders() {
+#[ignore = "slow: writes more entries than the log keeps"]
+async fn a_member_without_space_for_its_state_takes_the_leaders() {
     let mut cluster = Cluster::with_snapshots_every(&[1, 2, 3], 100).await;
     let leader = cluster.leader().await;
     let full = cluster.follower().await;

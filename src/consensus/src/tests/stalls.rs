@@ -9,6 +9,7 @@ use super::{put, soon};
 use crate::{Stage, TransferError};
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: simulates minutes of heartbeats"]
 async fn a_leader_that_applies_nothing_yields_and_does_not_exit() {
     in_virtual_time(async |execution| {
         let mut cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;

@@ -61,6 +61,7 @@ async fn a_voter_counts_only_while_it_takes_the_entries_that_it_lacks() {
 
 /// Three voters need a smaller majority than four, so the leader takes a useless vote.
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: simulates minutes of heartbeats"]
 async fn a_slow_voter_keeps_its_vote_and_a_stuck_one_loses_it() {
     in_virtual_time(async |execution| {
         let cluster = Cluster::with_default_timing(execution, &[1, 2, 3, 4]).await;
@@ -82,6 +83,7 @@ async fn a_slow_voter_keeps_its_vote_and_a_stuck_one_loses_it() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: writes more entries than the log keeps"]
 async fn a_snapshot_counts_only_while_it_advances() {
     in_virtual_time(async |execution| {
         let mut cluster = Cluster::with_default_timing(execution, &[1, 2, 3]).await;

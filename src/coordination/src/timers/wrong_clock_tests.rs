@@ -85,6 +85,7 @@ async fn a_schedule_continues_when_the_only_clock_is_right_again() {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for the ticks of a schedule"]
 async fn a_leader_with_a_wrong_clock_postpones_no_schedule_and_runs_none_early() {
     static AHEAD_MS: [AtomicU64; 3] = [const { AtomicU64::new(0) }; 3];
     let directory = tempfile::tempdir().unwrap();

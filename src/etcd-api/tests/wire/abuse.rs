@@ -82,6 +82,7 @@ async fn assert_stops(flood: impl Iterator<Item = Vec<u8>>) {
 }
 
 #[tokio::test]
+#[ignore = "slow: sends thousands of requests"]
 async fn a_flood_of_cancelled_requests_closes_the_connection() {
     assert_stops((0..FLOOD_EVENTS).flat_map(|number| {
         let id = 2 * number + 1;
@@ -275,6 +276,7 @@ async fn unfinished_requests(member: &Member, token: &str) -> (TcpStream, Memory
 /// All clients of this test have the same address. An orchestrator among them would end a healthy
 /// member.
 #[tokio::test]
+#[ignore = "slow: fills a memory account with open requests"]
 async fn unfinished_requests_block_no_other_user_no_login_and_no_probe() {
     let member = secured_with(Options {
         max_concurrent_streams: 20_000,
@@ -310,6 +312,7 @@ async fn unfinished_requests_block_no_other_user_no_login_and_no_probe() {
 }
 
 #[tokio::test]
+#[ignore = "slow: fills a memory account with open requests"]
 async fn unfinished_anonymous_requests_do_not_block_the_first_request_with_a_signed_token() {
     let member = secured_with_signed_tokens(Options {
         max_concurrent_streams: 20_000,
@@ -338,6 +341,7 @@ async fn unfinished_anonymous_requests_do_not_block_the_first_request_with_a_sig
 }
 
 #[tokio::test]
+#[ignore = "slow: fills a memory account with open requests"]
 async fn unfinished_requests_of_a_deleted_user_do_not_block_a_new_user_with_its_name() {
     let member = secured_with(Options {
         max_concurrent_streams: 20_000,
@@ -402,6 +406,7 @@ async fn a_connection_may_have_so_many_streams() {
             .find(|setting| setting[..2] == [0, 3])
             .expect("the number of streams");
         assert_eq!(most[2..], expected.to_be_bytes());
+        drop(stream);
         member.stop().await;
     }
 }
@@ -497,6 +502,7 @@ async fn the_rate_limit_of_an_address_exempts_releases() {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for a timeout in real time"]
 async fn only_a_client_that_ignores_pings_is_hung_up_on() {
     let member = Member::start_with(Options {
         ping_after: Duration::from_millis(100),

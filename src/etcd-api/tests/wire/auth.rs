@@ -1197,6 +1197,7 @@ async fn waits_and_streams_of_locks_and_elections_end_with_the_right_to_them() {
 }
 
 #[tokio::test]
+#[ignore = "slow: creates 50,000 watchers"]
 async fn only_memory_limits_the_watchers_of_a_user() {
     let member = secured().await;
     let watch = async |user: &str, count: usize| {

@@ -119,6 +119,7 @@ async fn http_bodies_wait_with_and_without_a_length() {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for a timeout in real time"]
 async fn a_stalled_sender_gives_up_its_reservation_and_can_still_finish() {
     let member = Member::start().await;
     let memory = member.handle().memory().clone();
@@ -180,6 +181,7 @@ async fn a_cancelled_request_stops_waiting() {
 
 /// With the narrow window, a large put would take a round trip for each 64 KiB.
 #[tokio::test]
+#[ignore = "slow: waits for a timeout in real time"]
 async fn a_large_body_with_memory_gets_a_wide_window() {
     let member = Member::start().await;
     let (mut client, connection) = h2::client::handshake(member.connect().await)

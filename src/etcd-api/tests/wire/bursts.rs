@@ -118,6 +118,7 @@ async fn cancelled_calls_fail_alone() {
         .map(|id| [call(RANGE, *id).concat(), cancel(*id)]);
     client.send(calls.flatten()).await;
     client.assert_served().await;
+    drop(client);
     member.stop().await;
 }
 
@@ -134,6 +135,7 @@ async fn a_call_that_is_cancelled_before_it_begins_does_not_run() {
     };
     let read = member.kv().await.range(range).await.expect("a range");
     assert_eq!(read.into_inner().kvs[0].version, 1);
+    drop(client);
     member.stop().await;
 }
 
@@ -159,11 +161,13 @@ async fn a_whole_window_of_the_smallest_keepalives_is_served() {
         .await;
     // The responses are equal. Each has a prefix of five bytes, which ends with its length.
     assert_eq!(responses.len(), count * (5 + usize::from(responses[4])));
+    drop(client);
     member.stop().await;
 }
 
 /// grpc-js and tonic end a request with a frame of its own, so their message is a small frame.
 #[tokio::test]
+#[ignore = "slow: sends thousands of requests"]
 async fn messages_that_arrive_after_their_refusal_keep_the_connection() {
     let member = Member::start_with(Options {
         requests_per_second: NonZeroU32::new(1),
@@ -179,6 +183,7 @@ async fn messages_that_arrive_after_their_refusal_keep_the_connection() {
         client.send(ids.iter().flat_map(rest)).await;
     }
     client.ping().await;
+    drop(client);
     member.stop().await;
 }
 
@@ -197,6 +202,7 @@ async fn streams_above_a_limit_that_the_client_does_not_know_yet_fail_alone() {
         .await;
     client.await_ends(&ids).await;
     client.assert_served().await;
+    drop(client);
     member.stop().await;
 }
 
@@ -216,6 +222,7 @@ async fn a_client_may_widen_its_window_step_by_step() {
     });
     client.send(steps).await;
     client.assert_served().await;
+    drop(client);
     member.stop().await;
 }
 

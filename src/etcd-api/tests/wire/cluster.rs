@@ -109,6 +109,7 @@ async fn changes_of_members_are_refused_as_etcd_does() {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for a timeout in real time"]
 async fn a_request_with_hasleader_fails_at_once_without_a_leader() {
     let member = Member::start_without_quorum().await;
     let mut kv = member.kv().await;

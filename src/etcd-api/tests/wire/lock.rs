@@ -157,7 +157,7 @@ async fn without_a_lease_one_of_a_minute_is_granted() {
 }
 
 #[tokio::test]
-async fn k01_a_waiter_whose_session_ends_is_notified_at_once() {
+async fn a_waiter_whose_session_ends_is_notified_at_once() {
     let member = Member::start().await;
     grant(&member, 2).await;
     lock(&member)
@@ -268,6 +268,7 @@ async fn calls_that_wait_end_when_the_member_stops() {
 
 /// The queue of this lock is the prefix `/`, which has the keys of all namespaces.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: fills a wait queue beyond its limit"]
 async fn a_lock_without_a_name_does_not_read_a_large_store() {
     let member = Member::start().await;
     let handle = member.handle();

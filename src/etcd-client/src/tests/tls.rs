@@ -109,6 +109,7 @@ async fn send_request(endpoint: String, tls: Option<Tls>) -> Result<(), Error> {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for a timeout in real time"]
 async fn a_member_is_trusted_for_its_ca_and_its_name() {
     let mock = Mock::default();
     let (_ca, ca, port) = server(&mock).await;

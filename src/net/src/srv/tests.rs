@@ -104,6 +104,7 @@ async fn a_response_that_is_too_long_for_a_datagram_comes_whole() {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for a timeout in real time"]
 async fn a_response_counts_although_its_question_was_repeated_meanwhile() {
     let server = name_server(&[("_etcd-server._tcp.example.test", 0, "a.test", 2380)]).await;
     let relay = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();

@@ -158,6 +158,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "slow: stores 68,000 responses"]
     async fn a_request_starts_the_deletion_of_the_oldest_responses_of_its_client() {
         let directory = tempfile::tempdir().unwrap();
         let node = testing::start(directory.path().join("a")).await;

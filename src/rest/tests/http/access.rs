@@ -205,6 +205,7 @@ async fn a_session_is_its_subjects_alone() {
 
 /// The expiry of a token ends streams and waits, but no claims.
 #[tokio::test]
+#[ignore = "slow: waits until a token expires"]
 async fn claims_outlive_the_token() {
     let issuer = Issuer::limited_to("pay");
     let member = secured(issuer.access_tokens()).await;

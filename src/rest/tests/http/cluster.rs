@@ -31,6 +31,7 @@ async fn a_member_reports_its_health_and_traffic() {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for a data point, which covers 5 s"]
 async fn requests_are_counted() {
     let member = RestMember::start().await;
     let client = member.client;

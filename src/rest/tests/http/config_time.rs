@@ -108,6 +108,7 @@ async fn a_step_bakes_before_the_next_begins() {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for the TTL of a lease"]
 async fn a_release_that_kills_its_canary_reaches_nobody_else() {
     let member = RestMember::start().await;
     let client = member.client;

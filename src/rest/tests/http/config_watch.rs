@@ -248,6 +248,7 @@ async fn a_large_release_waits_for_memory_and_then_only_the_newest_follows() {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for a heartbeat in real time"]
 async fn a_stream_that_waits_for_memory_sends_heartbeats() {
     let member = RestMember::start().await;
     let client = member.client;

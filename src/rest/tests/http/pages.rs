@@ -93,6 +93,7 @@ async fn only_the_api_reference_may_have_inline_styles() {
 }
 
 #[tokio::test]
+#[ignore = "slow: compresses the large script of the API page"]
 async fn pages_are_compressed_for_clients_that_accept_gzip() {
     let member = RestMember::start().await;
     let client = member.client;

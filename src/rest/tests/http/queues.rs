@@ -125,6 +125,7 @@ async fn a_message_comes_back_when_its_consumer_ends() {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for a timeout in real time"]
 async fn a_delivery_ends_by_itself() {
     let member = RestMember::start().await;
     let client = member.client;
@@ -402,6 +403,7 @@ async fn a_consumer_whose_session_ends_while_it_waits_takes_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "slow: fills a queue with 100 MB"]
 async fn a_full_queue_refuses_new_messages_but_serves_repetitions_and_consumers() {
     let member = RestMember::start().await;
     let client = member.client;

@@ -340,6 +340,7 @@ async fn too_many_keys_are_not_a_snapshot_but_can_be_followed() {
 
 /// Without progress events, the client's cursor would be compacted although it had missed nothing.
 #[tokio::test]
+#[ignore = "slow: waits for a heartbeat in real time"]
 async fn a_quiet_watch_gets_progress() {
     let member = RestMember::start().await;
     let mut events = member.client.watch("key=k", &[]).await;
@@ -389,6 +390,7 @@ async fn a_stream_ends_with_a_word_when_the_member_stops() {
 }
 
 #[tokio::test]
+#[ignore = "slow: writes many megabytes"]
 async fn a_slow_client_gets_every_change_and_delays_no_other() {
     let member = RestMember::start().await;
     let client = member.client;

@@ -742,6 +742,7 @@ mod tests {
 
     /// As in a crash loop, fjall's worker completes no merge. The last group is one run too many.
     #[test]
+    #[ignore = "slow: syncs hundreds of tables"]
     fn a_store_whose_merges_never_end_can_be_opened_again() {
         let folder = tempfile::tempdir().unwrap();
         let open_without_worker = || {

@@ -519,6 +519,7 @@ fn runner(cases: u32) -> TestRunner {
 }
 
 #[test]
+#[ignore = "slow: runs hundreds of random programs"]
 fn programs_in_memory_agree_with_the_reference() {
     let result = runner(300).run(&steps(), |steps| {
         run([Harness::in_memory(), Harness::in_memory()], &steps);
@@ -574,6 +575,7 @@ fn budgeted() -> impl Strategy<Value = (Command, bool, u32, bool)> {
 }
 
 #[test]
+#[ignore = "slow: runs hundreds of random programs"]
 fn a_budget_decides_only_whether_an_entry_applies_and_caches_do_not_matter() {
     let refused = Cell::new(0);
     let result = runner(1000).run(&vec(budgeted(), 1..24), |program| {

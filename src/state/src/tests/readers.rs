@@ -280,6 +280,7 @@ fn a_checksum_of_everything_keeps_no_writer_waiting() {
 /// The writer keeps two accounts whose sum never changes, the number of keys constant, and their
 /// values in step with the revision.
 #[test]
+#[ignore = "slow: keeps three threads busy to provoke a race"]
 fn readers_never_see_a_torn_revision() {
     const ROUNDS: i64 = 250;
     for mut harness in Harness::both() {

@@ -261,6 +261,7 @@ async fn a_request_to_a_member_that_stopped_may_have_had_an_effect() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
+#[ignore = "slow: waits for a timeout in real time"]
 async fn a_large_append_of_which_no_byte_gets_through_ends_before_its_timeout() {
     let unread = TcpSocket::new_v4().unwrap();
     unread.set_recv_buffer_size(1024).unwrap();

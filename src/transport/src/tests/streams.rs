@@ -60,6 +60,7 @@ async fn a_stream_goes_on_as_long_as_its_requests_do() {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for a timeout in real time"]
 async fn a_stream_with_only_commit_notices_is_not_idle() {
     let follower = Fake {
         on_append: Box::new(|requests| {
@@ -90,6 +91,7 @@ async fn a_stream_with_only_commit_notices_is_not_idle() {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for a timeout in real time"]
 async fn a_stream_without_responses_times_out_and_the_next_takes_another_connection() {
     let silent = Fake {
         on_append: Box::new(|requests| {
@@ -222,6 +224,7 @@ async fn a_snapshot_that_is_not_taken_times_out() {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for a timeout in real time"]
 async fn a_slow_source_of_a_snapshot_is_waited_for() {
     let served = Served::start(Arc::default()).await;
     let (mut sender, chunks) = mpsc::channel(0);

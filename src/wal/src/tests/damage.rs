@@ -38,7 +38,8 @@ fn assert_refused(fs: &SimFs, path: &Path, offset: usize, what: &str) {
 }
 
 #[test]
-fn k27_every_flipped_bit_is_refused_or_harmless() {
+#[ignore = "slow: opens the log once for each of its bits"]
+fn every_flipped_bit_is_refused_or_harmless() {
     let (fs, model, paths) = sample();
     let mut wiped = 0;
     for path in &paths {

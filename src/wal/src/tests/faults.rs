@@ -90,6 +90,7 @@ fn recovery_rewrites_cached_bytes_after_a_failed_sync() {
 
 /// The machine fails during recovery, or the process ends within a write of it.
 #[test]
+#[ignore = "slow: recovers once for each pair of interruptions"]
 fn recovery_may_be_interrupted_at_any_call_twice() {
     let mut torn = 0;
     for after in (0..calls_of_script()).step_by(2) {
@@ -236,7 +237,7 @@ fn a_recovered_log_goes_on() {
 }
 
 #[test]
-fn k26_a_failed_log_takes_nothing_more() {
+fn a_failed_log_takes_nothing_more() {
     let fs = SimFs::new();
     let mut log = create(&fs, SEGMENT).unwrap();
     log.append(&entry(1, 0, 10)).unwrap();

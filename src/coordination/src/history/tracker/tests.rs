@@ -173,7 +173,7 @@ fn a_history_says_how_far_back_it_is_complete() {
 }
 
 #[test]
-#[ignore = "slow; `make test-all` runs it"]
+#[ignore = "slow: tracks a million names"]
 fn a_million_names_use_bounded_memory_and_evict_only_their_own_kind() {
     let mut tracker = loaded();
     cycle(&mut tracker, JOB, 1, 2, EXPIRED);

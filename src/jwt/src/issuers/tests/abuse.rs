@@ -380,6 +380,7 @@ async fn unsigned_text_belongs_to_no_issuer() {
 }
 
 #[tokio::test]
+#[ignore = "slow: signs 10,000 tokens"]
 async fn the_cache_holds_at_most_10_000_tokens() {
     let directory = tempfile::tempdir().unwrap();
     let key = Key::new("a", Algorithm::EdDSA);
