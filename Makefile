@@ -16,26 +16,19 @@ WORKSPACE := --workspace --exclude proto-generator --locked
 ALL_TESTS := $(WORKSPACE) --lib --bins --test '*'
 # The tests that a plain `cargo test` leaves out, without those that have `#[ignore]`.
 SLOW_TESTS := --locked -p quorate -p sim -p testkit -p bench -p age --lib --bins --test it --test run
-# The longest process tests. Their load overwhelms unoptimised members on a small machine, so the gate
-# skips them, and `make faults` runs them optimised. The gate keeps other tests of each kind of fault.
-LONG_TESTS := \
-	partitions::k25_a_leader_cut_off partitions::k25_a_leader_that_reaches partitions::k31_ \
-	membership::k30_a_change_whose_leader membership::three_members_become_five \
-	membership::k29_dead_members snapshots::k17_two_snapshots_in_a_row \
-	disk::k28_a_member_with_a_full_disk disk::k28_a_member_whose_state full_disk::k28_with_default_flags
-SKIP_LONG := $(LONG_TESTS:%=--skip %)
+# The tests in a `mod long`. The gate skips them, and `make faults` runs them optimised.
+LONG_TESTS := ::long::
+SKIP_LONG := --skip $(LONG_TESTS)
 # Features that only the campaigns build.
 FEATURES := --features seeded-bugs,next-release
 
-.PHONY: help build test test-all test-long test-build test-program test-slow test-ignored test-proto
-.PHONY: test-built all-tests all-lints tools sdk-build clients long-clients advisories
-.PHONY: lint lint-format lint-clippy lint-rustdoc lint-other
-.PHONY: api-baseline stored-data
-.PHONY: docs reference round-trip keycloak scenarios restarts fleet
-.PHONY: sim sim-validated bugs faults kills overload soak churn age wan fuzz upgrade macos kubernetes proto openapi limits cluster-version-log bench-build bench bench-summary bench-sdk dist dist-check clean
+.PHONY: help
+# A comment "##@" is a heading of this list, and "##" after a target is its description.
+help:
+	@awk -F ':.*## ' '/^##@/ { print "\n" substr($$0, 5) } /^[a-z-]+:.*## / { printf "  %-21s%s\n", $$1, $$2 }' Makefile
 
-help: ## Lists the targets
-	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 22
+##@ Everyday targets
+.PHONY: build test test-slow clients lint test-all openapi reference docs clean
 
 build: ## Builds target/release/quorate
 	$(CARGO) build --release
@@ -43,24 +36,37 @@ build: ## Builds target/release/quorate
 test: ## The unit and HTTP tests, and a few with real processes; needs only Rust and a C compiler
 	$(CARGO) test --locked --no-fail-fast
 
+test-slow: ## The second tier of Rust tests: real clusters, the simulation, and those with `#[ignore]`
+	scripts/stages.sh test-processes test-ignored
+
+clients: ## Real clients against real members: all, or SUITES="go tooz"
+	tests/clients/run.sh $(SUITES)
+
+lint: ## Checks formats, clippy, rustdoc, dependencies, the API, scripts and the chart
+	scripts/stages.sh lint-format lint-clippy lint-rustdoc lint-other
+
 test-all: ## All that must pass: each Rust test, lints, the site, SDKs and real clients; installs their tools
 	scripts/stages.sh lint-format
 	scripts/stages.sh test-build
 	scripts/stages.sh test-built
 
-# .github/workflows/nightly.yml has a job for each of these.
-test-long: CAMPAIGNS = long-clients macos upgrade round-trip keycloak scenarios restarts fleet faults kills overload soak age wan fuzz sim sim-validated bugs
-test-long: ## The long campaigns, and the check for macOS: all, or CAMPAIGNS="kills sim"
-	SEEDS=2000 scripts/stages.sh $(CAMPAIGNS)
+openapi: ## Writes openapi/openapi.json and the table in docs/recipes.md
+	QUORATE_WRITE_OPENAPI=1 $(CARGO) test $(WORKSPACE) --lib openapi
 
-test-build: test-program
-	$(CARGO) test $(ALL_TESTS) --no-run
+reference: $(if $(PROGRAM),,test-program) ## Writes docs/reference from the program; takes PROGRAM
+	$(WITH_TOOLS) scripts/site/reference.py "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)"
 
-# The suites of the Rust SDK run its examples.
-test-program:
-	$(CARGO) build --locked --bin quorate --examples
+docs: ## Builds the documentation site in target/site, and checks its links
+	scripts/site/build.sh "$(TARGET_DIR)/site"
 
-test-slow: ## The process tests, 20 seeds of the simulation, and the tests of the test tools
+clean: ## Removes what was built
+	$(CARGO) clean
+
+##@ Parts of the gate
+.PHONY: test-processes test-ignored test-proto test-build test-program test-built all-tests
+.PHONY: all-lints tools sdk-build lint-format lint-clippy lint-rustdoc lint-other
+
+test-processes: ## tests/it, 20 seeds of the simulation, and the tests of the test tools; needs only Rust
 ifneq ($(NEXTEST),)
 	"$(NEXTEST)" nextest run $(SLOW_TESTS) -- $(SKIP_LONG)
 else
@@ -79,6 +85,13 @@ endif
 test-proto:
 	$(CARGO) test --locked -p proto-generator
 
+test-build: test-program
+	$(CARGO) test $(ALL_TESTS) --no-run
+
+# The suites of the Rust SDK run its examples.
+test-program:
+	$(CARGO) build --locked --bin quorate --examples
+
 # The tests often wait, so other builds and the lints use the idle time.
 test-built:
 	$(MAKE) --jobs=2 --keep-going all-tests all-lints
@@ -86,7 +99,7 @@ test-built:
 # These run in turn: on two cores, the clusters of the Rust tests starve the browser.
 all-tests:
 	QUORATE_PROGRAM="$(TARGET_DIR)/debug/quorate" SUITES=quick \
-		scripts/stages.sh test test-slow test-ignored clients
+		scripts/stages.sh test test-slow clients
 
 # They have a target directory of their own, because Cargo locks it, and the tests must not wait for
 # work of the lowest priority.
@@ -98,18 +111,9 @@ tools: ## Installs the tools of all client suites, or of SUITES="go tooz", into 
 	tests/clients/run.sh --install $(SUITES)
 
 # With empty caches these take many minutes, which would count towards the time limit of a suite.
-sdk-build:
+sdk-build: ## Builds the SDKs for TypeScript and Java
 	$(WITH_TOOLS) if has npm; then scripts/typescript_build.sh; fi
 	$(WITH_TOOLS) if has mvn; then scripts/java_build.sh; fi
-
-clients: ## Real clients against real members: all, or SUITES="go tooz"
-	tests/clients/run.sh $(SUITES)
-
-long-clients: ## The suites that the gate leaves out, such as the console and schemathesis
-	tests/clients/run.sh long
-
-lint: ## Runs the next four targets
-	scripts/stages.sh lint-format lint-clippy lint-rustdoc lint-other
 
 lint-format: ## Checks the format of the Rust code
 	$(CARGO) fmt --all --check
@@ -133,8 +137,17 @@ lint-other: ## Checks the dependencies, the API's compatibility, the console, sc
 	scripts/lint-shell.sh $(OR_SKIP)
 	scripts/lint-deploy.sh $(OR_SKIP)
 
-advisories: ## Known vulnerabilities of dependencies; needs the network
-	scripts/deny.sh advisories
+##@ Long campaigns
+.PHONY: test-long long-clients sim sim-validated bugs faults kills overload soak churn age wan fuzz
+.PHONY: upgrade scenarios restarts fleet macos kubernetes round-trip keycloak advisories
+
+# .github/workflows/nightly.yml has a job for each of these.
+test-long: CAMPAIGNS = long-clients macos upgrade round-trip keycloak scenarios restarts fleet faults kills overload soak age wan fuzz sim sim-validated bugs
+test-long: ## The targets of this group except churn, kubernetes and advisories, or only CAMPAIGNS="kills sim"
+	SEEDS=2000 scripts/stages.sh $(CAMPAIGNS)
+
+long-clients: ## The suites that the gate leaves out, such as the console and schemathesis
+	tests/clients/run.sh long
 
 sim: SEEDS ?= 100
 sim: ## The simulation: SEEDS=n runs from FROM=n on, STEP=n apart, or SEED=n with its whole trace
@@ -153,10 +166,10 @@ faults: ## The longest process tests, which the gate skips, with an optimised pr
 
 kills: CYCLES ?= 1000
 kills: ## Kills a member under load, CYCLES=n times
-	QUORATE_KILL_CYCLES=$(CYCLES) $(CARGO) test $(WORKSPACE) --test it kill_ -- --nocapture
+	QUORATE_KILL_CYCLES=$(CYCLES) $(CARGO) test $(WORKSPACE) --test it kill:: -- --nocapture
 
 overload: MEMORY ?= chart machine
-overload: $(if $(PROGRAM),,build) ## The scenarios of SECURITY.md at full size; takes PROGRAM, ONLY="s1 h2" and MEMORY=chart
+overload: $(if $(PROGRAM),,build) ## The scenarios of SECURITY.md at full size; takes PROGRAM, ONLY="scans drain" and MEMORY=chart
 	for memory in $(MEMORY); do \
 		QUORATE_OVERLOAD_MEMORY=$$memory \
 		QUORATE_OVERLOAD_PROGRAM="$(abspath $(or $(PROGRAM),$(TARGET_DIR)/release/quorate))" \
@@ -166,12 +179,12 @@ overload: $(if $(PROGRAM),,build) ## The scenarios of SECURITY.md at full size; 
 
 soak: QUOTA_MIB ?= 64
 soak: $(if $(PROGRAM),,build) ## Writes ten quotas to three members, and plots their resources; takes PROGRAM, QUOTA_MIB
-	tests/soak/run.py "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" \
+	$(WITH_TOOLS) tests/soak/run.py "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" \
 		--quota-mib $(QUOTA_MIB) --output "$(TARGET_DIR)/soak"
 
 churn: MINUTES ?= 60
 churn: $(if $(PROGRAM),,build) ## Prints the heap of three members under light churn; takes PROGRAM, MINUTES
-	tests/soak/churn.py "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" \
+	$(WITH_TOOLS) tests/soak/churn.py "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" \
 		--minutes $(MINUTES) --output "$(TARGET_DIR)/churn"
 
 # Without compaction, the run ends after an hour of CPU time, or when a quota of 8 GiB is full.
@@ -190,7 +203,7 @@ fuzz: ## Fuzzes each decoder for FUZZ_SECONDS=n
 upgrade: test-program ## A rolling upgrade of three members under load, a rollback, and the upgrade again
 	cp "$(TARGET_DIR)/debug/quorate" "$(TARGET_DIR)/previous-release"
 	QUORATE_PREVIOUS="$(TARGET_DIR)/previous-release" \
-		$(CARGO) test $(WORKSPACE) --features next-release --test it cluster::upgrade -- --nocapture
+		$(CARGO) test $(WORKSPACE) --features next-release --test it cluster::upgrades:: -- --nocapture
 
 scenarios: test-program ## Each scenario of sdk/tests with each SDK
 	tests/clients/run.sh --install sdk
@@ -217,20 +230,17 @@ round-trip: $(if $(PROGRAM),,test-program) ## Moves kube-apiserver from etcd to 
 keycloak: $(if $(PROGRAM),,test-program) ## Follows the OIDC guide with a real Keycloak; takes PROGRAM
 	tests/keycloak/run.sh "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)"
 
+advisories: ## Known vulnerabilities of dependencies; needs the network
+	scripts/deny.sh advisories
+
+##@ Other generated files
+.PHONY: proto limits cluster-version-log api-baseline stored-data
+
 proto: ## Writes proto/src/generated after a change of the .proto files
 	QUORATE_WRITE_PROTO=1 $(MAKE) test-proto
 
-docs: ## Builds the documentation site in target/site, and checks its links
-	scripts/site/build.sh "$(TARGET_DIR)/site"
-
-reference: $(if $(PROGRAM),,test-program) ## Writes docs/reference from the program; takes PROGRAM
-	scripts/site/reference.py "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)"
-
 limits: ## Writes the table in docs/limits.md
 	QUORATE_WRITE_LIMITS=1 $(CARGO) test $(WORKSPACE) --lib page_of_limits
-
-openapi: ## Writes openapi/openapi.json and the table in docs/recipes.md
-	QUORATE_WRITE_OPENAPI=1 $(CARGO) test $(WORKSPACE) --lib openapi
 
 cluster-version-log: ## Records the log that later releases must replay, until this release is published
 	QUORATE_WRITE_CLUSTER_VERSION_LOG=1 $(CARGO) test $(WORKSPACE) --test http every_operation_is_for
@@ -239,7 +249,10 @@ api-baseline: ## Makes openapi/openapi.json the API that later releases must kee
 	cp openapi/openapi.json tests/compatibility/openapi.json
 
 stored-data: $(if $(PROGRAM),,test-program) ## Writes the data that later builds must open, until this release is published; takes PROGRAM
-	tests/compatibility/write.py "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)"
+	$(WITH_TOOLS) tests/compatibility/write.py "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)"
+
+##@ Benchmarks and packages
+.PHONY: bench-build bench bench-summary bench-sdk dist dist-check
 
 # One command for both, so that they share their dependencies.
 bench-build:
@@ -263,6 +276,3 @@ dist: ## Writes archives, packages, an OCI image and the chart to dist/; takes P
 
 dist-check: ## Starts each program in dist/ and checks /health; needs root; takes the PROGRAM of dist
 	deploy/dist-check.sh $(PROGRAM)
-
-clean: ## Removes what was built
-	$(CARGO) clean

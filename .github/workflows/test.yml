@@ -24,7 +24,7 @@ jobs:
         include:
           - { name: lint, make: lint docs }
           - { name: rust, make: test }
-          - { name: rust-slow, make: test-slow test-proto }
+          - { name: rust-processes, make: test-processes test-proto }
           - { name: rust-ignored, make: test-ignored }
           - { name: clients, make: clients SUITES=server }
           - { name: sdks, make: sdk-build clients SUITES=sdks }
@@ -42,4 +42,4 @@ jobs:
       - uses: actions/checkout@v5
       - run: rustup toolchain install
       - uses: Swatinem/rust-cache@v2
-      - run: make --keep-going test test-slow
+      - run: make --keep-going test test-processes
