@@ -1,6 +1,5 @@
 package quorate;
 
-
 /**
  * A lock, permit or leadership that this client holds. The handle is its owner, not the thread that
  * has taken it. So you can pass it on, and release it in any thread.
