@@ -120,7 +120,7 @@ async fn a_leader_that_is_cut_off_keeps_no_writes_from_the_next() {
 /// elected nevertheless, it hands over.
 /// In virtual time, the test ends before the member counts as stalled and yields by itself.
 #[tokio::test(start_paused = true)]
-#[ignore = "slow: waits for a timeout in real time"]
+#[ignore = "slow: commits 1,000 puts one by one"]
 async fn a_leader_that_cannot_apply_for_lack_of_space_hands_over() {
     in_virtual_time(async |execution| {
         let mut cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;

@@ -60,7 +60,7 @@ async fn a_snapshot_arrives_although_every_connection_breaks() {
 
 /// The timeout without progress begins when a connection breaks, regardless of its duration.
 #[tokio::test(start_paused = true)]
-#[ignore = "slow: waits for a timeout in real time"]
+#[ignore = "slow: writes more entries than the log keeps"]
 async fn a_snapshot_goes_on_although_its_connection_lived_for_long() {
     in_virtual_time(async |execution| {
         let mut cluster = Cluster::run_by(execution, &[1, 2, 3], 100).await;

@@ -172,7 +172,7 @@ async fn a_group_shows_a_part_of_its_large_members() {
 }
 
 #[tokio::test]
-#[ignore = "slow: writes many megabytes"]
+#[ignore = "slow: needs values of 100,000 JSON objects"]
 async fn json_that_needs_too_much_memory_is_not_parsed_at_once() {
     let member = RestMember::start().await;
     for key in ["a", "b"] {

@@ -256,7 +256,7 @@ fn the_deletion_of_the_largest_latch_and_of_old_responses_fits() {
 }
 
 #[test]
-#[ignore = "slow: writes many megabytes"]
+#[ignore = "slow: writes as many items as a draft can have"]
 fn the_largest_draft_is_written_and_published() {
     let mut harness = secured();
     let set = bytes("/a/config/shop/prod/");
