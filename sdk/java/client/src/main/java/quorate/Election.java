@@ -23,7 +23,8 @@ public interface Election {
   }
 
   /**
-   * Waits to lead for one term.
+   * Waits to lead for one term. Its {@link Held#lost} also completes when the client begins to
+   * close. Stop the work then, and close the handle, so that the next leader can begin.
    *
    * @param maxWait null for no limit
    * @throws LockHeldException if another candidate still leads after {@code maxWait}
@@ -32,9 +33,11 @@ public interface Election {
 
   /**
    * Campaigns in the background, and calls {@code lead} in each term. When {@code lead} ends in any
-   * way, the client resigns and campaigns again.
+   * way, the client resigns, and campaigns again unless it was stopped. It never resigns while
+   * {@code lead} runs.
    *
-   * @param lead must return when its term {@linkplain Term#awaitEnd ends}
+   * @param lead must return when its term {@linkplain Term#awaitEnd ends}. The client then
+   *     interrupts its thread: at a loss, and when a stop or a close begins
    */
   Worker run(String value, Handler<Term> lead);
 
@@ -56,7 +59,9 @@ public interface Election {
   /** One period of leadership. */
   interface Term extends Held {
     /**
-     * Waits until the leadership is lost, or the worker is asked to stop.
+     * Waits until the leadership is lost, the worker is asked to stop, or this thread is
+     * interrupted. It clears the interrupt with which the client ends a term, so that the leader
+     * can still finish a write.
      *
      * @return true if the leader must return now, false if {@code maxWait} has passed
      */

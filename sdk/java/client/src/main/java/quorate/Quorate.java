@@ -40,8 +40,11 @@ import quorate.internal.DefaultBuilder;
  * </ul>
  */
 public interface Quorate extends AutoCloseable {
-  /** How long {@link #close()} and {@link Worker#close()} wait for running work. */
-  Duration DEFAULT_DRAIN = Duration.ofSeconds(30);
+  /**
+   * How long {@link #close()} and {@link Worker#close()} wait for running work: 15 s, so that the
+   * work gets its signal before Kubernetes kills the process.
+   */
+  Duration DEFAULT_DRAIN = Duration.ofSeconds(15);
 
   /** Returns a builder whose defaults come from the environment. */
   static Builder builder() {
@@ -64,7 +67,8 @@ public interface Quorate extends AutoCloseable {
 
   /**
    * Takes a lock. All calls exclude each other, also those of one client or one thread: locks are
-   * not reentrant. A thread that takes its own lock again waits, and the client logs a warning.
+   * not reentrant. A thread that takes its own lock again waits, and the client logs a warning with
+   * its stack at once.
    *
    * <pre>{@code
    * var options = LockOptions.DEFAULT.withHoldAtMost(Duration.ofMinutes(10));
@@ -261,12 +265,18 @@ public interface Quorate extends AutoCloseable {
   void includeInDrain(CompletionStage<?> work);
 
   /**
-   * Shuts the client down. First it stops workers, campaigns and subscriptions. Calls that wait or
-   * acquire then fail, except in handlers. Next it waits for running handlers, and for each {@link
-   * Held} that is not closed, also those of this thread. At last it deletes its sessions.
+   * Shuts the client down. First it stops workers, campaigns and subscriptions, and {@linkplain
+   * Ownership#lost signals} the leaders. Calls that wait or acquire then fail, except in handlers.
+   * Next it waits for running handlers, and for each {@link Held} that is not closed, also those of
+   * this thread. At last it deletes its sessions.
    *
-   * <p>If work outlasts the drain, the client signals its loss, and stops renewing the session. Its
-   * locks stay taken until the session expires, so that the work has time to stop.
+   * <p>If work outlasts the drain, the client signals its loss, stops renewing the session, and
+   * waits one more second. Its locks stay taken until it stops or the session expires, so that it
+   * has time to stop.
+   *
+   * <p>The drain does not wait for a holder whose thread is in {@link System#exit}, since that
+   * thread waits for the shutdown hooks. Its locks expire, because other threads may still work
+   * under them.
    *
    * @param drain the longest wait for running work
    * @throws IllegalStateException if a handler of this client calls it, since it would wait for

@@ -9,8 +9,9 @@ import java.util.function.Consumer;
  * @param workers how many handlers run at once. Default: 1
  * @param maxAttempts after so many deliveries, a message moves to the queue {@code NAME.dead}.
  *     Default: null, for the queue's own setting
- * @param timeout after this time, a handler counts as failed and is interrupted. Default: null, for
- *     no limit
+ * @param timeout after this time, a handler counts as failed and is interrupted. Its message
+ *     returns to the queue when it has ended, or a third of the TTL later. Default: null, for no
+ *     limit
  * @param onError gets the errors of handlers and of the worker. Default: null, for the client's
  *     listener
  */

@@ -6,9 +6,11 @@ import java.time.Duration;
 public interface Worker extends AutoCloseable {
   /**
    * Takes no new work, and waits for running handlers. If one of them calls this, it does not wait.
+   * A leader is interrupted at once, because its work has no end.
    *
-   * @param drain after this time, the client interrupts the handlers and returns their work
-   * @return whether the worker had ended by then
+   * @param drain after this time, the client interrupts the handlers, and waits one more second.
+   *     One that still runs is logged, and keeps its message or leadership until it returns
+   * @return whether the worker had ended within the drain
    */
   boolean stop(Duration drain);
 

@@ -1,9 +1,7 @@
 package quorate.internal;
 
-import java.time.Duration;
 import java.util.HexFormat;
 import java.util.Map;
-import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ThreadLocalRandom;
@@ -21,21 +19,16 @@ import quorate.ProblemException;
  * another one. But an event can overtake a response, or be about a withdrawn attempt with the same
  * id. So an event counts only if it has the {@code create_revision} of the response.
  */
-final class Claim {
+final class Claim extends Hold {
+  static final String GONE = "the session no longer has the claim";
+
   private static final Logger LOG = LoggerFactory.getLogger(Claim.class);
 
   final String id;
-  final Resource resource;
-  final CompletableFuture<String> lost = new CompletableFuture<>();
 
-  /** Completes when the claim protects no more work: it is released, or gone at the cluster. */
-  final CompletableFuture<Void> vacated = new CompletableFuture<>();
-
-  private final Core core;
-  private final Session session;
   private final Target target;
   private final AtomicBoolean isReleased = new AtomicBoolean();
-  private CompletableFuture<Void> decided = new CompletableFuture<>();
+  private volatile CompletableFuture<Void> decided = new CompletableFuture<>();
   private long newestGrant;
   private long newestLoss;
   private boolean hasLoggedWait;
@@ -46,14 +39,12 @@ final class Claim {
   private volatile long createRevision;
 
   private volatile long grantedAt = Clock.NEVER;
-  private volatile String endReason;
 
   /** Takes over the caller's use of the session. The caller must release, also without a grant. */
   Claim(Core core, Session session, Target target) {
-    this.core = core;
-    this.session = session;
+    super(core, session, target.resource());
     this.target = target;
-    resource = target.resource();
+    ended.listen(() -> decided.complete(null));
     id = session.id + "." + HexFormat.of().toHexDigits(ThreadLocalRandom.current().nextLong());
   }
 
@@ -75,8 +66,8 @@ final class Claim {
     }
     // The holder registers before the check. Then a session that ends either fails the check, or
     // finds the holder and delays its deletion.
-    session.addHolder(vacated);
-    return session.isAlive() && endReason == null;
+    session.add(this);
+    return !isLost();
   }
 
   long createRevision() {
@@ -97,14 +88,7 @@ final class Claim {
     return resourcePath.startsWith("/v1/ns/") ? resourcePath.split("/")[3] : "default";
   }
 
-  void check() {
-    String reason =
-        session.isAlive() ? endReason : Objects.requireNonNullElse(endReason, session.endReason());
-    if (reason != null) {
-      throw new LockLostException(resource + " is lost: " + reason);
-    }
-  }
-
+  @Override
   void release() {
     release(Clock.now() + Call.RELEASE_WAIT_MS);
   }
@@ -117,53 +101,43 @@ final class Claim {
     if (isReleased.getAndSet(true)) {
       return;
     }
-    end("it was released");
+    finish();
     Request request = new Request("DELETE", resource.claimPath(id));
     // The caller waits so briefly that a timeout says nothing about the member.
     request.failsOverAtTimeout = false;
     boolean wasInterrupted = Thread.interrupted();
     try {
-      if (mayExist && session.endReason() == null) {
-        core.transport.sendRelease(request, new Call(end, end, session.ended));
+      if (mayExist && !session.releasesEnded.isFired()) {
+        core.transport.sendRelease(request, new Call(end, end, session.releasesEnded));
       }
       forget();
     } catch (RuntimeException e) {
       LOG.debug("The release of {} continues in the background", resource, e);
       request.failsOverAtTimeout = true;
-      core.background.start(() -> session.settle(request)).thenRun(this::forget);
+      core.background
+          .start(() -> session.settle(request, session.releasesEnded))
+          .thenRun(this::forget);
     } finally {
-      vacated.complete(null);
+      if (!isInFunction) {
+        stopped.complete(null);
+      }
       if (wasInterrupted) {
         Thread.currentThread().interrupt();
       }
     }
   }
 
-  /** Tells the holder to stop, but keeps the claim. Returns false if it has ended before. */
-  synchronized boolean signalLoss(String reason) {
-    if (!end(reason)) {
-      return false;
-    }
+  @Override
+  void reportLoss(LockLostException loss) {
     if (isGranted()) {
-      LOG.warn("{} is lost: {} (token {})", resource, reason, createRevision);
-      lost.completeAsync(() -> reason, core.background);
-    }
-    return true;
-  }
-
-  /** Tells the holder to stop, and releases if it has not done so within its time to stop. */
-  void evict(String reason) {
-    if (signalLoss(reason)) {
-      Duration timeToStop = Duration.ofMillis(session.lifetime().timeToStopMs);
-      core.background.after(timeToStop, vacated, this::release);
+      LOG.warn("{} (token {})", loss.getMessage(), createRevision);
     }
   }
 
   /** Notes that the cluster no longer has the claim. A waiter starts again with another one. */
   synchronized void onGone(String reason) {
-    signalLoss(reason);
+    lose(reason);
     if (isGranted() && !isReleased.get()) {
-      vacated.complete(null);
       // The holder may never close its handle, and the claim would then keep the session in use.
       core.background.execute(this::release);
     }
@@ -180,7 +154,7 @@ final class Claim {
   synchronized void onList(long revision, long listed) {
     // A list from a member that is behind proves nothing.
     if (createRevision != 0 && revision >= createRevision && listed != createRevision) {
-      onGone("the session no longer has the claim");
+      onGone(GONE);
     }
   }
 
@@ -224,7 +198,7 @@ final class Claim {
     long revision = response.number("create_revision");
     boolean isReplaced = createRevision != 0 && revision != createRevision;
     if (isReplaced || revision == newestLoss) {
-      end("another client has removed it");
+      lose(GONE);
       return;
     }
     createRevision = revision;
@@ -234,13 +208,15 @@ final class Claim {
   /** Returns at the grant or the loss, or when the caller must ask a member again. */
   private void awaitDecision(Call call) {
     long intervalMs = session.lifetime().intervalMs;
-    for (var next = expectDecision(); isUndecided(); next = expectDecision()) {
+    // Each wait needs a new future, because a future keeps its listeners.
+    for (decided = new CompletableFuture<>(); isUndecided(); decided = new CompletableFuture<>()) {
+      hasLoggedWait = hasLoggedWait || core.locks.warnIfNested(resource);
       session.stream.start();
-      boolean isDecided = call.await(next, Math.min(call.waitEnd(), Clock.now() + intervalMs));
+      boolean isDecided = call.await(decided, Math.min(call.waitEnd(), Clock.now() + intervalMs));
       if (isDecided || !call.mayWait()) {
         return;
       }
-      if (!hasLoggedWait && core.locks.isHeldLocally(resource)) {
+      if (!hasLoggedWait && core.locks.holdsOf(resource).findAny().isPresent()) {
         hasLoggedWait = true;
         LOG.warn(
             "still waiting for {}, which this process holds; locks are not reentrant", resource);
@@ -249,12 +225,6 @@ final class Claim {
         return;
       }
     }
-  }
-
-  /** Each wait needs a new future, because a future keeps its listeners. */
-  private synchronized CompletableFuture<Void> expectDecision() {
-    decided = new CompletableFuture<>();
-    return decided;
   }
 
   private LockHeldException heldBy(Json queued) {
@@ -268,16 +238,7 @@ final class Claim {
   }
 
   private boolean isUndecided() {
-    return !isGranted() && endReason == null;
-  }
-
-  private synchronized boolean end(String reason) {
-    if (endReason != null) {
-      return false;
-    }
-    endReason = reason;
-    decided.complete(null);
-    return true;
+    return !isGranted() && !ended.isFired();
   }
 
   private void forget() {

@@ -17,7 +17,7 @@ import quorate.Handler;
 final class ConfigApplier<T> {
   record Versioned<T>(long version, T values) {}
 
-  private final Background background;
+  private final Core core;
   private final Function<Release, T> binder;
   private final Handler<T> apply;
   private final ConfigOptions options;
@@ -36,7 +36,7 @@ final class ConfigApplier<T> {
   private boolean isRefused;
 
   ConfigApplier(
-      Background background,
+      Core core,
       Function<Release, T> binder,
       Handler<T> apply,
       ConfigOptions options,
@@ -44,7 +44,7 @@ final class ConfigApplier<T> {
       ConfigReports reports,
       Consumer<Throwable> reporter,
       Signal stop) {
-    this.background = background;
+    this.core = core;
     this.binder = binder;
     this.apply = apply;
     this.options = options;
@@ -162,7 +162,7 @@ final class ConfigApplier<T> {
   private void call(Release release, long deadline) {
     Call.until(stop).check();
     T values = binder.apply(release);
-    Alarm alarm = Alarm.at(deadline, background, () -> onTimeout(release));
+    Alarm alarm = Alarm.at(deadline, core.background, () -> onTimeout(release));
     try {
       apply.handle(values);
     } catch (InterruptedException e) {
@@ -188,8 +188,10 @@ final class ConfigApplier<T> {
       reports.applied(release.version());
       return;
     }
+    // A service that shuts down is not unhealthy.
+    Signal end = stop.or(core.closing);
     var next =
-        new HealthChecks(background, options, reports, reporter, release.version(), stop.child());
+        new HealthChecks(core.background, options, reports, reporter, release.version(), end);
     checks = Optional.of(next);
     next.start(deadline);
   }

@@ -33,12 +33,12 @@ final class Connections {
 
   private final PoolingHttpClientConnectionManager pool;
 
-  Connections(SSLContext tls, Background background, Signal closed) {
-    pool = newPool(tls, background, closed);
+  Connections(SSLContext tls, Background background, Signal disconnected) {
+    pool = newPool(tls, background, disconnected);
     http = HttpClients.createMinimal(pool);
-    streams = HttpClients.createMinimal(newPool(tls, background, closed));
-    background.eachTick(closed, () -> exchanges.forEach(Exchange::abortIfDue));
-    closed.listen(
+    streams = HttpClients.createMinimal(newPool(tls, background, disconnected));
+    background.eachTick(disconnected, () -> exchanges.forEach(Exchange::abortIfDue));
+    disconnected.listen(
         () -> {
           exchanges.forEach(Exchange::close);
           http.close(CloseMode.IMMEDIATE);
@@ -52,7 +52,7 @@ final class Connections {
   }
 
   private static PoolingHttpClientConnectionManager newPool(
-      SSLContext tls, Background background, Signal closed) {
+      SSLContext tls, Background background, Signal disconnected) {
     var dialer =
         new Dialer(
             new DefaultClientTlsStrategy(
@@ -63,7 +63,7 @@ final class Connections {
     // The transport limits short requests. A limit here would make keepalives wait for long polls.
     pool.setDefaultMaxPerRoute(Integer.MAX_VALUE);
     pool.setMaxTotal(Integer.MAX_VALUE);
-    background.eachTick(closed, () -> pool.closeIdle(IDLE_MAX));
+    background.eachTick(disconnected, () -> pool.closeIdle(IDLE_MAX));
     return pool;
   }
 }

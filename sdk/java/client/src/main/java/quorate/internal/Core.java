@@ -1,12 +1,12 @@
 package quorate.internal;
 
 import java.time.Duration;
+import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.Consumer;
 import javax.net.ssl.SSLContext;
-import org.slf4j.Logger;
-import org.slf4j.LoggerFactory;
 import quorate.ClosedException;
 
 /** What all recipes of a client share, and the order of its shutdown. */
@@ -21,25 +21,29 @@ final class Core {
   /** Long enough for an attempt at a second member. */
   private static final long DELETE_SESSIONS_MS = 5000;
 
-  private static final Logger LOG = LoggerFactory.getLogger(Core.class);
-
   /** Fires when the drain begins. */
   final Signal closing = new Signal();
 
+  /** Fires when the drain is over. */
+  final Signal drained = new Signal();
+
   /** Fires when the client can no longer be used. */
   final Signal closed = new Signal();
+
+  /** Fires when a closed client has no more releases to send. */
+  final Signal disconnected = new Signal();
 
   final Options options;
   final Background background;
   final Transport transport;
   final Sessions sessions = new Sessions(this);
   final Locks locks = new Locks(this);
-  final Set<DefaultWorker> workers = ConcurrentHashMap.newKeySet();
 
   /** The worker whose handler runs in this thread. */
   final ThreadLocal<DefaultWorker> currentWorker = new ThreadLocal<>();
 
-  private final Set<CompletableFuture<?>> otherWork = ConcurrentHashMap.newKeySet();
+  /** Workers, acquisitions, and what the program has included in the drain. */
+  private final Set<Work> pending = ConcurrentHashMap.newKeySet();
 
   Core(
       Options options,
@@ -49,7 +53,7 @@ final class Core {
       Background background) {
     this.options = options;
     this.background = background;
-    var connections = new Connections(tls, background, closed);
+    var connections = new Connections(tls, background, disconnected);
     transport = new Transport(endpoints, connections, credentials, background);
     if (endpoints.isInOrder) {
       var failback = new Failback(endpoints, connections, Call.until(closing));
@@ -84,10 +88,14 @@ final class Core {
 
   /** Returns the stop signal for new background work. */
   Signal newStopSignal() {
+    requireOpen();
+    return closing.child();
+  }
+
+  void requireOpen() {
     if (closing.isFired()) {
       throw new ClosedException();
     }
-    return closing.child();
   }
 
   /** Makes a call of one request. */
@@ -95,12 +103,17 @@ final class Core {
     return transport.send(request, call()).document();
   }
 
-  void includeInDrain(CompletableFuture<?> work) {
+  void track(Work work) {
+    pending.add(work);
+    work.done().whenComplete((result, error) -> pending.remove(work));
+  }
+
+  void includeInDrain(CompletableFuture<?> done) {
+    Work work = new Work(done, List.of(Thread.currentThread()));
     // Before the check, so that a drain which begins now cannot miss the work.
-    otherWork.add(work);
-    work.whenComplete((result, error) -> otherWork.remove(work));
+    track(work);
     if (closing.isFired() && currentWorker.get() == null) {
-      otherWork.remove(work);
+      pending.remove(work);
       throw new ClosedException();
     }
   }
@@ -116,35 +129,36 @@ final class Core {
       return;
     }
     closing.fire();
-    // Waiters get time to withdraw even without a drain. A holder can keep the session from being
-    // deleted, and their claims would then block others until it expires.
-    long withdrawalEnd = Math.max(drainEnd, Clock.now() + Call.RELEASE_WAIT_MS);
-    awaitWorkers(drainEnd);
-    locks.acquisitions.forEach(acquisition -> Call.awaitQuietly(acquisition, withdrawalEnd));
-    otherWork.forEach(work -> Call.awaitQuietly(work, drainEnd));
-    locks.handedOut.forEach(claim -> Call.awaitQuietly(claim.vacated, drainEnd));
+    forEachWork(work -> work.drain(drainEnd));
     // An interrupt cuts the drain short. Other clients should still not wait for the TTL.
     boolean wasInterrupted = Thread.interrupted();
+    drained.fire();
     sessions.close();
-    workers.forEach(worker -> worker.cancelled.fire());
-    // The session can be deleted once the cancelled handlers have returned. Waiting for them is
-    // pointless if the program still has a handle, which keeps the session anyway.
-    if (locks.handedOut.stream().allMatch(claim -> claim.vacated.isDone())) {
-      awaitWorkers(Clock.now() + Call.RELEASE_WAIT_MS);
-    }
-    Call.awaitQuietly(sessions.pendingDeletions(), Clock.now() + DELETE_SESSIONS_MS);
-    long holders = sessions.holderCount();
-    if (holders > 0) {
-      LOG.warn(
-          "the drain is over, and {} holders still work; their session expires by itself", holders);
-    }
+    List<Hold> left = awaitReleases(Clock.now() + Call.RELEASE_WAIT_MS);
+    left.forEach(Hold::warnIfRunning);
     closed.fire();
+    if (left.isEmpty()) {
+      disconnected.fire();
+    } else {
+      // A holder that stops before its session expires can still release.
+      background.start(() -> awaitReleases(Clock.after(options.ttl))).thenRun(disconnected::fire);
+    }
     if (wasInterrupted) {
       Thread.currentThread().interrupt();
     }
   }
 
-  private void awaitWorkers(long end) {
-    workers.forEach(worker -> Call.awaitQuietly(worker.done, end));
+  /** Waits for holders until {@code end}, and then for deletions. Returns the holds that remain. */
+  private List<Hold> awaitReleases(long end) {
+    forEachWork(work -> Call.awaitQuietly(work.done(), end));
+    List<Hold> left = sessions.holds().toList();
+    Call.awaitQuietly(sessions.pendingDeletions(), Clock.now() + DELETE_SESSIONS_MS);
+    return left;
+  }
+
+  /** The holds come last, because the other work can still add some. */
+  private void forEachWork(Consumer<Work> wait) {
+    pending.forEach(wait);
+    sessions.holds().forEach(hold -> wait.accept(new Work(hold.stopped, List.of(hold.thread))));
   }
 }

@@ -7,6 +7,7 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
+import java.util.concurrent.CancellationException;
 import java.util.function.Consumer;
 import quorate.ClosedException;
 import quorate.Election;
@@ -25,7 +26,7 @@ record DefaultElection(Core core, Resource resource) implements Election {
 
   @Override
   public Held campaign(String value, Duration maxWait) {
-    return core.locks.acquire(candidacy(value), LockOptions.DEFAULT.withMaxWait(maxWait));
+    return awaitTerm(candidacy(value), core.waitingCall(maxWait), core.closing);
   }
 
   @Override
@@ -55,20 +56,28 @@ record DefaultElection(Core core, Resource resource) implements Election {
     return new Target(resource, Map.of("value", value));
   }
 
+  /** A leader's work has no end, so it gets its signal as soon as a drain begins. */
+  private DefaultTerm awaitTerm(Target candidacy, Call call, Signal draining) {
+    Claim claim = core.locks.claim(candidacy, LockOptions.DEFAULT, call);
+    claim.stopped.thenRun(draining.listen(() -> claim.signal("the leader was asked to stop")));
+    return new DefaultTerm(claim);
+  }
+
   private void runTerm(DefaultWorker worker, Target candidacy, Handler<Term> lead) {
-    Claim claim = core.locks.claim(candidacy, null, Call.until(worker.stopping));
-    Signal ending = worker.stopping.child();
-    claim.lost.thenRun(ending::fire);
-    Runnable removeListener = worker.cancelled.listen(() -> claim.evict("the drain is over"));
-    Optional<Throwable> failure =
-        worker.call(lead, new DefaultTerm(core.background, claim, ending), worker.cancelled);
-    removeListener.run();
-    ending.fire();
-    claim.release();
-    if (failure.isPresent()) {
+    DefaultTerm term = awaitTerm(candidacy, Call.until(worker.stopping), worker.stopping);
+    Optional<Throwable> failure = worker.call(term.claim, lead, term);
+    term.claim.release();
+    boolean wasSignalled = term.lost().toCompletableFuture().isDone();
+    if (failure.isPresent() && !(wasSignalled && isCausedBySignal(failure.get()))) {
       throw new QuorateException("the leader failed: " + failure.get(), failure.get());
     }
     Call.until(worker.stopping).sleep(BETWEEN_TERMS_MS);
+  }
+
+  private static boolean isCausedBySignal(Throwable error) {
+    return error instanceof InterruptedException
+        || error instanceof CancellationException
+        || error instanceof LockLostException;
   }
 
   private static Optional<Leader> leaderOf(Json leader) {
@@ -80,28 +89,21 @@ record DefaultElection(Core core, Resource resource) implements Election {
   }
 
   private static final class DefaultTerm extends DefaultHeld implements Term {
-    private final Signal ending;
-
-    DefaultTerm(Background background, Claim claim, Signal ending) {
-      super(background, claim, null);
-      this.ending = ending;
+    DefaultTerm(Claim claim) {
+      super(claim, null);
     }
 
     @Override
     public boolean awaitEnd(Duration maxWait) {
       try {
-        Call.until(ending).sleep(Clock.after(maxWait) - Clock.now());
+        Call.until(claim.ended).sleep(Clock.after(maxWait) - Clock.now());
         check();
         return false;
-      } catch (ClosedException | LockLostException e) {
+      } catch (ClosedException | LockLostException | CancellationException e) {
+        // The result delivers the signal. Its interrupt would only fail the leader's last writes.
+        claim.clearInterrupt();
         return true;
       }
-    }
-
-    @Override
-    public void close() {
-      ending.fire();
-      super.close();
     }
   }
 }

@@ -7,18 +7,21 @@ import quorate.Held;
 
 /** The only owner of a granted claim. It belongs to no thread. */
 class DefaultHeld implements Held {
-  private final Claim claim;
+  private static final String OVERDUE = "holdAtMost has passed";
+
+  final Claim claim;
+
   private final Duration holdAtMost;
   private final Moment since;
   private final AtomicBoolean isClosed = new AtomicBoolean();
 
   /** Begins the hold. {@code holdAtMost} is null for no limit. */
-  DefaultHeld(Background background, Claim claim, Duration holdAtMost) {
+  DefaultHeld(Claim claim, Duration holdAtMost) {
     this.claim = claim;
     this.holdAtMost = holdAtMost;
     since = holdAtMost == null ? null : Moment.now();
     if (holdAtMost != null) {
-      background.after(holdAtMost, claim.vacated, this::evict);
+      claim.limit(holdAtMost, OVERDUE);
     }
   }
 
@@ -29,16 +32,13 @@ class DefaultHeld implements Held {
 
   @Override
   public void check() {
-    // After a pause or a suspension, the timer is late.
-    if (holdAtMost != null && Moment.now().millisSince(since) >= holdAtMost.toMillis()) {
-      evict();
-    }
+    loseIfOverdue();
     claim.check();
   }
 
   @Override
   public CompletionStage<String> lost() {
-    return claim.lost.minimalCompletionStage();
+    return claim.lost();
   }
 
   @Override
@@ -63,13 +63,17 @@ class DefaultHeld implements Held {
       return;
     }
     try {
-      check();
+      loseIfOverdue();
+      claim.checkNotLost();
     } finally {
       claim.release(end);
     }
   }
 
-  private void evict() {
-    claim.evict("holdAtMost has passed");
+  /** After a pause or a suspension, the timer is late. */
+  private void loseIfOverdue() {
+    if (holdAtMost != null && Moment.now().millisSince(since) >= holdAtMost.toMillis()) {
+      claim.lose(OVERDUE);
+    }
   }
 }

@@ -7,16 +7,9 @@ import quorate.ProblemException;
 import quorate.Semaphore;
 
 /** A semaphore, which sets its limit only if it has none. */
-final class DefaultSemaphore implements Semaphore {
-  private final Core core;
-  private final Resource resource;
-  private final int limit;
-
-  DefaultSemaphore(Core core, Resource resource, int limit) {
+record DefaultSemaphore(Core core, Resource resource, int limit) implements Semaphore {
+  DefaultSemaphore {
     Arguments.require(limit > 0, "limit must be positive");
-    this.core = core;
-    this.resource = resource;
-    this.limit = limit;
   }
 
   @Override

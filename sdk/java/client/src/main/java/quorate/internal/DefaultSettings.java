@@ -51,11 +51,11 @@ final class DefaultSettings<T> implements Settings<T> {
     cache =
         Optional.ofNullable(options.cache())
             .map(file -> ConfigCache.of(file, core.transport, configuration));
-    stop = core.newStopSignal();
+    core.requireOpen();
+    // Work that drains still needs its settings, and above all a rollback.
+    stop = core.drained.child();
     reports = new ConfigReports(core, configuration, options, stop);
-    applier =
-        new ConfigApplier<>(
-            core.background, binder, apply, options, cache, reports, reporter, stop);
+    applier = new ConfigApplier<>(core, binder, apply, options, cache, reports, reporter, stop);
   }
 
   /** Applies the first release, and then follows in the background. */

@@ -1,83 +1,62 @@
 package quorate.internal;
 
 import java.time.Duration;
+import java.util.Map;
 import java.util.Optional;
-import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ExecutionException;
-import java.util.concurrent.FutureTask;
+import java.util.concurrent.ConcurrentHashMap;
 import quorate.Handler;
 import quorate.Worker;
 
-/** The life cycle of background work with handlers: it runs, drains, and is cancelled at last. */
+/** The life cycle of background work with handlers: it runs until it is stopped, and drains. */
 final class DefaultWorker implements Worker {
   /** Fires when the worker must take no new work. */
   final Signal stopping;
 
-  /** Fires when the drain is over. */
-  final Signal cancelled = new Signal();
-
-  final CompletableFuture<Void> done = new CompletableFuture<>();
+  /** Fires when the drain of {@link #stop} is over. */
+  final Signal drained = new Signal();
 
   private final Core core;
+  private final Map<Hold, Thread> running = new ConcurrentHashMap<>();
+  private final Work work = new Work(new CompletableFuture<>(), running.values());
 
   DefaultWorker(Core core) {
     this.core = core;
     stopping = core.newStopSignal();
   }
 
-  /** Runs the work in the background. It must return when it has drained. */
-  Worker start(Runnable work) {
-    core.workers.add(this);
-    core.background
-        .start(work)
-        .thenRun(
-            () -> {
-              core.workers.remove(this);
-              done.complete(null);
-            });
+  /** Runs a loop in the background. It must return when it has drained. */
+  Worker start(Runnable loop) {
+    core.track(work);
+    core.background.start(loop).thenRun(() -> work.done().complete(null));
     return this;
   }
 
-  /**
-   * Calls a handler in this thread, and interrupts it if {@code cancel} fires. Returns its failure.
-   */
-  <T> Optional<Throwable> call(Handler<T> handler, T value, Signal cancel) {
-    // FutureTask makes sure that no interrupt arrives after the handler has ended.
-    FutureTask<Void> task =
-        new FutureTask<>(
-            () -> {
-              handler.handle(value);
-              return null;
-            });
-    Runnable removeListener = cancel.listen(() -> task.cancel(true));
+  /** Calls a handler in this thread, as the holder of {@code hold}. Returns its failure. */
+  <T> Optional<Throwable> call(Hold hold, Handler<T> handler, T value) {
+    running.put(hold, Thread.currentThread());
     core.currentWorker.set(this);
-    task.run();
+    Optional<Throwable> failure = hold.run(handler, value);
     core.currentWorker.remove();
-    removeListener.run();
-    Thread.interrupted();
-    try {
-      task.get();
-      return Optional.empty();
-    } catch (ExecutionException e) {
-      return Optional.of(e.getCause());
-    } catch (CancellationException | InterruptedException e) {
-      return Optional.of(e);
-    }
+    running.remove(hold);
+    hold.stopped.complete(null);
+    return failure;
   }
 
   @Override
   public boolean stop(Duration drain) {
     long drainEnd = Clock.after(drain);
     stopping.fire();
-    if (core.currentWorker.get() == this) {
-      return false;
+    // Spring closes a worker's bean after its client, whose drain the handlers have had already.
+    if (core.currentWorker.get() == this || core.closed.isFired()) {
+      return work.done().isDone();
     }
-    if (Call.awaitQuietly(done, drainEnd)) {
+    if (work.drain(drainEnd)) {
       return true;
     }
-    cancelled.fire();
-    Call.awaitQuietly(done, Clock.now() + Call.RELEASE_WAIT_MS);
+    drained.fire();
+    Call.awaitQuietly(work.done(), Clock.now() + Call.RELEASE_WAIT_MS);
+    running.keySet().forEach(Hold::warnIfRunning);
     return false;
   }
 }

@@ -2,33 +2,27 @@ package quorate.internal;
 
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CompletionStage;
-import java.util.concurrent.atomic.AtomicReference;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Consumer;
 import quorate.LockLostException;
 import quorate.Message;
 
-/** A delivery of a message. The first of its outcomes counts: success, failure or cancellation. */
-final class Delivery implements Message {
+/** A delivery of a message. The first of its outcomes counts: an acknowledgement or a return. */
+final class Delivery extends Hold implements Message {
   private static final long RETRY_DELAY_MAX_SECONDS = 300;
-
-  final Signal cancelled = new Signal();
-
-  /** The worker completes this when the handler has returned. */
-  final CompletableFuture<Void> handled = new CompletableFuture<>();
 
   /** Completes when a member has confirmed the outcome, or the session has ended. */
   final CompletableFuture<Void> settled = new CompletableFuture<>();
 
-  private final Background background;
-  private final Session session;
+  private final Consumer<Throwable> reporter;
   private final String path;
   private final Json document;
-  private final AtomicReference<String> endReason = new AtomicReference<>();
-  private final CompletableFuture<String> lost = new CompletableFuture<>();
+  private final AtomicBoolean hasOutcome = new AtomicBoolean();
 
-  Delivery(Background background, Session session, Resource queue, Json document) {
-    this.background = background;
-    this.session = session;
+  Delivery(
+      Core core, Session session, Resource queue, Json document, Consumer<Throwable> reporter) {
+    super(core, session, queue);
+    this.reporter = reporter;
     this.document = document;
     path = path(queue, document);
     session.holdings.deliveries.add(path);
@@ -48,35 +42,19 @@ final class Delivery implements Message {
   }
 
   void acknowledge() {
-    if (endReason.compareAndSet(null, "its handler has returned")) {
-      settle(new Request("DELETE", path));
-    }
+    settle(new Request("DELETE", path));
   }
 
-  void reject() {
-    if (endReason.compareAndSet(null, "its handler has failed")) {
-      settle(rejection());
-    }
+  /** Returns the message as failed. */
+  @Override
+  void release() {
+    long seconds = (long) Math.min(Math.pow(2, attempt() - 1), RETRY_DELAY_MAX_SECONDS);
+    settle(new Request("POST", path + "/nack").body(Map.of("delay", seconds)));
   }
 
-  /** Signals the loss, interrupts the handler, and returns the message. It does not block. */
-  void cancel(String reason) {
-    if (endReason.compareAndSet(null, reason)) {
-      lost.completeAsync(() -> reason, background);
-      cancelled.fire();
-      // After the end of the session, this sends nothing, so the handler has time to stop.
-      background.execute(() -> settle(rejection()));
-    }
-  }
-
-  /** Keeps the session from being deleted under the handler, and cancels that at its end. */
-  void bindToSession() {
-    session.addHolder(handled);
-    settled.thenRun(session.ended.listen(() -> cancel(session.endReason())));
-  }
-
-  LockLostException lossException(String reason) {
-    return new LockLostException("message " + id() + " is lost: " + reason);
+  @Override
+  void reportLoss(LockLostException loss) {
+    reporter.accept(loss);
   }
 
   @Override
@@ -100,26 +78,15 @@ final class Delivery implements Message {
   }
 
   @Override
-  public void check() {
-    String reason = session.isAlive() ? endReason.get() : session.endReason();
-    if (reason != null) {
-      throw lossException(reason);
-    }
-  }
-
-  @Override
-  public CompletionStage<String> lost() {
-    return lost.minimalCompletionStage();
-  }
-
-  private Request rejection() {
-    long seconds = (long) Math.min(Math.pow(2, attempt() - 1), RETRY_DELAY_MAX_SECONDS);
-    return new Request("POST", path + "/nack").body(Map.of("delay", seconds));
+  public String toString() {
+    return "message " + id() + " of " + resource;
   }
 
   private void settle(Request request) {
-    session.settle(request);
-    session.holdings.deliveries.remove(path);
-    settled.complete(null);
+    if (!hasOutcome.getAndSet(true)) {
+      session.settle(request, session.releasesEnded);
+      session.holdings.deliveries.remove(path);
+      settled.complete(null);
+    }
   }
 }

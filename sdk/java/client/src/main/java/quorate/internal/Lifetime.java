@@ -1,5 +1,6 @@
 package quorate.internal;
 
+import java.time.Duration;
 import java.util.function.Supplier;
 
 /**
@@ -12,7 +13,7 @@ final class Lifetime {
   final long intervalMs;
 
   /** The rest of the TTL after the deadline, in which a holder must stop. */
-  final long timeToStopMs;
+  final Duration timeToStop;
 
   private final long deadlineMs;
   private final Supplier<Moment> clocks;
@@ -26,7 +27,7 @@ final class Lifetime {
     this.sent = sent;
     intervalMs = session.number("keepalive_interval_ms");
     deadlineMs = session.number("client_deadline_ms");
-    timeToStopMs = session.millis("ttl") - deadlineMs;
+    timeToStop = Duration.ofMillis(session.millis("ttl") - deadlineMs);
   }
 
   /** Counts a keepalive from its sending, if its response has come before the deadline. */

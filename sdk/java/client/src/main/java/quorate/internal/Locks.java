@@ -9,11 +9,11 @@ import java.util.Comparator;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.Set;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ConcurrentHashMap;
+import java.util.stream.Stream;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
 import quorate.HeldLocks;
-import quorate.LockLostException;
 import quorate.LockOptions;
 
 /** Acquires locks, permits and leaderships. Each call makes a claim of its own. */
@@ -23,11 +23,7 @@ final class Locks {
       Comparator.comparing(
           target -> target.resource().name().getBytes(UTF_8), Arrays::compareUnsigned);
 
-  /** The claims that the program has got and not released. A drain waits for them. */
-  final Set<Claim> handedOut = ConcurrentHashMap.newKeySet();
-
-  /** A future for each acquisition, until it has handed its claim out or has withdrawn it. */
-  final Set<CompletableFuture<Void>> acquisitions = ConcurrentHashMap.newKeySet();
+  private static final Logger LOG = LoggerFactory.getLogger(Locks.class);
 
   private final Core core;
   private final Gates gates = new Gates();
@@ -41,7 +37,7 @@ final class Locks {
   }
 
   DefaultHeld acquire(Target target, LockOptions options, Call call) {
-    return new DefaultHeld(core.background, handOut(target, options, call), options.holdAtMost());
+    return new DefaultHeld(claim(target, options, call), options.holdAtMost());
   }
 
   HeldLocks acquireAll(Collection<String> names, LockOptions options) {
@@ -51,10 +47,10 @@ final class Locks {
     List<Claim> claims = new ArrayList<>();
     try {
       while (claims.size() < targets.size()) {
-        claims.add(handOut(targets.get(claims.size()), options, call));
+        claims.add(claim(targets.get(claims.size()), options, call));
         // An earlier lock can be lost while the call waits for a later one. Taking only that one
         // again would break the order that prevents deadlocks, so the call starts over.
-        if (claims.size() == targets.size() && isAnyLost(claims)) {
+        if (claims.size() == targets.size() && claims.stream().anyMatch(Claim::isLost)) {
           releaseAll(claims);
         }
       }
@@ -64,24 +60,30 @@ final class Locks {
     }
     Map<String, DefaultHeld> locks = new LinkedHashMap<>();
     for (Claim claim : claims) {
-      locks.put(
-          claim.resource.name(), new DefaultHeld(core.background, claim, options.holdAtMost()));
+      locks.put(claim.resource.name(), new DefaultHeld(claim, options.holdAtMost()));
     }
     return new DefaultHeldLocks(locks);
   }
 
   /** Returns a granted claim. After a failure or an interrupt, it leaves none behind. */
-  Claim claim(Target target, Map<String, ?> meta, Call call) {
+  Claim claim(Target target, LockOptions options, Call call) {
+    if (options.holdAtMost() != null) {
+      Arguments.positive(options.holdAtMost(), "holdAtMost");
+    }
+    // A drain waits for the withdrawal, or the claim could block others until its session expires.
+    CompletableFuture<Void> acquisition = new CompletableFuture<>();
+    core.track(new Work(acquisition, List.of()));
     CompletableFuture<Void> ticket = gates.enter(target.resource());
     try {
       // A caller whose wait ends here still gets its last try.
-      if (call.mayWait()) {
+      if (call.mayWait() && !ticket.isDone()) {
+        warnIfNested(target.resource());
         call.await(ticket, call.waitEnd());
       }
       while (true) {
         Claim claim = new Claim(core, core.sessions.use(call), target);
         try {
-          if (claim.acquire(meta, call)) {
+          if (claim.acquire(options.meta(), call)) {
             return claim;
           }
         } catch (RuntimeException | Error e) {
@@ -92,37 +94,25 @@ final class Locks {
       }
     } finally {
       gates.leave(target.resource(), ticket);
-    }
-  }
-
-  boolean isHeldLocally(Resource resource) {
-    return handedOut.stream().anyMatch(claim -> claim.resource.equals(resource));
-  }
-
-  private Claim handOut(Target target, LockOptions options, Call call) {
-    if (options.holdAtMost() != null) {
-      Arguments.positive(options.holdAtMost(), "holdAtMost");
-    }
-    CompletableFuture<Void> acquisition = new CompletableFuture<>();
-    acquisitions.add(acquisition);
-    try {
-      Claim claim = claim(target, options.meta(), call);
-      handedOut.add(claim);
-      claim.vacated.thenRun(() -> handedOut.remove(claim));
-      return claim;
-    } finally {
-      acquisitions.remove(acquisition);
       acquisition.complete(null);
     }
   }
 
-  private static boolean isAnyLost(List<Claim> claims) {
-    try {
-      claims.forEach(Claim::check);
-      return false;
-    } catch (LockLostException e) {
-      return true;
+  Stream<Hold> holdsOf(Resource resource) {
+    return core.sessions.holds().filter(hold -> hold.resource.equals(resource));
+  }
+
+  /**
+   * Warns if this thread is about to wait for what it has taken itself, and returns whether it is.
+   * That cannot be an error, because the thread may have passed its handle on.
+   */
+  boolean warnIfNested(Resource resource) {
+    boolean isNested = holdsOf(resource).anyMatch(hold -> hold.thread == Thread.currentThread());
+    if (isNested) {
+      var stack = new Throwable("the nested call");
+      LOG.warn("waiting for {}, which this thread took; locks are not reentrant", resource, stack);
     }
+    return isNested;
   }
 
   private static void releaseAll(List<Claim> claims) {

@@ -81,7 +81,7 @@ final class QueueWorker {
       return session
           .send(request, call)
           .filter(response -> response.status() == 201)
-          .map(response -> new Delivery(core.background, session, queue, response.document()));
+          .map(response -> new Delivery(core, session, queue, response.document(), reporter));
     } finally {
       take.complete(null);
     }
@@ -92,23 +92,20 @@ final class QueueWorker {
       delivery.returnUnhandled();
       return;
     }
-    Runnable removeListener = worker.cancelled.listen(() -> delivery.cancel("the drain is over"));
+    delivery.session.add(delivery);
+    delivery.stopped.thenRun(worker.drained.listen(() -> delivery.lose("the drain is over")));
     if (options.timeout() != null) {
-      core.background.after(
-          options.timeout(),
-          delivery.settled,
-          () -> delivery.cancel("the handler has exceeded its timeout"));
+      delivery.limit(options.timeout(), "the handler has exceeded its timeout");
     }
-    delivery.lost().thenAccept(reason -> reporter.accept(delivery.lossException(reason)));
-    delivery.bindToSession();
-    Optional<Throwable> failure = worker.call(handler, delivery, delivery.cancelled);
-    delivery.handled.complete(null);
-    removeListener.run();
-    if (failure.isEmpty()) {
-      delivery.acknowledge();
-    } else if (!delivery.cancelled.isFired()) {
+    Optional<Throwable> failure = worker.call(delivery, handler, delivery);
+    if (delivery.isLost()) {
+      // A handler that returns at its signal may have left its work unfinished.
+      delivery.release();
+    } else if (failure.isPresent()) {
       reporter.accept(failure.get());
-      delivery.reject();
+      delivery.release();
+    } else {
+      delivery.acknowledge();
     }
     delivery.settled.join();
   }

@@ -8,6 +8,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.stream.Stream;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 import quorate.ClosedException;
@@ -38,6 +39,12 @@ final class Session {
   final String path = "sessions/" + id;
   final Signal ended = new Signal();
 
+  /**
+   * Fires when single releases are needless: the session is lost, or its deletion begins. At a
+   * close, that is later than {@link #ended}, so that no release waits for another holder.
+   */
+  final Signal releasesEnded;
+
   /** Completes when a member has deleted the session, or the client has given that up. */
   final CompletableFuture<Void> deleted = new CompletableFuture<>();
 
@@ -60,14 +67,13 @@ final class Session {
   private final AtomicBoolean isRenewing = new AtomicBoolean();
   private final AtomicBoolean isDeleting = new AtomicBoolean();
 
-  /** A future for each granted claim and each running handler. */
-  private final Set<CompletableFuture<Void>> holders = ConcurrentHashMap.newKeySet();
+  /** The granted claims, and the deliveries whose handlers run. */
+  private final Set<Hold> holds = ConcurrentHashMap.newKeySet();
 
   /** The claims, workers and reports that keep the session open. */
-  private int users = 1;
+  private volatile int users = 1;
 
   private long lastUse = Clock.now();
-  private boolean isIdle;
 
   /** Null until the session is open. */
   private volatile Lifetime lifetime;
@@ -75,6 +81,7 @@ final class Session {
   /** Creates a session with its first user. */
   Session(Core core) {
     this.core = core;
+    releasesEnded = core.disconnected.child();
     holdings = new Holdings(core, this);
     stream = new SessionStream(core, this);
   }
@@ -102,7 +109,7 @@ final class Session {
 
   /** Adds a user, which must {@link #leave}. Returns false if the session is over. */
   synchronized boolean tryUse() {
-    if (isIdle || endReason.get() != null) {
+    if (endReason.get() != null) {
       return false;
     }
     users++;
@@ -115,31 +122,33 @@ final class Session {
   }
 
   /**
-   * Delays the session's deletion until {@code stopped} completes. The deletion may have begun
+   * Delays the session's deletion until the holder has stopped. The deletion may have begun
    * already, so the caller must then check {@link #isAlive} before it works.
    */
-  void addHolder(CompletableFuture<Void> stopped) {
-    holders.add(stopped);
-    stopped.thenRun(
+  void add(Hold hold) {
+    holds.add(hold);
+    hold.stopped.thenRun(
         () -> {
-          holders.remove(stopped);
+          holds.remove(hold);
           deleteIfVacant();
         });
   }
 
   /**
-   * Counts the holders that still work. The size of the set would be too high, because other
-   * listeners of a completed future can run before the one that removes it.
+   * Returns the holds whose holders still work. The set can have more, because other listeners of a
+   * completed future can run before the one that removes it.
    */
-  long holderCount() {
-    return holders.stream().filter(holder -> !holder.isDone()).count();
+  Stream<Hold> holds() {
+    return holds.stream().filter(hold -> !hold.stopped.isDone());
   }
 
   /** Reads the clock itself, because after a pause no other thread may have noticed the end yet. */
   boolean isAlive() {
     if (lifetime != null && endReason.get() == null && !lifetime.holds()) {
-      // The backoff must be set first, because the end wakes waiters that open the next session.
-      core.transport.reconnects.postponeSessions(lifetime.intervalMs);
+      if (users > 0) {
+        // The backoff must be set first, because the end wakes waiters that open the next session.
+        core.transport.reconnects.postponeSessions(lifetime.intervalMs);
+      }
       lose(DEADLINE_MISSED);
     }
     return endReason.get() == null;
@@ -155,8 +164,7 @@ final class Session {
 
   /** Sends a request that names this session. The result is empty if the session has ended. */
   Optional<Exchange> send(Request request, Call call) {
-    Signal stop = call.stop().child();
-    stop.listen(ended.listen(stop::fire));
+    Signal stop = call.stop().or(ended);
     try {
       return Optional.of(
           core.transport.send(request, new Call(call.waitEnd(), call.deadline(), stop)));
@@ -173,12 +181,12 @@ final class Session {
     }
   }
 
-  /** Repeats a release until a member confirms it, or until the session's end makes it needless. */
-  void settle(Request request) {
+  /** Repeats a release until a member confirms it, or until a signal. */
+  void settle(Request request, Signal stop) {
     core.background.retry(
-        ended,
+        stop,
         core.background.reporter(request.toString()),
-        () -> core.transport.sendRelease(request, Call.until(ended)));
+        () -> core.transport.sendRelease(request, Call.until(stop)));
   }
 
   /** Ends the session if a member has said that it is gone, and returns whether that was so. */
@@ -260,9 +268,7 @@ final class Session {
   }
 
   private void tick() {
-    if (becomesIdle()) {
-      end("the session was idle");
-    }
+    endIfIdle();
     if (lifetime != null && isAlive()) {
       if (lifetime.isKeepaliveDue()) {
         renew();
@@ -275,9 +281,10 @@ final class Session {
     }
   }
 
-  private synchronized boolean becomesIdle() {
-    isIdle = users == 0 && Clock.now() >= lastUse + IDLE_TIMEOUT_MS;
-    return isIdle;
+  private synchronized void endIfIdle() {
+    if (users == 0 && Clock.now() >= lastUse + IDLE_TIMEOUT_MS) {
+      end("the session was idle");
+    }
   }
 
   Request keepalive() {
@@ -287,7 +294,11 @@ final class Session {
   }
 
   private void lose(String reason) {
-    if (endReason.compareAndSet(null, reason)) {
+    releasesEnded.fire();
+    if (users == 0) {
+      // Nothing is lost. Serverless platforms freeze a process between its calls.
+      end(reason);
+    } else if (endReason.compareAndSet(null, reason)) {
       LOG.warn("Session {} is lost: {}", id, reason);
       core.background.setState(ConnectionState.LOST);
       signalEnd();
@@ -297,14 +308,15 @@ final class Session {
   private void signalEnd() {
     opened.complete(null);
     ended.fire();
-    claims.values().forEach(claim -> claim.signalLoss(endReason()));
+    Stream.concat(holds(), claims.values().stream()).forEach(hold -> hold.lose(endReason()));
     deleteIfVacant();
   }
 
   private void deleteIfVacant() {
-    if (!ended.isFired() || !holders.isEmpty() || isDeleting.getAndSet(true)) {
+    if (!ended.isFired() || !holds.isEmpty() || isDeleting.getAndSet(true)) {
       return;
     }
+    releasesEnded.fire();
     if (lifetime == null) {
       // The opening was never confirmed, so the session holds nothing, and can simply expire.
       deleted.complete(null);
@@ -315,13 +327,9 @@ final class Session {
 
   private void delete() {
     // After a TTL, the session has expired, or the next opening repeats this deletion.
-    Signal expired = core.closed.child();
+    Signal expired = core.disconnected.child();
     core.background.after(core.options.ttl(), deleted, expired::fire);
-    Request request = deletion();
-    core.background.retry(
-        expired,
-        core.background.reporter(request.toString()),
-        () -> core.transport.sendRelease(request, Call.until(expired)));
+    settle(deletion(), expired);
     if (expired.isFired()) {
       core.sessions.overdueDeletions.add(deletion());
     }

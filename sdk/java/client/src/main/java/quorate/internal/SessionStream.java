@@ -121,8 +121,9 @@ final class SessionStream {
   }
 
   private static void onLost(Claim claim, Json data) {
-    String reason = data.text("reason") + (data.has("detail") ? ": " + data.text("detail") : "");
-    claim.onLost(data.number("create_revision"), reason);
+    String reason = data.has("reason") ? data.text("reason") : Claim.GONE;
+    String detail = data.has("detail") ? ": " + data.text("detail") : "";
+    claim.onLost(data.number("create_revision"), reason + detail);
   }
 
   private Optional<Claim> claimOf(Json data) {

@@ -7,6 +7,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
+import java.util.stream.Stream;
 import quorate.ClosedException;
 
 /**
@@ -19,7 +20,6 @@ final class Sessions {
   private final Core core;
   private final Set<Session> undeleted = ConcurrentHashMap.newKeySet();
   private Session shared;
-  private boolean isClosed;
 
   Sessions(Core core) {
     this.core = core;
@@ -38,16 +38,13 @@ final class Sessions {
     return awaitOpen(this::create, session -> session.end("the session did not open"), call);
   }
 
-  /** Ends all sessions, and opens no more. */
-  void close() {
-    synchronized (this) {
-      isClosed = true;
-    }
+  /** Ends all sessions. The drain must be over, so that no more can open. */
+  synchronized void close() {
     undeleted.forEach(session -> session.end("the client was closed"));
   }
 
-  long holderCount() {
-    return undeleted.stream().mapToLong(Session::holderCount).sum();
+  Stream<Hold> holds() {
+    return undeleted.stream().flatMap(Session::holds);
   }
 
   /**
@@ -57,7 +54,7 @@ final class Sessions {
   CompletableFuture<Void> pendingDeletions() {
     return CompletableFuture.allOf(
         undeleted.stream()
-            .filter(session -> !session.isAlive() && session.holderCount() == 0)
+            .filter(session -> !session.isAlive() && session.holds().findAny().isEmpty())
             .map(session -> session.deleted)
             .toArray(CompletableFuture<?>[]::new));
   }
@@ -79,14 +76,15 @@ final class Sessions {
   }
 
   private synchronized Session useShared() {
-    if (shared == null || !shared.tryUse()) {
+    // The deadline comes first: a call that finds it missed was no user of that session.
+    if (shared == null || !shared.isAlive() || !shared.tryUse()) {
       shared = create();
     }
     return shared;
   }
 
   private synchronized Session create() {
-    if (isClosed) {
+    if (core.drained.isFired()) {
       throw new ClosedException();
     }
     Session session = new Session(core);

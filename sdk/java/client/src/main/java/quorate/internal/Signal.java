@@ -36,6 +36,13 @@ final class Signal {
     return child;
   }
 
+  /** Returns a child of both this signal and another. */
+  Signal or(Signal other) {
+    Signal child = child();
+    child.listen(other.listen(child::fire));
+    return child;
+  }
+
   private void runOnce(Runnable listener) {
     if (listeners.remove(listener)) {
       listener.run();

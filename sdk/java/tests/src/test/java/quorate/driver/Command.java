@@ -13,6 +13,7 @@ import java.util.Map;
 import java.util.Optional;
 import quorate.LockHeldException;
 import quorate.ProblemException;
+import quorate.Quorate;
 
 /** A line of the driver's input, and the events that respond to it. */
 record Command(Map<String, Object> fields) {
@@ -66,6 +67,10 @@ record Command(Map<String, Object> fields) {
 
   Duration maxWait() {
     return duration("wait").orElse(null);
+  }
+
+  Duration drain() {
+    return duration("drain").orElse(Quorate.DEFAULT_DRAIN);
   }
 
   byte[] data() {

@@ -24,7 +24,6 @@ import java.util.Optional;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.CountDownLatch;
 import java.util.function.Consumer;
 import quorate.ConfigOptions;
 import quorate.DoubleBarrier;
@@ -52,7 +51,7 @@ import quorate.WriteOptions;
 public final class Driver {
   private record Pool(int poolSize) {}
 
-  private record GatedWorker(Worker worker, CountDownLatch gate) {}
+  private record GatedWorker(Worker worker, CompletableFuture<Void> gate) {}
 
   private final Map<String, Thread> threads = new ConcurrentHashMap<>();
   private final Map<String, CompletableFuture<Object>> results = new ConcurrentHashMap<>();
@@ -93,7 +92,7 @@ public final class Driver {
     switch (verb) {
       case "open" -> open(command);
       case "close" -> {
-        client.close(command.duration("drain").orElse(Quorate.DEFAULT_DRAIN));
+        client.close(command.drain());
         command.emit("closed");
       }
       case "cancel" -> threads.get(command.id()).interrupt();
@@ -153,8 +152,12 @@ public final class Driver {
       }
       case "elect" ->
           hold(command, client.election(name).campaign(command.get("value"), command.maxWait()));
-      case "run_election" ->
-          client.election(name).run(command.get("value"), term -> lead(command, term));
+      case "run_election" -> {
+        var gate = new CompletableFuture<Void>();
+        Worker worker =
+            client.election(name).run(command.get("value"), term -> lead(command, term, gate));
+        keep(command, new GatedWorker(worker, gate));
+      }
       case "leader" -> emitLeader(command, client.election(name).leader());
       case "observe" ->
           follow(client.election(name).observe(), leader -> emitLeader(command, leader));
@@ -224,9 +227,9 @@ public final class Driver {
         command.emit("sent");
       }
       case "work", "every" -> work(command);
-      case "finish" -> ((GatedWorker) result(command.id())).gate.countDown();
+      case "finish" -> ((GatedWorker) result(command.id())).gate.complete(null);
       case "stop" -> {
-        ((GatedWorker) result(command.id())).worker.close();
+        ((GatedWorker) result(command.id())).worker.stop(command.drain());
         command.emit("stopped");
       }
       case "config" -> config(command);
@@ -306,7 +309,7 @@ public final class Driver {
   }
 
   private void work(Command command) {
-    CountDownLatch gate = new CountDownLatch(1);
+    var gate = new CompletableFuture<Void>();
     Handler<Message> handler = message -> handle(command, message, gate);
     var options =
         new WorkOptions(
@@ -361,7 +364,7 @@ public final class Driver {
     return results.get(id).join();
   }
 
-  private static void handle(Command command, Message message, CountDownLatch gate)
+  private static void handle(Command command, Message message, CompletableFuture<Void> gate)
       throws Exception {
     command.emit(
         "message", "data", message.value(), "attempt", message.attempt(), "token", message.token());
@@ -369,9 +372,16 @@ public final class Driver {
     if (mode.equals("fail") || (mode.equals("fail-first") && message.attempt() == 1)) {
       throw new IOException("refused");
     }
+    if (mode.equals("stubborn")) {
+      message.lost().toCompletableFuture().join();
+      command.emit("told");
+      gate.join();
+      command.emit("aborted");
+      throw new IOException("aborted");
+    }
     if (mode.equals("gate")) {
       try {
-        gate.await();
+        gate.get();
       } catch (InterruptedException e) {
         command.emit("aborted");
         throw e;
@@ -379,13 +389,14 @@ public final class Driver {
     }
   }
 
-  private static void lead(Command command, Election.Term term) {
+  private static void lead(Command command, Election.Term term, CompletableFuture<Void> gate) {
     command.emit("leading", "token", term.token());
-    try {
-      term.awaitEnd(Duration.ofDays(1));
-    } finally {
-      command.emit("deposed");
+    term.awaitEnd(Duration.ofDays(1));
+    if (command.isTrue("stubborn")) {
+      command.emit("told");
+      gate.join();
     }
+    command.emit("deposed");
   }
 
   private static void apply(Command command, Object values) throws Exception {

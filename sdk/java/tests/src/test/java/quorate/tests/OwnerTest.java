@@ -6,6 +6,8 @@ import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.io.ByteArrayOutputStream;
+import java.io.PrintStream;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
@@ -17,6 +19,7 @@ import quorate.Held;
 import quorate.LockLostException;
 import quorate.LockOptions;
 import quorate.Quorate;
+import quorate.QuorateException;
 
 /** The handle owns a lock, whatever thread has taken it. */
 class OwnerTest extends MemberFixture {
@@ -35,6 +38,23 @@ class OwnerTest extends MemberFixture {
     } finally {
       pool.shutdownNow();
     }
+  }
+
+  @Test
+  void aNestedLockIsLoggedWithItsStack() {
+    var log = new ByteArrayOutputStream();
+    PrintStream original = System.err;
+    System.setErr(new PrintStream(log));
+    try (Held outer = client.lock("job")) {
+      // A stall can use up a wait before the claim is queued.
+      for (int attempt = 0; attempt < 20 && !log.toString().contains("reentrant"); attempt++) {
+        assertThrows(QuorateException.class, () -> client.lock("job", Duration.ofMillis(500)));
+      }
+      outer.check();
+    } finally {
+      System.setErr(original);
+    }
+    assertTrue(log.toString().contains("aNestedLockIsLoggedWithItsStack"));
   }
 
   @Test

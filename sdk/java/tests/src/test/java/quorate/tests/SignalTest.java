@@ -1,0 +1,104 @@
+package quorate.tests;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.time.Duration;
+import java.util.Map;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.LinkedBlockingQueue;
+import org.junit.jupiter.api.Test;
+import quorate.Election;
+import quorate.Handler;
+import quorate.Held;
+import quorate.LockLostException;
+import quorate.Worker;
+import quorate.WriteOptions;
+
+/** How the end of a hold reaches threads and stages. The shared scenarios cover the rule itself. */
+class SignalTest extends MemberFixture {
+  record Shop(int size) {}
+
+  private final BlockingQueue<Election.Term> terms = new LinkedBlockingQueue<>();
+
+  @Test
+  void aLossAndAStopInterruptTheLeader() throws Exception {
+    Worker worker = lead(term -> Thread.sleep(Long.MAX_VALUE));
+    long first = terms.take().token();
+    endSession();
+    assertTrue(terms.take().token() > first);
+    assertTrue(worker.stop(LONG));
+  }
+
+  @Test
+  void aBlockedCallbackDelaysNoSignal() throws Exception {
+    var mayReturn = new CompletableFuture<Void>();
+    lead(term -> term.awaitEnd(LONG));
+    Election.Term first = terms.take();
+    first.lost().thenRun(mayReturn::join);
+    var between = first.lost().toCompletableFuture();
+    first.lost().thenRun(mayReturn::join);
+    endSession();
+    between.get();
+    assertTrue(terms.take().token() > first.token());
+    mayReturn.complete(null);
+  }
+
+  @Test
+  void aLeaderCanWriteAndResignAfterTheSignalOfAStop() throws Exception {
+    var resigned = new CompletableFuture<Void>();
+    Worker worker =
+        lead(
+            term -> {
+              term.awaitEnd(LONG);
+              assertThrows(LockLostException.class, term::check);
+              client.kv().put(namespace, new byte[0], WriteOptions.DEFAULT.withFence(term));
+              term.close();
+              resigned.complete(null);
+            });
+    terms.take();
+    worker.stop(LONG);
+    assertTrue(resigned.isDone());
+  }
+
+  @Test
+  void aWorkerGetsNoSecondDrainAfterThatOfItsClient() throws Exception {
+    var mayReturn = new CompletableFuture<Void>();
+    Worker worker = lead(term -> mayReturn.join());
+    terms.take();
+    client.close(Duration.ZERO);
+    worker.stop(LONG); // longer than the timeout of the test
+    mayReturn.complete(null);
+  }
+
+  @Test
+  void settingsFollowReleasesDuringTheDrain() throws Exception {
+    client.publish("shop/prod", Map.of("size", 1));
+    var settings = client.config("shop/prod", Shop.class);
+    Thread closer = new Thread(() -> client.close(LONG));
+    try (Held term = client.election("e").campaign("a")) {
+      closer.start();
+      term.lost().toCompletableFuture().get();
+      long version = client.publish("shop/prod", Map.of("size", 2));
+      eventually(() -> settings.version() == version);
+      assertEquals(2, settings.values().size());
+    }
+    closer.join();
+  }
+
+  private Worker lead(Handler<Election.Term> work) {
+    Handler<Election.Term> lead =
+        term -> {
+          terms.add(term);
+          work.handle(term);
+        };
+    return client.election("e").run("a", lead);
+  }
+
+  private void endSession() {
+    Map<?, ?> leader = (Map<?, ?>) read("elections/e", "leader");
+    client.request("DELETE", "sessions/" + leader.get("session"), null);
+  }
+}
