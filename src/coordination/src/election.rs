@@ -68,6 +68,11 @@ pub async fn campaign(
             prefix: prefix.clone(),
         }),
     };
+    let options = WaitOptions {
+        wait,
+        keep_position,
+        opens_session: session.opens_session(),
+    };
     let campaign = Campaign {
         prefix: prefix.clone(),
         session: resolve(coordinator, session)?,
@@ -82,10 +87,7 @@ pub async fn campaign(
         suffix,
         campaign,
         extent,
-        WaitOptions {
-            wait,
-            keep_position,
-        },
+        options,
     ))
     .await
 }

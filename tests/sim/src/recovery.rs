@@ -14,9 +14,9 @@ use crate::invariants::{self, Invariants};
 use crate::member::has_priorities;
 use crate::recording::Recording;
 use crate::trace::{trace, violation};
-use crate::workloads::Workloads;
+use crate::workloads::{Workloads, silent_client};
 
-/// Time without requests at the end. It is longer than the TTL of any lease that a client has left
+/// Time without load at the end. It is longer than the TTL of any lease that a client has left
 /// behind.
 const QUIET: Duration = Duration::from_secs(12);
 
@@ -86,7 +86,8 @@ pub(crate) async fn check(
         check_tight_limits(seed, cluster, recording).await;
     }
     invariants::progress::check(seed, cluster, recording).await;
-    sleep(QUIET).await;
+    let silent_client = Box::pin(silent_client::check(seed, cluster, recording));
+    tokio::join!(sleep(QUIET), silent_client);
     let last = Request::one(Op::List(String::new()));
     send_request(
         cluster,

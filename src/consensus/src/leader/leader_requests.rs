@@ -192,10 +192,9 @@ impl Handle {
         let has_applied_own_entry = term_start.is_some_and(|start| {
             start.index < next && self.is_confirmed_leader_in(model_log_id(start).term)
         });
-        let lease = self.applied.reader.lease(id);
         has_applied_own_entry
-            && lease
-                .is_some_and(|lease| unapplied.spares(&self.log.cache, next..=index, id, &lease))
+            && self.applied.reader.has_lease(id)
+            && unapplied.spares(&self.log.cache, next..=index, id)
     }
 
     /// Whether a committed entry that this member has not applied yet revokes the lease `id`. A

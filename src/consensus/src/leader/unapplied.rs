@@ -6,7 +6,11 @@
 //!
 //! - The leader has applied an entry of its term, so it has all decisions of earlier leaders.
 //! - Its state has the lease.
-//! - No unapplied entry can end the lease, shorten it, or change rights.
+//! - No unapplied entry can revoke the lease, shorten it, or change rights.
+//!
+//! Writes of keys do not count, although a lease that was granted for one claim ends with that
+//! claim's key. Only a release or a break deletes the key, and no keepalive protects against those.
+//! So the holder hears of a break after the backlog, as it does with any other session.
 //!
 //! An entry counts by what it could do, whether or not it will succeed. Committed entries never
 //! change, so each one is decoded at most once here, and only when a keepalive has waited or a
@@ -17,7 +21,6 @@ use std::ops::RangeInclusive;
 
 use model::{Command, LeaseId, Proposal};
 use parking_lot::Mutex;
-use state::LeaseInfo;
 
 use crate::log::log_cache::LogCache;
 use crate::types::Payload;
@@ -29,8 +32,6 @@ pub(crate) struct Unapplied {
     inspected_to: u64,
     /// An entry that may concern any lease.
     any_lease: Option<u64>,
-    /// An entry that writes keys. A lease that was granted for a key ends with that key.
-    key_write: Option<u64>,
     /// An entry that names the lease.
     by_lease: BTreeMap<LeaseId, u64>,
     /// An entry that revokes the lease.
@@ -38,22 +39,17 @@ pub(crate) struct Unapplied {
 }
 
 impl Unapplied {
-    /// Whether none of the committed entries `unapplied` can end or shorten the lease `id`, or
+    /// Whether none of the committed entries `unapplied` can revoke or shorten the lease `id`, or
     /// change rights. The start of that range must never fall between two calls.
     pub(crate) fn spares(
         &mut self,
         cache: &Mutex<LogCache>,
         unapplied: RangeInclusive<u64>,
         id: LeaseId,
-        lease: &LeaseInfo,
     ) -> bool {
         let (next, last) = unapplied.into_inner();
         self.inspect(cache, next, last);
-        let concerning = [
-            self.any_lease,
-            self.key_write.filter(|_| lease.key.is_some()),
-            self.by_lease.get(&id).copied(),
-        ];
+        let concerning = [self.any_lease, self.by_lease.get(&id).copied()];
         self.inspected_to > last && concerning.into_iter().flatten().all(|at| at < next)
     }
 
@@ -105,12 +101,8 @@ impl Unapplied {
 
     fn record(&mut self, index: u64, command: &Command) {
         match command {
-            Command::Put(_) | Command::Delete(_) | Command::Txn(_) | Command::Recipe(_) => {
-                self.key_write = Some(index);
-            }
             Command::Guarded { command, .. } => self.record(index, command),
             Command::LeaseRevoke { id, .. } | Command::LeaseExpire { id, .. } => {
-                self.key_write = Some(index);
                 self.by_lease.insert(*id, index);
                 self.revocations.insert(*id, index);
             }
@@ -124,6 +116,10 @@ impl Unapplied {
             }
             // A grant fails if its lease exists.
             Command::LeaseGrant { .. }
+            | Command::Put(_)
+            | Command::Delete(_)
+            | Command::Txn(_)
+            | Command::Recipe(_)
             | Command::Compact { .. }
             | Command::Alarm(_)
             | Command::Downgrade { .. }
@@ -167,22 +163,11 @@ mod tests {
         })
     }
 
-    fn lease(key: Option<&'static str>) -> LeaseInfo {
-        LeaseInfo {
-            ttl: 30,
-            remaining: 0,
-            key: key.map(Into::into),
-            owner: String::new(),
-            is_chosen: false,
-        }
-    }
-
     #[test]
-    fn any_write_can_end_a_lease_that_was_granted_for_a_key() {
+    fn a_write_of_keys_delays_no_keepalive() {
         let log = log(1, vec![put()]);
         let mut unapplied = Unapplied::default();
-        assert!(unapplied.spares(&log, 1..=1, LEASE, &lease(None)));
-        assert!(!unapplied.spares(&log, 1..=1, LEASE, &lease(Some("claim"))));
+        assert!(unapplied.spares(&log, 1..=1, LEASE));
     }
 
     #[test]
@@ -199,9 +184,9 @@ mod tests {
         for command in [Command::LeaseCheckpoint(vec![checkpoint]), expire] {
             let log = log(1, vec![command, put()]);
             let mut unapplied = Unapplied::default();
-            assert!(!unapplied.spares(&log, 1..=2, LEASE, &lease(None)));
-            assert!(unapplied.spares(&log, 1..=2, LeaseId::new(9), &lease(None)));
-            assert!(unapplied.spares(&log, 2..=2, LEASE, &lease(None)));
+            assert!(!unapplied.spares(&log, 1..=2, LEASE));
+            assert!(unapplied.spares(&log, 1..=2, LeaseId::new(9)));
+            assert!(unapplied.spares(&log, 2..=2, LEASE));
         }
     }
 
@@ -222,7 +207,7 @@ mod tests {
     fn an_entry_that_is_only_on_disk_may_concern_any_lease() {
         let log = log(5, vec![put()]);
         let mut unapplied = Unapplied::default();
-        assert!(!unapplied.spares(&log, 4..=5, LEASE, &lease(None)));
-        assert!(unapplied.spares(&log, 5..=5, LEASE, &lease(None)));
+        assert!(!unapplied.spares(&log, 4..=5, LEASE));
+        assert!(unapplied.spares(&log, 5..=5, LEASE));
     }
 }

@@ -2,8 +2,7 @@
 //!
 //! The waiting requests of a barrier share one follower of its keys. The end of a stream never
 //! counts as a change. A request that made a party's key and is dropped before its response deletes
-//! the key; so does the member when the client loses the right to it. A party's session lives while
-//! its request waits.
+//! the key; so does the member when the client loses the right to it.
 //!
 //! A party passes a barrier only if it was present when the barrier opened. The follower can miss
 //! revisions, so for a party whose key is gone, the history decides.
@@ -18,6 +17,7 @@ use recipes::barrier::{
     self, Arrive, ArriveOutcome, Enter, EnterOutcome, Leave, LeaveOutcome, Round,
 };
 use recipes::lock::{Suffix, WithdrawExtent};
+use recipes::session::Session;
 
 use crate::coordinator::Coordinator;
 use crate::session::renewal::while_renewing;
@@ -136,6 +136,7 @@ pub async fn enter(
     enter: Enter,
     wait: Duration,
 ) -> Result<(Revision, WaitOutcome<EnterOutcome>), Error> {
+    let opens_session = matches!(enter.session, Session::New(_));
     let prefix = enter.prefix.clone();
     let record = enter.record.clone();
     let waiters = barrier::waiters(&prefix);
@@ -173,7 +174,8 @@ pub async fn enter(
         wait,
         is_met,
     );
-    let decided = while_renewing(coordinator, &identity, party.lease, decided);
+    let opened = opens_session.then_some(party.lease);
+    let decided = while_renewing(coordinator, &identity, opened, decided);
     let (revision, met) = match permission.during(may_enter, decided).await?? {
         Some((_, now)) if !now.has(&party) => {
             let is_open = |record: &[u8]| Round::read(record).ready >= generation;
@@ -254,7 +256,6 @@ pub async fn leave(
     wait: Duration,
 ) -> Result<LeaveStatus, Error> {
     let prefix = leave.prefix.clone();
-    let lease = leave.lease;
     let (
         revision,
         LeaveOutcome {
@@ -281,8 +282,7 @@ pub async fn leave(
         wait,
         is_met,
     );
-    let (remaining, revision) = match while_renewing(coordinator, &identity, lease, decided).await?
-    {
+    let (remaining, revision) = match decided.await? {
         Some((seen, now)) if now.have_left_since(revision) => (0, seen),
         last => (
             last.map_or(remaining, |(_, now)| now.keys.len()),
@@ -313,6 +313,7 @@ pub async fn arrive(
     arrive: Arrive,
     wait: Duration,
 ) -> Result<(Revision, WaitOutcome<ArriveOutcome>), Error> {
+    let opens_session = matches!(arrive.session, Session::New(_));
     let prefix = arrive.prefix.clone();
     let parties = barrier::cyclic_parties(&prefix);
     let withdraws = ClaimCleanup {
@@ -346,7 +347,8 @@ pub async fn arrive(
         wait,
         is_met,
     );
-    let decided = while_renewing(coordinator, &identity, party.lease, decided);
+    let opened = opens_session.then_some(party.lease);
+    let decided = while_renewing(coordinator, &identity, opened, decided);
     let (revision, met) = match permission.during(may_arrive, decided).await?? {
         Some((revision, now)) if !now.has(&party) => {
             let record = barrier::generation_key(&prefix);

@@ -6,10 +6,11 @@
 //! refused after its wait withdraws its claim before it responds, so a client that was told "busy"
 //! cannot get the lock later.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::Identity;
+use model::{Identity, LeaseId};
 use node::{Error, PermissionWatch};
 use recipes::Recipe;
 use recipes::lock::{
@@ -26,6 +27,7 @@ use crate::lock::status::{
     watch_claim,
 };
 use crate::session::open::resolve;
+use crate::session::renewal::while_renewing;
 use crate::wait::claim_guard::{ClaimCleanup, ClaimGuard, guarded};
 use crate::wait::waiters::{ClaimState, NotifyOn, TOO_MANY_CONTENDERS};
 
@@ -34,6 +36,8 @@ use crate::wait::waiters::{ClaimState, NotifyOn, TOO_MANY_CONTENDERS};
 pub(crate) struct WaitOptions {
     pub(crate) wait: Duration,
     pub(crate) keep_position: bool,
+    /// Whether the request opens its session, which the member then renews during the wait.
+    pub(crate) opens_session: bool,
 }
 
 /// Recipe that makes a claim, and the keys of the claim.
@@ -68,6 +72,7 @@ pub async fn claim(
     let options = WaitOptions {
         wait: request.wait,
         keep_position: request.keep_position,
+        opens_session: request.session.opens_session(),
     };
     let proposal = proposal(coordinator, request)?;
     claim_and_wait(coordinator, identity, proposal, options).await
@@ -105,6 +110,7 @@ async fn claim_and_wait<R: Recipe<Outcome = recipes::lock::ClaimOutcome> + Send 
     WaitOptions {
         wait,
         keep_position,
+        opens_session,
     }: WaitOptions,
 ) -> Result<ClaimOutcome, Error> {
     let deadline = Instant::now() + wait;
@@ -127,10 +133,13 @@ async fn claim_and_wait<R: Recipe<Outcome = recipes::lock::ClaimOutcome> + Send 
     let mut permission = coordinator.handle.auth().watch_permission(&identity);
     let mut limit = None;
     if !wait.is_zero() {
+        #[cfg(feature = "seeded-bugs")]
+        let opens_session = opens_session || model::seeded_bug("wait that renews any session");
         let waited = wait_for_grant(
             coordinator,
             &mut permission,
             could_end_session,
+            opens_session.then_some(claim.id.lease()),
             &mut claim,
             deadline,
         );
@@ -180,13 +189,18 @@ async fn wait_for_grant(
     coordinator: &Coordinator,
     permission: &mut PermissionWatch,
     could_end_session: bool,
+    opened: Option<LeaseId>,
     claim: &mut Claim,
     deadline: Instant,
 ) -> Result<ClaimState, Error> {
     let identity = permission.identity().clone();
     let mut watched = watch_claim(coordinator, &identity, claim, NotifyOn::Decision).await?;
-    let update = next_change(&mut watched, None, deadline);
-    let state = wait_in_queue(coordinator, permission, could_end_session, claim, update).await?;
+    let state = {
+        let update = next_change(&mut watched, None, deadline);
+        // Pinned here, because each function that takes the future by value would store a copy.
+        let update = pin!(while_renewing(coordinator, &identity, opened, update));
+        wait_in_queue(coordinator, permission, could_end_session, claim, update).await?
+    };
     let Some(status @ ClaimStatus::Queued { .. }) = state else {
         return Ok(state);
     };
@@ -354,7 +368,6 @@ impl Decision {
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
-    use model::LeaseId;
     use node::testing;
     use recipes::session::Session;
     use tokio::time::timeout;
@@ -384,6 +397,7 @@ mod tests {
         };
         let repeated = ClaimRequest {
             wait: testkit::TIMEOUT,
+            session: SessionRequest::Granted(own),
             ..request(own)
         };
         let mut waiting = Box::pin(claim(&coordinator, client(), repeated));
@@ -445,6 +459,7 @@ mod tests {
             let options = WaitOptions {
                 wait: Duration::from_secs(seconds),
                 keep_position: true,
+                opens_session: false,
             };
             claim_mutex(
                 &coordinator,

@@ -13,7 +13,6 @@ use tokio::time::Instant;
 
 use crate::coordinator::Coordinator;
 use crate::lock::outcome::Claim;
-use crate::session::renewal::while_renewing;
 use crate::wait::client_wait::wait_for_clients;
 use crate::wait::local_contenders::FollowedClaim;
 use crate::wait::waiters::{ClaimState, ClaimToWatch, ClaimWatch, NotifyOn};
@@ -68,7 +67,7 @@ pub async fn known_claim_of(
 
 /// Waits until the claim with this id is decided, at most for `wait`, and returns the claim. If
 /// the client sends the number of claims that were before its own (`known`), the wait also ends
-/// when that number changes. The session is renewed meanwhile.
+/// when that number changes.
 ///
 /// # Errors
 ///
@@ -134,12 +133,7 @@ pub async fn wait(
         .await?
     } else {
         let may_read = |rights: &Rights| rights.may_with_key(Right::Read, &claim.record);
-        permission
-            .during(
-                may_read,
-                while_renewing(coordinator, identity, lease, update),
-            )
-            .await?
+        permission.during(may_read, update).await?
     };
     match state {
         None => Ok(None),
@@ -179,7 +173,7 @@ pub(super) fn confirm_grant(
     }))
 }
 
-/// Waits until a claim holds or is lost. Does not renew its session.
+/// Waits until a claim holds or is lost.
 ///
 /// # Errors
 ///
@@ -202,9 +196,9 @@ pub async fn wait_until_decided(
     }
 }
 
-/// Waits for a change of the client's own claim, and renews its session. If the client loses the
-/// right to the claim meanwhile, the request is refused and the claim is [withdrawn](cancel_claim),
-/// even if it holds by then.
+/// Waits for a change of the client's own claim. If the client loses the right to the claim
+/// meanwhile, the request is refused and the claim is [withdrawn](cancel_claim), even if it holds
+/// by then.
 pub(super) async fn wait_in_queue(
     coordinator: &Coordinator,
     permission: &mut PermissionWatch,
@@ -213,8 +207,7 @@ pub(super) async fn wait_in_queue(
     update: impl Future<Output = ClaimState>,
 ) -> Result<ClaimState, Rejection> {
     let identity = permission.identity().clone();
-    let wait = while_renewing(coordinator, &identity, claim.id.lease(), update);
-    let waited = permission.during(rights_to(claim), wait).await;
+    let waited = permission.during(rights_to(claim), update).await;
     if waited.is_err() {
         cancel_claim(coordinator, &identity, could_end_session, claim).await;
     }

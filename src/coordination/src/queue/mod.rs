@@ -13,6 +13,7 @@ use model::{EventKind, Identity, KeyRange, KeyValue, Revision, Right, Rights};
 use node::privileged::Payer;
 use node::{Error, Unavailable, WatchEvents};
 use recipes::queue::{Settle, Take, TakeOutcome, Verdict};
+use recipes::session::{NoSession, Session};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -55,7 +56,7 @@ pub async fn take(
     )
     .await;
     let Ok(permit) = permit else {
-        return Ok((revision, outcome));
+        return Ok((revision, unless_expired(coordinator, &take, outcome)));
     };
     let _permit = permit?.map_err(|_closed| Unavailable::Stopped)?;
     // The first attempt needs no change: the consumer before it may have left messages.
@@ -76,7 +77,17 @@ pub async fn take(
         (revision, outcome) = take_now(&woken, permission.identity(), &take).await?;
         seen = Some(revision);
     }
-    Ok((revision, outcome))
+    Ok((revision, unless_expired(coordinator, &take, outcome)))
+}
+
+/// Tells a consumer whose session has ended during its wait of that, and not of an empty queue.
+fn unless_expired(coordinator: &Coordinator, take: &Take, outcome: TakeOutcome) -> TakeOutcome {
+    if let (Session::Existing(lease), TakeOutcome::Empty { .. }) = (&take.session, &outcome)
+        && !coordinator.handle.leases().exists(*lease)
+    {
+        return TakeOutcome::NoSession(NoSession::Expired);
+    }
+    outcome
 }
 
 /// Waits for the earlier woken consumers of the same tenant, because one write can wake those
@@ -175,7 +186,6 @@ mod tests {
     use model::{LeaseId, PutRequest, RangeRequest};
     use node::privileged::SMALL_JOBS_MAX;
     use node::testing;
-    use recipes::session::Session;
 
     use super::*;
 

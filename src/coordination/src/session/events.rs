@@ -7,6 +7,9 @@
 //! the difference to the last known state. After a gap in the changes, it reads all claims. So it
 //! misses only claims that appeared and disappeared within the gap.
 //!
+//! The cause of a loss comes from the change that has ended the claim, or else from a notice. If
+//! neither names it, for example after a gap, the stream reports the loss without a cause.
+//!
 //! If the wait queue of a claim exceeds a limit of the member, the member cannot tell whether the
 //! claim holds, so the claim has the state `unknown`. The stream reads it again after a backoff,
 //! and follows the others meanwhile.
@@ -36,7 +39,7 @@ use crate::coordinator::Coordinator;
 use crate::lock::outcome::Claim;
 use crate::lock::status::wait_until_decided;
 use crate::session::claims::{CLAIMS_MAX, ClaimState, SessionClaim, claims_among, find_claim};
-use crate::session::feed::{FeedEvent, SessionFeed};
+use crate::session::feed::{FeedEvent, Loss, SessionChange, SessionFeed};
 use crate::session::notice::Notice;
 use crate::session::open::{find_own, find_record, follow};
 use crate::session::record::SessionRecord;
@@ -56,24 +59,13 @@ pub enum Event {
     Lost {
         /// The claim in its last known state.
         claim: SessionClaim,
-        /// Why it has ended.
-        loss: Loss,
+        /// Why it has ended, if the member knows that.
+        loss: Option<Loss>,
     },
     /// The session has a new [TTL](Events::ttl).
     TtlChanged,
     /// The session has ended. No event follows.
     Ended(SessionId),
-}
-
-/// Cause of the end of a claim.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Loss {
-    /// The session expired or was closed.
-    SessionEnded,
-    /// The owner released the claim, or a client deleted its key.
-    Released,
-    /// Another client broke it, with this reason.
-    Broken(Option<String>),
 }
 
 /// A session at the start of its events.
@@ -149,6 +141,8 @@ struct KnownClaim {
     keys: [Bytes; 2],
     /// Whether the stream would miss the grant of the claim.
     is_unfollowed: bool,
+    /// Why it has ended, once the feed has told that.
+    loss: Option<Loss>,
 }
 
 impl KnownClaim {
@@ -349,7 +343,7 @@ impl Events {
         for known in std::mem::take(&mut self.claims).into_values() {
             self.ready.push_back(Event::Lost {
                 claim: known.claim,
-                loss: Loss::SessionEnded,
+                loss: known.loss,
             });
         }
         self.ready.push_back(Event::Ended(self.id));
@@ -363,7 +357,10 @@ impl Events {
         let mut changes = Vec::new();
         for event in events {
             match event {
-                FeedEvent::Changed(change) => changes.push(change),
+                FeedEvent::Changed(change) => {
+                    self.note_losses(&change);
+                    changes.push(change);
+                }
                 FeedEvent::TtlChanged => self.ready.push_back(Event::TtlChanged),
                 FeedEvent::Ended => return self.end(),
             }
@@ -374,6 +371,20 @@ impl Events {
         let is_touched = |key: &Bytes| changes.iter().any(|change| change.touches(key));
         self.read_claims(|known| known.keys.iter().any(is_touched))
             .await;
+    }
+
+    /// Remembers the cause for each claim that `change` has ended.
+    fn note_losses(&mut self, change: &SessionChange) {
+        for known in self.claims.values_mut() {
+            let created = known.claim.listed.create_revision;
+            if let Some(loss) = known
+                .keys
+                .iter()
+                .find_map(|key| change.loss_of(key, created))
+            {
+                known.loss.get_or_insert_with(|| loss.clone());
+            }
+        }
     }
 
     /// Whether the session has ended, even if another client has opened one with its id.
@@ -391,8 +402,7 @@ impl Events {
         let _ = self.try_read_claims(is_touched).await;
     }
 
-    /// Reads new claims, and known claims for which `is_touched` is true. Checks that the other
-    /// claims still exist. Sends all differences.
+    /// Reads new claims, and known claims for which `is_touched` is true. Sends the differences.
     ///
     /// A new claim that the client may not read is skipped, and `find_claim` reports a wait queue
     /// above a limit as the state `unknown`. Any other error ends the stream, because the stream
@@ -406,8 +416,8 @@ impl Events {
             .read_permits()
             .permit_to_read(&self.caller)
             .await;
-        // If the session has ended, its claims would be reported as released here. Leave them to
-        // the feed's `Ended` event, which gives the right cause.
+        // If the session has ended, its claims would be reported without a cause here. Leave them
+        // to the feed's `Ended` event, which comes after the causes.
         if self.has_ended() {
             return Ok(());
         }
@@ -437,8 +447,13 @@ impl Events {
                 }
             }
         }
-        for gone in before.into_values() {
-            self.remove_claim(gone).await;
+        for (name, gone) in before {
+            if is_touched(&gone) {
+                self.remove_claim(gone).await;
+            } else {
+                // The store is ahead of the feed, which will bring this end with its cause.
+                self.claims.insert(name, gone);
+            }
         }
         Ok(())
     }
@@ -455,6 +470,7 @@ impl Events {
             claim: SessionClaim::new(resource, &claim, state),
             keys: [claim.key.clone(), claim.record.clone()],
             is_unfollowed: false,
+            loss: None,
         };
         if known.as_ref().is_none_or(|known| known.claim != now.claim) {
             self.ready.push_back(Event::Claim(now.claim.clone()));
@@ -492,16 +508,18 @@ impl Events {
         }
     }
 
-    /// Sends the end of a claim of a living session. If another client broke the claim, the session
-    /// has a notice.
+    /// Sends the end of a claim of a living session.
     async fn remove_claim(&mut self, known: KnownClaim) {
         #[cfg(feature = "seeded-bugs")]
         if model::seeded_bug("lost event that is dropped") {
             return;
         }
-        let loss = match find_notice(&self.coordinator, &self.namespace, self.id).await {
-            Some(notice) if known.is_named_by(&notice) => Loss::Broken(notice.reason),
-            Some(_) | None => Loss::Released,
+        let loss = match known.loss.clone() {
+            Some(loss) => Some(loss),
+            None => find_notice(&self.coordinator, &self.namespace, self.id)
+                .await
+                .filter(|notice| known.is_named_by(notice))
+                .map(|notice| Loss::Broken(notice.reason)),
         };
         let claim = known.claim;
         self.ready.push_back(Event::Lost { claim, loss });

@@ -8,8 +8,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::{AppliedBatch, Change, EventKind, LeaseChange, LeaseId};
+use model::{AppliedBatch, Change, ClaimEnd, EventKind, KeyValue, LeaseChange, LeaseId, Revision};
 use tokio::sync::mpsc;
+
+use crate::session::notice::Notice;
 
 /// Maximum number of events in one feed that its reader has not taken.
 const EVENTS_MAX: usize = 256;
@@ -18,7 +20,7 @@ const EVENTS_MAX: usize = 256;
 const EVENT_BYTES_MAX: usize = 4096;
 
 /// Memory of a key besides its bytes.
-const KEY_BYTES: usize = 32;
+const KEY_BYTES: usize = 48;
 
 /// An event of a session.
 #[derive(Clone, Debug)]
@@ -31,14 +33,40 @@ pub(crate) enum FeedEvent {
     Ended,
 }
 
+/// Cause of the end of a claim.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Loss {
+    /// The session expired or was closed.
+    SessionEnded,
+    /// The owner released the claim, or a client deleted its key.
+    Released,
+    /// Another client broke it, with this reason.
+    Broken(Option<String>),
+}
+
+impl From<&ClaimEnd> for Loss {
+    fn from(end: &ClaimEnd) -> Self {
+        match end {
+            ClaimEnd::Released => Self::Released,
+            ClaimEnd::WithLease(_) => Self::SessionEnded,
+            ClaimEnd::Broken { notice, .. } => {
+                Self::Broken(Notice::read(notice).and_then(|notice| notice.reason))
+            }
+        }
+    }
+}
+
 /// The changes of one revision on the lease of a session. It copies the keys, because an event is a
 /// slice of its whole request, and a queued event would keep all of that in memory.
 #[derive(Debug, Default)]
 pub(crate) struct SessionChange {
-    /// The changed keys, until they exceed [`EVENT_BYTES_MAX`].
-    keys: Vec<Bytes>,
+    /// The changed keys, until they exceed [`EVENT_BYTES_MAX`]. Those that have left the lease
+    /// come with their create revision.
+    keys: Vec<(Bytes, Option<Revision>)>,
     /// Memory of all changed keys.
     bytes: usize,
+    /// Why claims end in this revision, if the state machine says so.
+    loss: Option<Loss>,
 }
 
 impl SessionChange {
@@ -46,13 +74,21 @@ impl SessionChange {
     /// true for all prefixes.
     #[must_use]
     pub(crate) fn touches(&self, prefix: &[u8]) -> bool {
-        self.bytes > EVENT_BYTES_MAX || self.keys.iter().any(|key| key.starts_with(prefix))
+        self.bytes > EVENT_BYTES_MAX || self.keys.iter().any(|(key, _)| key.starts_with(prefix))
     }
 
-    fn add(&mut self, key: &[u8]) {
+    /// Why the claim with this key and create revision has ended, if this change shows that.
+    pub(crate) fn loss_of(&self, key: &Bytes, created: Revision) -> Option<&Loss> {
+        let mut keys = self.keys.iter();
+        let has_left = keys.any(|(changed, left)| *left == Some(created) && changed == key);
+        self.loss.as_ref().filter(|_| has_left)
+    }
+
+    fn add(&mut self, key: &[u8], left: Option<&KeyValue>) {
         self.bytes += KEY_BYTES + key.len();
         if self.bytes <= EVENT_BYTES_MAX {
-            self.keys.push(Bytes::copy_from_slice(key));
+            let created = left.map(|kv| kv.create_revision);
+            self.keys.push((Bytes::copy_from_slice(key), created));
         }
     }
 }
@@ -79,8 +115,10 @@ impl SessionFeeds {
         if self.by_lease.is_empty() {
             return;
         }
+        let mut claims = batch.claims.iter().peekable();
         for change in &batch.changes {
-            self.follow_change(change);
+            let ends = claims.next_if(|claims| claims.change.revision == change.revision);
+            self.follow_change(change, ends.map(|ends| &ends.cause));
         }
         for change in &batch.leases {
             match *change {
@@ -94,7 +132,7 @@ impl SessionFeeds {
         }
     }
 
-    fn follow_change(&mut self, change: &Change) {
+    fn follow_change(&mut self, change: &Change, cause: Option<&ClaimEnd>) {
         let mut by_lease = BTreeMap::<LeaseId, SessionChange>::new();
         for event in change.events.iter() {
             let before = event.previous.as_ref().map(|previous| previous.lease);
@@ -105,10 +143,13 @@ impl SessionFeeds {
                 .chain(now)
                 .filter(|lease| self.by_lease.contains_key(lease))
             {
-                by_lease.entry(lease).or_default().add(&event.kv.key);
+                let has_left = event.kind == EventKind::Delete || event.kv.lease != lease;
+                let left = event.previous.as_ref().filter(|_| has_left);
+                by_lease.entry(lease).or_default().add(&event.kv.key, left);
             }
         }
-        for (lease, change) in by_lease {
+        for (lease, mut change) in by_lease {
+            change.loss = cause.map(Loss::from);
             self.notify(lease, &FeedEvent::Changed(Arc::new(change)));
         }
     }
@@ -136,7 +177,7 @@ impl SessionFeeds {
 
 #[cfg(test)]
 mod tests {
-    use model::{Event, KeyValue, LogId, Revision};
+    use model::{Event, LogId};
 
     use super::*;
 

@@ -12,7 +12,8 @@ pub(crate) mod renewal;
 
 pub use claims::{ClaimState, ListedClaim, SessionClaim};
 pub use deliveries::Delivery;
-pub use events::{Event, Events, Loss, Snapshot};
+pub use events::{Event, Events, Snapshot};
+pub use feed::Loss;
 pub use holdings::{Holdings, has_outlived_its_claim, list_holdings, read_holdings};
 pub use notice::Notice;
 pub use open::{

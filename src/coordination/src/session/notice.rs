@@ -1,6 +1,6 @@
 //! Notices of broken claims. A notice is a key on the session's lease, one for each session and
-//! namespace, so each replaces the one before. When a claim is gone, the session's streams read the
-//! notice to tell a break from a release.
+//! namespace, so each replaces the one before. A notice thus proves a break, but the lack of one
+//! proves nothing. A stream reads it if a claim is gone, and its feed has not told it why.
 
 use recipes::RecordBound;
 use recipes::names::{Namespace, SessionId};

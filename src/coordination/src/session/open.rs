@@ -18,6 +18,8 @@ use crate::session::record::SessionRecord;
 pub enum SessionRequest {
     /// A session that is open.
     Existing(LeaseId),
+    /// A lease that the member has just granted for this request, because its client named none.
+    Granted(LeaseId),
     /// A new session, which is opened together with the claim or not at all.
     New {
         /// TTL in seconds, raised to the minimum that outlives an election.
@@ -27,6 +29,18 @@ pub enum SessionRequest {
         /// Value of its record.
         record: Bytes,
     },
+}
+
+impl SessionRequest {
+    /// Whether the request, or its first attempt, opens the session. Its client then learns the id
+    /// only from the response.
+    #[must_use]
+    pub const fn opens_session(&self) -> bool {
+        match self {
+            Self::Existing(_) => false,
+            Self::Granted(_) | Self::New { .. } => true,
+        }
+    }
 }
 
 /// A session that was opened.
@@ -251,7 +265,9 @@ pub fn resolve(
     session: SessionRequest,
 ) -> Result<recipes::session::Session, Error> {
     Ok(match session {
-        SessionRequest::Existing(lease) => recipes::session::Session::Existing(lease),
+        SessionRequest::Existing(lease) | SessionRequest::Granted(lease) => {
+            recipes::session::Session::Existing(lease)
+        }
         SessionRequest::New {
             ttl,
             record_prefix,

@@ -1,6 +1,9 @@
-//! Renewal of a session while a request of its client waits. A client that waits for a lock may be
-//! unable to send keepalives: if the request opened the session, it does not even know the id yet.
-//! So the member renews the session for it.
+//! Renewal of a session while the request that has opened it waits. Its client cannot send
+//! keepalives, because it learns the id of the session only from the response. The same holds for a
+//! retry with an idempotency key, which finds the session of its first attempt.
+//!
+//! No other request renews a session. An open connection does not show that its client still runs,
+//! so a frozen client would keep all its locks for as long as one of its requests waits.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -26,8 +29,8 @@ const RENEWALS_PER_TTL: u32 = 3;
 /// Time after which a renewal that failed is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Waits for `wait`, and renews a session meanwhile, as long as the caller has the right to do
-/// so.
+/// Waits for `wait`, and meanwhile renews the session that the request has `opened`, if any, as
+/// long as the caller has the right to do so.
 ///
 /// # Cancel safety
 ///
@@ -35,17 +38,16 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 pub async fn while_renewing<T>(
     coordinator: &Coordinator,
     identity: &Identity,
-    lease: LeaseId,
+    opened: Option<LeaseId>,
     wait: impl Future<Output = T>,
 ) -> T {
-    if coordinator
-        .handle
-        .auth()
-        .permit_renewal(identity, lease)
-        .is_err()
-    {
+    let may_renew = |lease: &LeaseId| {
+        let auth = coordinator.handle.auth();
+        auth.permit_renewal(identity, *lease).is_ok()
+    };
+    let Some(lease) = opened.filter(may_renew) else {
         return wait.await;
-    }
+    };
     let begun = Instant::now();
     let reply = tokio::select! {
         biased;

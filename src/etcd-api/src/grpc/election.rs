@@ -8,7 +8,6 @@
 use coordination::KeyFollower;
 use coordination::election::{self, CampaignRequest};
 use coordination::lock::ClaimOutcome;
-use coordination::session::SessionRequest;
 use model::{
     Compare, CompareResult, Identity, KeyRange, KeyValue, LeaseId, Op, Operand, PutRequest,
     RangeRequest, Rejection, Revision, SortOrder, SortTarget, TxnRequest,
@@ -207,7 +206,7 @@ impl Election {
         let session = claimant(&self.context, caller.clone(), &prefix, lease).await?;
         let request = CampaignRequest {
             prefix,
-            session: SessionRequest::Existing(session),
+            session,
             suffix: Suffix::NONE,
             value,
             about: None,

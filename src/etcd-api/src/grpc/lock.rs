@@ -11,7 +11,6 @@
 
 use bytes::Bytes;
 use coordination::lock::{self, ClaimOutcome, ClaimRequest};
-use coordination::session::SessionRequest;
 use model::{
     Compare, CompareResult, DeleteRequest, KeyRange, LeaseId, Op, Operand, Rejection, TxnRequest,
 };
@@ -92,7 +91,7 @@ impl Lock {
         let request = ClaimRequest {
             wait: AS_LONG_AS_IT_TAKES,
             keep_position: false,
-            ..ClaimRequest::mutex(prefix, SessionRequest::Existing(session))
+            ..ClaimRequest::mutex(prefix, session)
         };
         self.context.wake_queues().join(&caller);
         let claim = lock::claim(self.context.coordinator(), caller, request);

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use coordination::session::SessionRequest;
 use model::{Grant, Identity, LeaseId, Rejection, Right};
 use node::Error;
 use server::error;
@@ -43,7 +44,7 @@ pub(crate) async fn claimant(
     caller: Identity,
     prefix: &Bytes,
     lease: i64,
-) -> Result<LeaseId, Status> {
+) -> Result<SessionRequest, Status> {
     match lease {
         0 => {
             // A claim that is refused for its wait queue must not leave a lease behind.
@@ -55,11 +56,13 @@ pub(crate) async fn claimant(
                 .leases()
                 .grant(caller, LeaseId::NONE, ORPHANED_LEASE_TTL)
                 .await;
-            granted.map(|(_, id, _)| id).map_err(status)
+            granted
+                .map(|(_, id, _)| SessionRequest::Granted(id))
+                .map_err(status)
         }
         // Clients disagree about the name of a negative id.
         ..0 => Err(status(Rejection::LeaseNotFound)),
-        1.. => Ok(LeaseId::new(lease)),
+        1.. => Ok(SessionRequest::Existing(LeaseId::new(lease))),
     }
 }
 

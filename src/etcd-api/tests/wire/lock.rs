@@ -157,6 +157,25 @@ async fn without_a_lease_one_of_a_minute_is_granted() {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for the TTL of a lease"]
+async fn a_waiting_call_does_not_renew_the_lease_of_its_client() {
+    let member = Member::start().await;
+    grant(&member, 1).await;
+    let mut client = lock(&member).await;
+    client.lock(lock_request(1)).await.expect("a lock");
+    let short = LeaseGrantRequest { id: 2, ttl: 5 };
+    member
+        .lease()
+        .await
+        .lease_grant(short)
+        .await
+        .expect("a lease");
+    let waited = client.lock(lock_request(2)).await;
+    assert_refused(waited, Code::Unknown, "mutex: session is expired");
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn a_waiter_whose_session_ends_is_notified_at_once() {
     let member = Member::start().await;
     grant(&member, 2).await;

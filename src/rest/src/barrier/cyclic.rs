@@ -8,9 +8,7 @@ use coordination::session;
 use recipes::barrier::{Arrive, ArriveOutcome};
 use recipes::session::Session;
 
-use crate::barrier::parties::{
-    Party, Phase, RoundState, check_parties, lost, mismatch, parties_of,
-};
+use crate::barrier::parties::{Party, Phase, RoundState, check_parties, mismatch, parties_of};
 use crate::lock::if_lock::IfLock;
 use crate::problem::{Kind, Problem};
 use crate::request::call::Call;
@@ -181,7 +179,7 @@ async fn meet(request: Participation<ArrivalRequest>) -> Result<Response, Proble
         WaitOutcome::Decided(ArriveOutcome::NoSession(why)) => {
             return Err(wait::absent(&session, why));
         }
-        WaitOutcome::Lost => return Err(lost(&barrier)),
+        WaitOutcome::Lost => return Err(wait::lost(&barrier.name)),
     };
     let round = RoundState {
         state,

@@ -10,7 +10,7 @@ use recipes::barrier::{Enter, EnterOutcome, Leave};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::barrier::parties::{Party, Phase, RoundState, check_parties, lost, mismatch};
+use crate::barrier::parties::{Party, Phase, RoundState, check_parties, mismatch};
 use crate::lock::if_lock::IfLock;
 use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
@@ -159,7 +159,7 @@ async fn meet(request: Participation<EntryRequest>) -> Result<Response, Problem>
         WaitOutcome::Decided(EnterOutcome::NoSession(why)) => {
             return Err(wait::absent(&session, why));
         }
-        WaitOutcome::Lost => return Err(lost(&barrier)),
+        WaitOutcome::Lost => return Err(wait::lost(&barrier.name)),
     };
     let round = RoundState {
         state,

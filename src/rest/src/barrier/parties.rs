@@ -44,21 +44,6 @@ pub(crate) enum Phase {
 
 /// A party of a barrier.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({
-    "barrier": "stage",
-    "state": "entering",
-    "generation": 1,
-    "parties": 3,
-    "arrived": 2,
-    "session": "694d805f7877a227",
-    "ttl": "60s",
-    "keepalive_interval": "20s",
-    "keepalive_interval_ms": 20_000,
-    "client_deadline": "40s",
-    "client_deadline_ms": 40_000,
-    "resource": "/v1/double-barriers/stage",
-    "revision": 18423
-}))]
 pub(crate) struct Party {
     /// Name of the barrier.
     pub(crate) barrier: String,
@@ -227,15 +212,6 @@ pub(crate) fn check_parties(parties: Option<u32>) -> Result<u32, Problem> {
     parties.ok_or_else(|| {
         Problem::invalid("parties must be at least 1: the number of parties of a round")
     })
-}
-
-/// The problem of a party that is gone.
-pub(crate) fn lost(barrier: &Resource) -> Problem {
-    let detail = format!(
-        "{}: the session ended during the wait, or the party was withdrawn",
-        barrier.name
-    );
-    Problem::new(Kind::ClaimLost, detail)
 }
 
 /// The problem of a party that expects another number of parties than the others.

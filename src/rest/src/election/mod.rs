@@ -18,7 +18,6 @@ use axum::response::{IntoResponse, Response};
 use coordination::ReadAt;
 use coordination::election::{self, CampaignRequest};
 use coordination::lock::ClaimOutcome;
-use coordination::session::SessionRequest;
 use model::{Identity, KeyRange, KeyValue, Revision};
 use recipes::Resource;
 use recipes::election::{Proclaim, ProclaimOutcome, ValueMetadata};
@@ -30,7 +29,7 @@ use crate::election::candidate::{CONTENT_TYPE_BYTES_MAX, Candidacy, Candidate, L
 use crate::events::wait_queue_front::WaitQueueFront;
 use crate::lists::Item;
 use crate::lock::by_creation;
-use crate::lock::claim::{claim_response, claim_status, poll, tag_of, token_in};
+use crate::lock::claim::{claim_response, claim_status, nothing_released, poll, tag_of, token_in};
 use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller::Caller;
 use crate::request::conditions::Tags;
@@ -40,6 +39,7 @@ use crate::request::path::ClaimPath;
 use crate::request::reply::reply;
 use crate::request::resource::Named;
 use crate::request::value::InputEncoding;
+use crate::request::wait::NEEDS_KEEPALIVES;
 use crate::request::{body, wait};
 use crate::session::new_session::bodies;
 use crate::session::participation::Participation;
@@ -50,10 +50,10 @@ const CANDIDATES_MAX: usize = 1000;
 
 bodies! {
     /// A candidacy of an open session. All fields are optional.
-    #[schema(example = json!({"value": "10.0.0.7:8080", "wait": "30s"}))]
+    #[schema(example = json!({"value": "10.0.0.7:8080", "wait": "10s"}))]
     CandidateRequest,
     /// A candidacy of a new session.
-    #[schema(example = json!({"ttl": "30s", "value": "10.0.0.7:8080", "wait": "30s"}))]
+    #[schema(example = json!({"ttl": "30s", "value": "10.0.0.7:8080", "wait": "10s"}))]
     CandidateWithSession,
     {
         /// Value that the candidate proclaims when it leads. It replaces the value of an existing
@@ -63,9 +63,11 @@ bodies! {
         encoding: Option<InputEncoding>,
         /// Media type of the value: at most 256 bytes.
         content_type: Option<String>,
-        /// Longest wait for the leadership: up to `10m`. Default `0s`. The candidacy stays after
-        /// the wait.
+        /// Longest wait for the leadership: up to `10m`. Default `0s`.
         wait: Option<ApiDuration>,
+        /// Whether the candidacy keeps its position in the queue when the wait ends, with the
+        /// response 202. Default true. With false, it is withdrawn, with the response 409.
+        keep_position: Option<bool>,
     }
 }
 
@@ -81,7 +83,7 @@ pub(crate) struct Election {
     #[schema(examples(1))]
     pub(crate) waiting: usize,
     /// Name of the election for etcd clients: `etcdctl elect <etcd_prefix>`.
-    #[schema(examples("/default/elections/scheduler"))]
+    #[schema(examples("/default/elections/shards"))]
     pub(crate) etcd_prefix: String,
     /// Store revision of this response.
     pub(crate) revision: i64,
@@ -115,8 +117,9 @@ pub(crate) async fn campaign(
         encoding,
         content_type,
         wait,
+        keep_position,
     } = body;
-    let opens_session = matches!(session, SessionRequest::New { .. });
+    let opens_session = session.opens_session();
     let wait = wait::in_body(wait)?;
     let value = encoding
         .unwrap_or_default()
@@ -133,7 +136,7 @@ pub(crate) async fn campaign(
         value,
         about,
         wait,
-        keep_position: true,
+        keep_position: keep_position.unwrap_or(true),
     };
     let outcome = rest
         .unless_stopping(election::campaign(&rest.coordinator, identity, request))
@@ -147,8 +150,12 @@ pub(crate) async fn campaign(
                     "there is no such session",
                 ));
             }
-            Err(ClaimOutcome::Lost) => return Err(lost(&election)),
-            Err(refused) => unreachable!("a candidacy is never refused: {refused:?}"),
+            Err(ClaimOutcome::Lost) => return Err(wait::lost(&election.name)),
+            Err(ClaimOutcome::Busy { .. }) => {
+                let detail = format!("{}: another candidate leads", election.name);
+                return Err(Problem::new(Kind::LockHeld, detail));
+            }
+            Err(refused) => unreachable!("only locks refuse so: {refused:?}"),
         };
     let document = Candidacy::new(&rest, &caller, &election, &claim).await;
     Ok(claim_response(
@@ -157,14 +164,6 @@ pub(crate) async fn campaign(
         format!("{}/candidates", election.url()),
         &document,
     ))
-}
-
-fn lost(election: &Resource) -> Problem {
-    let detail = format!(
-        "{}: the session has ended, or another request withdrew the candidacy",
-        election.name
-    );
-    Problem::new(Kind::ClaimLost, detail)
 }
 
 /// The record with the media type of a value, if that is known.
@@ -203,7 +202,10 @@ pub(crate) async fn show_candidacy(
         .ok_or_else(|| {
             Problem::new(
                 Kind::ClaimNotFound,
-                format!("there is no candidacy {id} in {}", election.name),
+                format!(
+                    "there is no candidacy {id} in {}; {NEEDS_KEEPALIVES}",
+                    election.name
+                ),
             )
         })?;
     let document = Candidacy::new(&rest, &caller, &election, &claim).await;
@@ -238,9 +240,8 @@ pub(crate) async fn resign(
         .map_err(Problem::from_write_error)?
         .1
     {
-        UnlockOutcome::Unlocked { .. } | UnlockOutcome::NotHeld => {
-            Ok(StatusCode::NO_CONTENT.into_response())
-        }
+        UnlockOutcome::Unlocked { .. } => Ok(StatusCode::NO_CONTENT.into_response()),
+        UnlockOutcome::NotHeld => Box::pin(nothing_released(&rest, &caller, &election, id)).await,
         // The response has no current token, because it may be that of a waiting candidate.
         UnlockOutcome::Stale { .. } => Err(not_leader(&election, None)),
     }

@@ -83,8 +83,8 @@ pub(crate) async fn show(
 }
 
 /// Stand for election. The request opens a new session with the given `ttl`, which ends with the
-/// candidacy. The candidacy stays after the wait; wait for the leadership again with
-/// `GET …?wait=30s`.
+/// candidacy. By default, the candidacy stays after the wait; wait for the leadership again with
+/// `GET …?wait=10s`.
 #[utoipa::path(
     post,
     path = "/elections/{name}/candidates",
@@ -102,7 +102,7 @@ pub(crate) async fn show(
     ),
     request_body(
         content = CandidateWithSession,
-        example = json!({"ttl": "30s", "value": "10.0.0.7:8080"})
+        example = json!({"ttl": "60s", "value": "10.0.0.7:8080"})
     ),
     responses(
         (status = 201, description = "The candidate leads", body = Candidacy, headers(
@@ -113,7 +113,7 @@ pub(crate) async fn show(
         (
             status = 409,
             description = "`claim-lost`: the candidacy was withdrawn or its session ended during \
-                the wait"
+                the wait; `lock-held`: another candidate leads, and `keep_position` is false"
         ),
     )
 )]
@@ -167,7 +167,7 @@ pub(crate) async fn create(
         (
             status = 409,
             description = "`claim-lost`: the candidacy was withdrawn or its session ended during \
-                the wait"
+                the wait; `lock-held`: another candidate leads, and `keep_position` is false"
         ),
     )
 )]
@@ -185,12 +185,7 @@ pub(crate) async fn stand(
     tag = "elections",
     params(
         ("name" = String, Path, description = "Its name", example = "shards"),
-        (
-            "id" = String,
-            Path,
-            description = "The candidacy",
-            example = "694d805f7877a227.3f1c9a7e5b1d4c58"
-        ),
+        ("id" = String, Path, description = "`id` in the response that made the candidacy"),
         WaitParams,
     ),
     responses(
@@ -216,12 +211,7 @@ pub(crate) async fn candidacy(
     tag = "elections",
     params(
         ("name" = String, Path, description = "Its name", example = "shards"),
-        (
-            "id" = String,
-            Path,
-            description = "The candidacy",
-            example = "694d805f7877a227.3f1c9a7e5b1d4c58"
-        ),
+        ("id" = String, Path, description = "`id` in the response that made the candidacy"),
         ("If-Match" = Option<String>, Header, description = "The fencing token in quotes"),
     ),
     responses(

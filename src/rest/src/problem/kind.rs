@@ -90,7 +90,7 @@ problems! {
         "The claim was never made, was released, or has ended with its session.";
     ClaimLost("claim-lost", CONFLICT, "The claim ended during the wait"):
         "The session ended, or another request released the claim, before the claim held the lock. \
-         Try again with an open session.";
+         Try again with an open session, and send its keepalives also while you wait.";
     ClaimConflict("claim-conflict", CONFLICT, "Another claim has this id"):
         "The claim with this id has another mode, or another number of permits. Nothing was \
          written. Neither can change, so release the claim, and acquire again with a new id.";
@@ -104,8 +104,9 @@ problems! {
         "Such a claim would wait forever. Nothing was written. Request fewer permits, or raise the \
          limit.";
     LockHeld("lock-held", CONFLICT, "The lock is held"):
-        "The lock was not free within `wait`. `holder` is the claim that holds it. The claim was \
-         withdrawn. With `keep_position` a claim keeps its position in the queue.";
+        "The lock was not free within `wait`. `holder` is the claim that holds it, except in an \
+         election. The claim was withdrawn. With `keep_position` a claim keeps its position in the \
+         queue.";
     QueueFull("queue-full", CONFLICT, "The queue is full"):
         "The queue has more waiting claims than `max_waiting` allows, or more than members can \
          follow. Nothing was written.";

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use axum::body::Body;
 use recipes::names::SessionId;
 use recipes::session::NoSession;
 use recipes::session::Session;
@@ -9,6 +10,7 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::problem::{Kind, Problem};
+use crate::request::body::{JSON_BYTES_MAX, read};
 use crate::request::duration::ApiDuration;
 
 /// Longest wait of a request. Proxies rarely allow more than a minute; a client behind a proxy
@@ -22,11 +24,22 @@ pub(crate) fn in_body(wait: Option<ApiDuration>) -> Result<Duration, Problem> {
     })
 }
 
+/// Whether a JSON body asks to wait. The body stays in place for the handler. One that does not
+/// parse counts as waiting, so that no spelling evades a quota.
+pub(crate) async fn is_requested(body: &mut Body) -> Result<bool, Problem> {
+    let text = read(std::mem::take(body), JSON_BYTES_MAX, Kind::RequestTooLarge).await?;
+    let returns_at_once = text.is_empty()
+        || serde_json::from_slice::<WaitParams>(&text)
+            .is_ok_and(|params| params.duration().is_ok_and(|wait| wait.is_zero()));
+    *body = text.into();
+    Ok(!returns_at_once)
+}
+
 /// The parameter of a request that can wait.
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct WaitParams {
-    /// Longest wait, such as `30s`: up to `10m`
+    /// Longest wait, such as `10s`: up to `10m`
     #[param(value_type = Option<String>)]
     wait: Option<ApiDuration>,
 }
@@ -38,12 +51,27 @@ impl WaitParams {
     }
 }
 
+/// The usual reason for which a wait finds its session gone.
+pub(crate) const NEEDS_KEEPALIVES: &str =
+    "a session expires if its keepalives are missing, so send them also while you wait";
+
+/// The problem of a wait whose claim, candidacy or party on the resource `name` is gone.
+pub(crate) fn lost(name: &str) -> Problem {
+    let detail = format!(
+        "{name}: the session has ended, or another request released the claim; {NEEDS_KEEPALIVES}"
+    );
+    Problem::new(Kind::ClaimLost, detail)
+}
+
 /// The problem of a session that cannot take part. If the request itself was to open the session,
 /// and the session has expired, then an earlier arrival of the same request opened it.
 pub(crate) fn absent(session: &Session, why: NoSession) -> Problem {
     let id = SessionId::from_lease(session.lease());
     match (why, session) {
-        (NoSession::Expired, Session::Existing(_)) => crate::session::not_found(id),
+        (NoSession::Expired, Session::Existing(_)) => Problem::new(
+            Kind::SessionNotFound,
+            format!("there is no session {id}; {NEEDS_KEEPALIVES}"),
+        ),
         (NoSession::Expired, Session::New(_)) => Problem::new(
             Kind::ClaimLost,
             "the session that was opened for this request has ended",

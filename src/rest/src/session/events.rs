@@ -31,8 +31,9 @@ pub(crate) struct LostClaim {
     /// `unknown` may have held, so it has a token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) token: Option<i64>,
-    /// Reason of the loss.
-    pub(crate) reason: LossReason,
+    /// Reason of the loss; absent if the member does not know it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) reason: Option<LossReason>,
     /// `reason` of the request that broke the claim.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) detail: Option<String>,
@@ -95,7 +96,7 @@ pub(crate) async fn follow(
 ) -> Result<Response, Problem> {
     let framing = Framing::accepted(&headers).unwrap_or(Framing::EventStream);
     let own = KeyRange::Single(namespace.session_record(id));
-    let (snapshot, events) = Events::open(&rest.coordinator, &caller, namespace, id)
+    let (snapshot, events) = Events::open(&rest.coordinator, &caller, namespace.clone(), id)
         .await
         .map_err(Problem::from_read_error)?
         .ok_or_else(|| not_found(id))?;
@@ -113,7 +114,14 @@ pub(crate) async fn follow(
     };
     let ttl = Some(snapshot.lease.ttl);
     let state = SessionState {
-        session: Session::new(&rest, id, snapshot.record, ttl, snapshot.revision),
+        session: Session::new(
+            &rest,
+            &namespace,
+            id,
+            snapshot.record,
+            ttl,
+            snapshot.revision,
+        ),
         claims: snapshot.claims.into_iter().map(Into::into).collect(),
         deliveries: None,
         complete: snapshot.is_complete,
@@ -173,9 +181,10 @@ impl SessionStream {
             }
             Event::Lost { claim, loss } => {
                 let (reason, detail) = match loss {
-                    Loss::SessionEnded => (LossReason::SessionEnded, None),
-                    Loss::Released => (LossReason::Released, None),
-                    Loss::Broken(detail) => (LossReason::Broken, detail),
+                    Some(Loss::SessionEnded) => (Some(LossReason::SessionEnded), None),
+                    Some(Loss::Released) => (Some(LossReason::Released), None),
+                    Some(Loss::Broken(detail)) => (Some(LossReason::Broken), detail),
+                    None => (None, None),
                 };
                 let ListedClaim {
                     id,

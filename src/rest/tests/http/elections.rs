@@ -556,3 +556,23 @@ async fn a_content_type_has_at_most_256_bytes_and_no_control_characters() {
     );
     member.stop().await;
 }
+
+#[tokio::test]
+async fn keep_position_decides_whether_a_candidacy_outlasts_its_wait() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let candidates = "/v1/elections/e/candidates";
+    let leaves = r#"{"ttl":"10m","keep_position":false}"#;
+    let stays = r#"{"ttl":"10m","keep_position":true}"#;
+    client.post(candidates, leaves).await.expect(201);
+    client
+        .post(candidates, leaves)
+        .await
+        .problem(409, "lock-held");
+    client.post(candidates, stays).await.expect(202);
+    assert_eq!(
+        client.get("/v1/elections/e").await.expect(200)["waiting"],
+        1
+    );
+    member.stop().await;
+}

@@ -8,7 +8,7 @@ use coordination::session::SessionRequest;
 use http::Method;
 use model::{Identity, KeyRange, LeaseId, RangeRequest};
 
-use crate::support::{Client, KEEP, RestMember, SUFFIX, TestResponse, joined};
+use crate::support::{Client, KEEP, RestMember, SUFFIX, TestResponse, joined, key_path};
 
 const ORDERS: &str = "/v1/locks/orders";
 
@@ -101,50 +101,6 @@ async fn a_request_about_a_past_claim_ends_no_later_one() {
         .unwrap();
     client.delete(&holds).await.expect(204);
     assert_eq!(joined(waiting).await.expect(201)["state"], "held");
-    member.stop().await;
-}
-
-#[tokio::test]
-#[ignore = "slow: waits for the TTL of a lease"]
-async fn a_session_lives_as_long_as_a_request_waits_for_it() {
-    let member = RestMember::start().await;
-    let client = member.client;
-    let holds = format!("{ORDERS}/claims/{}.{SUFFIX}", client.session().await);
-    client.put(&holds, "").await.expect(201);
-    let short = async || {
-        client
-            .post("/v1/sessions", r#"{"ttl":"3s"}"#)
-            .await
-            .expect(201)["id"]
-            .clone()
-    };
-    let mine = short().await;
-    let other = short().await;
-    let claim = |session: &serde_json::Value| {
-        format!("{ORDERS}/claims/{}.{SUFFIX}", session.as_str().unwrap())
-    };
-    let path = claim(&mine);
-    let polled = claim(&other);
-    client.put(&polled, KEEP).await.expect(202);
-    let waiting = tokio::spawn(async move { client.put(&path, r#"{"wait":"1m"}"#).await });
-    client.until_waiting("orders", 2).await;
-    let document = r#"{"ttl":"3s","wait":"1m","keep_position":true}"#;
-    let opened =
-        tokio::spawn(async move { client.post(&format!("{ORDERS}/claims"), document).await });
-    assert_eq!(
-        client.get(&format!("{polled}?wait=5s")).await.expect(200)["state"],
-        "queued",
-        "longer than its TTL"
-    );
-    client.delete(&polled).await.expect(204);
-    client.delete(&holds).await.expect(204);
-    for claim in [waiting, opened] {
-        let held = joined(claim).await.expect(201);
-        client
-            .delete(&format!("{ORDERS}/claims/{}", held["id"].as_str().unwrap()))
-            .await
-            .expect(204);
-    }
     member.stop().await;
 }
 
@@ -537,7 +493,7 @@ async fn a_claim_that_lost_one_of_its_keys_must_be_released_before_its_id_is_use
     );
     let first = client.put(&path, "").await.expect(201);
     let key = first["etcd_key"].as_str().unwrap();
-    client.delete(&format!("/v1/kv/{key}")).await.expect(204);
+    client.delete(&key_path(key)).await.expect(204);
     client.put(&path, "").await.problem(409, "claim-lost");
     client.delete(&path).await.expect(204);
     let second = client.put(&path, "").await.expect(201);

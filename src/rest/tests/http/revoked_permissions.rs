@@ -583,7 +583,7 @@ async fn a_waiting_request_stops_renewing_its_session_when_its_token_is_withdraw
         Box::pin(session::while_renewing(
             &coordinator,
             &token,
-            lease,
+            Some(lease),
             until_free
         ))
         .await,

@@ -38,15 +38,8 @@ fn path_of(lock: &str, id: &str) -> String {
     }
 }
 
-/// Returns the body of a claim. A claim on a lock keeps its position when the wait ends only if the
-/// body says so. A candidate always does.
-fn claim_body(lock: &str) -> &'static str {
-    if lock == ELECTION {
-        r#"{"wait":"500ms"}"#
-    } else {
-        r#"{"wait":"500ms","keep_position":true}"#
-    }
-}
+/// The body of a claim or a candidacy.
+const CLAIM: &str = r#"{"wait":"500ms","keep_position":true}"#;
 
 /// Timeout of a REST request, in addition to its own wait.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -97,7 +90,7 @@ impl Locker {
         let lock = self.rng.pick(&GUARDED);
         let id = http::claim_id(&session.id);
         let path = path_of(lock, &id);
-        let (token, revision) = self.acquire(&path, claim_body(lock), &mut session).await?;
+        let (token, revision) = self.acquire(&path, CLAIM, &mut session).await?;
         let from = self.shared.clock.now();
         if session.until <= from {
             // The response came after the session's deadline, so another client may hold the lock

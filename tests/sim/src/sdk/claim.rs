@@ -91,6 +91,7 @@ impl Claim {
     pub(crate) async fn release(self) {
         let request = Request::delete(&self.path);
         self.client.send(&request, &[204]).await;
+        self.client.send_late(8, request);
     }
 }
 

@@ -121,6 +121,17 @@ impl Client {
         (response.status < 300).then_some(response.body)
     }
 
+    /// As a proxy can, delivers one request in `one_in` during the failures late, at any member.
+    pub(super) fn send_late(&self, one_in: u64, request: Request) {
+        if Instant::now() < self.until && self.rng().once_in(one_in) {
+            let proxy = self.elsewhere();
+            tokio::spawn(async move {
+                proxy.sleep_ms(0, 1500).await;
+                proxy.send_unchecked(&request).await;
+            });
+        }
+    }
+
     /// Sends a request once. After a failure, it changes the endpoint and backs off.
     pub(super) async fn attempt(
         &self,

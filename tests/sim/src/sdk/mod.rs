@@ -1,7 +1,8 @@
 //! The simulation's SDK. It speaks only HTTP and JSON, and follows `sdk/SPEC.md`.
 //!
 //! While the nemesis acts, the connections of clients fail too. Requests lose their responses
-//! or arrive late. Streams break, and some clients reach only one member.
+//! or arrive late. Streams break, and some clients reach only one member. Clients can also
+//! freeze or crash.
 
 mod claim;
 mod client;

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use futures::future::join_all;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -23,6 +24,7 @@ const LAST_EVENTS: Duration = Duration::from_millis(200);
 /// An open session.
 pub(crate) struct Session {
     pub(crate) id: String,
+    pub(crate) ttl: Duration,
     shared: Shared,
     tasks: JoinSet<()>,
 }
@@ -78,7 +80,12 @@ impl Session {
         tasks.spawn(shared.clone().keep_alive(sent, interval));
         tasks.spawn(shared.clone().follow());
         tasks.spawn(shared.claims.clone().release_strays(client.clone()));
-        Self { id, shared, tasks }
+        Self {
+            id,
+            ttl: duration(&session["ttl"]),
+            shared,
+            tasks,
+        }
     }
 
     pub(crate) const fn client(&self) -> &Client {
@@ -129,6 +136,22 @@ impl Session {
         // A member without a majority never reports the end.
         _ = timeout(LAST_EVENTS, self.ended()).await;
         self.tasks.shutdown().await;
+    }
+
+    /// Ends the client's process: its connections close, and it releases nothing. A keepalive can
+    /// still be on its way.
+    pub(crate) fn crash(self) {
+        self.client().send_late(2, self.shared.keepalive_request());
+    }
+
+    /// Freezes the client's process just after it has sent `requests`. It sends no more keepalives,
+    /// but these connections and a stream of the session stay open until each has a response.
+    pub(crate) fn freeze(self, mut requests: Vec<Request>) {
+        requests.push(Request::get(&format!("{}/events", self.shared.path)));
+        let client = self.client().clone();
+        tokio::spawn(async move {
+            join_all(requests.iter().map(|request| client.connect(request))).await;
+        });
     }
 
     async fn ended(&self) {

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::claim::{self, Grants, PERMITS};
 use super::context::{Context, ensure};
+use super::silent_client;
 use crate::sdk::{Client, Request, Session, number, text};
 
 const ELECTION: &str = "/elections/e";
@@ -33,6 +34,11 @@ pub(super) async fn run(context: &Context) {
 async fn campaign(context: &Context, client: Client, callers: usize, grants: &Grants) {
     while !context.is_done() {
         let session = Session::open(&client).await;
+        if silent_client::is_due(context, &client) {
+            let body = json!({"value": session.id});
+            Box::pin(silent_client::fail(context, session, ELECTION, body)).await;
+            continue;
+        }
         join_all((0..callers).map(|_| lead_once(context, &session, grants))).await;
         session.close().await;
         client.sleep_ms(20, 400).await;

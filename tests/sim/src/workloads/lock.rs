@@ -1,12 +1,13 @@
 //! Three callers compete for a lock of one kind, and two of them share their sessions. `claim`
 //! checks their holds. The holders of a mutex also write a key with `If-Lock`, some after their
-//! release: the tokens in that key must rise.
+//! release or a freeze: the tokens in that key must rise.
 
 use futures::future::join_all;
 use serde_json::{Value, json};
 
 use super::claim::{self, Grants, PERMITS};
 use super::context::{Context, ensure};
+use super::silent_client;
 use crate::sdk::{Client, Request, Session, number};
 
 /// Key that only a holder writes.
@@ -52,6 +53,15 @@ pub(super) async fn run(context: &Context, kind: Kind) {
 async fn contend(context: &Context, client: Client, callers: usize, kind: Kind, grants: &Grants) {
     while !context.is_done() {
         let session = Session::open(&client).await;
+        if silent_client::is_due(context, &client) {
+            let Demand { path, body, .. } = Demand::draw(&client, kind);
+            let token = Box::pin(silent_client::fail(context, session, path, body)).await;
+            // The write may succeed, but not after that of a later holder.
+            if let Some(token) = token.filter(|_| kind == Kind::Mutex) {
+                write_guarded(&client, token).await;
+            }
+            continue;
+        }
         let holds = (0..callers).map(|_| hold_once(context, &session, kind, grants));
         let tokens = join_all(holds).await;
         session.close().await;

@@ -17,6 +17,7 @@ mod queue;
 mod rollout;
 mod schedule;
 mod session;
+pub(crate) mod silent_client;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

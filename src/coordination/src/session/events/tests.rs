@@ -65,7 +65,7 @@ async fn cancelled_waits_lose_no_event() {
     leases.revoke(client(), id.lease()).await.unwrap();
     let lost = Event::Lost {
         claim: in_state(ClaimState::Held),
-        loss: Loss::SessionEnded,
+        loss: Some(Loss::SessionEnded),
     };
     assert_eq!(next_despite_heartbeats(&mut events).await, lost);
     assert!(!events.is_over());

@@ -16,12 +16,12 @@ use axum::http::header::{ETAG, IF_MATCH, LOCATION, RETRY_AFTER};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use coordination::lock::{self, Claim, ClaimOutcome};
-use coordination::session::SessionRequest;
-use model::{Identity, Revision};
+use model::{Identity, RangeRequest, Revision};
 use recipes::Resource;
 use recipes::lock::{ClaimId, Suffix, Withdraw, WithdrawExtent, WithdrawOutcome};
 use serde::Serialize;
 
+use crate::lock::by_creation;
 use crate::lock::claim::document::ClaimDocument;
 use crate::lock::claim::request::ClaimRequest;
 use crate::lock::shared::NO_LIMIT;
@@ -31,6 +31,7 @@ use crate::request::caller::Caller;
 use crate::request::conditions::{Tags, cached_tags, is_cached};
 use crate::request::path::ClaimPath;
 use crate::request::reply::{not_modified, reply};
+use crate::request::wait::{self, NEEDS_KEEPALIVES};
 use crate::session::lifetime::expires_in;
 use crate::session::participation::Participation;
 use crate::state::Rest;
@@ -50,7 +51,7 @@ pub(crate) async fn claim(
         session,
         body,
     } = request;
-    let opens_session = matches!(session, SessionRequest::New { .. });
+    let opens_session = session.opens_session();
     let request = body.check(&resource, session, suffix)?;
     let outcome = rest
         .unless_stopping(lock::claim(&rest.coordinator, caller.identity(), request))
@@ -140,12 +141,7 @@ async fn refusal(
         ClaimOutcome::SessionNotFound => {
             return Problem::new(Kind::SessionNotFound, "there is no such session");
         }
-        ClaimOutcome::Lost => {
-            return problem(
-                Kind::ClaimLost,
-                "the session has ended, or another request released the claim",
-            );
-        }
+        ClaimOutcome::Lost => return wait::lost(name),
         ClaimOutcome::OtherClaim => {
             return problem(
                 Kind::ClaimConflict,
@@ -183,7 +179,11 @@ async fn refusal(
     let state = match &holder {
         Some(holder) => format!(
             "held by {}",
-            holder.name.as_ref().unwrap_or(&holder.session)
+            holder
+                .name
+                .as_ref()
+                .or(holder.owner.as_ref())
+                .unwrap_or(&holder.session)
         ),
         None => "not available".to_owned(),
     };
@@ -271,7 +271,10 @@ pub(crate) async fn poll(
 pub(crate) fn not_found(resource: &Resource, id: ClaimId) -> Problem {
     Problem::new(
         Kind::ClaimNotFound,
-        format!("there is no claim {id} on {}", resource.name),
+        format!(
+            "there is no claim {id} on {}; {NEEDS_KEEPALIVES}",
+            resource.name
+        ),
     )
 }
 
@@ -296,7 +299,7 @@ pub(crate) async fn release(
     match rest
         .handle()
         .run(
-            caller.0,
+            caller.identity(),
             Withdraw {
                 record,
                 token,
@@ -307,12 +310,40 @@ pub(crate) async fn release(
         .map_err(Problem::from_write_error)?
         .1
     {
-        // A claim that is already gone counts as released, so that a client can safely retry.
-        WithdrawOutcome::Gone { .. } | WithdrawOutcome::NotHeld | WithdrawOutcome::Stays => {
+        WithdrawOutcome::Gone { .. } | WithdrawOutcome::Stays => {
             Ok(StatusCode::NO_CONTENT.into_response())
         }
+        WithdrawOutcome::NotHeld => Box::pin(nothing_released(&rest, &caller, &resource, id)).await,
         WithdrawOutcome::Stale { .. } => Err(stale(&resource)),
     }
+}
+
+/// The response to a release that found no claim `id`. A claim that is already gone counts as
+/// released, so that a client can safely retry. But the digits of a fencing token also form a valid
+/// id, and a client that has sent these still holds its claim.
+pub(crate) async fn nothing_released(
+    rest: &Rest,
+    caller: &Identity,
+    resource: &Resource,
+    id: ClaimId,
+) -> Result<Response, Problem> {
+    let number = id.to_string().parse().ok().map(Revision::new);
+    if let Some(token) = number.filter(|number| *number <= rest.handle().revision()) {
+        let with_token = RangeRequest {
+            min_create_revision: token,
+            max_create_revision: token,
+            ..by_creation(&resource.prefix()).with_limit(1)
+        };
+        let read = rest.handle().range(caller, with_token).await;
+        let kvs = read.map_err(Problem::from_read_error)?.kvs;
+        if kvs.iter().any(|kv| kv.lease.is_some()) {
+            return Err(Problem::invalid(format!(
+                "{token} is a fencing token, so nothing was released; end the path with the `id` \
+                 of the claim or candidacy, and send the token as If-Match: \"{token}\""
+            )));
+        }
+    }
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 /// The problem of a fencing token that does not belong to the claim. It does not reveal the claim's

@@ -1,0 +1,60 @@
+//! The stream of a session reports each lost claim with its true cause, or with none.
+
+use futures::future::join_all;
+use http::Method;
+
+use crate::support::{Client, Events, RestMember, SUFFIX};
+
+#[tokio::test]
+async fn concurrent_breaks_are_not_taken_for_releases() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let session = client.session().await;
+    let mut breaks = Vec::new();
+    for kind in ["locks", "rw-locks"] {
+        for name in 0..8 {
+            let lock = format!("/v1/{kind}/{name}");
+            let claim = format!("{lock}/claims/{session}.{SUFFIX}");
+            client.put(&claim, "").await.expect(201);
+            breaks.push(format!("{claim}?force=true&reason={lock}"));
+        }
+    }
+    let mut events = follow(client, &session).await;
+    for response in join_all(breaks.iter().map(|path| client.delete(path))).await {
+        response.expect(204);
+    }
+    for _ in &breaks {
+        let lost = events.expect("lost").await.data;
+        if let Some(reason) = lost.get("reason") {
+            assert_eq!(reason, "broken", "{lost}");
+            assert_eq!(lost["detail"], lost["resource"]);
+        }
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_break_is_the_cause_although_it_also_ends_the_session() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let held = client
+        .post("/v1/locks/a/claims", r#"{"ttl":"10m"}"#)
+        .await
+        .expect(201);
+    let session = held["session"].as_str().unwrap();
+    let mut events = follow(client, session).await;
+    let path = format!("/v1/locks/a/claims/{session}?force=true&reason=stuck");
+    client.delete(&path).await.expect(204);
+    let lost = events.expect("lost").await.data;
+    assert_eq!(lost["reason"], "broken");
+    assert_eq!(lost["detail"], "stuck");
+    events.expect("ended").await;
+    member.stop().await;
+}
+
+async fn follow(client: Client, session: &str) -> Events {
+    let path = format!("/v1/sessions/{session}/events");
+    let mut events = client.events(Method::GET, &path, &[]).await;
+    events.expect("session").await;
+    events
+}
