@@ -14,5 +14,5 @@ if [ $# -gt 0 ]; then
     "$@" # If it fails the barrier stays: nobody shall go on as if all were well.
     call DELETE "$barrier" >/dev/null
 else
-    while [ "$(call GET "$barrier?wait=30s" | field held)" = true ]; do :; done
+    while [ "$(call GET "$barrier?wait=10s" | field held)" = true ]; do :; done
 fi

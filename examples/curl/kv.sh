@@ -5,6 +5,7 @@ set -euo pipefail
 . "${0%/*}/client.sh"
 
 name=${1:-examples/counter}
+name=${name//\//%2F} # A URL must not have two slashes in a row, and a key can begin with one.
 key=$base/v1/kv/$name
 times=${2:-5}
 head=$(mktemp)

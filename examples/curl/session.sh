@@ -31,8 +31,8 @@ claim() {
 await_grant() {
     while [ "$(field state <<<"$claim")" != "$1" ]; do
         echo "waiting in position $(field position <<<"$claim")" >&2
-        # Proxies cut long requests, so one waits for 30 s at most.
-        claim=$(call GET "$location?wait=$((interval < 30000 ? interval : 30000))ms")
+        # Proxies cut long requests, so one waits for 10 s at most.
+        claim=$(call GET "$location?wait=$((interval < 10000 ? interval : 10000))ms")
         renew || lose
     done
     is_before_deadline || lose
@@ -43,13 +43,15 @@ is_before_deadline() { (($(now) < confirmed + deadline)); }
 
 # Repeats a keepalive until a member confirms it. Fails at 404, or at the deadline.
 renew() {
-    local sent
+    local sent timeout=1
     while is_before_deadline; do
         sent=$(now)
-        case $(curl -s -m 1 -o /dev/null -w '%{http_code}' -X POST "$base/v1/sessions/$session/keepalive") in
+        case $(curl -s -m $timeout -o /dev/null -w '%{http_code}' -X POST "$base/v1/sessions/$session/keepalive") in
         200) is_before_deadline && confirmed=$sent && return ;;
         404) break ;;
         esac
+        # The member may only be slow, so the next attempt gets more time.
+        (($(now) - sent < timeout * 900 || timeout == 4)) || timeout=$((timeout * 2))
         sleep 0.1
     done
     return 1
@@ -74,5 +76,6 @@ release() {
         kill "$job" 2>/dev/null || true
         wait "$job" || true
     done
-    curl -sS -m 3 -o /dev/null -X DELETE "$base$location" || true # Else it expires after its TTL.
+    # If all attempts fail, the claim expires after its TTL.
+    curl -sS -m 5 --retry 3 --retry-all-errors --retry-max-time 10 -o /dev/null -X DELETE "$base$location" || true
 }

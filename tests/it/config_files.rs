@@ -115,10 +115,13 @@ fn files_become_one_release() {
     site.config("set unfinished=1").succeeds();
     let preview = site.config(all).arg("--dry-run").succeeds();
     assert!(preview.contains("(schema):\n"), "{preview}");
-    assert_eq!(site.config(all).succeeds(), format!("version 1\n{preview}"));
     assert_eq!(
         site.config(all).succeeds(),
-        "nothing has changed since version 1\n"
+        format!("version 1 in namespace default\n{preview}")
+    );
+    assert_eq!(
+        site.config(all).succeeds(),
+        "nothing has changed since version 1 in namespace default\n"
     );
     let expected = json!({
         "db.host": "b", "db.pool": 5, "zip": "0123", "site.conf": "one\ntwo\n", "new": flag
@@ -142,7 +145,7 @@ fn files_become_one_release() {
     site.config("apply -f deep.json")
         .fails_with("a is nested deeper");
     site.write("site.conf", "one\n2\n");
-    let diff = "version 2\nsite.conf:\n@@ -1,2 +1,2 @@\n one\n-two\n+2\n";
+    let diff = "version 2 in namespace default\nsite.conf:\n@@ -1,2 +1,2 @@\n one\n-two\n+2\n";
     assert_eq!(site.config("apply --file site.conf").succeeds(), diff);
     site.apply("db.pool: 6").succeeds();
     assert_eq!(
@@ -232,7 +235,10 @@ fn files_are_exact_and_outlast_the_cluster() {
     site.write("binary", b"\xff\0\n");
     site.config("apply --file keys/store=binary").succeeds();
     let again = site.config("apply --file keys/store=binary").succeeds();
-    assert_eq!(again, "nothing has changed since version 2\n");
+    assert_eq!(
+        again,
+        "nothing has changed since version 2 in namespace default\n"
+    );
     let mut once = site.config("follow --to out --once --secrets");
     let mut without_files = site.config("follow --to empty --once --command-timeout 100ms");
     once.succeeds();

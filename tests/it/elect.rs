@@ -162,7 +162,7 @@ async fn a_loss_names_the_command_that_shows_its_cause() {
         let output = holder.process.wait_with_output().await.expect("an end");
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(
-            error.contains(&format!("quorate history {resource}")),
+            error.contains(&format!("quorate history {resource} --ns default")),
             "{error}"
         );
     }

@@ -434,7 +434,7 @@ fn configurations_of_the_command_line(quorate: &mut dyn FnMut(&[&str], &str) -> 
             &["set", "shop/prod", "pool.size=50", "colour=red"][..],
             "",
             "colour: none -> \"red\"\npool.size: none -> 50\n2 created, 0 replaced, 0 deleted in \
-             the draft; clients get it after \"config publish\"",
+             the draft; clients get it after \"quorate config publish shop/prod --ns default\"",
         ),
         (
             &["diff", "shop/prod"],
@@ -444,12 +444,12 @@ fn configurations_of_the_command_line(quorate: &mut dyn FnMut(&[&str], &str) -> 
         (
             &["publish", "shop/prod"],
             "",
-            "version 1\ncolour: none -> \"red\"\npool.size: none -> 50",
+            "version 1 in namespace default\ncolour: none -> \"red\"\npool.size: none -> 50",
         ),
         (
             &["publish", "shop/prod"],
             "",
-            "nothing has changed since version 1",
+            "nothing has changed since version 1 in namespace default",
         ),
         (
             &["get", "shop/prod", "-o", "json"],
@@ -460,36 +460,36 @@ fn configurations_of_the_command_line(quorate: &mut dyn FnMut(&[&str], &str) -> 
             &["set", "shop/prod"],
             "{\"colour\":null}",
             "colour: \"red\" -> none\n0 created, 0 replaced, 1 deleted in the draft; clients get \
-             it after \"config publish\"",
+             it after \"quorate config publish shop/prod --ns default\"",
         ),
         (
             &["publish", "shop/prod", "-m", "plain"],
             "",
-            "version 2\ncolour: \"red\" -> none",
+            "version 2 in namespace default\ncolour: \"red\" -> none",
         ),
         (
             &["rollback", "shop/prod", "1"],
             "",
-            "version 3\ncolour: none -> \"red\"",
+            "version 3 in namespace default\ncolour: none -> \"red\"",
         ),
         (&["get", "shop/prod", "colour"], "", "red"),
         (
             &["set", "shop/prod", "colour=blue"],
             "",
             "colour: \"red\" -> \"blue\"\n0 created, 1 replaced, 0 deleted in the draft; clients \
-             get it after \"config publish\"",
+             get it after \"quorate config publish shop/prod --ns default\"",
         ),
         (
             &["publish", "shop/prod", "--steps", "50,100", "--min-acks=1"],
             "",
-            &format!("version 4\ncolour: \"red\" -> \"blue\"\n{running}"),
+            &format!("version 4 in namespace default\ncolour: \"red\" -> \"blue\"\n{running}"),
         ),
         (&["rollout", "shop/prod"], "", running),
         (&["get", "shop/prod", "colour"], "", "red"),
         (
             &["rollback", "shop/prod", "1", "--abort-rollout"],
             "",
-            "version 5",
+            "version 5 in namespace default",
         ),
     ] {
         assert_eq!(

@@ -95,6 +95,15 @@ fn a_member_may_open_as_many_files_as_the_system_lets_it() {
     assert_eq!(words[3], words[4], "{line}");
 }
 
+#[tokio::test]
+async fn the_log_names_the_console_and_the_api_reference() {
+    let (_folder, data) = fresh();
+    let server = Server::start(&data, &[]);
+    server.logged("ready to serve client requests").await;
+    let log = server.output();
+    assert!(log.contains("/console") && log.contains("/docs"), "{log}");
+}
+
 /// A test must listen on loopback. The member does not recognise this form of the address, and
 /// treats it as a public one.
 #[tokio::test]

@@ -299,7 +299,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: A queue of {{ $labels.job }} has {{ $value }} messages.
-          description: Its workers do not keep up. Find it with "quorate queue list", and start more workers.
+          description: Its workers do not keep up. Find it with "quorate queue list --namespace NAMESPACE", and start more workers.
           runbook: docs/runbooks/QuorateQueueIsLong.md
       - alert: QuorateDeadLetters
         expr: max by (job) (quorate_queue_dead_letters{job=~".*quorate.*"}) > 0

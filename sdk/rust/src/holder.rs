@@ -14,6 +14,8 @@ pub struct Holder {
     pub session: Option<String>,
     /// The name of its client. Clients of etcd have none.
     pub name: Option<String>,
+    /// With authentication, the user or the `ISSUER#SUBJECT` that opened its session.
+    pub owner: Option<String>,
     /// The fencing token of a holder or a leader.
     #[serde(default)]
     pub token: u64,

@@ -1,15 +1,14 @@
 //! Text that a member prints on a terminal when it is ready: its addresses, and three commands to
 //! try.
 
+use server::ServedApis;
+
 use crate::config::Settings;
 
 /// Returns the text for a member that serves clients at `urls`.
 pub(crate) fn banner(urls: &[String], settings: &Settings) -> String {
-    // Clients cannot connect to 0.0.0.0 or [::], which mean all addresses of the machine.
-    let base = urls.first().map_or("", String::as_str);
-    let base = base
-        .replace("//0.0.0.0:", "//127.0.0.1:")
-        .replace("//[::]:", "//[::1]:");
+    let base = local_url(urls, settings, ServedApis::Http);
+    let grpc = local_url(urls, settings, ServedApis::Grpc);
     let endpoints = urls.join(", ");
     let addresses = format!(
         "\
@@ -28,9 +27,20 @@ Quorate {version} serves {endpoints}
     format!(
         "{addresses}
 Try, from another terminal:
-  etcdctl --endpoints {base} put greeting hello
+  etcdctl --endpoints {grpc} put greeting hello
   curl {base}/v1/locks/my-job/claims -H 'content-type: application/json' -d '{{\"ttl\":\"30s\"}}'
   curl -N '{base}/v1/watch?prefix=greeting'
 "
     )
+}
+
+/// Returns the URL at which a client on this machine reaches `api`.
+pub(crate) fn local_url(urls: &[String], settings: &Settings, api: ServedApis) -> String {
+    let mut sockets = urls.iter().zip(&settings.listen);
+    let found = sockets.find(|(_, listen)| [ServedApis::Everything, api].contains(&listen.apis));
+    // Clients cannot connect to 0.0.0.0 or [::], which mean all addresses of the machine.
+    found
+        .map_or("", |(url, _)| url.as_str())
+        .replace("//0.0.0.0:", "//127.0.0.1:")
+        .replace("//[::]:", "//[::1]:")
 }

@@ -17,7 +17,7 @@ use tokio::net::{TcpSocket, UnixListener};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch as latest;
 
-use crate::banner::banner;
+use crate::banner::{banner, local_url};
 use crate::config::{ListenAddress, Settings, flag_of};
 use crate::initial_root;
 
@@ -196,6 +196,7 @@ async fn run(
     if std::io::stdout().is_terminal() {
         print!("{}", banner(&urls, settings));
     }
+    let pages = local_url(&urls, settings, ServedApis::Http);
     let urls = urls.join(",");
     if !is_ready && root_password.is_none() {
         tracing::warn!(
@@ -220,6 +221,7 @@ async fn run(
                  and change everything: add the user root and run `quorate auth enable`"
             );
         }
+        tracing::info!("the console is at {pages}/console, and the API reference at {pages}/docs");
         tracing::info!(%urls, "ready to serve client requests");
         notify_systemd(&[
             NotifyState::Ready,

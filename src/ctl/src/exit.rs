@@ -232,10 +232,14 @@ impl From<client::Error> for Exit {
 
 /// Says who holds a lock or leads. Clients of etcd have no name.
 pub(crate) fn held_by(holder: Option<&Holder>) -> String {
-    match holder.and_then(|holder| holder.name.as_deref()) {
-        Some(name) => format!("the client \"{}\" holds it", printable::line(name)),
-        None => "another client holds it; \"quorate list\" shows which".to_owned(),
+    let mut text = match holder.and_then(|holder| holder.name.as_deref()) {
+        Some(name) => format!("the client \"{name}\" holds it"),
+        None => "another client holds it".to_owned(),
+    };
+    if let Some(owner) = holder.and_then(|holder| holder.owner.as_deref()) {
+        text += &format!(" (owner {owner})");
     }
+    printable::line(&text)
 }
 
 /// Returns the text that etcdctl prints for an error.

@@ -62,6 +62,10 @@ impl Namespace {
         ))
     }
 
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
     /// Returns its name, if the user has chosen it.
     pub(crate) fn chosen(&self) -> Option<&str> {
         self.is_chosen.then_some(self.name.as_str())
@@ -93,4 +97,10 @@ impl Namespace {
             name.replace('%', "%25").replace('/', "%2F")
         ))
     }
+}
+
+/// Returns the end of an advised command: the flag with its namespace, if that is known.
+pub(crate) fn namespace_flag(name: Option<&str>) -> String {
+    name.map(|name| format!(" --{FLAG} {name}"))
+        .unwrap_or_default()
 }

@@ -1,6 +1,7 @@
 //! Changes that the state machine made when it applied a group of log entries. Watchers, waiters
 //! and the lease keeper get only these.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -25,6 +26,9 @@ pub struct ClaimChange {
     pub at_ms: u64,
     /// Why claims end in this revision, if any do.
     pub cause: ClaimEnd,
+    /// The users and subjects whose claims end, by lease. A reader of the batch cannot look them
+    /// up, because a lease often ends together with its claim.
+    pub owners: BTreeMap<LeaseId, Arc<str>>,
 }
 
 /// Why a claim ends.

@@ -1,7 +1,7 @@
 // The state of the cluster, and everything that needs attention, worst first.
 import { href } from "./app.js";
 import { connection, isSilent, now } from "./api.js";
-import { formatMs, formatTime, plural } from "./components.js";
+import { formatMs, formatTime, plural, sessionText } from "./components.js";
 
 export const LONG_QUEUE = 5;
 export const LONG_WAIT_MS = 600000;
@@ -29,14 +29,15 @@ export function health({ value, error }) {
 }
 
 /** @param {Api["Holder"]} holder */
-const heldBy = (holder) => `Held by ${holder?.name ?? "an unnamed session"}`;
+const heldBy = (holder) =>
+  `Held by ${holder?.name ?? holder?.owner ?? "an unnamed session"}`;
 
 /**
  * @typedef {object} Observed
  * @property {Api["Cluster"]} cluster
  * @property {ConfigSet[]} configs
  * @property {Resource[]} queuesAndSchedules
- * @property {Api["Lock"][]} locks
+ * @property {Api["LockSummary"][]} locks
  * @property {Api["LockState"][]} longHeld Locks with waiters and an old holder.
  * @property {Api["Election"][]} elections
  */
@@ -106,7 +107,7 @@ export function attention({
     if (waited > LONG_WAIT_MS)
       add(
         "warn",
-        `${first.name ?? first.session} has waited ${formatMs(waited)} for ${name}`,
+        `${sessionText(first)} has waited ${formatMs(waited)} for ${name}`,
         heldBy(holder),
         href("locks", [name]),
       );

@@ -168,13 +168,17 @@ export function clientName(text) {
 }
 
 /**
- * The name of a session, or its id if it has none.
- * @param {{ name?: string, session?: string }} owner
+ * What people call a session: its name, else its owner, else its id.
+ * @param {SessionNames} row
  */
-export const sessionName = ({ name, session }) =>
-  name ? clientName(name) : h("code", session);
+export const sessionText = ({ name, owner, session }) =>
+  name || owner || session;
 
-/** @param {{ name?: string, session?: string }} row */
+/** @param {SessionNames} row */
+export const sessionName = (row) =>
+  row.name || row.owner ? clientName(sessionText(row)) : h("code", row.session);
+
+/** @param {SessionNames} row */
 export const sessionLink = (row) =>
   link(href("sessions", [row.session]), sessionName(row));
 
@@ -256,15 +260,21 @@ export function seats(members, size = 20) {
           member.role === "leader" &&
           h("circle.leads", { cx: x, cy: y, r: seatRadius + 3.5 }),
         h("circle", { cx: x, cy: y, r: seatRadius }),
-        isLarge &&
-          h(
-            "text",
-            { x, y: y + 3.5 },
-            (member.name || "?").split(".")[0].split("-").at(-1).slice(-4),
-          ),
+        isLarge && h("text", { x, y: y + 3.5 }, seatLabel(member.name || "?")),
       );
     }),
   );
+}
+
+/**
+ * Up to four characters for a member: the last word of its host name if that
+ * fits, else the number at its end, else its initial.
+ * @param {string} name
+ */
+function seatLabel(name) {
+  const word = name.split(".")[0].split("-").at(-1);
+  if (word.length <= 4) return word;
+  return word.match(/\d{1,4}$/)?.[0] ?? [...word][0].toUpperCase();
 }
 
 /**

@@ -98,6 +98,8 @@ interface Toast {
     id?: number;
     text?: string;
     isBad?: boolean;
+    /** A warning stays until the user dismisses it, also on other pages. */
+    isWarning?: boolean;
     link?: string;
     undo?(): void;
 }
@@ -137,6 +139,13 @@ interface Column<Row> {
     /** A second line, on phones only. */
     subtitle?: (row: Row) => Child;
     sort?: (row: Row) => string | number;
+}
+
+/** The fields that tell who is behind a claim or a session. */
+interface SessionNames {
+    name?: string;
+    owner?: string;
+    session?: string;
 }
 
 interface Table<Row> {

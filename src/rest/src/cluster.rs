@@ -43,7 +43,7 @@ pub(crate) fn table() -> Vec<Route> {
     "health": {
         "status": "healthy",
         "headline": "Healthy",
-        "summary": "Writes succeed, but they stop if a working voter fails.",
+        "summary": "Writes succeed, but the cluster stops if its only voting member fails.",
         "findings": []
     },
     "store": {

@@ -20,7 +20,7 @@ use crate::events::resource_stream::ResourceEvents;
 use crate::events::resume::CursorParams;
 use crate::events::subscription::Subscription;
 use crate::lists::{Item, list_of};
-use crate::lock::holder::{name_of_session, session_of};
+use crate::lock::holder::{name_of_session, owner_of_session, session_of};
 use crate::lock::if_lock::IfLock;
 use crate::operation::Target;
 use crate::problem::Problem;
@@ -65,7 +65,7 @@ bodies! {
     #[schema(example = json!({"value": "10.0.0.7:8080"}))]
     MemberRequest,
     /// A new member with a new session.
-    #[schema(example = json!({"ttl": "10s", "value": "10.0.0.7:8080"}))]
+    #[schema(example = json!({"ttl": "60s", "value": "10.0.0.7:8080"}))]
     MemberWithSession,
     {
         /// Data of the member for other clients. It replaces the value of an existing member.
@@ -86,6 +86,12 @@ pub(crate) struct GroupMember {
     /// events.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
+    /// Who opened its session: a user, or `ISSUER#SUBJECT` of an access token. Absent without
+    /// authentication, or if the caller may not read the session.
+    /// Like `name`, only for the first 10,000 members, and not in events.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("quorate#billing"))]
+    pub(crate) owner: Option<String>,
     /// Its value.
     #[schema(value_type = String, examples("10.0.0.7:8080"))]
     pub(crate) value: Value,
@@ -116,6 +122,7 @@ pub(crate) struct Membership {
 
 /// A group.
 #[derive(Debug, Serialize, ToSchema)]
+#[schema(as = GroupSummary)]
 pub(crate) struct Group {
     /// Its name, namespace and path.
     #[serde(flatten)]
@@ -146,6 +153,7 @@ impl From<&KeyValue> for GroupMember {
         Self {
             session: session_of(kv),
             name: None,
+            owner: None,
             value,
             encoding,
             create_revision: kv.create_revision.get(),
@@ -365,19 +373,19 @@ pub(crate) async fn show(
         .coordinator
         .render(&caller, bytes, || GroupState::new(&group, &keys))
         .await;
+    let at = rest.coordinator.latest(&caller);
+    let prefix = group.prefix();
     for member in state.members.iter_mut().take(NAMED_MAX) {
-        member.name = name_of_session(
-            rest.coordinator.latest(&caller),
-            &group.namespace,
-            &member.session,
-        )
-        .await;
+        member.name = name_of_session(at, &group.namespace, &member.session).await;
+        member.owner = SessionId::parse(&member.session)
+            .ok()
+            .and_then(|id| owner_of_session(at, &group.namespace, id.lease(), &prefix));
     }
     let bytes = bytes
         + state
             .members
             .iter()
-            .flat_map(|member| &member.name)
+            .flat_map(|member| member.name.iter().chain(&member.owner))
             .map(String::len)
             .sum::<usize>();
     let response = || reply(StatusCode::OK, keys.revision(), [], &state);

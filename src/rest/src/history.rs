@@ -64,6 +64,11 @@ pub(crate) struct Hold {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(examples("billing-7"))]
     name: Option<String>,
+    /// Who opened its session: a user, or `ISSUER#SUBJECT` of an access token. Absent without
+    /// authentication, or if the caller may not read the session.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("quorate#billing"))]
+    owner: Option<String>,
     /// Its beginning. Absent if this member did not see it.
     #[serde(skip_serializing_if = "Option::is_none")]
     since: Option<Timestamp>,
@@ -127,7 +132,7 @@ pub(crate) async fn of_lock(
     operation_id = "getElectionHistory",
     tag = "elections",
     params(
-        ("name" = String, Path, description = "The election", example = "scheduler"),
+        ("name" = String, Path, description = "The election", example = "shards"),
         HistoryParams,
     ),
     responses((status = 200, description = "The terms that this member knows", body = History))
@@ -177,6 +182,7 @@ impl From<&history::Hold> for Hold {
             id: hold.id.to_string(),
             session: hold.id.session().to_string(),
             name: hold.name.as_deref().map(str::to_owned),
+            owner: hold.owner.as_deref().map(str::to_owned),
             since: hold.since_ms.and_then(Timestamp::from_ms),
             until: end.and_then(|end| Timestamp::from_ms(end.at_ms)),
             cause: end.map(|end| EndCause::from(&end.cause)),

@@ -98,9 +98,8 @@ pub fn api(context: &ApiContext) -> RestApi {
     }
 }
 
-/// Routes of this API, of its description and of its pages, and the responses to unknown paths
-/// below `/v1`. The router needs no listener: it is a `tower::Service` with all layers of this
-/// crate.
+/// Routes of this API, of its description and of its pages, and the responses to unknown paths.
+/// The router needs no listener: it is a `tower::Service` with all layers of this crate.
 pub fn router(context: &ApiContext) -> Router {
     let options = &context.options;
     let keys = options.config_secret_keys.iter().map(|key| *key.bytes());

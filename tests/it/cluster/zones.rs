@@ -41,7 +41,7 @@ async fn a_voter_behind_an_mtu_black_hole_does_not_count() {
     write(&cluster, others[0], 100_000).await;
     let finding = format!("m{stuck} is stalled: it takes no entries");
     for number in others {
-        let expected = [&finding, "they stop if a working voter fails", "MTU"];
+        let expected = [&finding, "cannot afford to lose a voting member", "MTU"];
         wait_for_status(&cluster, number, &expected).await;
     }
     let leader = cluster.leader().await;

@@ -186,6 +186,11 @@ impl Record {
         let details = self.hold.end.as_ref().and_then(|end| end.cause.as_break());
         2 * size_of::<Self>()
             + text(self.hold.name.as_deref())
+            + self
+                .hold
+                .owner
+                .as_deref()
+                .map_or(0, |owner| text(Some(owner)))
             + details.map_or(0, |details| {
                 text(details.by.as_deref()) + text(details.reason.as_deref())
             })

@@ -37,6 +37,8 @@ pub struct Hold {
     pub id: ClaimId,
     /// The name of the session.
     pub name: Option<Arc<str>>,
+    /// The user or subject that owns the session.
+    pub owner: Option<Arc<str>>,
     /// Its beginning, if this member saw it.
     pub since_ms: Option<u64>,
     /// `None` for the present hold.

@@ -20,7 +20,8 @@ use crate::coordinator::Coordinator;
 pub use hold::{Break, Cause, CompleteSince, End, History, Hold};
 
 /// Returns the holds of a lock or an election that began at or before `at_ms`, in milliseconds
-/// since 1970. A hold has the name of its session only if the caller may read that session.
+/// since 1970. A hold has the name and the owner of its session only if the caller may read that
+/// session.
 ///
 /// # Errors
 ///
@@ -49,6 +50,10 @@ pub async fn read(
         let record = resource.namespace.session_record(hold.id.session());
         if permit(KeyRange::Single(record)).is_err() {
             hold.name = None;
+            hold.owner = None;
+        } else if hold.end.is_none() {
+            let owner = handle.leases().owner_name(hold.id.lease(), &prefix);
+            hold.owner = owner.map(Into::into);
         }
     }
     Ok(history)

@@ -144,7 +144,11 @@ impl Recorder {
             cause: (&claims.cause).into(),
         };
         for event in events.iter() {
-            let abnormal = self.recorded.tracker.lock().record_end(event, &end);
+            let abnormal = self
+                .recorded
+                .tracker
+                .lock()
+                .record_end(event, &end, &claims.owners);
             if let Some(hold) = abnormal
                 && let Some(end) = &hold.end
                 && matches!(*self.leadership.borrow(), Leadership::Leader { .. })

@@ -71,7 +71,12 @@ impl Tracker {
     ///
     /// Call this for all events of a revision before [`Self::follow`]. One revision can delete a
     /// holder together with its name, or with a waiter that never held.
-    pub(super) fn record_end(&mut self, event: &Event, end: &End) -> Option<Hold> {
+    pub(super) fn record_end(
+        &mut self,
+        event: &Event,
+        end: &End,
+        owners: &BTreeMap<LeaseId, Arc<str>>,
+    ) -> Option<Hold> {
         let ended = event.previous.as_ref()?;
         let (kind, prefix) = wait_queue_of(&ended.key)?;
         let is_moved =
@@ -97,6 +102,7 @@ impl Tracker {
             token,
             id: ClaimId::from_kv(ended),
             name: self.names.get(&(namespace, ended.lease)).cloned(),
+            owner: owners.get(&ended.lease).cloned(),
             since_ms: own.and_then(|(_, claim)| claim.since_ms),
             end: Some(end.clone()),
         };
@@ -157,7 +163,8 @@ impl Tracker {
         }
     }
 
-    /// Returns the holds of the wait queue with this prefix that began at or before `at_ms`.
+    /// Returns the holds of the wait queue with this prefix that began at or before `at_ms`. The
+    /// present hold lacks its owner, which its lease still has.
     pub(super) fn history(&self, prefix: &[u8], at_ms: u64) -> History {
         let namespace = self.namespace_of(prefix);
         let wait_queue = self.hash(prefix);
@@ -171,6 +178,7 @@ impl Tracker {
                 token,
                 id: ClaimId::new(claim.session, claim.suffix),
                 name: self.names.get(&(namespace, claim.session)).cloned(),
+                owner: None,
                 since_ms: claim.since_ms,
                 end: None,
             });

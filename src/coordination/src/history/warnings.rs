@@ -47,6 +47,7 @@ impl Warnings {
             token = hold.token.get(),
             held_ms = hold.since_ms.map(|since_ms| end.at_ms.saturating_sub(since_ms)),
             id = %hold.id,
+            owner = hold.owner.as_deref(),
             by = details.and_then(|details| details.by.as_deref()),
             reason = details.and_then(|details| details.reason.as_deref()),
             "a claim ended abnormally"

@@ -16,12 +16,12 @@ use etcd_client::{Claim, Code, Error, Session};
 use tokio::time::timeout;
 
 use crate::argument;
-use crate::child_process::{ChildProcess, Expiry};
+use crate::child_process::{ChildProcess, Expiry, Leftovers};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::{Elect, Lock};
 use crate::interrupts::Interrupts;
-use crate::namespace::Namespace;
+use crate::namespace::{Namespace, namespace_flag};
 use crate::recipes;
 use crate::recipes::lock::clean_up;
 use crate::watchdog_link::Program;
@@ -47,7 +47,8 @@ pub(crate) async fn lock(context: &Context, flags: &Lock) -> Result<(), Exit> {
         return recipes::lock::lock(context, name, flags.ttl, &flags.exec).await;
     }
     let mut interrupts = Interrupts::watch()?;
-    let (mut session, claim) = join(context, flags.ttl, "locks", &prefix, b"").await?;
+    let (mut session, claim) =
+        join(context, flags.ttl, "locks", &prefix, b"", &mut interrupts).await?;
     let held = match flags.exec.split_first() {
         None => {
             hold(
@@ -79,8 +80,9 @@ pub(crate) async fn lock(context: &Context, flags: &Lock) -> Result<(), Exit> {
 /// Prints how to get a list, if the name is "list". Other commands have a subcommand of that name,
 /// so operators try it here too.
 fn explain_list(context: &Context, kind: &str, name: &OsStr) {
-    if context.namespace.is_some() && name == "list" {
-        eprintln!("\"list\" is a name here. To list the {kind}: quorate list {kind}");
+    if let Some(namespace) = context.namespace.as_ref().filter(|_| name == "list") {
+        let flag = namespace_flag(namespace.chosen());
+        eprintln!("\"list\" is a name here. To list the {kind}: quorate list {kind}{flag}");
     }
 }
 
@@ -90,17 +92,6 @@ fn namespace(context: &Context) -> Option<&Namespace> {
         .namespace
         .as_ref()
         .filter(|_| !context.claim_flags.raw)
-}
-
-/// Returns the namespace in which the member runs the requests. It can be that of the token.
-async fn effective(context: &Context, given: &Namespace) -> Result<Namespace, Exit> {
-    if given.chosen().is_none() && context.config.token.is_some() {
-        let me = recipes::rest::call(context, client::Method::GET, "me", None).await?;
-        if let Some(name) = me["namespace"].as_str() {
-            return Namespace::parse(name).map_err(Exit::failed);
-        }
-    }
-    Ok(given.clone())
 }
 
 /// Returns the prefix of the keys of a lock or an election, without `/SESSION`.
@@ -122,8 +113,12 @@ async fn join(
     folder: &str,
     prefix: &[u8],
     value: &[u8],
+    interrupts: &mut Interrupts,
 ) -> Result<(Session, Claim), Exit> {
-    let session = Session::new(&context.client, ttl_secs).await?;
+    let session = tokio::select! {
+        session = open_session(context, ttl_secs) => session?,
+        _ = interrupts.next() => return Err(Exit::failed("context canceled")),
+    };
     match session.claim(prefix, value.to_owned()).await {
         Ok(claim) => Ok((session, claim)),
         Err(error) => Err(refused(
@@ -134,6 +129,22 @@ async fn join(
             error,
         )),
     }
+}
+
+/// Opens a session. While no member responds, it keeps trying until `--wait` is over.
+async fn open_session(context: &Context, ttl_secs: i64) -> Result<Session, Error> {
+    loop {
+        match Session::new(&context.client, ttl_secs).await {
+            Err(Error::TimedOut { .. })
+                if remaining_wait(context).is_some_and(|wait| !wait.is_zero()) => {}
+            result => return result,
+        }
+    }
+}
+
+fn remaining_wait(context: &Context) -> Option<Duration> {
+    let wait = context.claim_flags.wait?;
+    Some(wait.saturating_sub(context.began.elapsed()))
 }
 
 /// The exit after a refused request for the keys of a lock or an election. It names the missing
@@ -152,7 +163,7 @@ fn refused(context: &Context, right: &str, scope: &str, prefix: &[u8], error: Er
 /// Waits until a claim is the first in the queue, and returns the revision of that read. After a
 /// signal, returns etcdctl's error.
 async fn wait(context: &Context, claim: &Claim, interrupts: &mut Interrupts) -> Result<i64, Exit> {
-    let longest = context.claim_flags.wait.unwrap_or(Duration::MAX);
+    let longest = remaining_wait(context).unwrap_or(Duration::MAX);
     let first = async {
         match timeout(longest, claim.wait()).await {
             Ok(header) => Ok(header?),
@@ -224,7 +235,7 @@ async fn run(
         ttl: Duration::from_secs(ttl_secs.max(1).unsigned_abs()),
         remaining: Box::new(session.countdown()),
     };
-    let mut running = ChildProcess::prepare(stdin(), Some(expiry))?;
+    let mut running = ChildProcess::prepare(stdin(), Some(expiry), Leftovers::Keep)?;
     if interrupts.take_pending().is_some() {
         return Err(Exit::failed("context canceled"));
     }
@@ -277,9 +288,9 @@ pub(crate) async fn elect(context: &Context, flags: &Elect) -> Result<(), Exit> 
         let mut interrupts = Interrupts::watch()?;
         let listen = async {
             match namespace(context) {
-                Some(given) => {
+                Some(_) => {
                     let name = argument::text(name)?;
-                    let prefix = effective(context, given)
+                    let prefix = recipes::rest::effective_namespace(context)
                         .await?
                         .etcd_name("elections", name)?;
                     recipes::election::observe(context, name, &prefix).await
@@ -305,7 +316,15 @@ pub(crate) async fn elect(context: &Context, flags: &Elect) -> Result<(), Exit> 
         ELECTION_TTL_SECS
     };
     let mut interrupts = Interrupts::watch()?;
-    let (mut session, claim) = join(context, ttl_secs, "elections", &prefix, proposal).await?;
+    let (mut session, claim) = join(
+        context,
+        ttl_secs,
+        "elections",
+        &prefix,
+        proposal,
+        &mut interrupts,
+    )
+    .await?;
     let led = hold(context, &claim, &mut session, &mut interrupts, "no leader").await;
     clean_up(&led, &[], release(claim, session)).await;
     led

@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use futures::TryStreamExt;
 
+use crate::child_process::Leftovers;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Campaign;
-use crate::recipes::lock::{
-    Hold, check_connection, clean_up, connect, show_claim, with_history_hint,
-};
+use crate::recipes::lock::{Hold, check_connection, clean_up, connect, show_claim};
 use crate::recipes::probe::Probe;
 
 /// Leads an election while a command runs. Without a command, leads it until a signal comes.
@@ -24,7 +23,7 @@ pub(crate) async fn campaign(
         None => Probe::default(),
     };
     let client = connect(context, flags.ttl).await?;
-    let mut hold = Hold::new(context, flags.ttl, &flags.exec, probe)?;
+    let mut hold = Hold::new(context, flags.ttl, &flags.exec, Leftovers::End, probe)?;
     let campaigns_again = flags.probe.is_some() && flags.exec.is_empty();
     let result = loop {
         match hold
@@ -38,7 +37,7 @@ pub(crate) async fn campaign(
         }
     };
     clean_up(&result, &flags.exec, client.close_within(Duration::ZERO)).await;
-    result.map_err(|exit| with_history_hint(exit, "election", name))
+    result.map_err(|exit| hold.with_history_hint(exit, "election", name))
 }
 
 /// Prints each leader of an election, and each new value that it publishes.

@@ -14,8 +14,8 @@ use crate::printable;
 use crate::recipes::rest::{escaped, plain};
 use crate::show::{Show, Style, Table};
 
-const COLUMNS: [&str; 8] = [
-    "token", "name", "session", "since", "until", "cause", "by", "reason",
+const COLUMNS: [&str; 9] = [
+    "token", "name", "owner", "session", "since", "until", "cause", "by", "reason",
 ];
 
 /// The fields of a hold. A member omits those that it does not know.

@@ -13,10 +13,11 @@ use etcd_client::pb::{KeyValue, RangeResponse};
 use rustix::process::Signal;
 use tokio::time::timeout;
 
-use crate::child_process::{ChildProcess, Expiry};
+use crate::child_process::{ChildProcess, Expiry, Leftovers};
 use crate::context::Context;
 use crate::exit::{Exit, held_by};
 use crate::interrupts::Interrupts;
+use crate::namespace::{Namespace, namespace_flag};
 use crate::recipes::probe::Probe;
 use crate::watchdog_link::Program;
 
@@ -32,10 +33,16 @@ pub(crate) async fn lock(
     command: &[OsString],
 ) -> Result<(), Exit> {
     let client = connect(context, ttl_secs).await?;
-    let mut hold = Hold::new(context, ttl_secs, command, Probe::default())?;
+    let mut hold = Hold::new(
+        context,
+        ttl_secs,
+        command,
+        Leftovers::Keep,
+        Probe::default(),
+    )?;
     let result = hold.once(|| client.lock(name), b"").await;
     clean_up(&result, command, client.close_within(Duration::ZERO)).await;
-    result.map_err(|exit| with_history_hint(exit, "lock", name))
+    result.map_err(|exit| hold.with_history_hint(exit, "lock", name))
 }
 
 /// Runs `cleanup`, which ends the session after a hold with this result.
@@ -54,15 +61,6 @@ pub(crate) async fn clean_up(
     }
 }
 
-/// Adds to a loss the command that shows its cause.
-pub(super) fn with_history_hint(mut exit: Exit, kind: &str, name: &str) -> Exit {
-    if exit.is_loss {
-        let hint = format!("; to see why, run: quorate history {kind} {name}");
-        exit.text = exit.text.map(|text| text + &hint);
-    }
-    exit
-}
-
 pub(super) async fn connect(context: &Context, ttl_secs: i64) -> Result<Quorate, Exit> {
     let ttl @ 1.. = u64::try_from(ttl_secs).unwrap_or(0) else {
         return Err(Exit::bad_args("--ttl is at least 1"));
@@ -79,11 +77,13 @@ pub(super) async fn connect(context: &Context, ttl_secs: i64) -> Result<Quorate,
         builder = builder.name(name);
     }
     let client = builder.build()?;
-    check_connection(&client).await?;
+    if context.claim_flags.wait.is_none() {
+        check_connection(&client).await?;
+    }
     Ok(client)
 }
 
-/// Fails after the command timeout. With a wrong endpoint, a wait would never end.
+/// Fails after the command timeout. With a wrong endpoint, a wait without a limit would never end.
 pub(super) async fn check_connection(client: &Quorate) -> Result<(), Exit> {
     client.request(Method::GET, "/v1/me").await?;
     Ok(())
@@ -94,8 +94,11 @@ pub(super) struct Hold<'a> {
     context: &'a Context,
     ttl: Duration,
     command: &'a [OsString],
+    leftovers: Leftovers,
     probe: Probe,
     interrupts: Interrupts,
+    /// The namespace of the claim. If it comes from the token, only a held claim shows it.
+    namespace: Option<String>,
 }
 
 impl<'a> Hold<'a> {
@@ -103,14 +106,21 @@ impl<'a> Hold<'a> {
         context: &'a Context,
         ttl_secs: i64,
         command: &'a [OsString],
+        leftovers: Leftovers,
         probe: Probe,
     ) -> Result<Self, Exit> {
         Ok(Self {
             context,
             ttl: Duration::from_secs(ttl_secs.unsigned_abs()),
             command,
+            leftovers,
             probe,
             interrupts: Interrupts::watch()?,
+            namespace: context
+                .namespace
+                .as_ref()
+                .and_then(Namespace::chosen)
+                .map(str::to_owned),
         })
     }
 
@@ -129,6 +139,8 @@ impl<'a> Hold<'a> {
                 return ended_by(signal);
             }
         };
+        self.namespace = model::namespace_of(held.key().as_bytes())
+            .map(|(name, _)| String::from_utf8_lossy(name).into_owned());
         self.probe.announce(held.grant());
         let result = match self.command.split_first() {
             Some((program, arguments)) => self.run(Program::new(program, arguments), &held).await,
@@ -140,6 +152,16 @@ impl<'a> Hold<'a> {
             let _ = held.release().await;
         }
         result
+    }
+
+    /// Adds to a loss the command that shows its cause.
+    pub(super) fn with_history_hint(&self, mut exit: Exit, kind: &str, name: &str) -> Exit {
+        if exit.is_loss {
+            let flag = namespace_flag(self.namespace.as_deref());
+            let hint = format!("; to see why, run: quorate history {kind} {name}{flag}");
+            exit.text = exit.text.map(|text| text + &hint);
+        }
+        exit
     }
 
     async fn idle(&mut self, value: &[u8], held: &Held) -> Result<(), Exit> {
@@ -166,7 +188,7 @@ impl<'a> Hold<'a> {
             ttl: self.ttl,
             remaining: Box::new(move || grant.expires_in()),
         };
-        let mut running = ChildProcess::prepare(stdin(), Some(expiry))?;
+        let mut running = ChildProcess::prepare(stdin(), Some(expiry), self.leftovers)?;
         if let Some(interrupt) = self.interrupts.take_pending() {
             return ended_by(interrupt.signal);
         }
@@ -174,7 +196,11 @@ impl<'a> Hold<'a> {
         let loss = tokio::select! {
             biased;
             never = self.withdraw_at_shutdown() => match never {},
-            ended = running.wait() => return ended,
+            ended = running.wait() => return match (ended, held.check()) {
+                // The watchdog has the same deadline, but only the client knows why it was missed.
+                (Err(exit), Err(loss)) if exit.is_loss => Err(loss.into()),
+                (ended, _) => ended,
+            },
             loss = held.lost() => loss,
         };
         running.stop(held.expires_in()).await;

@@ -9,13 +9,14 @@ use serde_json::{Map, Value};
 
 use crate::context::Context;
 use crate::exit::Exit;
+use crate::namespace::Namespace;
 use crate::printable;
 use crate::show::{Show, Style, Table};
 
 /// Fields that a table of a list has, in this order, if an item has them.
-const COLUMNS: &str = "kind name state id ttl messages in_flight delayed cron time_zone queue \
-    next_at version status expected error released_at author labels message namespace scopes \
-    prefix created_by expires_at";
+const COLUMNS: &str = "kind name owner state id ttl messages in_flight delayed cron time_zone \
+    queue next_at version status expected error released_at author labels message namespace \
+    scopes prefix created_by expires_at";
 
 /// A JSON document from the REST API, with a function that formats it for people. That function
 /// gets each string with its control characters escaped, so no other client can forge a line.
@@ -186,6 +187,17 @@ pub(crate) async fn list(context: &Context, path: &str) -> Result<Value, Exit> {
         };
         path = format!("{first}&page_token={token}");
     }
+}
+
+/// Returns the namespace in which the member runs the requests. It can be that of the token.
+pub(crate) async fn effective_namespace(context: &Context) -> Result<Namespace, Exit> {
+    let me;
+    let mut name = context.namespace.as_ref().and_then(Namespace::chosen);
+    if name.is_none() && context.config.token.is_some() {
+        me = call(context, Method::GET, "me", None).await?;
+        name = me["namespace"].as_str();
+    }
+    Namespace::parse(name.unwrap_or("default")).map_err(Exit::failed)
 }
 
 /// Makes a request for a path in the namespace.

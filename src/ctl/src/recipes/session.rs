@@ -24,12 +24,14 @@ pub(crate) async fn run(context: &Context, task: &Session) -> Result<(), Exit> {
     }
 }
 
-/// Formats sessions, one per line: id, TTL and name.
+/// Formats sessions, one per line: id, TTL, name, and the owner if there is one.
 fn lines(sessions: &Value) -> String {
     let sessions = sessions.as_array().into_iter().flatten();
     let line = |session: &Value| {
         let text = |field| session.get(field).map(plain).unwrap_or_default();
-        format!("{}, {}, {}\n", text("id"), text("ttl"), text("name"))
+        let mut fields = vec![text("id"), text("ttl"), text("name")];
+        fields.extend(session.get("owner").map(plain));
+        fields.join(", ") + "\n"
     };
     sessions.map(line).collect()
 }

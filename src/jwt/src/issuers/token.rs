@@ -112,6 +112,9 @@ pub enum Refusal {
     /// The token is not a signed JSON Web Token, or has unsupported critical headers.
     #[error("it is malformed")]
     Malformed,
+    /// The header has more than the scheme and the token.
+    #[error("it begins with a quote, a space or a second Bearer: send Bearer and the bare token")]
+    Wrapped,
     /// The token is too long to be read.
     #[error(
         "it has more than {} KiB: let its issuer send fewer groups or roles",

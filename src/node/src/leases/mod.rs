@@ -343,6 +343,14 @@ impl Leases<'_> {
         self.handle.context().reader.lease(id)
     }
 
+    /// Returns the name of the user or subject that owns a lease in the local state, if the lease
+    /// has a key with `prefix`. Pass a prefix that the client may read, because the id of an ended
+    /// lease may belong to another tenant by now.
+    #[must_use]
+    pub fn owner_name(self, id: LeaseId, prefix: &Bytes) -> Option<String> {
+        self.handle.context().reader.lease_owner_name(id, prefix)
+    }
+
     /// Returns the keys attached to a lease in the local state, in byte order. A missing lease has
     /// none.
     #[must_use]

@@ -22,6 +22,7 @@ import {
   risky,
   sessionLink,
   sessionName,
+  sessionText,
   since,
   TIME_LEFT_WIDTH,
   timeLeft,
@@ -42,7 +43,7 @@ const columns = [
     head: "Leader",
     width: 1,
     minTableWidth: 640,
-    sort: (row) => row.leader?.name,
+    sort: (row) => row.leader?.name ?? row.leader?.owner,
     cell: leader,
   },
   {
@@ -94,7 +95,12 @@ export function show() {
       title,
       source,
       columns,
-      words: (row) => [row.name, row.leader?.name, row.leader?.value],
+      words: (row) => [
+        row.name,
+        row.leader?.name,
+        row.leader?.owner,
+        row.leader?.value,
+      ],
       filter: "Name, leader or value",
       above: historyLink(),
       empty: emptyState(
@@ -122,12 +128,12 @@ function details(election) {
     etcd_prefix: prefix,
   } = source.value;
   if (!leader) return panel(title, h("p.bad", "No leader."), history(path));
-  const leaderName = leader.name ?? leader.session;
+  const leaderName = sessionText(leader);
   const remove = () =>
     confirm({
       title: `Remove ${leaderName} as leader of ${election}?`,
       text: next
-        ? `${next.name ?? next.session} takes over, with a higher token.`
+        ? `${sessionText(next)} takes over, with a higher token.`
         : "There is no other candidate, so nobody leads until one appears.",
       action: "Remove the leader",
       danger: true,
@@ -150,6 +156,7 @@ function details(election) {
     definitions({
       Value: h("code", leader.value),
       "Lease left": timeLeft(leader.session),
+      Owner: leader.owner,
       "Fencing token": h("code", leader.token),
       Session: sessionLink({ session: leader.session }),
       "With etcdctl": h("code", `etcdctl elect ${prefix}`),

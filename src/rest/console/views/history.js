@@ -60,7 +60,12 @@ function holdRow(hold) {
   return h(
     "tr",
     { key: token },
-    h("td", sessionName(hold), h("small", `token ${token}`)),
+    h(
+      "td",
+      sessionName(hold),
+      hold.name && hold.owner && h("small", hold.owner),
+      h("small", `token ${token}`),
+    ),
     h(
       "td",
       until ? ago(until) : quiet("not yet"),

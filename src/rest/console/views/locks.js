@@ -28,6 +28,7 @@ import {
   risky,
   sessionLink,
   sessionName,
+  sessionText,
   since,
   tag,
   TIME_LEFT_WIDTH,
@@ -37,7 +38,7 @@ import { history, historyLink } from "./history.js";
 
 export const title = "Locks";
 
-/** @type {Column<Api["Lock"]>[]} */
+/** @type {Column<Api["LockSummary"]>[]} */
 const columns = [
   nameColumn(
     "Lock",
@@ -49,7 +50,7 @@ const columns = [
     head: "Held by",
     width: 1.3,
     minTableWidth: 640,
-    sort: (lock) => lock.holder?.name,
+    sort: (lock) => lock.holder?.name ?? lock.holder?.owner,
     cell: holder,
   },
   {
@@ -89,7 +90,7 @@ const columns = [
   },
 ];
 
-/** @param {Api["Lock"]} lock */
+/** @param {Api["LockSummary"]} lock */
 function holder({ holder }) {
   return holder
     ? [
@@ -109,7 +110,7 @@ export const noLocks = () =>
   );
 
 export function show() {
-  /** @type {ListSource<Api["Lock"]>} */
+  /** @type {ListSource<Api["LockSummary"]>} */
   const source = polledList("locks");
   const { queued } = page.params;
   const rows = filtered(
@@ -119,6 +120,7 @@ export function show() {
       (!queued || lock.waiting) && [
         lock.name,
         lock.holder?.name,
+        lock.holder?.owner,
         formatPairs(lock.holder?.meta),
       ],
   );
@@ -158,7 +160,7 @@ function details(lock) {
   const { holder, queue, waiting, etcd_prefix: prefix } = source.value;
   if (!holder) return panel(title, h("p", "This lock is free."), history(path));
   const claimPath = `${path}/claims/${holder.id}`;
-  const holderName = holder.name ?? holder.session;
+  const holderName = sessionText(holder);
   return panel(
     title,
     h("p", "Held by ", h("b", holderName), since(holder.since, " for ")),
@@ -172,6 +174,7 @@ function details(lock) {
     ),
     definitions({
       "Lease left": timeLeft(holder.session),
+      Owner: holder.owner,
       Purpose: formatPairs(holder.meta),
       "Fencing token": h("code", holder.token),
       Session: sessionLink({ session: holder.session }),
@@ -207,7 +210,7 @@ const breakLock = (lock, holderName, next, token, claimPath) =>
   confirm({
     title: `Break ${lock}?`,
     text: [
-      `${holderName} loses the lock at once, and ${next ? `${next.name ?? next.session} gets it` : "it is free"}.`,
+      `${holderName} loses the lock at once, and ${next ? `${sessionText(next)} gets it` : "it is free"}.`,
       `${holderName} may keep working without noticing. Only systems that check the fencing token refuse its writes: the next token is higher than ${token}.`,
     ],
     action: "Break the lock",

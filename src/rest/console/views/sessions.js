@@ -10,7 +10,6 @@ import {
 } from "../app.js";
 import {
   button,
-  clientName,
   definitions,
   emptyState,
   filtered,
@@ -27,6 +26,8 @@ import {
   quiet,
   resourceName,
   risky,
+  sessionName,
+  sessionText,
   sortedBy,
   TIME_LEFT_WIDTH,
   timeLeft,
@@ -39,7 +40,7 @@ const columns = [
   nameColumn(
     "Session",
     1,
-    (row) => (row.name ? clientName(row.name) : quiet("unnamed")),
+    (row) => (row.name || row.owner ? sessionName(row) : quiet("unnamed")),
     (row) => formatPairs(row.labels) || row.id,
   ),
   {
@@ -65,7 +66,7 @@ export function show() {
   /** @type {ListSource<Api["Session"]>} */
   const source = polledList("sessions");
   const sorted = memo("sessions", [source.items], () =>
-    sortedBy(source.items, (row) => row.name),
+    sortedBy(source.items, (row) => row.name ?? row.owner),
   );
   return [
     listing({
@@ -74,10 +75,11 @@ export function show() {
       columns,
       rows: filtered(title, sorted, (row) => [
         row.name,
+        row.owner,
         row.id,
         formatPairs(row.labels),
       ]),
-      filter: "Name, label or id",
+      filter: "Name, owner, label or id",
       empty: emptyState(
         "open sessions",
         "Clients hold locks and lead elections through a session. Open one:",
@@ -103,26 +105,26 @@ function details(id) {
       "This session has ended, and everything it held was released.",
     );
   const { claims } = value;
-  const owner = value.name ?? id;
+  const client = sessionText({ ...value, session: id });
   const waiting = claims.filter(({ state }) => state === "queued").length;
   const held = claims.length - waiting;
   const confirmClose = () =>
     confirm({
-      title: `Close the session of ${owner}?`,
+      title: `Close the session of ${client}?`,
       text: [
         claims.length
           ? `This releases ${plural(claims.length, "claim")} and deletes the session's keys in one step. The next waiter takes over.`
           : "This deletes the session's keys.",
-        `${owner} may keep working until its next keepalive fails.`,
+        `${client} may keep working until its next keepalive fails.`,
       ],
-      typed: claims.length > 1 && owner,
+      typed: claims.length > 1 && client,
       action: "Close the session",
       danger: true,
       request: () => ["DELETE", path],
-      done: `Closed the session of ${owner}.`,
+      done: `Closed the session of ${client}.`,
     });
   return panel(
-    h("h2", owner),
+    h("h2", client),
     h(
       "p",
       held ? ["Holds ", h("b", plural(held, "claim"))] : "Holds nothing",
@@ -134,6 +136,7 @@ function details(id) {
       TTL: formatDuration(value.ttl),
       Keepalive: `every ${formatDuration(value.keepalive_interval)}`,
       ...value.labels,
+      Owner: value.owner,
       Id: h("code", id),
       "etcd lease": h("code", value.lease_id),
     }),

@@ -171,7 +171,12 @@ impl Observations<'_> {
             .voters()
             .filter(|voter| voter.reachable && voter.stall.is_none());
         match working.count().saturating_sub(self.quorum()) {
-            0 => "Writes succeed, but they stop if a working voter fails.".to_owned(),
+            0 if self.quorum() == 1 => {
+                "Writes succeed, but the cluster stops if its only voting member fails.".to_owned()
+            }
+            0 => {
+                "Writes succeed, but the cluster cannot afford to lose a voting member.".to_owned()
+            }
             1 => "Writes succeed. The cluster can lose one member and keep working.".to_owned(),
             more => {
                 format!("Writes succeed. The cluster can lose {more} members and keep working.")

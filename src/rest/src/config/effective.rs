@@ -17,7 +17,7 @@ use crate::config::document::{ConfigDocument, document_json};
 use crate::config::freshness::{ConsistencyParams, marked, require_current};
 use crate::config::item::{SecretsParams, View, ViewParams};
 use crate::config::selection::SelectionParams;
-use crate::config::set::{SetParams, SetPath, set_url};
+use crate::config::set::{SetParams, SetPath};
 use crate::middleware::envelope::REVISION;
 use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
@@ -51,7 +51,7 @@ fn tag(rest: &Rest, id: ReleaseId) -> String {
 #[utoipa::path(
     get,
     path = "/configs/{app}/{env}",
-    operation_id = "getConfig",
+    operation_id = "getEffectiveConfig",
     tag = "configuration",
     params(
         SetParams,
@@ -88,7 +88,7 @@ pub(crate) async fn show(
 
 /// Get the values of a configuration. They are a plain object, with a member for each item.
 ///
-/// It selects a release, waits and responds without a quorum as `getConfig` does.
+/// It selects a release, waits and responds without a quorum as `getEffectiveConfig` does.
 #[utoipa::path(
     get,
     path = "/configs/{app}/{env}/values",
@@ -109,8 +109,7 @@ pub(crate) async fn show(
                 ("Config-Version" = i64, description = "The number of the release"),
                 ("Config-Rollout" = bool, description = "Present while the release is rolled out"),
                 ("Quorate-Stale" = bool, description = "Present if no leader has confirmed the read"),
-            ),
-            example = json!({"colour": "red", "pool.size": 50})
+            )
         ),
         (status = 304, description = "The configuration has not changed"),
         (status = 404, description = "`config-not-found`: nothing was released there"),
@@ -230,7 +229,11 @@ fn describe(headers: &mut HeaderMap, found: Lookup, tag: String, caching: &'stat
 /// Explains why there is no configuration, and names the next step.
 async fn missing(rest: &Rest, caller: &Identity, set: &ConfigSet, version: Option<u64>) -> Problem {
     let name = format!("{}/{}", set.app, set.env);
-    let url = set_url(set);
+    // Another person often follows this advice, with credentials for another namespace. So each
+    // command and each path names the namespace, even the default one.
+    let namespace = set.namespace.as_str();
+    let url = format!("/v1/ns/{namespace}/configs/{name}");
+    let publish = format!("quorate config publish {name} --ns {namespace}");
     // A caller that may read releases may lack the right to read these keys. Then the response has
     // less detail.
     let latest = RangeRequest::new(KeyRange::Single(set.key(part::LATEST)));
@@ -240,7 +243,9 @@ async fn missing(rest: &Rest, caller: &Identity, set: &ConfigSet, version: Optio
         .await
         .is_ok_and(|read| !read.kvs.is_empty());
     let detail = match version {
-        Some(version) => format!("there is no release {version} of {name}"),
+        Some(version) => {
+            format!("there is no release {version} of {name} in namespace {namespace}")
+        }
         None if has_releases => {
             format!("no release of {name} is live; see GET {url}/rollout")
         }
@@ -256,13 +261,10 @@ async fn missing(rest: &Rest, caller: &Identity, set: &ConfigSet, version: Optio
                 .map_or(0, |read| read.count)
             {
                 0 => format!(
-                    "add items with \"quorate config set {name} KEY=VALUE\" or PATCH {url}/draft, \
-                     then publish them with \"quorate config publish {name}\""
+                    "add items with \"quorate config set {name} KEY=VALUE --ns {namespace}\" or \
+                     PATCH {url}/draft, then publish them with \"{publish}\""
                 ),
-                _ => format!(
-                    "publish the draft with \"quorate config publish {name}\" or POST \
-                     {url}/releases"
-                ),
+                _ => format!("publish the draft with \"{publish}\" or POST {url}/releases"),
             };
             format!("nothing is published yet; {next}")
         }

@@ -26,13 +26,15 @@ use serde::Serialize;
 use server::ResponsePermit;
 use utoipa::ToSchema;
 
-use crate::config::document::{ConfigDocument, document_ending, document_start};
+use crate::config::document::{document_ending, document_start};
 use crate::config::freshness::{marked, require_current};
 use crate::config::item::{SecretsParams, View, ViewParams, permit_secrets};
 use crate::config::selection::SelectionParams;
 use crate::config::set::{SetParams, SetPath};
 use crate::config::stream::{NextStep, next_step};
-use crate::events::framing::{Awaited, Frame, Framing, Heartbeat, Source, respond};
+use crate::events::framing::{
+    Awaited, Frame, Framing, Heartbeat, Source, escape_line_breaks, respond,
+};
 use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
 use crate::request::query::Query;
@@ -49,6 +51,9 @@ const COPIED_BYTES_MAX: usize = 4 * 1024;
 /// There is no release for this client: none is published yet, or the configuration was deleted.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct ConfigAbsent {
+    /// The namespace in which the member looked. A release in another one does not arrive here.
+    #[schema(examples("default"))]
+    pub(crate) namespace: String,
     /// Store revision.
     pub(crate) revision: i64,
 }
@@ -73,29 +78,6 @@ pub(crate) struct ConfigAbsent {
         SelectionParams, ViewParams, SecretsParams,
     ),
     responses(
-        (
-            status = 200,
-            description = "An endless stream of server-sent events. The schema is that of their \
-                `data`. With `Accept: application/x-ndjson`, it has lines of JSON \
-                (`{event, data}`). With `Accept: text/event-stream`, a temporary problem has this \
-                status too, with `Retry-After` and one event `goaway`",
-            content(
-                (ConfigDocument = "text/event-stream", example = json!({
-                    "app": "shop",
-                    "env": "prod",
-                    "namespace": "default",
-                    "resource": "/v1/configs/shop/prod",
-                    "version": 42,
-                    "label": "live",
-                    "values": {"colour": "red", "pool.size": 50},
-                    "revision": 18471
-                })),
-                (String = "application/x-ndjson", example = json!({
-                    "event": "absent",
-                    "data": {"revision": 18423}
-                })),
-            )
-        ),
         (status = 400, description = "`invalid-request`"),
         (status = 404, description = "`config-not-found`: the pinned release does not exist"),
     )
@@ -177,6 +159,7 @@ impl WatchOptions {
     fn render(&self, rest: &Rest, release: &HeldRelease) -> Result<Bytes, configuration::Error> {
         let name = (self.freshness == Freshness::Stale).then_some("stale");
         let document = document_start(rest, &self.selection, self.view, self.reveals, release)?;
+        let document = escape_line_breaks(document);
         Ok([self.framing.event_start(name), document].concat().into())
     }
 }
@@ -243,7 +226,12 @@ impl ConfigStream {
     fn set_event(&mut self, update: Update) {
         let Some(text) = update.text else {
             let revision = update.revision.get();
-            self.ready = Some(Frame::event("absent", &ConfigAbsent { revision }));
+            let namespace = self.options.selection.set.namespace.as_str().to_owned();
+            let absent = ConfigAbsent {
+                namespace,
+                revision,
+            };
+            self.ready = Some(Frame::event("absent", &absent));
             return;
         };
         let mut ending = document_ending(update.revision, update.is_rolling_out);

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use crate::lock::holder::{id_of, name_of_session, session_of};
+use crate::lock::holder::{id_of, name_of_session, owner_of_session, session_of};
 use crate::request::duration::ApiDuration;
 use crate::request::timestamp::Timestamp;
 use crate::request::value::{Encoding, RequestedEncoding};
@@ -30,6 +30,11 @@ pub(crate) struct Candidate {
     /// The name of its session, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
+    /// Who opened its session: a user, or `ISSUER#SUBJECT` of an access token. Absent without
+    /// authentication, or if the caller may not read the session.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("quorate#billing"))]
+    pub(crate) owner: Option<String>,
     /// Value that it proclaims when it leads.
     #[schema(value_type = String, examples("10.0.0.8:8080"))]
     pub(crate) value: Value,
@@ -59,22 +64,6 @@ pub(crate) struct Leader {
 
 /// A candidacy, which leads or waits.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({
-    "id": "694d805f7877a227.3f1c9a7e5b1d4c58",
-    "election": "shards",
-    "state": "leader",
-    "create_revision": 18430,
-    "token": 18430,
-    "session": "694d805f7877a227",
-    "ttl": "30s",
-    "keepalive_interval": "10s",
-    "keepalive_interval_ms": 10_000,
-    "client_deadline": "20s",
-    "client_deadline_ms": 20_000,
-    "etcd_key": "/default/elections/shards/694d805f7877a227.3f1c9a7e5b1d4c58",
-    "resource": "/v1/elections/shards",
-    "revision": 18430
-}))]
 pub(crate) struct Candidacy {
     /// Name of the election.
     pub(crate) election: String,
@@ -127,11 +116,13 @@ impl Candidate {
     ) -> Self {
         let session = session_of(kv);
         let shown = RequestedEncoding::Auto.show(&kv.value);
-        let name = name_of_session(coordinator.latest(caller), &election.namespace, &session).await;
+        let at = coordinator.latest(caller);
+        let name = name_of_session(at, &election.namespace, &session).await;
         Self {
             id: id_of(kv),
             session,
             name,
+            owner: owner_of_session(at, &election.namespace, kv.lease, &kv.key),
             value: shown.value,
             encoding: shown.encoding,
         }

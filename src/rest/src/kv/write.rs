@@ -206,6 +206,12 @@ async fn put_expiring(
             description = "`mod_revision` in quotes: only if it has not changed; `*`: only if the \
                 key exists"
         ),
+        (
+            "If-None-Match" = Option<String>,
+            Header,
+            description = "`mod_revision` in quotes: only if it has changed; `*`: only if the key \
+                does not exist"
+        ),
         IfLock,
     ),
     responses(

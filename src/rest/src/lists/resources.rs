@@ -38,12 +38,6 @@ const NAMES_MAX: usize = 100_000;
 
 /// A resource of any kind.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({
-    "kind": "queues",
-    "name": "jobs",
-    "resource": "/v1/queues/jobs",
-    "state": {"messages": 12, "in_flight": 1, "delayed": 0}
-}))]
 pub(crate) struct FoundResource {
     /// Its kind, as in paths: for example `locks`.
     kind: &'static str,
@@ -349,13 +343,17 @@ impl Search<'_> {
                     }
                 }
                 (Kind::Sessions, Entry::Key(kv)) => {
-                    let Some(session) = session_of(self.rest, &prefix, &kv, self.revision) else {
+                    let Some(session) = session_of(self.rest, self.namespace, &kv, self.revision)
+                    else {
                         continue;
                     };
                     let state = json!({"id": session.id, "ttl": session.lifetime.ttl});
                     let resource =
                         format!("{}/sessions/{}", namespace_url(self.namespace), session.id);
-                    let state = state.as_object().cloned().unwrap_or_default();
+                    let mut state = state.as_object().cloned().unwrap_or_default();
+                    if let Some(owner) = session.owner {
+                        state.insert("owner".to_owned(), owner.into());
+                    }
                     self.add(kind, session.name.unwrap_or(session.id), resource, state);
                 }
                 (Kind::Keys, Entry::Key(kv)) => {
@@ -443,16 +441,13 @@ fn is_wanted(kind: Kind, entry: &Entry, skipped: usize, pattern: &str) -> bool {
     }
 }
 
-/// The URL path of a key. Escapes a leading slash, because proxies merge two slashes.
+/// The URL path of a key. Escapes the second of two slashes, because proxies merge them.
 fn url_of_key(key: &str) -> String {
-    let (begin, rest) = key
-        .strip_prefix('/')
-        .map_or(("", key), |rest| ("%2F", rest));
-    let parts: Vec<String> = rest
+    let parts: Vec<String> = key
         .split('/')
         .map(|part| escape_in_path(part).to_string())
         .collect();
-    format!("/v1/kv/{begin}{}", parts.join("/"))
+    format!("/v1/kv/{}", parts.join("/")).replace("//", "/%2F")
 }
 
 #[cfg(test)]

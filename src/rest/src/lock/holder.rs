@@ -1,8 +1,9 @@
 //! Documents of the claims in the queue of a lock: of the holder, and of claims that wait.
 
+use bytes::Bytes;
 use coordination::session::SessionRecord;
 use coordination::{Coordinator, ReadAt, lock};
-use model::{Identity, KeyValue};
+use model::{Identity, KeyRange, KeyValue, LeaseId};
 use recipes::lock::{ClaimId, ClaimRecord};
 use recipes::names::{Namespace, SessionId};
 use recipes::{Resource, ResourceKind};
@@ -28,6 +29,11 @@ pub(crate) struct Waiter {
     /// The name of its session, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
+    /// Who opened its session: a user, or `ISSUER#SUBJECT` of an access token. Absent without
+    /// authentication, or if the caller may not read the session.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("quorate#billing"))]
+    pub(crate) owner: Option<String>,
     /// The `meta` of its claim.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<serde_json::Map<String, Value>>)]
@@ -52,7 +58,8 @@ impl Holder {
         kv: &KeyValue,
     ) -> Self {
         let session = session_of(kv);
-        let name = name_of_session(coordinator.latest(caller), &resource.namespace, &session).await;
+        let at = coordinator.latest(caller);
+        let name = name_of_session(at, &resource.namespace, &session).await;
         let record = ClaimRecord::read(&kv.value);
         let mode = mode_of(resource.kind, kv);
         let permits = permits_of(resource.kind, &record);
@@ -71,6 +78,7 @@ impl Holder {
             id: id_of(kv),
             session,
             name,
+            owner: owner_of_session(at, &resource.namespace, kv.lease, &kv.key),
             token: kv.create_revision.get(),
             since: first_since.or(record.held_at).and_then(Timestamp::from_ms),
             expires_in: None,
@@ -89,12 +97,13 @@ impl Holder {
 
 impl Waiter {
     /// The claim on `resource` with the key `kv`.
-    pub(crate) fn new(resource: &Resource, kv: &KeyValue) -> Self {
+    fn new(resource: &Resource, kv: &KeyValue) -> Self {
         let record = ClaimRecord::read(&kv.value);
         Self {
             id: id_of(kv),
             session: session_of(kv),
             name: None,
+            owner: None,
             since: record.queued_at.and_then(Timestamp::from_ms),
             mode: mode_of(resource.kind, kv),
             permits: permits_of(resource.kind, &record),
@@ -102,21 +111,19 @@ impl Waiter {
         }
     }
 
-    /// Adds the name of its session, from the local store.
-    pub(crate) async fn with_name(
-        self,
+    /// As [`Self::new`], with the name and the owner of its session from the local store.
+    pub(crate) async fn read(
         rest: &Rest,
         caller: &Identity,
         resource: &Resource,
+        kv: &KeyValue,
     ) -> Self {
+        let at = rest.coordinator.latest(caller);
+        let waiter = Self::new(resource, kv);
         Self {
-            name: name_of_session(
-                rest.coordinator.latest(caller),
-                &resource.namespace,
-                &self.session,
-            )
-            .await,
-            ..self
+            name: name_of_session(at, &resource.namespace, &waiter.session).await,
+            owner: owner_of_session(at, &resource.namespace, kv.lease, &kv.key),
+            ..waiter
         }
     }
 }
@@ -170,9 +177,23 @@ pub(crate) async fn name_of_session(
     SessionRecord::read(&record.value).name
 }
 
+/// The owner of the session or lease that has a key with `prefix`, if the caller may read that
+/// session. So a role that covers only the keys of a lock does not reveal who uses it.
+pub(crate) fn owner_of_session(
+    at: ReadAt<'_>,
+    namespace: &Namespace,
+    lease: LeaseId,
+    prefix: &Bytes,
+) -> Option<String> {
+    let handle = at.coordinator.handle();
+    let owner = handle.leases().owner_name(lease, prefix)?;
+    let record = KeyRange::Single(namespace.session_record(SessionId::from_lease(lease)));
+    handle.auth().permit_read(at.caller, &record).ok()?;
+    Some(owner)
+}
+
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use model::Revision;
 
     use super::*;

@@ -18,9 +18,9 @@
 use std::sync::{Arc, OnceLock};
 
 use axum::extract::{FromRequestParts, Request};
+use axum::http::HeaderMap;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderName};
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use model::{KeyRange, Rejection, Revision};
 use percent_encoding::percent_decode_str;
 use recipes::lock::{GUARDS_MAX, Guard};
@@ -29,15 +29,12 @@ use recipes::{Resource, ResourceKind};
 use server::{RefusedNamespace, ScopeKind, namespace_in_header};
 use utoipa::IntoParams;
 
-use crate::operation::Operation;
 use crate::problem::documents::RequiredScope;
 use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller::identify;
+use crate::request::conditions::IF_LOCK;
 use crate::request::path::Params;
 use crate::state::Rest;
-
-/// The header.
-const IF_LOCK: HeaderName = HeaderName::from_static("if-lock");
 
 /// Extractor of the API's shared state for a route that writes. If the request has the header,
 /// writes through this state succeed only while the locks in the header are held.
@@ -47,7 +44,7 @@ pub(crate) struct Guarded(pub(crate) Rest);
 type Condition = (Resource, Revision);
 
 /// The paths of the locks and elections in the header. `Guarded` sets them when it parses the
-/// header, so that `refuse_unchecked` can name the lock in the refusal of a write.
+/// header, so that `name_broken_guard` can name the lock in the refusal of a write.
 #[derive(Clone, Default)]
 struct GuardPaths(Arc<OnceLock<Vec<String>>>);
 
@@ -62,9 +59,8 @@ pub(crate) struct IfLock {
     if_lock: Option<String>,
 }
 
-/// Refuses a request with the header if its operation does not take it. Otherwise the operation
-/// would ignore a condition on which the client relies. Names the lock in the refusal of a write.
-pub(crate) async fn refuse_unchecked<F>(
+/// Names the lock in the refusal of a write with the header.
+pub(crate) async fn name_broken_guard<F>(
     mut request: Request,
     next: impl FnOnce(Request) -> F,
 ) -> Response
@@ -73,11 +69,6 @@ where
 {
     if !request.headers().contains_key(IF_LOCK) {
         return next(request).await;
-    }
-    if let Some(operation) = Operation::from_extensions(request.extensions())
-        && !operation.takes("If-Lock")
-    {
-        return Problem::invalid("this operation does not take If-Lock").into_response();
     }
     let paths = GuardPaths::default();
     request.extensions_mut().insert(paths.clone());

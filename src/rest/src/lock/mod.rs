@@ -34,6 +34,7 @@ use crate::state::Rest;
 
 /// A lock.
 #[derive(Debug, Serialize, ToSchema)]
+#[schema(as = LockSummary)]
 pub(crate) struct Lock {
     /// Its name, namespace and path.
     #[serde(flatten)]
@@ -146,7 +147,7 @@ pub(crate) async fn queue_of(
     let mut queue = Vec::new();
     let mut size = PageSize::default();
     for kv in waiters {
-        queue.push(size.count(Waiter::new(lock, kv).with_name(rest, caller, lock).await));
+        queue.push(size.count(Waiter::read(rest, caller, lock, kv).await));
         if size.is_full() {
             break;
         }

@@ -202,13 +202,7 @@ async fn show(
         if kv.create_revision <= last_holder {
             holders.push(size.count(Holder::new(&rest.coordinator, caller, resource, kv).await));
         } else {
-            queue.push(
-                size.count(
-                    Waiter::new(resource, kv)
-                        .with_name(rest, caller, resource)
-                        .await,
-                ),
-            );
+            queue.push(size.count(Waiter::read(rest, caller, resource, kv).await));
         }
     }
     let next_page_token = claims.next_page_token(&prefix, used);

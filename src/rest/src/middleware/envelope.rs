@@ -11,6 +11,7 @@ use axum::response::Response;
 use model::Revision;
 use server::REQUEST_ID;
 
+use crate::operation::BASE;
 use crate::problem::{self, Kind, Problem};
 use crate::request::header::short_header;
 use crate::request::removed::advice_for_path;
@@ -76,7 +77,12 @@ fn write_out(problem: Problem, id: RequestId, revision: Revision, response: &mut
 
 /// The response to a path without a route.
 pub(crate) async fn not_found(request: Request) -> Problem {
-    let advice = advice_for_path(request.uri().path()).unwrap_or("/docs lists all resources");
+    let advice = match request.uri().path() {
+        path if path.starts_with(BASE) => {
+            advice_for_path(path).unwrap_or("/docs lists all resources")
+        }
+        _ => "the paths of the REST API begin with /v1, and /docs lists them",
+    };
     Problem::new(
         Kind::NotFound,
         format!("there is no resource at {}; {advice}", path(&request)),

@@ -7,12 +7,12 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use model::{Identity, KeyRange, Right};
-use server::{Allowance, Effect, NamespaceQuotas};
+use server::{Allowance, Effect, Holds, NamespaceQuotas};
 
 use crate::events::framing::keep_with_stream;
 use crate::operation::{Facts, Operation};
 use crate::problem::{Kind, Problem};
-use crate::request::caller;
+use crate::request::{caller, wait};
 use crate::state::Rest;
 
 /// The quotas that apply to a request.
@@ -59,15 +59,23 @@ where
     };
     let (parts, body) = request.into_parts();
     let subject = caller::identify(&parts, rest).await;
-    let request = Request::from_parts(parts, body);
+    let mut request = Request::from_parts(parts, body);
     let Ok((subject, _)) = subject else {
         return next(request).await;
     };
-    let facts = operation.facts_for(request.uri());
+    let mut facts = operation.facts_for(request.uri());
     if !may_use(rest, &subject, &namespace, facts) {
         return next(request).await;
     }
     let is_write = facts.effect == Effect::Write;
+    if is_write && facts.holds == Holds::Waiter && quotas.limits_waiters() {
+        // On the heap, so that the futures of all other requests stay small.
+        match Box::pin(wait::is_requested(request.body_mut())).await {
+            Ok(true) => {}
+            Ok(false) => facts.holds = Holds::Nothing,
+            Err(problem) => return problem.into_response(),
+        }
+    }
     let mut allowances = Vec::new();
     if is_write {
         match quotas.admit_write(&subject.user) {
@@ -167,7 +175,6 @@ mod tests {
             ("/v1/ns/pay/locks/a", Some("pay")),
             ("/v1/ns/%70ay/locks/a", Some("pay")),
             ("/v1/kv/%2Fpay%2Fkv%2Fa", Some("pay")),
-            ("/v1/kv//pay/kv/a", Some("pay")),
             ("/v1/kv-entries/%2Fpay%2Fkv%2Fa", Some("pay")),
             ("/v1/kv/color", None),
             ("/v1/kv?prefix=/pay/", Some("pay")),

@@ -25,6 +25,7 @@ use crate::lock::if_lock;
 use crate::middleware::{audit, authentication, envelope, namespace_quota, rate_limit};
 use crate::operation::{BASE, KEY_SEGMENT, Operation, Target};
 use crate::problem::{Kind, Problem};
+use crate::request::conditions::refuse_ignored;
 use crate::routes::{HandlerFn, Route};
 use crate::site::compression::compress;
 use crate::state::Rest;
@@ -47,7 +48,7 @@ enum Responder {
     Page(Box<MethodRouter>),
 }
 
-/// The router of all operations and `files`, and of unknown paths below `/v1`.
+/// The router of all operations and `files`, and of unknown paths.
 pub(crate) fn router(
     rest: &Rest,
     routes: &'static [Route],
@@ -96,6 +97,7 @@ pub(crate) fn router(
         by_path.insert(path, without_methods(None).get(endpoint));
     }
     let not_found: HandlerFn = |request, rest| Handler::call(envelope::not_found, request, rest);
+    let outside_api = layered(Responder::Handler(not_found), None, None);
     let not_found = layered(Responder::Handler(not_found), None, Some(OTHER_ROUTE));
     for path in ["", "/", "/{*unknown}"] {
         by_path.insert(format!("{BASE}{path}"), any(not_found.clone()));
@@ -106,6 +108,7 @@ pub(crate) fn router(
         .fold(Router::new(), |router, (path, methods)| {
             router.route(&path, methods.with_state(()))
         })
+        .fallback(outside_api)
 }
 
 /// The route in the metrics: without a namespace, and in the notation of OpenAPI.
@@ -160,7 +163,7 @@ async fn through_layers(endpoint: &Endpoint, mut request: Request) -> Response {
     let entry = metrics.and_then(|_| audit::begin(operation, id, &request));
 
     let handler = move |request| endpoint.responder.call(request, rest);
-    let guard = move |request| if_lock::refuse_unchecked(request, handler);
+    let guard = move |request| if_lock::name_broken_guard(request, handler);
     let counted = record.as_mut();
     let quota = move |request: Request| {
         audit::record_namespace(operation, &request);
@@ -210,8 +213,8 @@ async fn through_layers(endpoint: &Endpoint, mut request: Request) -> Response {
     response
 }
 
-/// The checks before authentication: the origin of a page, memory, the rate of the address, and the
-/// header with the namespace.
+/// The checks before authentication: the origin of a page, memory, the rate of the address, the
+/// header with the namespace, and conditions that the operation lacks.
 fn admit(operation: Option<&Operation>, request: &Request) -> Result<(), Problem> {
     if let Some(RefusedPage(reason)) = request.extensions().get::<RefusedPage>() {
         return Err(Problem::new(Kind::OriginNotAllowed, *reason));
@@ -225,5 +228,7 @@ fn admit(operation: Option<&Operation>, request: &Request) -> Result<(), Problem
     if let Some(RefusedNamespace(reason)) = request.extensions().get::<RefusedNamespace>() {
         return Err(Problem::invalid(reason.clone()));
     }
-    Ok(())
+    operation.map_or(Ok(()), |operation| {
+        refuse_ignored(operation, request.headers())
+    })
 }

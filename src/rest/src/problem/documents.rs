@@ -17,6 +17,11 @@ pub(crate) struct Holder {
     /// The name of its session, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
+    /// Who opened its session: a user, or `ISSUER#SUBJECT` of an access token. Absent without
+    /// authentication, or if the caller may not read the session.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("quorate#billing"))]
+    pub(crate) owner: Option<String>,
     /// The `meta` of its claim.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<serde_json::Map<String, Value>>)]

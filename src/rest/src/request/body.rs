@@ -24,7 +24,7 @@ use crate::request::removed::advice_for_field;
 use crate::state::Rest;
 
 /// Largest JSON body in bytes.
-const JSON_BYTES_MAX: usize = 64 * 1024;
+pub(crate) const JSON_BYTES_MAX: usize = 64 * 1024;
 
 /// Largest JSON body with stored values, in bytes: a full log entry and the JSON around it.
 pub(crate) const LARGE_JSON_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -200,7 +200,8 @@ pub(crate) fn essence(headers: &HeaderMap) -> String {
 
 /// Parses a JSON body.
 pub(crate) fn parse<T: DeserializeOwned + Default>(bytes: &[u8]) -> Result<T, Problem> {
-    if bytes.is_empty() {
+    // Generated clients for Go and Rust write an optional body that is not set as `null`.
+    if bytes.is_empty() || bytes.trim_ascii() == b"null" {
         return Ok(T::default());
     }
     // Serde would accept an array of the fields in their order, which is not a part of the API.
@@ -253,6 +254,7 @@ mod tests {
 
     #[tokio::test]
     async fn json_is_read() {
+        assert_eq!(sample("application/json", "null\n").await.unwrap(), 0);
         assert_eq!(
             sample("application/json", r#"{"number":7}"#).await.unwrap(),
             7
@@ -311,7 +313,7 @@ mod tests {
         for body in [
             "{",
             "[]",
-            "null",
+            "null x",
             "{\"number\":\"7\"}",
             "{\"number\":256}",
             "{\"nubmer\":7}",

@@ -8,9 +8,14 @@ use axum::http::header::{ACCEPT, IF_MATCH, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use model::Revision;
 use recipes::config::Expect;
+use server::Effect;
 
+use crate::operation::Operation;
 use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::header::short_header;
+
+/// The condition that a lock is held. `lock/if_lock.rs` parses it.
+pub(crate) const IF_LOCK: HeaderName = HeaderName::from_static("if-lock");
 
 /// Maximum number of tags in a header.
 const TAGS_MAX: usize = 64;
@@ -82,6 +87,27 @@ impl Tags {
             Self::Listed(tags) => tags.contains(&revision),
         }
     }
+}
+
+/// Refuses a condition that the operation does not declare. It would ignore the condition, while
+/// its client relies on it. A read may ignore `If-None-Match`, because a full response is never
+/// wrong, and caches add that header by themselves.
+pub(crate) fn refuse_ignored(operation: &Operation, headers: &HeaderMap) -> Result<(), Problem> {
+    let refuse = |header: HeaderName, name: &str| {
+        if headers.contains_key(header) && !operation.takes(name) {
+            return Err(Problem::invalid(format!(
+                "this operation does not take {name}, so nothing was done; /docs lists the \
+                 conditions of each operation"
+            )));
+        }
+        Ok(())
+    };
+    refuse(IF_LOCK, "If-Lock")?;
+    refuse(IF_MATCH, "If-Match")?;
+    if operation.facts.effect != Effect::Read {
+        refuse(IF_NONE_MATCH, "If-None-Match")?;
+    }
+    Ok(())
 }
 
 /// Whether the client has the response with `tag` already, so that 304 is enough.

@@ -213,6 +213,13 @@ impl<S: Send + Sync> FromRequestParts<S> for KeyPath {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
+        // Otherwise a client would work in a test, and use another key behind such a proxy.
+        if parts.uri.path().contains("//") {
+            return Err(Problem::invalid(
+                "the path has two slashes in a row, which some proxies merge; write the second \
+                 one as %2F, as in /v1/kv/%2Fpayments/kv/colour",
+            ));
+        }
         let key = Operation::from_extensions(&parts.extensions)
             .and_then(|operation| operation.keys(&parts.uri));
         check_key(key.unwrap_or_default()).map(Self)

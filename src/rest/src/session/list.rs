@@ -4,7 +4,6 @@
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
-use bytes::Bytes;
 use coordination::session::SessionRecord;
 use model::{Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Revision};
 use recipes::names::{Namespace, SessionId};
@@ -101,7 +100,7 @@ pub(crate) async fn list(
     let sessions = read
         .kvs
         .iter()
-        .filter_map(|kv| session_of(&rest, &prefix, kv, revision));
+        .filter_map(|kv| session_of(&rest, &namespace, kv, revision));
     let items: Vec<Session> = sessions.filter(|session| filter.lets(session)).collect();
     Ok(reply(
         StatusCode::OK,
@@ -168,7 +167,14 @@ async fn show_some(
         let record = record
             .filter(|kv| kv.lease == id.lease())
             .map(|kv| SessionRecord::from_kv(&kv));
-        let session = Session::new(rest, id, record.unwrap_or_default(), Some(ttl), revision);
+        let session = Session::new(
+            rest,
+            namespace,
+            id,
+            record.unwrap_or_default(),
+            Some(ttl),
+            revision,
+        );
         items.push(Session {
             expires_in: lifetime.flatten().map(remaining),
             ..session
@@ -211,16 +217,18 @@ impl Filter {
 /// The session with the record `kv`; `None` if the key is not the record of a session.
 pub(crate) fn session_of(
     rest: &Rest,
-    prefix: &Bytes,
+    namespace: &Namespace,
     kv: &KeyValue,
     revision: Revision,
 ) -> Option<Session> {
+    let prefix = namespace.session_records();
     let id = std::str::from_utf8(kv.key.strip_prefix(prefix.as_ref())?).ok()?;
     let id = SessionId::parse(id)
         .ok()
         .filter(|id| id.lease() == kv.lease)?;
     Some(Session::new(
         rest,
+        namespace,
         id,
         SessionRecord::from_kv(kv),
         rest.handle().leases().ttl_of_key(kv),

@@ -23,7 +23,7 @@ use axum::response::{IntoResponse, Response};
 use coordination::session::{self, SessionRecord, find_record};
 use model::{Rejection, Revision};
 use node::Error;
-use recipes::names::{SessionId, namespace_url};
+use recipes::names::{Namespace, SessionId, namespace_url};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -51,6 +51,11 @@ pub(crate) struct Session {
     /// Its name, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
+    /// Who opened it: a user, or `ISSUER#SUBJECT` of an access token. The service token `billing`
+    /// is `quorate#billing`. Absent if authentication was off, or if the user has been deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("quorate#billing"))]
+    pub(crate) owner: Option<String>,
     /// Its labels.
     pub(crate) labels: BTreeMap<String, String>,
     /// Its lifetime.
@@ -120,9 +125,10 @@ pub(crate) struct KeepaliveRequest {
 }
 
 impl Session {
-    /// The session with this record. It has no TTL if it has just ended.
+    /// The session with this record. It has no TTL and no owner if it has just ended.
     pub(crate) fn new(
         rest: &Rest,
+        namespace: &Namespace,
         id: SessionId,
         record: SessionRecord,
         ttl_s: Option<i64>,
@@ -132,6 +138,10 @@ impl Session {
         Self {
             id: id.to_string(),
             name: record.name,
+            owner: rest
+                .handle()
+                .leases()
+                .owner_name(id.lease(), &namespace.keys()),
             labels: record.labels,
             lifetime: ttl_s.map(Lifetime::new).unwrap_or_default(),
             lock_delay: record.lock_delay.map(|delay| seconds(delay.seconds.into())),
@@ -179,7 +189,14 @@ pub(crate) async fn create(
         return Err(conflict(id));
     }
     let location = format!("{}/sessions/{id}", namespace_url(&namespace));
-    let session = Session::new(&rest, id, record, Some(opened.ttl), opened.revision);
+    let session = Session::new(
+        &rest,
+        &namespace,
+        id,
+        record,
+        Some(opened.ttl),
+        opened.revision,
+    );
     Ok(reply(
         StatusCode::CREATED,
         opened.revision,
@@ -254,7 +271,14 @@ pub(crate) async fn open(
             }
             StatusCode::OK
         };
-        let session = Session::new(&rest, id, record, Some(opened.ttl), opened.revision);
+        let session = Session::new(
+            &rest,
+            &namespace,
+            id,
+            record,
+            Some(opened.ttl),
+            opened.revision,
+        );
         return Ok(reply(status, opened.revision, [], &session));
     }
     Err(conflict(id))
@@ -308,7 +332,14 @@ pub(crate) async fn show(
     let revision = holdings.revision;
     let session = Session {
         expires_in,
-        ..Session::new(&rest, id, SessionRecord::from_kv(&kv), ttl, revision)
+        ..Session::new(
+            &rest,
+            &namespace,
+            id,
+            SessionRecord::from_kv(&kv),
+            ttl,
+            revision,
+        )
     };
     let state = SessionState {
         session,

@@ -106,7 +106,7 @@ where
             return Err(Problem::invalid(format!(
                 "PUT needs the id of a claim, not that of a session: use {id}.SUFFIX, with a new \
                  random suffix such as a UUID for each acquisition; to wait for a claim from POST, \
-                 use GET with ?wait=30s"
+                 use GET with ?wait=10s"
             )));
         }
         let session = open_session(&rest, &resource.namespace, id.session()).await?;

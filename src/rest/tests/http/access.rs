@@ -42,7 +42,7 @@ async fn the_refusal_of_a_key_names_the_prefix_that_the_token_may_use() {
         (
             &service,
             Method::GET,
-            "/v1/kv//pay/color",
+            "/v1/kv/%2Fpay/color",
             r#"["/pay/kv/"]"#,
         ),
         (
@@ -54,7 +54,7 @@ async fn the_refusal_of_a_key_names_the_prefix_that_the_token_may_use() {
         (
             &narrow,
             Method::PUT,
-            "/v1/kv//pay/kv/a",
+            "/v1/kv/%2Fpay/kv/a",
             r#"["/pay/kv/team/"]"#,
         ),
         (&reader, Method::PUT, "/v1/kv/color", "/NAMESPACE/kv/"),

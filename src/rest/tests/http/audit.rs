@@ -25,7 +25,7 @@ async fn act(member: &RestMember) -> Value {
     let session = "7";
     let claim = format!("locks/a/claims/{session}.0123456789abcdef");
     for (method, path, body) in [
-        (Method::PUT, "kv//pay/kv/a", "1"),
+        (Method::PUT, "kv/%2Fpay/kv/a", "1"),
         (
             Method::PUT,
             &format!("sessions/{session}"),

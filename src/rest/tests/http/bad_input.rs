@@ -22,6 +22,7 @@ const ROWS: &[Row] = &[
     // Paths.
     ("GET", "/v1", &[], "", 404, "not-found"),
     ("GET", "/v1/", &[], "", 404, "not-found"),
+    ("GET", "/locks/a", &[], "", 404, "not-found"),
     ("GET", "/v1/nothing", &[], "", 404, "not-found"),
     ("GET", "/v1/locks/", &[], "", 404, "not-found"),
     ("GET", "/v1/locks/a/b", &[], "", 404, "not-found"),

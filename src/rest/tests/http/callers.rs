@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use crate::cluster_version_logs;
 use crate::operations::{self, Operation, callers_of, text_of};
-use crate::support::{Issuer, RestMember, SUFFIX, log_in, secured};
+use crate::support::{Issuer, RestMember, SUFFIX, key_path, log_in, secured};
 
 /// Scopes of the access token: it may read everything in the namespace, and take part.
 const SCOPES: &str = "locks:acquire elections:acquire sync:acquire config:read kv:read";
@@ -124,7 +124,7 @@ impl Trial {
                 "session" | "id" => self.session.clone(),
                 "name" => resource.clone(),
                 "namespace" => "default".to_owned(),
-                "key" if path.starts_with("/v1/kv") => KEY.to_owned(),
+                "key" if path.starts_with("/v1/kv") => KEY.replace('/', "%2F"),
                 _ => text_of(&parameter["example"]),
             };
             url = url.replace(&format!("{{{name}}}"), &value);
@@ -359,7 +359,7 @@ async fn every_operation_is_for_the_callers_that_it_names() {
     for attempt in all(&trial, CallerKind::Owner).filter(|attempt| !attempt.ends) {
         wrong.extend(trial.attempt(CallerKind::Owner, &owner, attempt).await);
     }
-    let written = request(Method::GET, &format!("/v1/kv/{KEY}"), "").await;
+    let written = request(Method::GET, &key_path(KEY), "").await;
     trial.term = written.header("etag").trim_matches('"').to_owned();
     for who in CallerKind::OTHERS {
         let token = match who {

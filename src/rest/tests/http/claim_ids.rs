@@ -157,3 +157,29 @@ async fn a_claim_of_an_etcd_client_excludes_the_other_claims_of_its_lease() {
     drop(handle);
     member.stop().await;
 }
+
+#[tokio::test]
+async fn a_release_with_the_fencing_token_as_the_id_is_refused() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    client.put("/v1/semaphores/a", r#"{"limit":1}"#).await;
+    for claims in [
+        "/v1/locks/a/claims",
+        "/v1/rw-locks/a/claims",
+        "/v1/semaphores/a/claims",
+        "/v1/elections/a/candidates",
+    ] {
+        let made = client.post(claims, r#"{"ttl":"5m"}"#).await;
+        let by_token = format!("{claims}/{}", made.expect(201)["token"]);
+        client
+            .delete(&by_token)
+            .await
+            .problem(400, "invalid-request");
+        let by_id = made.header("location");
+        client.get(by_id).await.expect(200);
+        for _ in 0..2 {
+            client.delete(by_id).await.expect(204);
+        }
+    }
+    member.stop().await;
+}

@@ -46,7 +46,7 @@ async fn a_configuration_is_edited_published_changed_and_taken_back() {
     );
     let missing = client.get(SET).await.problem(404, "config-not-found");
     let next_step = "nothing is published yet; publish the draft with \"quorate config publish \
-        shop/prod\" or POST /v1/configs/shop/prod/releases";
+        shop/prod --ns default\" or POST /v1/ns/default/configs/shop/prod/releases";
     assert_eq!(missing["detail"], next_step);
 
     let first = publish(client, json!({"message": "first"}))

@@ -50,6 +50,28 @@ async fn each_event_is_the_whole_document() {
     member.stop().await;
 }
 
+#[tokio::test]
+async fn only_the_release_that_outgrows_64_kib_has_a_warning() {
+    let member = RestMember::start().await;
+    for (text, has_warning) in [
+        ("x".repeat(63_000), false),
+        ("x".repeat(65_500), true),
+        ("x".repeat(70_000), false),
+        (String::new(), false),
+        // Each of these takes two bytes in JSON.
+        ("\n".repeat(33_000), true),
+    ] {
+        let request = json!({"changes": {"text": text}}).to_string();
+        let response = member
+            .client
+            .post(&format!("{SET}/releases"), &request)
+            .await;
+        let warning = &response.expect(201)["warning"];
+        assert_eq!(warning.is_string(), has_warning, "{} bytes", text.len());
+    }
+    member.stop().await;
+}
+
 /// An `EventSource` passes only an event without a name to `onmessage`.
 #[tokio::test]
 async fn an_event_has_no_name_and_no_id() {
@@ -58,7 +80,6 @@ async fn an_event_has_no_name_and_no_id() {
     publish(client, json!({"a": "1"})).await;
     let mut events = watch(client, "", &[]).await;
     assert!(events.line().await.starts_with("retry: "));
-    assert_eq!(events.line().await, "");
     assert!(events.line().await.starts_with("data: {"));
     assert_eq!(events.line().await, "");
     member.stop().await;
@@ -69,7 +90,7 @@ async fn a_follower_keeps_no_item_of_a_deleted_configuration() {
     let member = RestMember::start().await;
     let client = member.client;
     let mut events = watch(client, "", &[]).await;
-    events.expect("absent").await;
+    assert_eq!(events.expect("absent").await.data["namespace"], "default");
     publish(client, json!({"old": 1})).await;
     assert_eq!(release(&mut events).await["values"], json!({"old": 1}));
     client.delete(SET).await.expect(204);

@@ -11,7 +11,7 @@ use recipes::queue::{Take, TakeOutcome};
 use recipes::session::Session;
 use serde_json::json;
 
-use crate::support::{Client, RestMember, TestResponse};
+use crate::support::{Client, RestMember, TestResponse, key_path};
 
 /// Sends a POST with an idempotency key.
 async fn post(client: Client, key: &str, path: &str, document: &str) -> TestResponse {
@@ -201,18 +201,18 @@ async fn a_kept_response_that_does_not_fit_the_request_is_refused() {
             .as_array()
             .expect("a list")
             .iter()
-            .map(|item| format!("/v1/kv/{}", item["key"].as_str().expect("a key")));
+            .map(|item| item["key"].as_str().expect("a key").to_owned());
         let record = records
             .find(|record| kept.iter().all(|(known, _)| known != record))
             .expect("a new one");
-        let value = client.get(&record).await.body;
+        let value = client.get(&key_path(&record)).await.body;
         kept.push((record, value));
     }
     // The format number of the record, and the fingerprint of the request.
     let head = 1 + 16;
     for ((path, document), (record, own)) in requests.into_iter().zip(&kept) {
         for (_, other) in kept.iter().filter(|(other, _)| other != record) {
-            let key = record.trim_start_matches("/v1/kv/").to_owned().into();
+            let key = record.clone().into();
             let value = [&own[..head], &other[head..]].concat().into();
             let forged = model::PutRequest {
                 key,

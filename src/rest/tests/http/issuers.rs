@@ -143,14 +143,14 @@ async fn a_new_role_keeps_open_streams_and_a_removed_one_ends_them() {
     while status(&member, &new, "/v1/locks/a").await != 200 {
         poller.wait("the new role has no rights").await;
     }
-    put("/v1/kv//pay/kv/a").await.expect(201);
+    put("/v1/kv/%2Fpay/kv/a").await.expect(201);
     events.expect("change").await;
 
     let _files = issuer.with("claims", json!({"roles": {"new": pay}}));
     while status(&member, &old, "/v1/locks/a").await != 401 {
         poller.wait("the removed role has rights").await;
     }
-    put("/v1/kv//pay/kv/b").await.expect(201);
+    put("/v1/kv/%2Fpay/kv/b").await.expect(201);
     events.expect("auth-expired").await;
     following.abort();
     member.stop().await;
@@ -235,10 +235,10 @@ async fn a_token_with_an_ambiguous_namespace_fences_writes_by_locks_that_name_th
             ("authorization", token.as_str()),
             ("if-lock", fence.as_str()),
         ];
-        let put = client.call(Method::PUT, "/v1/kv//pay/kv/a", &headers, "1");
+        let put = client.call(Method::PUT, "/v1/kv/%2Fpay/kv/a", &headers, "1");
         put.await.expect(expected);
     }
-    let denied = call(client, &token, Method::PUT, "/v1/kv//shop/kv/a", "1").await;
+    let denied = call(client, &token, Method::PUT, "/v1/kv/%2Fshop/kv/a", "1").await;
     assert_eq!(denied.expect(403)["missing"]["scope"], "kv:write");
     member.stop().await;
 }

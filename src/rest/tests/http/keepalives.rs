@@ -5,7 +5,7 @@ use model::{Identity, LeaseId, Op, PutRequest, TxnRequest};
 use serde_json::{Value, json};
 
 use crate::access::call;
-use crate::support::{Client, Issuer, KEEP, RestMember, SUFFIX, TestResponse, secured};
+use crate::support::{Client, Issuer, KEEP, RestMember, SUFFIX, TestResponse, key_path, secured};
 
 async fn keep_alive(client: Client, session: &str) -> TestResponse {
     client
@@ -149,7 +149,7 @@ async fn a_claim_from_post_has_no_session_once_a_client_deletes_its_key() {
         let claim = made.expect(201);
         let [session, key] = ["session", "etcd_key"].map(|field| claim[field].as_str().unwrap());
         keep_alive(client, session).await.expect(200);
-        client.delete(&format!("/v1/kv/{key}")).await.expect(204);
+        client.delete(&key_path(key)).await.expect(204);
         keep_alive(client, session)
             .await
             .problem(404, "session-not-found");
@@ -169,7 +169,7 @@ async fn a_claim_from_post_has_no_session_once_it_is_broken_with_few_rights() {
     let made = call(client, &worker, Method::POST, claims, r#"{"ttl":"5m"}"#).await;
     let claim = made.expect(201);
     let session = claim["session"].as_str().expect("a session");
-    let note = format!("/v1/kv//pay/kv/note?session={session}");
+    let note = format!("/v1/kv/%2Fpay/kv/note?session={session}");
     call(client, &worker, Method::PUT, &note, "1")
         .await
         .expect(201);

@@ -27,7 +27,7 @@ async fn stored_bytes_stay_bytes() {
     assert_eq!(read.header("x-content-type-options"), "nosniff");
     assert_eq!(read.header("etag"), written.header("etag"));
     client
-        .call(Method::PUT, "/v1/kv//rooted//twice", &[], "x")
+        .call(Method::PUT, "/v1/kv/%2Frooted/%2Ftwice", &[], "x")
         .await
         .expect(201);
     assert_eq!(
@@ -35,6 +35,9 @@ async fn stored_bytes_stay_bytes() {
         "x",
         "slashes are part of the key"
     );
+    for path in ["/v1/kv//rooted", "/v1/kv/a//b", "/v1/kv-entries//rooted"] {
+        client.get(path).await.problem(400, "invalid-request");
+    }
     member.stop().await;
 }
 

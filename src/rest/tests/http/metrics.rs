@@ -155,7 +155,7 @@ async fn a_request_counts_only_for_a_namespace_in_which_its_caller_has_a_right()
         (&alice, "/v1/ns/alice/locks/a", 200),
         (&alice, "/v1/ns/pay/locks/a", 403),
         (&pay, "/v1/ns/zebra/locks/a", 403),
-        (&pay, "/v1/kv//zebra/kv/a", 403),
+        (&pay, "/v1/kv/%2Fzebra/kv/a", 403),
     ] {
         call(client, token, Method::GET, path, "")
             .await

@@ -34,8 +34,8 @@ async fn requests_that_hold_nothing_need_no_stream_and_no_waiter() {
             .await
             .expect(200);
         for key in [
-            format!("/v1/kv//a/kv/{name}/ann"),
-            format!("/v1/kv//a/kv/{name}"),
+            format!("/v1/kv/%2Fa/kv/{name}/ann"),
+            format!("/v1/kv/%2Fa/kv/{name}"),
         ] {
             client.call(Method::PUT, &key, &[], "x").await.expect(201);
         }
@@ -48,10 +48,38 @@ async fn requests_that_hold_nothing_need_no_stream_and_no_waiter() {
         .call(Method::GET, "/v1/ns/a/queues/jobs", &[ACCEPT_EVENTS], "")
         .await
         .expect(200);
-    client
-        .post("/v1/ns/a/groups/web/members", r#"{"ttl":"5m"}"#)
-        .await
-        .expect(201);
+    for (path, body, status) in [
+        ("groups/web/members", r#"{"ttl":"5m"}"#, 201),
+        ("locks/x/claims", r#"{"ttl":"5m"}"#, 201),
+        ("locks/x/claims", r#"{"ttl":"5m","wait":"0s"}"#, 409),
+        ("elections/x/candidates", r#"{"ttl":"5m"}"#, 201),
+        ("queues/x/claims", r#"{"ttl":"5m"}"#, 204),
+    ] {
+        let response = client.post(&format!("/v1/ns/a/{path}"), body).await;
+        assert_eq!(response.status, status, "{path}");
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_condition_that_would_be_ignored_is_refused() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    for name in ["If-Match", "If-None-Match"] {
+        for kind in ["barriers", "latches", "queues", "schedules", "sessions"] {
+            for method in [Method::PUT, Method::DELETE] {
+                let path = format!("/v1/{kind}/a");
+                let response = client.call(method, &path, &[(name, "*")], "").await;
+                let problem = response.problem(400, "invalid-request");
+                assert!(problem["detail"].to_string().contains(name), "{problem}");
+            }
+        }
+    }
+    let cached = [("if-none-match", "\"1\"")];
+    let read = client
+        .call(Method::GET, "/v1/barriers/a", &cached, "")
+        .await;
+    assert_eq!(read.expect(200)["held"], false);
     member.stop().await;
 }
 
@@ -65,7 +93,11 @@ async fn a_waiter_counts_whatever_it_accepts() {
         .expect(200);
     let headers = [ACCEPT_EVENTS, ("content-type", "application/json")];
     for (method, path, body) in [
-        (Method::POST, "/v1/ns/a/locks/x/claims", r#"{"ttl":"5m"}"#),
+        (
+            Method::POST,
+            "/v1/ns/a/locks/x/claims",
+            r#"{"ttl":"5m","w\u0061it":1}"#,
+        ),
         (Method::GET, "/v1/ns/a/barriers/x?wait=1s", ""),
     ] {
         let refused = client

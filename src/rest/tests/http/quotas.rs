@@ -171,7 +171,9 @@ async fn streams_and_waiters_are_counted_while_they_last() {
         client.get(path).await.problem(429, "quota-exceeded")["violated-policies"],
         json!(["streams"])
     );
-    let claimed = client.post("/v1/locks/a/claims", r#"{"ttl":"5m"}"#).await;
+    let claimed = client
+        .post("/v1/locks/a/claims", r#"{"ttl":"5m","wait":"1s"}"#)
+        .await;
     assert_eq!(
         claimed.problem(429, "quota-exceeded")["violated-policies"],
         json!(["waiters"])

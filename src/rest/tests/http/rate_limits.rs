@@ -111,7 +111,7 @@ async fn the_writes_of_all_apis_count_for_the_namespace() {
         assert_refused(&refused, "writes", 0);
         assert_eq!(refused.json()["message"], "etcdserver: too many requests");
     }
-    let refused = service.call(Method::PUT, "/v1/kv//pay/kv/a", "1").await;
+    let refused = service.call(Method::PUT, "/v1/kv/%2Fpay/kv/a", "1").await;
     assert_refused(&refused, "writes", 0);
 
     let stranger = User::create(&member, "alice").await;
@@ -233,7 +233,7 @@ async fn the_metrics_show_the_fullest_namespace_without_its_name() {
             .await
             .expect(200);
         client
-            .put(&format!("/v1/kv//{namespace}/a"), "1")
+            .put(&format!("/v1/kv/%2F{namespace}/a"), "1")
             .await
             .expect(201);
     }

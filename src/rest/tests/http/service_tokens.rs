@@ -114,9 +114,9 @@ async fn the_default_scopes_allow_the_calls_of_the_sdks() {
         "DELETE schedules/s",
         "GET configs/shop/prod",
         r#"PUT configs/shop/prod/clients/me {"session":"a1","version":1,"status":"applied"}"#,
-        "PUT kv//pay/kv/color 1",
+        "PUT kv/%2Fpay/kv/color 1",
         "GET kv?prefix=/pay/kv/",
-        "DELETE kv//pay/kv/color",
+        "DELETE kv/%2Fpay/kv/color",
         "DELETE sessions/a1",
     ] {
         service.succeeds(request).await;
@@ -411,7 +411,7 @@ async fn the_longest_prefix_limits_locks_and_keys() {
     for (name, status) in [(prefix.as_str(), 201), ("other", 403)] {
         for request in [
             format!("PUT locks/{name}/claims/a1.0123456789abcdef"),
-            format!("PUT kv//{namespace}/kv/{name} 1"),
+            format!("PUT kv/%2F{namespace}/kv/{name} 1"),
         ] {
             service.send(&request).await.expect(status);
         }
@@ -490,5 +490,19 @@ async fn signing_out_keeps_a_service_token() {
         false
     );
     admin.succeeds("GET me").await;
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn quotes_and_a_second_scheme_are_named_in_the_refusal() {
+    let (member, admin) = start().await;
+    let token = admin.bearer.trim_start_matches("Bearer ");
+    for bearer in [
+        format!("Bearer \"{token}\""),
+        format!("'Bearer {token}'"),
+        format!("Bearer Bearer {token}"),
+    ] {
+        external(&member, bearer).assert_refused("bare token").await;
+    }
     member.stop().await;
 }

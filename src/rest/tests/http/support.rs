@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::LazyLock;
 use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -31,6 +32,12 @@ pub(crate) const KEEP: &str = r#"{"keep_position":true}"#;
 pub(crate) const SUFFIX: &str = "0123456789abcdef";
 
 pub(crate) const EPOCH: &str = "cdf818194e3a8c32";
+
+/// The text of the golden OpenAPI document.
+pub(crate) static OPENAPI: LazyLock<String> = LazyLock::new(|| {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../openapi/openapi.json");
+    std::fs::read_to_string(path).expect("a readable file")
+});
 
 /// Options of the server, with a key for secrets.
 pub(crate) fn options() -> Options {
@@ -346,25 +353,23 @@ pub(crate) struct Event {
 }
 
 impl Events {
-    /// The next event. Skips comments.
+    /// The next event. Each block must have data, because some libraries deliver all blocks.
     pub(crate) async fn next(&mut self) -> Event {
-        loop {
-            let block = self.block("\n\n").await.expect("the stream goes on");
-            let field = |name: &str| {
-                let lines = block
-                    .lines()
-                    .filter_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
-                lines.collect::<Vec<_>>().join("\n")
-            };
-            if !field("data").is_empty() {
-                let name = Some(field("event")).filter(|name| !name.is_empty());
-                let data = serde_json::from_str(&field("data")).expect("JSON");
-                return Event {
-                    id: field("id"),
-                    name: name.unwrap_or_else(|| "message".to_owned()),
-                    data,
-                };
-            }
+        let block = self.block("\n\n").await.expect("the stream goes on");
+        let field = |name: &str| {
+            block
+                .lines()
+                .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+        };
+        let name = field("event").unwrap_or("message");
+        assert!(
+            OPENAPI.contains(&format!("| `{name}` | ")),
+            "the event `{name}` is missing in openapi/streams.rs"
+        );
+        Event {
+            id: field("id").unwrap_or_default().to_owned(),
+            name: name.to_owned(),
+            data: serde_json::from_str(field("data").expect("data")).expect("JSON"),
         }
     }
 
@@ -386,7 +391,7 @@ impl Events {
     }
 
     /// The text before the next `end`; `None` at the end of the stream.
-    async fn block(&mut self, end: &str) -> Option<String> {
+    pub(crate) async fn block(&mut self, end: &str) -> Option<String> {
         loop {
             let found = self
                 .buffer
@@ -406,6 +411,11 @@ impl Events {
 
 /// Parses a duration in a response, in seconds.
 #[track_caller]
+/// The path of a key, which may begin with a slash.
+pub(crate) fn key_path(key: &str) -> String {
+    format!("/v1/kv/{}", key.replace('/', "%2F"))
+}
+
 pub(crate) fn seconds(duration: &Value) -> f64 {
     let seconds = duration
         .as_str()

@@ -135,7 +135,12 @@ impl Credentials {
             .filter(|_| handle.auth().is_enabled())?;
         self.permit_for_token(|| user_of_cached(token, handle, access_tokens).is_some())
             .await;
-        let token_grant = access_tokens.token_grant(handle, token).await?;
+        let token_grant = if token.starts_with(['"', '\'', ' ']) || bare(token).len() < token.len()
+        {
+            Err(Refusal::Wrapped)
+        } else {
+            access_tokens.token_grant(handle, token).await?
+        };
         self.record_token(token_grant.is_err());
         self.audit_access_token(token, token_grant.as_ref().err());
         if let Ok(token_grant) = &token_grant {

@@ -199,6 +199,12 @@ impl NamespaceQuotas {
         }
     }
 
+    /// Whether the namespace has a quota of waiters.
+    #[must_use]
+    pub const fn limits_waiters(&self) -> bool {
+        self.quota.waiters.is_some()
+    }
+
     /// Takes the slot for what a request holds. `None`: no quota applies.
     ///
     /// # Errors

@@ -1,12 +1,16 @@
-//! Why the claims of a command end. The history of locks shows it; no outcome depends on it.
+//! Why the claims of a command end, and whose they are. The history of locks shows both; no outcome
+//! depends on them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use model::{ClaimEnd, Event, EventKind, Identity};
+use model::{ClaimEnd, Event, EventKind, Identity, LeaseId};
 use parking_lot::RwLock;
 use recipes::lock::{Withdraw, WithdrawExtent};
 use recipes::{Command, is_claim_or_session, wait_queue_of};
 
-use crate::metadata::lease::LeaseTable;
+use crate::metadata::lease::{Lease, LeaseTable};
 
 /// The cause that a recipe states.
 pub(super) fn of_recipe(recipe: &Command, client: &Identity) -> ClaimEnd {
@@ -50,4 +54,20 @@ pub(super) fn of_events(
     } else {
         stated
     })
+}
+
+/// The owners of the leases that lose a claim by these events. Call this before the leases end.
+pub(super) fn owners(events: &[Event], leases: &RwLock<LeaseTable>) -> BTreeMap<LeaseId, Arc<str>> {
+    let mut owners = BTreeMap::new();
+    for Event { kv, previous, .. } in events {
+        if let Some(ended) = previous
+            && ended.lease != kv.lease
+            && !owners.contains_key(&ended.lease)
+            && wait_queue_of(&ended.key).is_some()
+            && let Some(name) = leases.read().get(ended.lease).and_then(Lease::owner_name)
+        {
+            owners.insert(ended.lease, name.into());
+        }
+    }
+    owners
 }

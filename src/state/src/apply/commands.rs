@@ -308,7 +308,8 @@ impl Machine {
             ended,
             charged,
         } = written;
-        let cause = claim_ends::of_events(&events, identity, cause, &self.shared.leases);
+        let ends = claim_ends::of_events(&events, identity, cause, &self.shared.leases)
+            .map(|cause| (cause, claim_ends::owners(&events, &self.shared.leases)));
         if let Some((ids, client)) = charged {
             let mut leases = self.shared.leases.write();
             ids.into_iter().for_each(|id| leases.charge(id, &client));
@@ -323,11 +324,12 @@ impl Machine {
                 .follow(&ended, &events, &self.shared.options);
         }
         self.commit(group, events);
-        if let (Some(cause), Some(change)) = (cause, group.changes.last()) {
+        if let (Some((cause, owners)), Some(change)) = (ends, group.changes.last()) {
             group.claims.push(ClaimChange {
                 change: change.clone(),
                 at_ms: group.now_ms,
                 cause,
+                owners,
             });
         }
         group

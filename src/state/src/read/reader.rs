@@ -365,6 +365,17 @@ impl Reader {
         self.shared.load().leases.read().info(id)
     }
 
+    /// The name of the user or subject that owns a lease, if the lease has a key with `prefix`.
+    #[must_use]
+    pub fn lease_owner_name(&self, id: LeaseId, prefix: &Bytes) -> Option<String> {
+        let shared = self.shared.load();
+        let leases = shared.leases.read();
+        let lease = leases.get(id)?;
+        let name = lease.owner_name()?;
+        let key = lease.keys.range::<Bytes, _>(prefix..).next()?;
+        key.starts_with(prefix).then(|| name.to_owned())
+    }
+
     /// The index of the entry that granted a lease, if the lease exists. It distinguishes leases
     /// that have the same id one after the other. It is 0 if this member has loaded the lease from
     /// its store or from a snapshot.

@@ -45,12 +45,12 @@ export const checks = {
     await page.goto(`${member}/docs`);
     await fillInClaim(page, space);
     assert.equal(await execute(page), 401);
-    assert.equal((await space.send("GET", "/locks/backup")).state, "free");
+    assert.equal((await space.send("GET", "/locks/nightly")).state, "free");
 
     const { token } = await send("POST", "/v3/auth/authenticate", root);
     await authorize(page, token);
     assert.equal(await execute(page), 201);
-    assert.equal((await space.send("GET", "/locks/backup")).state, "held");
+    assert.equal((await space.send("GET", "/locks/nightly")).state, "held");
 
     const stored = JSON.stringify([
       await page.context().storageState({ indexedDB: true }),
@@ -254,6 +254,22 @@ export const checks = {
 
 // Checks as a client that is not an administrator.
 export const limitedChecks = {
+  "a holder without a name shows as its owner": async (page, space) => {
+    const service = { name: "invoicing", namespace: space.name };
+    const { token } = await send("POST", "/v1/tokens", service);
+    await space.open(page, "locks");
+    const claims = new URL("/v1/locks/invoices/claims", page.url());
+    await page.request.post(claims.href, {
+      headers: { authorization: `Bearer ${token}` },
+      data: { ttl: "5m" },
+    });
+    await dialog(page).getByLabel("Password or token").fill(token);
+    await dialog(page).getByRole("button", { name: "Sign in" }).click();
+    const hasText = "quorate#invoicing";
+    await page.locator(".row", { hasText }).click();
+    await details(page).locator("dd", { hasText }).waitFor();
+    await details(page).locator(".holds", { hasText }).waitFor();
+  },
   "a service token signs in, and finds its keys": async (page, space) => {
     const service = { name: "billing", namespace: space.name };
     const { token } = await send("POST", "/v1/tokens", service);

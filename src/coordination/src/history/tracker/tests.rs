@@ -52,7 +52,7 @@ fn delete<const N: usize>(
     });
     let warnings = events
         .iter()
-        .filter_map(|event| tracker.record_end(event, &end))
+        .filter_map(|event| tracker.record_end(event, &end, &BTreeMap::new()))
         .count();
     for event in &events {
         tracker.follow(event, end.at_ms);
@@ -100,7 +100,7 @@ fn a_change_of_the_lease_breaks_a_hold_and_begins_none() {
             at_ms: 3,
             cause: Cause::Released,
         };
-        let broken = tracker.record_end(&put, &end).unwrap();
+        let broken = tracker.record_end(&put, &end, &BTreeMap::new()).unwrap();
         assert_eq!(broken.id.lease(), LeaseId::new(1));
         assert_eq!(broken.end.as_ref().unwrap().cause.name(), "broken");
         tracker.follow(&put, 3);

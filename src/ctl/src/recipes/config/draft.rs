@@ -10,7 +10,9 @@ use similar::TextDiff;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::printable;
-use crate::recipes::rest::{Document, Exact, call, escaped, plain, request, send};
+use crate::recipes::rest::{
+    Document, Exact, call, effective_namespace, escaped, plain, request, send,
+};
 
 /// Edits the draft. `is_text`: all values in `words` are strings.
 pub(crate) async fn edit(
@@ -67,6 +69,7 @@ pub(crate) async fn edit(
         .iter()
         .map(|(key, value)| change(key, present(key), value))
         .collect();
+    let namespace = effective_namespace(context).await?;
     let mut json = call(
         context,
         Method::PATCH,
@@ -75,12 +78,15 @@ pub(crate) async fn edit(
     )
     .await?;
     json["changes"] = changes.into();
+    json["name"] = set.into();
+    json["namespace"] = namespace.name().into();
     let lines = |edited: &Value| {
         let [created, replaced, deleted] =
             ["created", "replaced", "deleted"].map(|count| &edited[count]);
+        let [name, namespace] = ["name", "namespace"].map(|field| plain(&edited[field]));
         format!(
             "{}{created} created, {replaced} replaced, {deleted} deleted in the draft; clients get \
-             it after \"config publish\"\n",
+             it after \"quorate config publish {name} --ns {namespace}\"\n",
             self::changes(edited)
         )
     };

@@ -22,7 +22,7 @@ use crate::recipes::config::draft::changes;
 use crate::recipes::config::live::items;
 use crate::recipes::config::publish::Publication;
 use crate::recipes::config::rollout::reason;
-use crate::recipes::rest::{Document, Exact, call, list, plain};
+use crate::recipes::rest::{Document, Exact, call, effective_namespace, list, plain};
 use crate::{printable, stdout};
 
 pub(crate) async fn run(context: &Context, task: &Config) -> Result<(), Exit> {
@@ -149,9 +149,11 @@ async fn live_before(context: &Context, set: &str) -> Result<Value, Exit> {
     };
     let live = releases.as_array().into_iter().flatten().find(is_live);
     if let Some(target) = live.and_then(|live| live.get("rollback_to")) {
+        let namespace = effective_namespace(context).await?;
         return Err(Exit::conflict(format!(
             "the live release is a rollback to version {target} already; to go back further, name \
-             a VERSION that \"config releases {set}\" prints"
+             a VERSION that \"quorate config releases {set} --ns {}\" prints",
+            namespace.name()
         )));
     }
     let before = live.and_then(|live| live.get("base")).cloned();

@@ -9,7 +9,7 @@ use crate::flags::Release;
 use crate::printable;
 use crate::recipes::config::draft::changes;
 use crate::recipes::config::rollout;
-use crate::recipes::rest::{Document, Exact, plain, request, send};
+use crate::recipes::rest::{Document, Exact, effective_namespace, plain, request};
 
 /// A request for a release.
 pub(crate) struct Publication<'a> {
@@ -50,7 +50,7 @@ impl<'a> Publication<'a> {
 
     /// Validates the release, and prints its changes.
     pub(crate) async fn preview(&self) -> Result<(), Exit> {
-        let planned = self.post("release-checks").await?;
+        let planned = self.check().await?;
         if planned["unchanged"] == true {
             return self.show_unchanged(&planned);
         }
@@ -62,15 +62,19 @@ impl<'a> Publication<'a> {
 
     /// Publishes the release, and prints its changes.
     pub(crate) async fn publish(&self) -> Result<(), Exit> {
-        let planned = self.post("release-checks").await?;
+        let planned = self.check().await?;
         if planned["unchanged"] == true {
             return self.show_unchanged(&planned);
         }
         if planned["changes"] == json!([]) {
             self.check_without_changes(&planned)?;
         }
-        let mut released = self.post("releases").await?;
+        let mut released = self.release().await?;
+        released["namespace"] = planned["namespace"].clone();
         warn_of_secrets(&released);
+        if let Some(warning) = released["warning"].as_str() {
+            eprintln!("warning: {}", printable::line(warning));
+        }
         let version = released["version"].clone();
         if !self.flags.steps.is_empty() && !self.flags.wait {
             released["rollout"] = rollout::read(self.context, self.set).await?;
@@ -89,8 +93,10 @@ impl<'a> Publication<'a> {
     fn check_without_changes(&self, planned: &Value) -> Result<(), Exit> {
         if planned["base"].is_null() {
             return Err(Exit::absent(format!(
-                "{} has no items to publish; add some with \"config set\"",
-                self.set
+                "{set} has no items to publish; add some with \"quorate config set {set} \
+                 KEY=VALUE --ns {namespace}\"",
+                set = self.set,
+                namespace = plain(&planned["namespace"])
             )));
         }
         let is_of_draft = self.body.get("draft_revision").is_some();
@@ -104,21 +110,33 @@ impl<'a> Publication<'a> {
         Ok(())
     }
 
-    async fn post(&self, collection: &str) -> Result<Value, Exit> {
-        let path = format!("configs/{}/{collection}", self.set);
+    async fn check(&self) -> Result<Value, Exit> {
+        let path = format!("configs/{}/release-checks", self.set);
+        let request = request(self.context, Method::POST, &path)?.json(&self.body);
+        let mut planned = Value::Object(request.await?.json()?);
+        planned["namespace"] = effective_namespace(self.context).await?.name().into();
+        Ok(planned)
+    }
+
+    async fn release(&self) -> Result<Value, Exit> {
+        let path = format!("configs/{}/releases", self.set);
         let request = request(self.context, Method::POST, &path)?.json(&self.body);
         let request = match self.expected_newest {
             None => request,
             Some(0) => request.header("if-none-match", "*"),
             Some(version) => request.header("if-match", &format!("\"{version}\"")),
         };
-        send(request).await
+        Ok(Value::Object(request.await?.json()?))
     }
 
     fn show_unchanged(&self, planned: &Value) -> Result<(), Exit> {
         self.context.out.show(&Document {
-            json: json!({ "version": planned["base"], "changes": [] }),
-            lines: |live| format!("nothing has changed since version {}\n", live["version"]),
+            json: json!({
+                "version": planned["base"],
+                "namespace": planned["namespace"],
+                "changes": [],
+            }),
+            lines: |live| format!("nothing has changed since {}\n", title(live)),
         })
     }
 }
@@ -156,9 +174,11 @@ fn lines(released: &Value) -> String {
         .get("rollout")
         .map(|rollout| rollout::lines(&printable::json(rollout)))
         .unwrap_or_default();
-    format!(
-        "version {}\n{}{rollout}",
-        released["version"],
-        changes(released)
-    )
+    format!("{}\n{}{rollout}", title(released), changes(released))
+}
+
+/// Names the namespace too, because a release in the wrong one succeeds, but reaches no client.
+fn title(release: &Value) -> String {
+    let namespace = plain(&release["namespace"]);
+    format!("version {} in namespace {namespace}", release["version"])
 }

@@ -21,10 +21,10 @@ const META_BYTES_MAX: usize = 4096;
 
 bodies! {
     /// A claim for an open session.
-    #[schema(example = json!({"wait": "30s"}))]
+    #[schema(example = json!({"wait": "10s"}))]
     ClaimRequest,
     /// A claim, and the new session that owns it.
-    #[schema(example = json!({"ttl": "60s", "name": "billing-7", "wait": "30s"}))]
+    #[schema(example = json!({"ttl": "60s", "name": "billing-7", "wait": "10s"}))]
     ClaimWithSession,
     {
         /// Longest wait for the lock: up to `10m`. Default `0s`.

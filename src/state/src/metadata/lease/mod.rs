@@ -108,6 +108,12 @@ impl Lease {
         !client.user.is_empty() && self.is_chosen && self.is_of_another(client)
     }
 
+    /// The name of the user or subject that owns the lease, for people to read.
+    pub(crate) fn owner_name(&self) -> Option<&str> {
+        let owner = Identity::owner_in(&self.owner);
+        (!owner.is_empty() && owner != DELETED_USER).then(|| owner.trim_start_matches('\0'))
+    }
+
     /// Whether the lease has an owner other than `client`. A deleted user counts as an owner.
     pub(crate) fn is_of_another(&self, client: &Identity) -> bool {
         !self.owner.is_empty() && !client.owns(&self.owner)

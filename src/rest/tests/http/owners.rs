@@ -1,0 +1,108 @@
+//! Documents name the user or subject behind a session, but only to those who may read it.
+
+use http::Method;
+use model::{Access, AuthCommand, Identity, KeyRange, Permission};
+use serde_json::Value;
+
+use crate::access::call;
+use crate::operations::text_of;
+use crate::support::{ISSUER, Issuer, RestMember, key_path, log_in, secured};
+
+const TTL: &str = r#"{"ttl":"5m"}"#;
+
+async fn send(member: &RestMember, bearer: &str, method: Method, path: &str, body: &str) -> Value {
+    let response = call(member.client, bearer, method, path, body).await;
+    assert!(response.status < 300, "{path}: {response:?}");
+    response.expect(response.status)
+}
+
+#[tokio::test]
+async fn each_kind_of_claim_and_its_session_name_the_owner() {
+    let issuer = Issuer::new("default");
+    let member = secured(issuer.access_tokens()).await;
+    let billing = issuer.token("billing", "locks:acquire elections:acquire sync:acquire");
+    let subject = format!("{ISSUER}#billing");
+    let svc = log_in(&member, "svc").await;
+    let reader = log_in(&member, "reader").await;
+    let read = async |path: &str| send(&member, &reader, Method::GET, path, "").await;
+    send(
+        &member,
+        &svc,
+        Method::PUT,
+        "/v1/semaphores/a",
+        r#"{"limit":1}"#,
+    )
+    .await;
+    let queued = r#"{"ttl":"5m","keep_position":true}"#;
+    for (kind, collection, body, first, second) in [
+        ("locks", "claims", queued, "/holder", "/queue/0"),
+        ("rw-locks", "claims", queued, "/holders/0", "/queue/0"),
+        ("semaphores", "claims", queued, "/holders/0", "/queue/0"),
+        ("elections", "candidates", TTL, "/leader", "/candidates/0"),
+        ("groups", "members", TTL, "/members/0", "/members/1"),
+    ] {
+        for (bearer, pointer, owner) in [(&billing, first, &*subject), (&svc, second, "svc")] {
+            let path = format!("/v1/{kind}/a/{collection}");
+            let made = send(&member, bearer, Method::POST, &path, body).await;
+            let shown = read(&format!("/v1/{kind}/a")).await;
+            assert_eq!(shown.pointer(pointer).expect(kind)["owner"], owner);
+            let session = format!("/v1/sessions/{}", text_of(&made["session"]));
+            assert_eq!(read(&session).await["owner"], owner);
+        }
+    }
+    for list in ["sessions", "locks", "resources?kind=sessions"] {
+        let listed = read(&format!("/v1/{list}")).await.to_string();
+        assert!(listed.contains(&subject), "{listed}");
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn the_history_keeps_the_owner_and_strangers_do_not_see_it() {
+    let member = secured(None).await;
+    let observe = AuthCommand::RoleGrantPermission {
+        role: "alice".to_owned(),
+        permission: Permission {
+            access: Access::Read,
+            range: KeyRange::prefix("/default/locks/".into()),
+        },
+    };
+    let handle = member.handle();
+    handle
+        .auth()
+        .change(Identity::cluster(), observe)
+        .await
+        .expect("the cluster may");
+    let svc = log_in(&member, "svc").await;
+    let alice = log_in(&member, "alice").await;
+    let claim = async || {
+        let made = send(&member, &svc, Method::POST, "/v1/locks/a/claims", TTL).await;
+        text_of(&made["session"])
+    };
+    for collection in ["locks/a/claims", "sessions"] {
+        let path = format!("/v1/{collection}/{}", claim().await);
+        send(&member, &svc, Method::DELETE, &path, "").await;
+    }
+    let session = claim().await;
+    let history = send(&member, &svc, Method::GET, "/v1/locks/a/history", "").await;
+    for index in 0..3 {
+        assert_eq!(history["holds"][index]["owner"], "svc", "{history}");
+    }
+
+    // Keys of her own namespace that are named after the foreign session reveal nothing either.
+    for kind in ["locks", "groups"] {
+        let forged = key_path(&format!("/alice/{kind}/a/{session}"));
+        send(&member, &alice, Method::PUT, &forged, "1").await;
+    }
+    for path in [
+        "locks/a",
+        "locks/a/history",
+        "ns/alice/locks/a",
+        "ns/alice/groups/a",
+    ] {
+        let shown = send(&member, &alice, Method::GET, &format!("/v1/{path}"), "").await;
+        let text = shown.to_string();
+        assert!(text.contains(&session) && !text.contains("svc"), "{text}");
+    }
+    member.stop().await;
+}
