@@ -9,7 +9,7 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use quorate_client::{BoxError, Error, Message, Quorate, Settings, Term};
+use quorate_client::{BoxError, Error, Grant, Message, Quorate, Settings};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -82,9 +82,9 @@ impl Shop {
     }
 }
 
-async fn report(term: Term) -> Result<(), BoxError> {
+async fn report(term: Grant) -> Result<(), BoxError> {
     log(json!({ "event": "lead-began", "token": term.token() }));
-    term.ended().await;
+    term.lost().await;
     log(json!({ "event": "lead-ended", "token": term.token() }));
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use client::testing::Member;
-use client::{BoxError, Builder, Error, Method, Quorate};
+use client::{BoxError, Builder, Error, Method, Quorate, State};
 use futures::future::try_join_all;
 use serde_json::Value;
 use tokio::sync::mpsc;
@@ -81,6 +81,40 @@ async fn a_holder_has_time_to_stop_after_its_limit_and_after_a_drain() {
         }
         // The drop of the last guard has ended the session.
         rival.locks(["limited", "drained"]).await?.release().await?;
+        Ok(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_term_stays_valid_after_the_signal_of_a_drain() {
+    with_member(async |member| {
+        let q = member.client();
+        let term = q.election("db").campaign("me").await?;
+        let lead = async {
+            term.lost().await;
+            assert!(term.check().is_err());
+            q.kv().put("checkpoint", "7").fence(&term).await?;
+            term.release().await
+        };
+        Ok(tokio::join!(lead, q.close_within(Duration::MAX)).0?)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_blocking_hook_delays_no_signal() {
+    with_member(async |member| {
+        // The hook blocks until the test ends and drops the receiver.
+        let (sender, _receiver) = mpsc::channel(1);
+        sender.send(State::Connected).await?;
+        let q = Builder::default()
+            .endpoints([member.url()])
+            .on_state(move |state| _ = sender.blocking_send(state))
+            .build()?;
+        let held = q.lock("job").await?;
+        member.lose_lock("job").await?;
+        held.lost().await;
         Ok(())
     })
     .await;

@@ -68,7 +68,7 @@ async fn workers(q: &Quorate) -> Result<()> {
     // guide: recipes/election
     let worker = q.election("my-worker").run("10.0.0.7:8080", async |term| {
         start_leading(term.token());
-        term.ended().await; // then stop the work
+        term.lost().await; // then stop the work
         Ok(())
     })?;
     // end

@@ -11,7 +11,8 @@ use crate::protocol::context::Context;
 use crate::protocol::diagnostics::State;
 use crate::protocol::options::Options;
 
-pub(crate) const DRAIN: Duration = Duration::from_secs(30);
+/// Ends well before Kubernetes kills a process, which is 30 seconds after SIGTERM by default.
+pub(crate) const DRAIN: Duration = Duration::from_secs(15);
 
 /// A client. Its clones share connections and sessions. Its calls need a tokio runtime.
 #[derive(Clone, Debug)]
@@ -34,7 +35,7 @@ impl Quorate {
         Builder(Options::new(|name| std::env::var(name).ok()))
     }
 
-    /// Shuts down this client and its clones. It waits up to 30 seconds for handlers, leaders and
+    /// Shuts down this client and its clones. It waits up to 15 seconds for handlers, leaders and
     /// held locks; [`Self::close_within`] takes another limit.
     pub async fn close(&self) {
         self.close_within(DRAIN).await;
@@ -42,12 +43,14 @@ impl Quorate {
 
     /// Shuts down this client and its clones.
     ///
-    /// It takes no more messages, ends waits with [`Error::Closed`], and asks leaders to stop. It
-    /// waits up to `drain` for handlers, leaders and held locks. Then it drops the remaining
-    /// handlers and leaders, and deletes the session, which takes up to 10 more seconds in an outage.
+    /// It takes no more messages, ends waits with [`Error::Closed`], and tells leaders to stop. It
+    /// waits up to `drain` for handlers, leaders and held locks. Then it tells the remaining ones to
+    /// stop, ends the keepalives, and waits one more second. Each is released as soon as it has
+    /// stopped. After the last one, the call deletes the session, which takes up to 10 more seconds
+    /// in an outage.
     ///
-    /// A guard that still exists then reports a loss. Its holder needs time to stop, so the session
-    /// stays until the last guard is dropped, or until it expires.
+    /// A holder that has not stopped is logged. It keeps its claim until its guard is dropped or the
+    /// session expires. See also [functions that do not stop](crate::Worker#functions-that-do-not-stop).
     pub async fn close_within(&self, drain: Duration) {
         self.context.close(drain).await;
     }
@@ -135,9 +138,10 @@ impl Builder {
         self
     }
 
-    /// Calls `hook` after each change of the connection's state. It must not block.
+    /// Calls `hook` after each change of the connection's state. All hooks run in order on tokio's
+    /// blocking threads, so a slow one delays only later hooks.
     pub fn on_state(mut self, hook: impl Fn(State) + Send + Sync + 'static) -> Self {
-        self.0.diagnostics.on_state = Some(Box::new(hook));
+        self.0.diagnostics.on_state = Some(Arc::new(move |state: &State| hook(*state)));
         self
     }
 

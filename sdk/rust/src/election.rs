@@ -1,16 +1,14 @@
 //! Leader election.
 
-use std::ops::Deref;
-
 use dial::BoxError;
 use http::Method;
-use tokio_util::sync::CancellationToken;
 
 use crate::client::Quorate;
 use crate::error::{Error, Result};
 use crate::held::Grant;
 use crate::holder::Holder;
 use crate::lock::Acquire;
+use crate::protocol::claim::Claim;
 use crate::protocol::encoding::value_body;
 use crate::protocol::request::{Resource, parse};
 use crate::protocol::stream::Updates;
@@ -34,37 +32,22 @@ pub struct Election {
     resource: Resource,
 }
 
-/// A leadership in [`Election::run`].
-#[derive(Clone, Debug)]
-pub struct Term {
-    grant: Grant,
-    stop: CancellationToken,
-}
-
-impl Term {
-    /// Waits until the leader must stop: after a loss, a stop of the worker, or a shutdown.
-    pub async fn ended(&self) {
-        self.stop.run_until_cancelled(self.grant.lost()).await;
-    }
-}
-
-impl Deref for Term {
-    type Target = Grant;
-
-    fn deref(&self) -> &Grant {
-        &self.grant
-    }
-}
-
 impl Election {
     /// Waits until this client leads, for one term. Others see the value, such as an address. The
     /// release resigns.
+    ///
+    /// A leader's work has no end, so [`Grant::lost`] also returns when the client begins to close.
+    /// The leadership then stays valid during the drain, and its release is no error.
     pub fn campaign(&self, value: impl AsRef<[u8]>) -> Acquire {
         Acquire::new(&self.client, &self.resource, value_body(value.as_ref()))
+            .until(&self.client.context.closing)
     }
 
     /// Campaigns in the background, and calls `lead` in each term. That function must return after
-    /// [`Term::ended`]. When it has returned, the client resigns and campaigns again.
+    /// [`Grant::lost`], which signals a loss, a stop of the worker, and a shutdown. When it has
+    /// returned, the client resigns, and campaigns again unless it was stopped.
+    ///
+    /// A function that outlasts a loss or the drain [is dropped](Worker#functions-that-do-not-stop).
     ///
     /// # Errors
     /// [`Error::Invalid`] for an empty name, and [`Error::Closed`]. The worker reports and retries
@@ -72,7 +55,7 @@ impl Election {
     pub fn run<F>(
         &self,
         value: impl Into<Vec<u8>>,
-        lead: impl Fn(Term) -> F + Send + Sync + 'static,
+        lead: impl Fn(Grant) -> F + Send + Sync + 'static,
     ) -> Result<Worker>
     where
         F: Future<Output = Result<(), BoxError>> + Send + 'static,
@@ -84,7 +67,7 @@ impl Election {
         })
     }
 
-    async fn run_terms(self, value: Vec<u8>, lead: Handler<Term>, signals: Signals) {
+    async fn run_terms(self, value: Vec<u8>, lead: Handler<Grant>, signals: Signals) {
         let mut backoff = Backoff::background();
         while !signals.stop.is_cancelled() {
             match self.run_term(&value, &lead, &signals).await {
@@ -95,21 +78,19 @@ impl Election {
         }
     }
 
-    async fn run_term(&self, value: &[u8], lead: &Handler<Term>, signals: &Signals) -> Result<()> {
-        let campaign = self.campaign(value).into_future();
-        let held = signals
-            .stop
-            .run_until_cancelled(campaign)
-            .await
-            .ok_or(Error::Closed)??;
-        let term = Term {
-            grant: held.grant(),
-            stop: signals.stop.clone(),
+    async fn run_term(&self, value: &[u8], lead: &Handler<Grant>, signals: &Signals) -> Result<()> {
+        let Signals { stop, drain_ended } = signals;
+        let campaign = stop.run_until_cancelled(self.campaign(value).until(stop).into_future());
+        let held = campaign.await.ok_or(Error::Closed)??;
+        let Claim { session, state, .. } = &*held.claim;
+        let end = async {
+            let loss = drain_ended.run_until_cancelled(state.ending.wait()).await;
+            loss.unwrap_or(Error::Closed)
         };
-        let outcome = signals.abort.run_until_cancelled(lead.call(term)).await;
+        let outcome = lead.call(held.grant(), &self.resource, session, end).await;
         // The client has logged a loss, which needs no backoff.
         let _ = held.release().await;
-        outcome.ok_or(Error::Closed)?
+        outcome
     }
 
     /// Returns the current leader.

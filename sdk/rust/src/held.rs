@@ -6,14 +6,18 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dial::{timeout_at_uptime, uptime};
+use dial::{sleep_until_uptime, timeout_at_uptime, uptime};
 use futures::future::{join_all, select_all};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, Result};
 use crate::protocol::claim::{Claim, ClaimGuard, Granted};
+use crate::protocol::diagnostics::warn_still_running;
 use crate::protocol::encoding::escape;
 
 const HELD_TOO_LONG: &str = "hold_at_most is over";
+const STOPPING: &str = "the client or the worker is stopping";
 
 /// The guard of a lock, a permit or a leadership. A drop releases it in the background.
 ///
@@ -24,14 +28,17 @@ pub struct Held {
     grant: Grant,
 }
 
-/// A view of a [`Held`] for other tasks. It does not keep the lock.
+/// A view of a [`Held`] for other tasks, or a term of [`Election::run`](crate::Election::run).
+/// It does not keep the lock.
 #[derive(Clone)]
 pub struct Grant {
-    claim: Arc<Claim>,
+    pub(crate) claim: Arc<Claim>,
     token: u64,
     key: String,
     /// The uptime at which `hold_at_most` is over.
     end: Duration,
+    /// Tells the holder to stop at a shutdown. That alone is no loss.
+    stop: CancellationToken,
 }
 
 /// The guard of the locks of [`Quorate::locks`](crate::Quorate::locks). A drop releases them in the
@@ -44,16 +51,19 @@ pub struct HeldLocks(
 );
 
 impl Held {
-    pub(crate) fn new(granted: Granted, at_most: Option<Duration>) -> Self {
+    pub(crate) fn new(granted: Granted, at_most: Duration, stop: CancellationToken) -> Self {
         let Granted { guard, token, key } = granted;
         let grant = Grant {
             claim: guard.0.clone(),
             token,
             key,
-            end: uptime().saturating_add(at_most.unwrap_or(Duration::MAX)),
+            end: uptime().saturating_add(at_most),
+            stop,
         };
-        if at_most.is_some() {
-            tokio::spawn(grant.clone().enforce_hold_at_most());
+        // An ordinary lock needs no timer, which keeps a short hold cheap.
+        if at_most < Duration::MAX || guard.0.state.resource.is_election() {
+            let unused = guard.0.state.unused.clone();
+            tokio::spawn(unused.run_until_cancelled_owned(grant.clone().supervise()));
         }
         Self { guard, grant }
     }
@@ -70,7 +80,7 @@ impl Held {
     /// [`Error::LockLost`] if the lock was lost before. Another holder may have overlapped the
     /// work.
     pub async fn release(self) -> Result<()> {
-        let outcome = self.check();
+        let outcome = self.check_claim();
         self.guard.release().await;
         outcome
     }
@@ -99,19 +109,24 @@ impl Grant {
     /// Checks the lock without a request. That is right even directly after a pause of the process.
     ///
     /// # Errors
-    /// [`Error::LockLost`] after a loss or the release. Stop the work.
+    /// [`Error::LockLost`] after a loss or the release, and for a leader also once a shutdown has
+    /// begun. Stop the work.
     pub fn check(&self) -> Result<()> {
-        if uptime() >= self.end {
-            self.claim.state.ending.end(Error::lost(HELD_TOO_LONG));
+        self.check_claim()?;
+        if self.stop.is_cancelled() {
+            return Err(Error::lost(STOPPING));
         }
-        self.claim.check().map_err(describe_end)
+        Ok(())
     }
 
     /// Waits until [`Self::check`] fails, and returns its error. That happens before another client
     /// can hold the lock, unless an operator breaks it. Stop the work within [`Self::expires_in`],
     /// and only then drop the [`Held`].
     pub async fn lost(&self) -> Error {
-        describe_end(self.claim.state.ending.wait().await)
+        let loss = self
+            .stop
+            .run_until_cancelled(self.claim.state.ending.wait());
+        loss.await.unwrap_or_else(|| Error::lost(STOPPING))
     }
 
     /// Returns the time until another client can hold the lock, if no more keepalives reach the
@@ -139,20 +154,30 @@ impl Grant {
         ))
     }
 
-    /// Signals the end of `hold_at_most`, and releases the claim if the holder does not stop.
-    async fn enforce_hold_at_most(self) {
-        let state = &self.claim.state;
-        timeout_at_uptime(self.end, state.unused.cancelled()).await;
-        state.ending.end(Error::lost(HELD_TOO_LONG));
-        timeout_at_uptime(self.forced_release(), state.unused.cancelled()).await;
-        state.unused.cancel();
+    fn check_claim(&self) -> Result<()> {
+        if uptime() >= self.end {
+            self.claim.state.ending.end(Error::lost(HELD_TOO_LONG));
+        }
+        self.claim.check()
+    }
+
+    /// Runs until the holder has stopped. It signals the end of `hold_at_most`, logs a holder that
+    /// ignores any signal, and releases the claim of one that ignores `hold_at_most`.
+    async fn supervise(self) {
+        let Claim { session, state, .. } = &*self.claim;
+        if timeout_at_uptime(self.end, self.lost()).await.is_none() {
+            state.ending.end(Error::lost(HELD_TOO_LONG));
+        }
+        sleep(session.time_to_stop()).await;
+        warn_still_running(&state.resource);
+        sleep_until_uptime(self.forced_release()).await;
+        state.give_up(Error::lost(HELD_TOO_LONG));
     }
 
     /// Returns the uptime at which the client releases the claim of a holder that has ignored the
     /// end of `hold_at_most`.
     fn forced_release(&self) -> Duration {
-        self.end
-            .saturating_add(self.claim.session.lease.lock().time_to_stop())
+        self.end.saturating_add(self.claim.session.time_to_stop())
     }
 
     fn name(&self) -> &str {
@@ -200,13 +225,6 @@ impl HeldLocks {
             .await
             .into_iter()
             .collect()
-    }
-}
-
-fn describe_end(cause: Error) -> Error {
-    match cause {
-        Error::Closed => Error::lost("it was released"),
-        loss => loss,
     }
 }
 

@@ -27,7 +27,7 @@ pub use client::{Builder, Quorate};
 pub use config::{Follow, Item, Publish, Release, Settings};
 pub use counter::Counter;
 pub use dial::{BoxError, Tls, Token};
-pub use election::{Election, Term};
+pub use election::Election;
 pub use error::{Error, Problem, Result};
 pub use group::{Group, Membership};
 pub use held::{Grant, Held, HeldLocks};

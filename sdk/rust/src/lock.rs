@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join_all};
 use http::Method;
 use serde_json::{Value, json};
+use tokio_util::sync::CancellationToken;
 
 use crate::client::Quorate;
 use crate::error::{Error, Result};
@@ -75,7 +76,9 @@ pub struct Acquire<T = Held> {
     /// Builds the call's result from the guards, of which each target has one.
     output: fn(Vec<Held>) -> T,
     wait: Duration,
-    hold_at_most: Option<Duration>,
+    hold_at_most: Duration,
+    /// Tells the holder to stop at a shutdown.
+    stop: CancellationToken,
     semaphore: Option<Semaphore>,
 }
 
@@ -95,7 +98,8 @@ impl<T> Acquire<T> {
             targets,
             output,
             wait: Duration::MAX,
-            hold_at_most: None,
+            hold_at_most: Duration::MAX,
+            stop: client.context.drain_ended.clone(),
             semaphore: None,
         }
     }
@@ -111,7 +115,7 @@ impl<T> Acquire<T> {
     /// Reports a loss after this time, so that a hanging job cannot keep the lock. The holder then
     /// has a third of the TTL to stop. After that, the client releases the lock.
     pub fn hold_at_most(mut self, limit: Duration) -> Self {
-        self.hold_at_most = Some(limit);
+        self.hold_at_most = limit;
         self
     }
 
@@ -120,6 +124,11 @@ impl<T> Acquire<T> {
         for target in &mut self.targets {
             target.body["meta"] = meta.clone();
         }
+        self
+    }
+
+    pub(crate) fn until(mut self, stop: &CancellationToken) -> Self {
+        self.stop = stop.clone();
         self
     }
 
@@ -142,7 +151,7 @@ impl<T> Acquire<T> {
                 release_all(&mut taken).await;
             }
         }
-        let hold = |granted| Held::new(granted, self.hold_at_most);
+        let hold = |granted| Held::new(granted, self.hold_at_most, self.stop.clone());
         Ok((self.output)(taken.into_iter().map(hold).collect()))
     }
 

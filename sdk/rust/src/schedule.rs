@@ -57,7 +57,7 @@ impl Schedule {
         self
     }
 
-    /// Drops the handler's future after this time, and counts the attempt as failed.
+    /// Limits the time of the handler, as [`Work::timeout`] does.
     pub fn timeout(mut self, limit: Duration) -> Self {
         self.work = self.work.timeout(limit);
         self

@@ -7,15 +7,27 @@ use dial::BoxError;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::client::{DRAIN, Quorate};
 use crate::error::{Error, Result};
 use crate::protocol::context::IN_HANDLER;
+use crate::protocol::diagnostics::warn_still_running;
+use crate::protocol::request::Resource;
+use crate::protocol::session::Session;
 use crate::protocol::time::RELEASE_WAIT;
 
+/// How long a function has to return by itself before its future is dropped.
+const RETURN_WAIT: Duration = Duration::from_millis(500);
+
 /// Handles a queue, a schedule or an election. After a drop, it continues until the client closes.
+///
+/// # Functions that do not stop
+///
+/// After a loss, a handler's timeout or the end of a drain, a function has half a second to return.
+/// Then the client logs it, and drops its future. A thread or a task that it has started may still
+/// work, so the client keeps its leadership or its message for another third of the TTL.
 #[derive(Debug)]
 pub struct Worker {
     signals: Signals,
@@ -24,10 +36,10 @@ pub struct Worker {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Signals {
-    /// Ends the intake.
+    /// Ends the intake, and tells a leader to stop.
     pub(crate) stop: CancellationToken,
-    /// Drops the running handlers.
-    pub(crate) abort: CancellationToken,
+    /// Tells handlers to stop.
+    pub(crate) drain_ended: CancellationToken,
 }
 
 impl Worker {
@@ -39,24 +51,25 @@ impl Worker {
         context.check_open()?;
         let signals = Signals {
             stop: context.closing.child_token(),
-            abort: context.drain_ended.child_token(),
+            drain_ended: context.drain_ended.child_token(),
         };
-        let task = context.workers.spawn(run(signals.clone()));
+        let task = context.tasks.spawn(run(signals.clone()));
         Ok(Self { signals, task })
     }
 
-    /// Takes no more work, and waits up to 30 seconds for the running handlers.
+    /// Takes no more work, and waits up to 15 seconds for the running functions.
     /// [`Self::stop_within`] takes another limit.
     pub async fn stop(self) {
         self.stop_within(DRAIN).await;
     }
 
-    /// Takes no more work, and waits up to `drain` for the running handlers. Then it drops them,
-    /// and gives their messages back.
+    /// Takes no more work, and waits up to `drain` for the running functions. A leader is told to
+    /// stop at once, and handlers when `drain` is over. The call returns at most a second after
+    /// that, also if [a function has not stopped](Self#functions-that-do-not-stop).
     pub async fn stop_within(mut self, drain: Duration) {
         self.signals.stop.cancel();
         if timeout(drain, &mut self.task).await.is_err() {
-            self.signals.abort.cancel();
+            self.signals.drain_ended.cancel();
             let _ = timeout(RELEASE_WAIT, self.task).await;
         }
     }
@@ -75,13 +88,29 @@ impl<T> Handler<T> {
         Self(Box::new(move |input| Box::pin(function(input))))
     }
 
-    /// Turns a panic into an error. Otherwise one bad message would end each replica's worker.
-    pub(crate) async fn call(&self, input: T) -> Result<()> {
+    /// Runs the function, and returns when its claim or delivery may be released. `end` returns
+    /// when the function has been told to stop and may be dropped, with the error for that case.
+    pub(crate) async fn call(
+        &self,
+        input: T,
+        resource: &Resource,
+        session: &Session,
+        end: impl Future<Output = Error>,
+    ) -> Result<()> {
         let call = IN_HANDLER.scope((), async { (self.0)(input).await });
-        AssertUnwindSafe(call)
-            .catch_unwind()
-            .await
-            .unwrap_or_else(|_| Err("it panicked".into()))
-            .map_err(|error| Error::Handler(error.to_string()))
+        // Even with the shortest TTL, the drop must come before the session can expire.
+        let wait = RETURN_WAIT.min(session.time_to_stop() / 2);
+        let cause = tokio::select! {
+            biased;
+            cause = end.then(|cause| sleep(wait).map(|()| cause)) => cause,
+            // A panic becomes an error, or one bad message would end each replica's worker.
+            outcome = AssertUnwindSafe(call).catch_unwind() => {
+                let outcome = outcome.unwrap_or_else(|_| Err("it panicked".into()));
+                return outcome.map_err(|error| Error::Handler(error.to_string()));
+            }
+        };
+        warn_still_running(resource);
+        sleep(session.time_to_stop()).await;
+        Err(cause)
     }
 }

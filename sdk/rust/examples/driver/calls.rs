@@ -7,9 +7,7 @@ use std::time::Duration;
 
 use futures::TryStreamExt;
 use parking_lot::Mutex;
-use quorate_client::{
-    Acquire, BoxError, Change, Error, Grant, Held, Holder, Message, Quorate, Result, Updates,
-};
+use quorate_client::{Acquire, Change, Error, Grant, Held, Holder, Quorate, Result, Updates};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -19,13 +17,14 @@ use tokio_util::sync::CancellationToken;
 use crate::command::{Command, data};
 use crate::guard::Guard;
 use crate::models::{Model, Table};
+use crate::workers::{control, handle, lead};
 
 /// The locks and terms, by the ids of their commands.
 pub(crate) type Grants = Arc<Mutex<HashMap<String, Grant>>>;
 
 pub(crate) struct Call {
-    /// The verbs of later commands with the same id.
-    pub(crate) follow_ups: mpsc::Receiver<String>,
+    /// Later commands with the same id.
+    pub(crate) follow_ups: mpsc::Receiver<Command>,
     pub(crate) grants: Grants,
 }
 
@@ -38,7 +37,7 @@ impl Call {
 
     async fn dispatch(&mut self, q: &Quorate, c: &Command) -> Result<()> {
         let name = c.text("name");
-        match c.text("do") {
+        match c.verb() {
             "lock" => self.acquire(c, q.lock(name)).await?,
             "locks" => {
                 let held = with_options(c, q.locks(c.texts("names"))).await?;
@@ -89,17 +88,13 @@ impl Call {
             "config" if c.0["model"] == "table" => self.config::<Table>(q, c).await?,
             "config" => self.config::<Value>(q, c).await?,
             "run_election" => {
-                let c = c.clone();
-                q.election(name)
-                    .run(c.text("value").to_owned(), move |term| {
-                        let c = c.clone();
-                        async move {
-                            c.emit("leading", json!({ "token": term.token() }));
-                            term.ended().await;
-                            c.say("deposed");
-                            Ok(())
-                        }
-                    })?;
+                let gate = CancellationToken::new();
+                let function = {
+                    let (c, gate) = (c.clone(), gate.clone());
+                    move |term| lead(c.clone(), gate.clone(), term)
+                };
+                let worker = q.election(name).run(c.text("value"), function)?;
+                control(worker, gate, &mut self.follow_ups).await;
             }
             "observe" => follow(c, "leader", q.election(name).observe(), leader).await?,
             "events" => {
@@ -170,7 +165,7 @@ impl Call {
                     is_lost = true;
                     c.say("lost");
                 }
-                verb = self.follow_ups.recv() => match (verb.as_deref(), held.check()) {
+                next = self.follow_ups.recv() => match (next.as_ref().map(Command::verb), held.check()) {
                     (Some("check"), Ok(())) => c.say("holds"),
                     (Some("check"), Err(error)) => c.fail(&error),
                     (Some(_), _) => break,
@@ -192,7 +187,7 @@ impl Call {
             let c = c.clone();
             move |error: &Error| c.emit("on_error", json!({ "message": error.to_string() }))
         };
-        let worker = if c.text("do") == "work" {
+        let worker = if c.verb() == "work" {
             let mut work = q
                 .queue(c.text("queue"))
                 .work(handler)
@@ -218,18 +213,7 @@ impl Call {
                 .await?
         };
         c.say("working");
-        let mut worker = Some(worker);
-        while let Some(verb) = self.follow_ups.recv().await {
-            if verb == "finish" {
-                gate.cancel();
-            } else if let Some(worker) = worker.take() {
-                let c = c.clone();
-                tokio::spawn(async move {
-                    worker.stop().await;
-                    c.say("stopped");
-                });
-            }
-        }
+        control(worker, gate, &mut self.follow_ups).await;
         Ok(())
     }
 
@@ -277,8 +261,8 @@ impl Call {
             })
         };
         c.emit("ready", current());
-        while let Some(verb) = self.follow_ups.recv().await {
-            if verb == "crash" {
+        while let Some(next) = self.follow_ups.recv().await {
+            if next.verb() == "crash" {
                 settings.report_failure("crashed").await;
                 q.close().await;
                 c.say("closed");
@@ -309,7 +293,7 @@ async fn single(q: &Quorate, c: &Command) -> Result<()> {
     let done = |()| c.say("done");
     let passed = |()| c.say("passed");
     let counter = |value| c.emit("counter", json!({ "value": value }));
-    match c.text("do") {
+    match c.verb() {
         "close" => {
             match c.0["drain"] {
                 Value::Null => q.close().await,
@@ -384,27 +368,6 @@ async fn single(q: &Quorate, c: &Command) -> Result<()> {
         verb => return Err(Error::Invalid(format!("unknown command {verb}"))),
     }
     Ok(())
-}
-
-async fn handle(c: Command, gate: CancellationToken, message: Message) -> Result<(), BoxError> {
-    let Message { attempt, token, .. } = message;
-    c.emit(
-        "message",
-        json!({ "data": data(&message.value), "attempt": attempt, "token": token }),
-    );
-    match (c.text("mode"), attempt) {
-        ("fail", _) | ("fail-first", 1) => Err("refused".into()),
-        ("gate", _) => {
-            // The SDK cancels by a drop, which a task survives.
-            let task = tokio::spawn(async move {
-                if gate.run_until_cancelled(message.lost()).await.is_some() {
-                    c.say("aborted");
-                }
-            });
-            Ok(task.await?)
-        }
-        _ => Ok(()),
-    }
 }
 
 async fn follow<T>(

@@ -11,6 +11,10 @@ use serde_json::{Value, json};
 pub(crate) struct Command(pub(crate) Value);
 
 impl Command {
+    pub(crate) fn verb(&self) -> &str {
+        self.text("do")
+    }
+
     pub(crate) fn fields(&self) -> impl Iterator<Item = &str> {
         self.0
             .as_object()

@@ -4,6 +4,7 @@ mod calls;
 mod command;
 mod guard;
 mod models;
+mod workers;
 
 use std::collections::HashMap;
 
@@ -38,7 +39,7 @@ fn main() -> Result<(), BoxError> {
     let grants = Grants::default();
     for line in std::io::stdin().lines() {
         let command = Command(serde_json::from_str(&line?)?);
-        match command.text("do") {
+        match command.verb() {
             "open" => match builder(&command).build() {
                 Ok(opened) => {
                     client = opened;
@@ -69,7 +70,7 @@ fn main() -> Result<(), BoxError> {
                 running[command.text("id")].1.abort();
                 command.say("cancelled");
             }
-            verb => drop(running[command.text("id")].0.blocking_send(verb.to_owned())),
+            _ => drop(running[command.text("id")].0.blocking_send(command.clone())),
         }
     }
     Ok(())

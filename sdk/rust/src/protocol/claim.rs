@@ -23,6 +23,8 @@ use super::time::{Limit, RELEASE_WAIT};
 use crate::error::{Error, Result};
 use crate::holder::Holder;
 
+const RELEASED: &str = "it was released";
+
 /// What a caller asks for.
 #[derive(Debug)]
 pub(crate) struct Target {
@@ -69,7 +71,7 @@ impl ClaimGuard {
 
 impl Drop for ClaimGuard {
     fn drop(&mut self) {
-        self.0.state.give_up(Error::Closed);
+        self.0.state.give_up(Error::lost(RELEASED));
     }
 }
 
@@ -128,7 +130,7 @@ impl Claim {
             .insert(claim.id.clone(), claim.state.clone());
         let in_use = session.holders.token();
         let release = claim.clone().release_at_end(session, in_use);
-        context.claims.spawn(release.with_current_context());
+        context.tasks.spawn(release.with_current_context());
         ClaimGuard(claim)
     }
 
@@ -180,7 +182,7 @@ impl Claim {
                 return Ok(false);
             }
             let resource = &self.state.resource;
-            if !*has_warned && self.session.ledger.lock().holds(resource) {
+            if !*has_warned && self.session.ledger.lock().held().any(|it| it == resource) {
                 *has_warned = true;
                 tracing::warn!(
                     "still waiting for {resource}, which this process holds; locks are not reentrant"
@@ -216,7 +218,9 @@ impl Claim {
         };
         state.ending.end(cause.clone());
         if state.held_since().is_some() {
-            if let Error::LockLost(reason) = &cause {
+            if let Error::LockLost(reason) = &cause
+                && reason != RELEASED
+            {
                 tracing::warn!("{} is lost: {reason}", state.resource);
             }
             // The holder may still be working, and a release would let the next one in.
@@ -227,7 +231,7 @@ impl Claim {
         drop(in_use);
         if self.effects.load(Ordering::SeqCst) > 0 {
             let request = state.resource.claim_request(Method::DELETE, &self.id);
-            if session.settle(request).await.is_err() {
+            if !session.settle(request).await {
                 // The deletion of the session releases the claim.
                 let _ = timeout(RELEASE_WAIT, session.closed.cancelled()).await;
             }

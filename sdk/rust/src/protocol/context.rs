@@ -18,12 +18,9 @@ use super::options::Options;
 use super::request::{Request, Response};
 use super::session::{Session, SessionUse};
 use super::stream::{Event, Subscription, Updates};
-use super::time::{DEADLINE, Limit, RELEASE_WAIT};
+use super::time::{DEADLINE, Limit};
 use super::transport::{NO_RESPONSE, Transport};
 use crate::error::{Error, Result};
-
-/// How long a shutdown tries to delete the sessions. Otherwise they expire.
-const CLEANUP_MAX: Duration = Duration::from_secs(10);
 
 tokio::task_local! {
     /// Marks handlers and leaders. A shutdown waits for them, so it must not end their waits.
@@ -36,10 +33,9 @@ pub(crate) struct Context {
     pub(crate) closing: CancellationToken,
     /// Cancelled when the drain is over.
     pub(crate) drain_ended: CancellationToken,
-    /// The tasks of workers and leaders. The drain waits for them.
-    pub(crate) workers: TaskTracker,
-    /// The task of each claim, which ends after its release. The drain waits for these too.
-    pub(super) claims: TaskTracker,
+    /// The task of each worker, and that of each claim, which ends after its release. The drain
+    /// waits for them.
+    pub(crate) tasks: TaskTracker,
     pub(super) gates: Gates,
     /// The session of all claims, deliveries and configuration reports.
     shared_session: Mutex<Option<Arc<Session>>>,
@@ -54,8 +50,7 @@ impl Context {
             transport: Arc::new(Transport::new(options, closing.clone())?),
             closing,
             drain_ended: CancellationToken::new(),
-            workers: TaskTracker::new(),
-            claims: TaskTracker::new(),
+            tasks: TaskTracker::new(),
             gates: Gates::default(),
             shared_session: Mutex::default(),
             sessions: Mutex::default(),
@@ -168,11 +163,13 @@ impl Context {
 
     pub(crate) fn shared_session(&self) -> SessionUse {
         let mut shared = self.shared_session.lock();
-        if let Some(session) = &*shared {
+        // The deadline is checked before this call counts as a user, so that a session that was
+        // unused during a freeze causes no backoff.
+        if let Some(session) = shared.as_ref().filter(|it| it.check().is_ok()) {
             let mut ledger = session.ledger.lock();
             // The idle timeout takes this lock too, so it cannot end the session between the check
             // and the new use.
-            if session.check().is_ok() {
+            if session.ending.check().is_ok() {
                 return SessionUse::new(session, &mut ledger);
             }
         }
@@ -211,35 +208,11 @@ impl Context {
 
     pub(crate) async fn close(&self, drain: Duration) {
         self.closing.cancel();
-        self.workers.close();
-        self.claims.close();
-        let drained = async {
-            // In this order, because a handler can take another lock.
-            self.workers.wait().await;
-            self.claims.wait().await;
-        };
-        let _ = timeout(drain, drained).await;
+        self.tasks.close();
+        let _ = timeout(drain, self.tasks.wait()).await;
         self.drain_ended.cancel();
         let sessions = self.sessions.lock().clone();
-        for session in &sessions {
-            session.ending.end(Error::Closed);
-        }
-        // The workers now drop their handlers, which drops the guards that those handlers own.
-        let _ = timeout(RELEASE_WAIT, self.workers.wait()).await;
-        let deletions = sessions.iter().map(|session| wait_for_deletion(session));
-        let _ = timeout(CLEANUP_MAX, join_all(deletions)).await;
-    }
-}
-
-/// Waits until an ended session is deleted, unless a holder prevents that.
-async fn wait_for_deletion(session: &Session) {
-    let holders = session.ledger.lock().holder_count();
-    if holders == 0 {
-        session.closed.cancelled().await;
-    } else {
-        tracing::warn!(
-            "the drain is over, and {holders} holders still work; their session expires by itself"
-        );
+        join_all(sessions.iter().map(|session| session.close())).await;
     }
 }
 

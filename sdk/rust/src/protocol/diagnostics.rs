@@ -3,14 +3,16 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
+use futures::future::join_all;
 use opentelemetry::trace::{SpanKind, TraceContextExt, Tracer};
 use opentelemetry::{Context, KeyValue, global};
 use parking_lot::Mutex;
+use tokio::task::{JoinHandle, spawn_blocking};
 
-use super::request::Request;
+use super::request::{Request, Resource};
 use crate::error::Error;
 
-pub(crate) type ErrorHook = Arc<dyn Fn(&Error) + Send + Sync>;
+pub(crate) type Hook<T> = Arc<dyn Fn(&T) + Send + Sync>;
 
 /// The state of the client's connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,27 +28,43 @@ pub enum State {
 
 #[derive(Default)]
 pub(crate) struct Diagnostics {
-    pub(crate) on_state: Option<Box<dyn Fn(State) + Send + Sync>>,
-    pub(crate) on_error: Option<ErrorHook>,
+    pub(crate) on_state: Option<Hook<State>>,
+    pub(crate) on_error: Option<Hook<Error>>,
     state: Mutex<Option<State>>,
+    /// The newest call of a hook.
+    last_call: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl Diagnostics {
     pub(crate) fn set_state(&self, state: State) {
-        let Some(hook) = &self.on_state else { return };
         // The lock keeps the calls in order.
         let mut current = self.state.lock();
         if current.replace(state) != Some(state) {
-            hook(state);
+            self.call(self.on_state.as_ref(), &state);
         }
     }
 
     pub(crate) fn report(&self, task: &dyn Display, error: &Error) {
         tracing::warn!(%task, %error, "background work failed");
-        if let Some(hook) = &self.on_error {
-            hook(error);
-        }
+        self.call(self.on_error.as_ref(), error);
     }
+
+    /// Calls a hook after the earlier ones. It gets another thread, because this one may have to
+    /// send a keepalive or to signal a loss.
+    pub(crate) fn call<T: Clone + Send + 'static>(&self, hook: Option<&Hook<T>>, value: &T) {
+        let Some(hook) = hook.cloned() else { return };
+        let value = value.clone();
+        let mut last_call = self.last_call.lock();
+        let earlier = last_call.take();
+        *last_call = Some(tokio::spawn(async move {
+            join_all(earlier).await;
+            let _ = spawn_blocking(move || hook(&value)).await;
+        }));
+    }
+}
+
+pub(crate) fn warn_still_running(resource: &Resource) {
+    tracing::warn!("the holder of {resource} is still running, although it was told to stop");
 }
 
 /// Continues the caller's trace, if it has one. The span ends with the returned context.

@@ -4,7 +4,7 @@
 //! keys. The members alone decide who holds a lock.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -13,56 +13,32 @@ use tokio::time::timeout;
 use super::request::Resource;
 use super::time::Limit;
 
+/// A gate lives as long as a caller has passed it, or waits for it.
 #[derive(Default)]
-pub(super) struct Gates(Mutex<HashMap<Resource, Gate>>);
-
-struct Gate {
-    semaphore: Arc<Semaphore>,
-    callers: usize,
-}
-
-/// A caller that has passed a gate, or waits for it.
-pub(super) struct Pass<'a> {
-    gates: &'a Gates,
-    resource: &'a Resource,
-    permit: Option<OwnedSemaphorePermit>,
-}
+pub(super) struct Gates(Mutex<HashMap<Resource, Weak<Semaphore>>>);
 
 impl Gates {
     /// Returns `None` if the gate is not free within the limit.
-    pub(super) async fn enter<'a>(
-        &'a self,
-        resource: &'a Resource,
+    pub(super) async fn enter(
+        &self,
+        resource: &Resource,
         limit: Limit,
-    ) -> Option<Pass<'a>> {
-        let semaphore = {
-            let mut gates = self.0.lock();
-            let gate = gates.entry(resource.clone()).or_insert_with(|| Gate {
-                semaphore: Arc::new(Semaphore::new(1)),
-                callers: 0,
-            });
-            gate.callers += 1;
-            gate.semaphore.clone()
-        };
-        let mut pass = Pass {
-            gates: self,
-            resource,
-            permit: None,
-        };
-        pass.permit = timeout(limit.remaining(), semaphore.acquire_owned())
-            .await
-            .ok()?
-            .ok();
-        Some(pass)
+    ) -> Option<OwnedSemaphorePermit> {
+        let permit = self.gate(resource).acquire_owned();
+        timeout(limit.remaining(), permit).await.ok()?.ok()
     }
-}
 
-impl Drop for Pass<'_> {
-    fn drop(&mut self) {
-        let mut gates = self.gates.0.lock();
-        match gates.get_mut(self.resource) {
-            Some(gate) if gate.callers > 1 => gate.callers -= 1,
-            _ => drop(gates.remove(self.resource)),
+    fn gate(&self, resource: &Resource) -> Arc<Semaphore> {
+        let mut gates = self.0.lock();
+        if let Some(gate) = gates.get(resource).and_then(Weak::upgrade) {
+            return gate;
         }
+        // The sweep reads all entries, so it runs only when the map would have to grow.
+        if gates.len() == gates.capacity() {
+            gates.retain(|_, gate| gate.strong_count() > 0);
+        }
+        let gate = Arc::new(Semaphore::new(1));
+        gates.insert(resource.clone(), Arc::downgrade(&gate));
+        gate
     }
 }

@@ -19,16 +19,21 @@ impl Session {
         if self.opened.is_cancelled() && !self.lease.lock().holds(uptime()) {
             // The backoff must be set first, because the end wakes waiters that open the next
             // session.
-            let reconnects = &self.transport.endpoints.reconnects;
-            reconnects.postpone_sessions(self.lease.lock().interval());
-            self.ending.end(Error::lost(MISSED));
+            if self.ledger.lock().users > 0 {
+                let reconnects = &self.transport.endpoints.reconnects;
+                reconnects.postpone_sessions(self.lease.lock().interval());
+            }
+            match &*self.failure.lock() {
+                Some(failure) => self.lose(&format!("{MISSED}; last error: {failure}")),
+                None => self.lose(MISSED),
+            }
         }
         self.ending.check()
     }
 
     /// Whether the client has given the session up, although the members may still have it.
     pub(super) fn has_missed_deadline(&self) -> bool {
-        matches!(self.ending.check(), Err(Error::LockLost(reason)) if reason == MISSED)
+        matches!(self.ending.check(), Err(Error::LockLost(reason)) if reason.starts_with(MISSED))
     }
 
     /// Sends keepalives until the session ends, and returns the cause.

@@ -54,12 +54,7 @@ impl Lease {
 
     /// When a member can end the session.
     pub(crate) fn expiry(self) -> Duration {
-        self.deadline().saturating_add(self.time_to_stop())
-    }
-
-    /// The rest of the TTL after the deadline.
-    pub(crate) fn time_to_stop(self) -> Duration {
-        self.interval()
+        self.deadline().saturating_add(self.interval())
     }
 
     pub(super) fn interval(self) -> Duration {

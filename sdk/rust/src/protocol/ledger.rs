@@ -35,29 +35,19 @@ impl Ledger {
         self.claims.values().any(|claim| claim.is_queued())
     }
 
-    /// Counts the claims under which the program may still work.
-    pub(super) fn holder_count(&self) -> usize {
-        self.claims
-            .values()
-            .filter(|claim| claim.has_holder())
-            .count()
-    }
-
-    pub(super) fn holds(&self, resource: &Resource) -> bool {
-        self.claims_on(resource).any(ClaimState::has_holder)
+    /// Returns the resource of each claim under which the program may still work.
+    pub(super) fn held(&self) -> impl Iterator<Item = &Resource> {
+        let held = self.claims.values().filter(|claim| claim.has_holder());
+        held.map(|claim| &claim.resource)
     }
 
     /// Returns a token for each release in flight. It is cancelled at the end of that release.
     pub(super) fn releases(&self, resource: &Resource) -> Vec<CancellationToken> {
-        self.claims_on(resource)
-            .filter(|claim| claim.unused.is_cancelled())
+        self.claims
+            .values()
+            .filter(|claim| claim.resource == *resource && claim.unused.is_cancelled())
             .map(|claim| claim.released.clone())
             .collect()
-    }
-
-    fn claims_on(&self, resource: &Resource) -> impl Iterator<Item = &ClaimState> {
-        let claims = self.claims.values().map(Arc::as_ref);
-        claims.filter(move |claim| claim.resource == *resource)
     }
 
     /// Records a request for a message. The caller cancels the token at its end.
@@ -125,7 +115,7 @@ impl ClaimState {
     }
 
     /// Ends the claim, and lets its release begin at once.
-    pub(super) fn give_up(&self, cause: Error) {
+    pub(crate) fn give_up(&self, cause: Error) {
         self.ending.end(cause);
         self.unused.cancel();
     }

@@ -11,7 +11,7 @@ use dial::{timeout_at_uptime, uptime};
 use futures::future::join_all;
 use http::Method;
 use parking_lot::Mutex;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::diagnostics::State;
@@ -71,10 +71,17 @@ impl<'a> Renewal<'a> {
         request.is_keepalive = true;
         let mut backoff = Backoff::up_to(BACKOFF_MAX);
         let mut has_new_token = false;
+        let began = Instant::now();
         while !self.confirmed.is_cancelled() {
             let (number, route) = self.begin_attempt();
             let result = session.transport.exchange(&route, &request).await;
             self.attempts.lock().open.remove(&number);
+            *session.failure.lock() = result.as_ref().err().map(|failure| match failure {
+                Failure::Final(error) => error.to_string(),
+                Failure::Transient(_) | Failure::Detour(_) => {
+                    session.transport.failure_since(began)
+                }
+            });
             match result {
                 Ok(response) => match response.json() {
                     Ok(listing) => {

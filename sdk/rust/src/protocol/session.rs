@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use dial::uptime;
+use dial::{timeout_at_uptime, uptime};
 use http::Method;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::diagnostics::State;
+use super::diagnostics::{State, warn_still_running};
 use super::encoding::millis;
 use super::lease::{Lease, Lifetime};
 use super::ledger::Ledger;
@@ -31,6 +31,8 @@ use crate::error::{Error, Problem, Result};
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The shortest wait in `wait_until_open`, which would otherwise spin just before a deadline.
 const OPENING_WAIT_MIN: Duration = Duration::from_millis(10);
+/// How long a shutdown tries to delete the session. Otherwise it expires.
+const CLEANUP_MAX: Duration = Duration::from_secs(10);
 pub(super) const ENDED: &str = "the members have ended the session";
 
 pub(crate) struct Session {
@@ -47,6 +49,8 @@ pub(crate) struct Session {
     /// What the newest keepalive has listed.
     pub(super) listing: watch::Sender<Listing>,
     pub(super) renewed: Notify,
+    /// Why the newest keepalive has failed, until one is confirmed.
+    pub(super) failure: Mutex<Option<String>>,
     /// A claim has begun to wait.
     pub(super) queued: Notify,
     pub(super) take_aborted: Notify,
@@ -71,6 +75,7 @@ impl Session {
             is_dedicated: false,
             transport,
             listing: watch::Sender::default(),
+            failure: Mutex::default(),
             renewed: Notify::new(),
             queued: Notify::new(),
             take_aborted: Notify::new(),
@@ -90,10 +95,11 @@ impl Session {
             self.wait_until_open().await;
             response.await
         };
-        self.ending
-            .run_until_ended(when_open)
-            .await
-            .map_err(|error| self.note_end(error))
+        tokio::select! {
+            biased;
+            cause = self.ending.wait() => Err(cause),
+            result = when_open => result.map_err(|error| self.note_end(error)),
+        }
     }
 
     /// Waits until the session is ready. Whenever half of the call's remaining time has passed, it
@@ -113,8 +119,16 @@ impl Session {
         if error.code() != Some("session-not-found") {
             return error;
         }
-        self.ending.end(Error::lost(ENDED));
+        self.lose(ENDED);
         Error::lost(ENDED)
+    }
+
+    /// Ends the session after a loss. An unused one has lost nothing, so it ends like an idle one.
+    pub(super) fn lose(&self, reason: &str) {
+        match self.ledger.lock().users {
+            0 => self.ending.end(Error::Closed),
+            _ => self.ending.end(Error::lost(reason)),
+        }
     }
 
     pub(super) fn has_ended_at_members(&self) -> bool {
@@ -133,13 +147,36 @@ impl Session {
         }
     }
 
-    /// Repeats a release or an acknowledgement until a member confirms it, or the session ends.
-    pub(crate) async fn settle(&self, request: Request) -> Result<()> {
-        let confirmed = Box::pin(async {
-            self.send_until_confirmed(request).await;
-            Ok(())
-        });
-        self.ending.run_until_ended(confirmed).await
+    /// Repeats a release or an acknowledgement until a member confirms it. Returns false if the
+    /// session is lost, deleted or expired before.
+    pub(crate) async fn settle(&self, request: Request) -> bool {
+        let gone = async {
+            // After a shutdown, another holder can keep the session from being deleted.
+            if let Error::Closed = self.ending.wait().await {
+                let expiry = self.lease.lock().expiry();
+                timeout_at_uptime(expiry, self.closed.cancelled()).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = gone => false,
+            () = Box::pin(self.send_until_confirmed(request)) => true,
+        }
+    }
+
+    /// Returns the time that a holder gets to stop: a third of the TTL, as after a missed deadline.
+    pub(crate) fn time_to_stop(&self) -> Duration {
+        self.lease.lock().interval()
+    }
+
+    /// Ends the session, and gives its holders a last second. Waits for the deletion, unless a
+    /// holder prevents it.
+    pub(super) async fn close(&self) {
+        self.ending.end(Error::Closed);
+        if timeout(RELEASE_WAIT, self.holders.wait()).await.is_ok() {
+            let _ = timeout(CLEANUP_MAX, self.closed.cancelled()).await;
+        }
+        self.ledger.lock().held().for_each(warn_still_running);
     }
 
     pub(super) fn report(&self, error: &Error) {
@@ -165,6 +202,7 @@ impl Session {
             () = self.end_when_unused() => {}
             Err(error) = Box::pin(self.open_and_maintain()) => self.ending.end(error),
         }
+        self.holders.close();
         if !self.opened.is_cancelled() {
             return;
         }
@@ -174,7 +212,6 @@ impl Session {
         }
         // A deletion would let the successors of a working holder in at once. If a holder never
         // finishes, the session expires.
-        self.holders.close();
         self.holders.wait().await;
         let ttl = self.transport.options.ttl;
         if timeout(ttl, Box::pin(self.delete())).await.is_err() {

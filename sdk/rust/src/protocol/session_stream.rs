@@ -18,7 +18,7 @@ use super::session::{ENDED, Session};
 use super::stream::{Event, Lines, Retries};
 use super::time::Backoff;
 use super::transport::Failure;
-use crate::error::{Error, Result};
+use crate::error::Result;
 
 /// A hold of this length opens the stream.
 const LONG_HOLD: Duration = Duration::from_secs(1);
@@ -105,7 +105,7 @@ impl Session {
 
     fn handle_event(&self, event: &Event) -> Result<()> {
         match event.name.as_str() {
-            "ended" => self.ending.end(Error::lost(ENDED)),
+            "ended" => self.lose(ENDED),
             "session" => self.update_claims(&parse(&event.data)?),
             "granted" => {
                 let grant: ClaimEvent = parse(&event.data)?;
@@ -116,7 +116,8 @@ impl Session {
             "lost" => {
                 let loss: ClaimEvent = parse(&event.data)?;
                 if let Some(claim) = self.find_claim(&loss.id) {
-                    let reasons: Vec<_> = loss.reason.into_iter().chain(loss.detail).collect();
+                    let reason = loss.reason.unwrap_or_else(|| "the claim has ended".into());
+                    let reasons: Vec<_> = [reason].into_iter().chain(loss.detail).collect();
                     claim.note_loss(loss.create_revision, &reasons.join(": "));
                 }
             }

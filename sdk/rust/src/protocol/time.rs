@@ -124,16 +124,4 @@ impl Ending {
         self.signal.cancelled().await;
         self.cause.wait().clone()
     }
-
-    /// Runs `work`, or returns the cause if the end comes first.
-    pub(crate) async fn run_until_ended<T>(
-        &self,
-        work: impl Future<Output = Result<T>>,
-    ) -> Result<T> {
-        tokio::select! {
-            biased;
-            cause = self.wait() => Err(cause),
-            result = work => result,
-        }
-    }
 }

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::client::Quorate;
 use crate::error::{Error, Result};
-use crate::protocol::diagnostics::ErrorHook;
+use crate::protocol::diagnostics::Hook;
 use crate::protocol::encoding::{Encoded, millis};
 use crate::protocol::ledger::Delivery;
 use crate::protocol::request::{Request, Resource};
@@ -44,7 +44,9 @@ impl Message {
         String::from_utf8_lossy(&self.value)
     }
 
-    /// Waits until the handler has ended or was dropped. Tasks that it has spawned must then stop.
+    /// Waits until the work must stop: after a loss, the handler's timeout, the end of a drain, or
+    /// the handler's return. Return an error if the work is unfinished, because `Ok` removes the
+    /// message.
     pub async fn lost(&self) {
         self.ended.cancelled().await;
     }
@@ -60,12 +62,6 @@ struct Taken {
     value: Encoded,
 }
 
-struct Job {
-    session: SessionUse,
-    delivery: Delivery,
-    message: Message,
-}
-
 /// A call of [`Queue::work`](crate::Queue::work).
 #[must_use = "a call does nothing until you await it"]
 pub struct Work {
@@ -77,7 +73,7 @@ pub struct Work {
     workers: usize,
     max_attempts: Option<u32>,
     timeout: Duration,
-    on_error: Option<ErrorHook>,
+    on_error: Option<Hook<Error>>,
 }
 
 impl Work {
@@ -106,7 +102,8 @@ impl Work {
         self
     }
 
-    /// Drops a handler's future after this time, and counts the attempt as failed.
+    /// Tells a handler to stop after this time, through [`Message::lost`]. If it does not, it
+    /// [is dropped](Worker#functions-that-do-not-stop), and the attempt counts as failed.
     pub fn timeout(mut self, limit: Duration) -> Self {
         self.timeout = limit;
         self
@@ -119,10 +116,9 @@ impl Work {
     }
 
     pub(crate) fn report(&self, error: &Error) {
-        self.client.context.report(&self.queue, error);
-        if let Some(hook) = &self.on_error {
-            hook(error);
-        }
+        let diagnostics = &self.client.context.options().diagnostics;
+        diagnostics.report(&self.queue, error);
+        diagnostics.call(self.on_error.as_ref(), error);
     }
 
     async fn run(self: Arc<Self>, signals: Signals) {
@@ -130,13 +126,13 @@ impl Work {
         tokio::select! {
             biased;
             () = signals.stop.cancelled() => {}
-            () = Box::pin(self.dispatch(&mut handlers, &signals.abort)) => {}
+            () = Box::pin(self.dispatch(&mut handlers, &signals)) => {}
         }
         while handlers.join_next().await.is_some() {}
     }
 
     /// Keeps one take in flight while a handler is free.
-    async fn dispatch(self: &Arc<Self>, handlers: &mut JoinSet<()>, abort: &CancellationToken) {
+    async fn dispatch(self: &Arc<Self>, handlers: &mut JoinSet<()>, signals: &Signals) {
         let mut backoff = Backoff::background();
         while let Some(request) = &self.preparation
             && let Err(error) = self.client.context.call(request.clone()).await
@@ -148,13 +144,8 @@ impl Work {
             if handlers.len() >= self.workers {
                 handlers.join_next().await;
             }
-            match self.take().await {
-                Ok(job) => {
-                    backoff.reset();
-                    if let Some(job) = job {
-                        handlers.spawn(self.clone().handle(job, abort.clone()));
-                    }
-                }
+            match self.take(handlers, signals).await {
+                Ok(()) => backoff.reset(),
                 Err(error) => {
                     self.report(&error);
                     backoff.wait().await;
@@ -163,7 +154,8 @@ impl Work {
         }
     }
 
-    async fn take(&self) -> Result<Option<Job>> {
+    /// Waits for a message, and starts its handler.
+    async fn take(self: &Arc<Self>, handlers: &mut JoinSet<()>, signals: &Signals) -> Result<()> {
         let context = &self.client.context;
         // After a missed deadline, the next session opens with a backoff. A call with a deadline
         // would shorten it, but nobody waits for a worker, so this one waits before its call.
@@ -185,7 +177,7 @@ impl Work {
         session.is_taking = false;
         let response = response?;
         if response.status == StatusCode::NO_CONTENT {
-            return Ok(None);
+            return Ok(());
         }
         let taken: Taken = response.json()?;
         session.check()?;
@@ -201,32 +193,35 @@ impl Work {
             token: taken.token,
             ended: CancellationToken::new(),
         };
-        Ok(Some(Job {
-            session,
-            delivery,
-            message,
-        }))
+        // The session outlasts the acknowledgement, because its deletion would return the message.
+        let holders = session.holders.clone();
+        let job = self
+            .clone()
+            .handle(session, delivery, message, signals.clone());
+        handlers.spawn(holders.track_future(job));
+        Ok(())
     }
 
-    async fn handle(self: Arc<Self>, job: Job, abort: CancellationToken) {
-        let Job {
-            session,
-            delivery,
-            message,
-        } = job;
+    async fn handle(
+        self: Arc<Self>,
+        session: SessionUse,
+        delivery: Delivery,
+        message: Message,
+        signals: Signals,
+    ) {
         let delay = Duration::from_secs(2_u64.saturating_pow(message.attempt.saturating_sub(1)))
             .min(REDELIVERY_DELAY_MAX);
         let ended = message.ended.clone();
-        let in_use = session.holders.token();
-        let outcome = tokio::select! {
-            biased;
-            cause = session.ending.wait() => Err(cause),
-            outcome = self.handler.call(message) => outcome,
-            () = abort.cancelled() => Err(Error::lost("the worker was stopped")),
-            () = sleep(self.timeout) => Err(Error::lost("the handler's timeout is over")),
+        let end = async {
+            // The guard tells the handler at this block's end, and its tasks if it returns before.
+            let _signal = ended.drop_guard();
+            tokio::select! {
+                cause = session.ending.wait() => cause,
+                () = signals.drain_ended.cancelled() => Error::lost("the worker was stopped"),
+                () = sleep(self.timeout) => Error::lost("the handler's timeout is over"),
+            }
         };
-        ended.cancel();
-        drop(in_use);
+        let outcome = self.handler.call(message, &self.queue, &session, end).await;
         let request = match &outcome {
             Ok(()) => delivery.ack(),
             Err(error) => {
@@ -234,9 +229,9 @@ impl Work {
                 delivery.nack(&json!({ "delay": millis(delay) }))
             }
         };
-        // If the session ends first, the delivery stays in the ledger. Otherwise the session's
+        // If the session is lost first, the delivery stays in the ledger. Otherwise the session's
         // cleanup would take it for a stray, and return it as a message that no handler has seen.
-        if session.settle(request).await.is_ok() {
+        if session.settle(request).await {
             session.ledger.lock().deliveries.remove(&delivery);
         }
     }

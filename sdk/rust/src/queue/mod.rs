@@ -48,8 +48,9 @@ impl Queue {
     /// start in an outage.
     ///
     /// After an error or a panic of the handler, the message comes again after 1 second, then 2,
-    /// and up to 5 minutes. If the session is lost, the client drops the handler's future before
-    /// another worker can get the message.
+    /// and up to 5 minutes. If the session is lost, [`Message::lost`] returns, and the client
+    /// [drops a handler that goes on](crate::Worker#functions-that-do-not-stop) before the session
+    /// can expire.
     pub fn work<F>(&self, handler: impl Fn(Message) -> F + Send + Sync + 'static) -> Work
     where
         F: Future<Output = Result<(), BoxError>> + Send + 'static,
