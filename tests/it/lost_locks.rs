@@ -16,7 +16,7 @@ use tokio::time::timeout;
 /// Time limit of a test. It is far longer than necessary.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// The deadline comes 5 s before the expiry, and the program gets SIGKILL after 3 of them.
+/// The deadline comes 5 s before the expiry, and the program gets SIGKILL after 4 of them.
 const TTL: &str = "--ttl=15";
 
 /// Prints its process id, reports SIGTERM, and continues as long as its parent lives.

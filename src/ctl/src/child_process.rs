@@ -19,7 +19,10 @@ use crate::exit::Exit;
 use crate::interrupts::{Interrupt, Interrupts};
 use crate::process_tree::{POLL_INTERVAL, ProcessTree};
 use crate::watchdog::{ARGUMENT, own_program};
-use crate::watchdog_link::{Deadline, GRACE, Launch, Link, Order, Program, Report};
+use crate::watchdog_link::{Deadline, Launch, Link, Order, Program, Report};
+
+/// The time between SIGTERM and SIGKILL for a program without a session. Others follow their TTL.
+const GRACE: Duration = Duration::from_secs(3);
 
 /// Signals with which users end a program.
 const ENDING_SIGNALS: [Signal; 4] = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM];
@@ -35,6 +38,7 @@ pub(crate) struct ChildProcess {
     link: Link,
     interrupts: Interrupts,
     expiry: Option<Expiry>,
+    leftovers: Leftovers,
     /// The processes to kill if the watchdog dies.
     tree: ProcessTree,
     /// The last of [`ENDING_SIGNALS`] that this process got.
@@ -50,6 +54,17 @@ pub(crate) struct Expiry {
     pub(crate) remaining: Box<dyn Fn() -> Duration + Send + Sync>,
 }
 
+/// What happens to the descendants of a program that exits by itself. After a signal, they end.
+#[derive(Clone, Copy)]
+pub(crate) enum Leftovers {
+    /// A deployment under a lock may have started a service on purpose, also if a later step fails.
+    Keep,
+    /// A program that fails will run again, and its former workers would then be in the way.
+    EndAfterFailure,
+    /// The workers of a leader must not run in the next term.
+    End,
+}
+
 impl ChildProcess {
     /// Starts the watchdog for a program with `input` as its standard input, and begins to receive
     /// signals for the program.
@@ -59,7 +74,11 @@ impl ChildProcess {
     ///
     /// With an `expiry`, this process adopts the orphans of a killed watchdog, which would run
     /// beside the next holder. It must then start no other child, which would count as an orphan.
-    pub(crate) fn prepare(input: impl AsFd, expiry: Option<Expiry>) -> Result<Self, Exit> {
+    pub(crate) fn prepare(
+        input: impl AsFd,
+        expiry: Option<Expiry>,
+        leftovers: Leftovers,
+    ) -> Result<Self, Exit> {
         let failed =
             |error: io::Error| Exit::failed(format!("could not start the watchdog: {error}"));
         let interrupts = Interrupts::watch_forwarded().map_err(failed)?;
@@ -81,6 +100,7 @@ impl ChildProcess {
             link,
             interrupts,
             expiry,
+            leftovers,
             tree,
             ending: None,
             result: None,
@@ -94,7 +114,12 @@ impl ChildProcess {
             .expiry
             .as_ref()
             .map_or(Deadline::NEVER, Expiry::deadline);
-        self.link.send(Launch { program, deadline }).await;
+        let launch = Launch {
+            program,
+            deadline,
+            grace: self.grace(),
+        };
+        self.link.send(launch).await;
     }
 
     /// Waits until the program ends, and forwards signals to it. After a signal that ends programs,
@@ -136,13 +161,20 @@ impl ChildProcess {
     /// Ends the program, because the lock or the message that it needs is lost. Another client can
     /// get it after `free_in`. The program and its descendants end before that.
     pub(crate) async fn stop(self, free_in: Duration) {
-        self.terminate(grace_within(free_in)).await;
+        let grace = self.grace().min(grace_within(free_in));
+        self.terminate(grace).await;
     }
 
     /// Ends the program and its descendants: with SIGTERM, and after `grace` with SIGKILL.
     pub(crate) async fn terminate(mut self, grace: Duration) {
         self.link.send(Order::Stop { grace }).await;
         let _ = self.wait().await;
+    }
+
+    fn grace(&self) -> Duration {
+        self.expiry
+            .as_ref()
+            .map_or(GRACE, |expiry| grace_within(expiry.time_to_stop()))
     }
 
     /// Sends the newest deadline to the watchdog. Returns the time until the next update.
@@ -174,12 +206,15 @@ impl ChildProcess {
                 && status.signal() == Some(Signal::INT.as_raw());
         }
         self.result.get_or_insert(result);
-        // A script that ends by itself may have started a service on purpose, as a deployment does
-        // under a lock, also if a later step fails. Any other program that fails will run again,
-        // and its former workers would then be in the way.
-        let will_run_again = !status.success() && self.expiry.is_none();
-        let order = if self.ending.is_some() || status.signal().is_some() || will_run_again {
-            Order::Stop { grace: GRACE }
+        let ends_leftovers = match self.leftovers {
+            Leftovers::Keep => false,
+            Leftovers::EndAfterFailure => !status.success(),
+            Leftovers::End => true,
+        };
+        let order = if self.ending.is_some() || status.signal().is_some() || ends_leftovers {
+            Order::Stop {
+                grace: self.grace(),
+            }
         } else {
             Order::Detach
         };
@@ -205,11 +240,15 @@ impl ChildProcess {
 
 impl Expiry {
     /// A client gives its session up when a third of the TTL is left. That third is for the stop.
+    fn time_to_stop(&self) -> Duration {
+        self.ttl / 3
+    }
+
     fn deadline(&self) -> Deadline {
         // In this order, a pause between the two readings gives an earlier time, which is safe.
         let now = uptime();
         let expiry = now.saturating_add((self.remaining)());
-        let margin = self.ttl / 3;
+        let margin = self.time_to_stop();
         Deadline {
             terminate_at: expiry.saturating_sub(margin),
             kill_at: expiry.saturating_sub(margin - grace_within(margin)),
@@ -217,7 +256,8 @@ impl Expiry {
     }
 }
 
-/// The time between SIGTERM and SIGKILL, if another client can take over after `free_in`.
+/// The time between SIGTERM and SIGKILL, if another client can take over after `free_in`. The rest
+/// is for SIGKILL to take effect.
 fn grace_within(free_in: Duration) -> Duration {
-    GRACE.min(free_in / 10 * 9)
+    free_in / 5 * 4
 }

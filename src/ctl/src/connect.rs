@@ -1,9 +1,13 @@
 //! Settings of the client, made from the flags of the command line.
 
+use std::fs::read_to_string;
+use std::future::ready;
+use std::path::Path;
 use std::time::Duration;
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
+use dial::BoxError;
 use etcd_client::{Config, Credentials, Tls, Token};
 
 use crate::exit::Exit;
@@ -89,6 +93,22 @@ pub(crate) fn config(global: &Global, command: &Command) -> Result<Config, Exit>
         response_bytes_max: or(global.max_recv_bytes, default.response_bytes_max),
         ..default
     })
+}
+
+/// Applies `--token-file`. A client reads the file again when a member refuses the last token.
+pub(crate) fn with_token_file(mut config: Config, file: Option<&Path>) -> Result<Config, Exit> {
+    let Some(file) = file.map(Path::to_owned) else {
+        return Ok(config);
+    };
+    if config.user.is_some() {
+        return Err(Exit::bad_args("--token-file and --user exclude each other"));
+    }
+    let read = move || {
+        read_to_string(&file)
+            .map_err(|error| BoxError::from(format!("{}: {error}", file.display())))
+    };
+    config.token = Some(Token::new(move || ready(read())));
+    Ok(config)
 }
 
 /// Whether a member without a leader has a useful response to a command.

@@ -1,6 +1,7 @@
 //! Context of a command: all that it needs besides its flags.
 
 use std::sync::OnceLock;
+use std::time::Instant;
 
 use client::{Builder, Quorate};
 use etcd_client::{Client, Config};
@@ -21,6 +22,8 @@ pub(crate) struct Context {
     /// Namespace of locks and elections. None for etcdctl.
     pub(crate) namespace: Option<Namespace>,
     pub(crate) claim_flags: ClaimFlags,
+    /// When the command began.
+    pub(crate) began: Instant,
     pub(crate) snapshot_sink: SnapshotSink,
     /// Only commands for the recipes need it.
     pub(crate) sdk: OnceLock<Quorate>,

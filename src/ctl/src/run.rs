@@ -3,6 +3,7 @@
 
 use std::ffi::OsString;
 use std::process::ExitCode;
+use std::time::Instant;
 
 use clap::CommandFactory;
 use clap::error::ErrorKind;
@@ -162,6 +163,7 @@ fn execute(name: &str, ctl: Ctl, snapshot_sink: SnapshotSink) -> Result<(), Exit
     let done = runtime.block_on(async {
         let out = Printer::new(&global.write_out, global.hex)?;
         let config = connect::config(&global, &command)?;
+        let config = connect::with_token_file(config, claim_flags.token_file.as_deref())?;
         if name != ETCDCTL {
             connect::refuse_clear_text(&config)?;
         }
@@ -173,6 +175,7 @@ fn execute(name: &str, ctl: Ctl, snapshot_sink: SnapshotSink) -> Result<(), Exit
                 out,
                 namespace,
                 claim_flags,
+                began: Instant::now(),
                 is_etcdctl: name == ETCDCTL,
                 snapshot_sink,
                 sdk: Default::default(),

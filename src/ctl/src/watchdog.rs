@@ -25,7 +25,7 @@ use tokio::time::sleep;
 
 use crate::interrupts::Interrupts;
 use crate::process_tree::{POLL_INTERVAL, ProcessTree};
-use crate::watchdog_link::{Deadline, GRACE, Launch, Link, Order, Program, Report};
+use crate::watchdog_link::{Deadline, Launch, Link, Order, Program, Report};
 
 pub(crate) const ARGUMENT: &str = "--internal-watchdog";
 
@@ -61,7 +61,12 @@ pub fn run_if_watchdog() -> Option<ExitCode> {
 
 async fn run() -> io::Result<()> {
     let (mut link, input) = Link::accept()?;
-    let Some(Launch { program, deadline }) = link.receive().await else {
+    let Some(Launch {
+        program,
+        deadline,
+        grace,
+    }) = link.receive().await
+    else {
         return Ok(());
     };
     let exits = unix::signal(SignalKind::child())?;
@@ -76,7 +81,7 @@ async fn run() -> io::Result<()> {
             Ok(pid) => {
                 link.send(Report::Started(pid.as_raw_pid())).await;
                 Watchdog::new(pid, tree, deadline)
-                    .watch(&mut link, exits)
+                    .watch(&mut link, exits, grace)
                     .await;
             }
             Err(error) => link.send(Report::Failed(describe(&program, &error))).await,
@@ -133,7 +138,7 @@ impl Watchdog {
     }
 
     /// Returns when a stop has ended all processes, or at the order to detach.
-    async fn watch(mut self, link: &mut Link, mut exits: unix::Signal) {
+    async fn watch(mut self, link: &mut Link, mut exits: unix::Signal, grace: Duration) {
         let mut has_wrapper = true;
         loop {
             self.reap(link).await;
@@ -158,11 +163,11 @@ impl Watchdog {
                     Some(Order::Detach) => return,
                     None => {
                         has_wrapper = false;
-                        self.stop(GRACE);
+                        self.stop(grace);
                     }
                 },
                 () = sleep_until_uptime(self.deadline.terminate_at), if !is_stopping => {
-                    self.stop(GRACE);
+                    self.stop(grace);
                     if self.program.is_some() {
                         link.send(Report::Expired).await;
                     }

@@ -22,14 +22,13 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::UnixStream;
 
-/// Usual time that a program has to end after SIGTERM. Then it gets SIGKILL.
-pub(crate) const GRACE: Duration = Duration::from_secs(3);
-
 /// The first message to the watchdog.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Launch {
     pub(crate) program: Program,
     pub(crate) deadline: Deadline,
+    /// The time between SIGTERM and SIGKILL, if the watchdog ends the program without an order.
+    pub(crate) grace: Duration,
 }
 
 /// A user's program. It is not among the watchdog's own arguments, because `pkill -f` with the

@@ -5,6 +5,7 @@
 //! changes the tree for the latter. Help and completions have the tree without this change.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
@@ -74,13 +75,16 @@ pub(crate) struct Ctl {
 // the description of the two commands.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct ClaimFlags {
-    /// Longest wait; 0s tries once. If another client still holds the lock or leads, the exit code
-    /// is 124
+    /// Longest wait, also for a member to respond; 0s tries once. If another client still holds the
+    /// lock or leads, the exit code is 124
     #[arg(long, value_name = "DURATION", value_parser = go_duration)]
     pub(crate) wait: Option<Duration>,
     /// Name of this client, which others see in "quorate list" [default: the host name]
     #[arg(long, value_name = "NAME")]
     pub(crate) client: Option<String>,
+    /// File with the token, which is read again when a member refuses the last one
+    #[arg(long, value_name = "FILE")]
+    pub(crate) token_file: Option<PathBuf>,
     /// Takes the name as a prefix of keys, as etcdctl does: without a namespace and a session
     /// record
     #[arg(long, conflicts_with = "client")]

@@ -12,10 +12,11 @@ use dial::{sleep_until_uptime, timeout_at_uptime, uptime};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::net::unix::pipe;
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::argument;
-use crate::child_process::ChildProcess;
+use crate::child_process::{ChildProcess, Expiry, Leftovers};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::{Queue, Take};
@@ -99,17 +100,24 @@ async fn take(context: &Context, flags: &Take) -> Result<(), Exit> {
     };
     let claim = plain(&delivery["claim"]);
     // The response may have been long on its way, so only a keepalive gives a safe deadline.
-    let sent = renew(context, &delivery, uptime()).await?;
-    let (mut running, input) = start(Program::new(program, arguments), &delivery).await?;
+    let (renewals, sent) = watch::channel(renew(context, &delivery, uptime()).await?);
+    let ttl = seconds(&delivery["ttl"]);
+    let remaining = move || (*sent.borrow() + ttl).saturating_sub(uptime());
+    let expiry = Expiry {
+        ttl,
+        remaining: Box::new(remaining.clone()),
+    };
+    let (mut running, input) = start(Program::new(program, arguments), &delivery, expiry).await?;
     let worked = tokio::select! {
         worked = work(&mut running, input, &delivery) => worked,
-        (lost, free_in) = keep(context, &delivery, sent) => {
-            running.stop(free_in).await;
+        lost = keep(context, &delivery, &renewals) => {
+            running.stop(remaining()).await;
             return Err(lost);
         }
     };
     match worked {
         Ok(()) => done(context, &flags.queue, &claim).await,
+        Err(lost) if lost.is_loss => Err(lost),
         Err(failed) => {
             nack(context, &flags.queue, &claim, None).await?;
             Err(failed)
@@ -118,7 +126,11 @@ async fn take(context: &Context, flags: &Take) -> Result<(), Exit> {
 }
 
 /// Starts a command. Returns it with the pipe to its standard input.
-async fn start(program: Program, delivery: &Value) -> Result<(ChildProcess, pipe::Sender), Exit> {
+async fn start(
+    program: Program,
+    delivery: &Value,
+    expiry: Expiry,
+) -> Result<(ChildProcess, pipe::Sender), Exit> {
     let program = program
         .env("QUEUE_MESSAGE", plain(&delivery["message"]))
         .env("QUEUE_ATTEMPT", plain(&delivery["attempt"]))
@@ -127,7 +139,7 @@ async fn start(program: Program, delivery: &Value) -> Result<(ChildProcess, pipe
     let receiver = receiver
         .into_blocking_fd()
         .map_err(|error| Exit::io(&error))?;
-    let mut running = ChildProcess::prepare(receiver, None)?;
+    let mut running = ChildProcess::prepare(receiver, Some(expiry), Leftovers::EndAfterFailure)?;
     running.start(program).await;
     Ok((running, sender))
 }
@@ -151,16 +163,15 @@ async fn work(
     tokio::join!(written, running.wait()).1
 }
 
-/// Renews the delivery until it is lost. Returns the reason, and the time until it can expire.
-async fn keep(context: &Context, delivery: &Value, mut sent: Duration) -> (Exit, Duration) {
+/// Renews the delivery until it is lost, and returns the reason. `renewals` has the uptime at which
+/// the last confirmed keepalive was sent.
+async fn keep(context: &Context, delivery: &Value, renewals: &watch::Sender<Duration>) -> Exit {
     loop {
+        let sent = *renewals.borrow();
         sleep_until_uptime(sent + seconds(&delivery["keepalive_interval"])).await;
         match renew(context, delivery, sent).await {
-            Ok(newer) => sent = newer,
-            Err(lost) => {
-                let expiry = sent + seconds(&delivery["ttl"]);
-                return (lost, expiry.saturating_sub(uptime()));
-            }
+            Ok(newer) => _ = renewals.send_replace(newer),
+            Err(lost) => return lost,
         }
     }
 }

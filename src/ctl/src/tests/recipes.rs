@@ -28,6 +28,7 @@ fn context(config: &Config, namespace: Option<Namespace>) -> Context {
         out: Printer::new("simple", false).unwrap(),
         namespace,
         claim_flags: ClaimFlags::default(),
+        began: std::time::Instant::now(),
         is_etcdctl: false,
         snapshot_sink: |_| unreachable!("these tests save no snapshot"),
         sdk: Default::default(),

@@ -16,7 +16,7 @@ use serde_json::Value;
 use tokio::sync::watch;
 use tokio::{join, select};
 
-use crate::child_process::ChildProcess;
+use crate::child_process::{ChildProcess, Leftovers};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Exec;
@@ -198,5 +198,5 @@ fn command(flags: &Exec, variables: Variables) -> Program {
 
 fn prepare() -> Result<ChildProcess, Exit> {
     // The program needs no session, so it has no deadline.
-    ChildProcess::prepare(stdin(), None)
+    ChildProcess::prepare(stdin(), None, Leftovers::EndAfterFailure)
 }

@@ -1,16 +1,15 @@
 //! Reads published releases through the SDK, which prefers a member that has a quorum.
 
-use std::fs::read_to_string;
-use std::future::ready;
 use std::io::stderr;
 use std::path::Path;
 
-use client::{BoxError, Builder, Release, Token};
+use client::{Builder, Release};
 use dial::host_name;
 use serde_json::Value;
 use tokio::sync::watch;
 use tracing_subscriber::filter::LevelFilter;
 
+use crate::connect::with_token_file;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::printable;
@@ -30,18 +29,8 @@ pub(crate) fn client(
         .with_writer(stderr);
     let _ = warnings.try_init();
     let name = name.map_or_else(host_name, str::to_owned);
-    let builder = context.sdk_builder().name(&name);
-    let Some(file) = token_file.map(Path::to_owned) else {
-        return Ok(builder);
-    };
-    if context.config.user.is_some() {
-        return Err(Exit::bad_args("--token-file and --user exclude each other"));
-    }
-    let read = move || {
-        read_to_string(&file)
-            .map_err(|error| BoxError::from(format!("{}: {error}", file.display())))
-    };
-    Ok(builder.token(Token::new(move || ready(read()))))
+    let config = with_token_file(context.config.clone(), token_file)?;
+    Ok(context.sdk_builder_for(&config).name(&name))
 }
 
 /// Reads the live release once. Rollouts do not see this client.

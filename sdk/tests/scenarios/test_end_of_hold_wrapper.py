@@ -1,0 +1,171 @@
+"""The table of test_end_of_hold.py for the commands that run a program under a claim.
+
+Its rows are SIGTERM, a loss and the program's exit. There is no `hold_at_most`.
+Each cell has a rival, which fails if it begins while the holder's worker lives.
+"""
+
+import json
+import os
+import signal
+import subprocess
+import time
+from contextlib import ExitStack
+
+import pytest
+from quorate_harness import TIMEOUT, Process, eventually
+
+from harness.cluster import new_cluster
+from harness.proxy import Action
+
+LOCK = "lock job"
+RAW_LOCK = "lock --raw job"
+ELECT = "elect job me"
+TAKE = "queue take job"
+LOST = 125
+
+# What a worker does at SIGTERM. A late one needs half of the default grace period.
+STOPS = {
+    "at-once": "echo stopped; exit",
+    "late": "sleep 4; echo stopped; exit",
+    "never": "",
+}
+# A session with the long TTL cannot expire during a test, so a rival proves a release.
+LONG_TTL, DEFAULT_TTL, SHORT_TTL = 600, 30, 12
+SHORT_GRACE = 0.8 * SHORT_TTL / 3
+
+columns = pytest.mark.parametrize("stops", STOPS)
+
+
+@pytest.fixture
+def start(cluster, api, tmp_path):
+    """Starts `quorate WORDS -- PROGRAM...`."""
+    started = []
+
+    def start(words, *program, via=cluster):
+        command = [os.environ["QUORATE_PROGRAM"], *words.split(), "--", *program]
+        env = os.environ | {
+            "QUORATE": ",".join(via.urls),
+            "QUORATE_NAMESPACE": api.namespace,
+            "QUORATE_COMMAND_TIMEOUT": f"{TIMEOUT}s",
+        }
+        log = tmp_path / f"command-{len(started)}.log"
+        started.append(Process(command, log, env=env, stdin=subprocess.PIPE))
+        return processes.enter_context(started[-1])
+
+    with ExitStack() as processes:
+        yield start
+
+
+def await_line(process):
+    eventually(lambda: "\n" in process.log.read_text(), "a line of the program")
+    return process.log.read_text().splitlines()[0]
+
+
+def expect_exit(process, code):
+    assert process.wait(TIMEOUT) == code, process.failure()
+    return process.log.read_text()
+
+
+class Holder:
+    """A script that starts a worker and then runs `rest`, and its rival."""
+
+    def __init__(self, start, command, stops, ttl, rest="wait", **options):
+        self.stops = stops
+        worker = f"trap '{STOPS[stops]}' TERM; echo $$; sleep {TIMEOUT} & wait"
+        script = "sh", "-c", f'sh -c "$0" & {rest}', worker
+        self.process = start(f"{command} --ttl {ttl}s", *script, **options)
+        is_alone = f"! kill -0 {int(await_line(self.process))}"
+        self.rival = start(f"{command} --wait 10m", "sh", "-c", is_alone)
+
+    def expect_next(self, code):
+        expect_exit(self.rival, 0)
+        self.process.send_signal(signal.SIGCONT)
+        output = expect_exit(self.process, code)
+        assert ("stopped" in output) == (self.stops != "never"), output
+        return output
+
+
+@pytest.fixture
+def hold_each(start, api):
+    """Starts a holder with each command, so that their waits overlap."""
+    api.send("job", "one")
+    return lambda *arguments, **options: [
+        Holder(start, command, *arguments, **options) for command in (LOCK, ELECT, TAKE)
+    ]
+
+
+@columns
+def test_sigterm_releases_when_all_processes_have_stopped(hold_each, stops):
+    holders = hold_each(stops, SHORT_TTL if stops == "never" else LONG_TTL)
+    told = time.monotonic()
+    for holder in holders:
+        holder.process.terminate()
+    for holder in holders:
+        holder.expect_next(128 + signal.SIGTERM)
+        assert stops != "never" or time.monotonic() - told > SHORT_GRACE
+
+
+@columns
+def test_loss_leaves_time_to_stop(hold_each, proxy, stops):
+    """Only keepalives fail, so an early release would reach the members."""
+    holders = hold_each(stops, DEFAULT_TTL if stops == "late" else SHORT_TTL, via=proxy)
+    proxy.outage(Action.FAIL, "keepalive", status=401, code="refused", retryable=False)
+    lock, elect, _take = (holder.expect_next(LOST) for holder in holders)
+    assert "status 401" in lock
+    assert "status 401" in elect
+
+
+def test_program_of_a_frozen_command_ends_in_time(hold_each):
+    holders = hold_each("never", SHORT_TTL)
+    for holder in holders:
+        holder.process.send_signal(signal.SIGSTOP)
+    for holder in holders:
+        holder.expect_next(LOST)
+
+
+@pytest.mark.parametrize(("stops", "code"), [("at-once", 0), ("late", 1), ("never", 1)])
+def test_elect_ends_the_workers_of_a_program_that_exits(start, stops, code):
+    ttl = SHORT_TTL if stops == "never" else LONG_TTL
+    holder = Holder(start, ELECT, stops, ttl, rest=f"read line; exit {code}")
+    holder.process.stdin.close()
+    holder.expect_next(code)
+
+
+@pytest.mark.parametrize("command", [LOCK, RAW_LOCK, ELECT])
+def test_command_keeps_trying_for_its_whole_wait(start, command):
+    flags = "--endpoints 127.0.0.1:1 --command-timeout 200ms --dial-timeout 200ms"
+    began = time.monotonic()
+    output = expect_exit(start(f"{command} {flags} --wait 2s", "true"), LOST)
+    assert time.monotonic() - began > 2
+    assert "refused" in output
+
+
+def test_job_outlives_its_access_token(start, tmp_path):
+    password, file = tmp_path / "password", tmp_path / "token"
+    password.touch(0o600)
+    password.write_text("secret")
+    flags = [f"--initial-root-password-file={password}", "--bcrypt-cost=4"]
+    with new_cluster(tmp_path, size=1, flags=flags) as cluster:
+        cluster.start()
+
+        def as_root(words):
+            return expect_exit(start(f"{words} --user root:secret", via=cluster), 0)
+
+        def renew_token():
+            created = json.loads(as_root("token create job -w json").splitlines()[-1])
+            file.write_text(created["token"])
+            return created["id"]
+
+        first = renew_token()
+        job = "sh", "-c", f"echo started; read line; sleep {SHORT_TTL}"
+        holders = [
+            start(f"{command} --ttl {SHORT_TTL} --token-file {file}", *job, via=cluster)
+            for command in (LOCK, ELECT)
+        ]
+        assert [await_line(holder) for holder in holders] == ["started"] * 2
+        renew_token()
+        as_root(f"token revoke {first}")
+        for holder in holders:
+            holder.stdin.close()
+        for holder in holders:
+            expect_exit(holder, 0)
