@@ -56,7 +56,7 @@ async function handleOrder(message: Message): Promise<void> {
 
 async function lead({ token, signal }: Held): Promise<void> {
     record("lead-began", { token });
-    await once(signal, "abort");
+    if (!signal.aborted) await once(signal, "abort");
     record("lead-ended", { token });
 }
 

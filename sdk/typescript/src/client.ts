@@ -267,12 +267,14 @@ export class Quorate implements AsyncDisposable {
     }
 
     /**
-     * Takes no new work, waits for handlers, leaders and all unreleased locks, and
-     * deletes the session. Meanwhile, handlers and leaders can make all calls. Other
-     * calls that wait throw {@link Closed}.
+     * Takes no new work, aborts the signals of leaders, waits for them, for handlers
+     * and for all unreleased locks, and deletes the session. Meanwhile, handlers and
+     * the functions of `Election.run` can make all calls. Other calls that wait throw
+     * {@link Closed}.
      *
-     * After `drainMs`, it aborts the signals of those that still work. Their locks
-     * stay taken until the session expires, so that they have time to stop.
+     * After `drainMs`, it aborts the other signals, and waits for one more second.
+     * What is still held then stays taken until its holder stops or the session
+     * expires.
      */
     async close(options: DrainOptions = {}): Promise<void> {
         await this.#core.close(drainLimit(options));

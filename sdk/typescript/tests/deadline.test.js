@@ -97,6 +97,16 @@ describe("when the time jumps", () => {
     await expectTaken("x");
   });
 
+  test("no backoff follows an unused session", async () => {
+    await q.withLock("x", () => {});
+    // The backoff would then be longer than this test may take.
+    jest.spyOn(Math, "random").mockReturnValue(0.99);
+    // A response after the release shows that the session has no use left.
+    while ((await q.request("GET", "locks/x")).json().holder);
+    sleptMs += 401_000;
+    await q.withLock("x", () => {});
+  });
+
   test("an idle session closes after a minute", async () => {
     const sessions = async () =>
       (await rival.request("GET", "sessions")).json().items;

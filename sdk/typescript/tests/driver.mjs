@@ -22,6 +22,7 @@ const defined = (options) =>
   Object.fromEntries(
     Object.entries(options).filter(([, value]) => value !== undefined),
   );
+const aborted = async (signal) => signal.aborted || once(signal, "abort");
 const bytes = (data) => Buffer.from(data, "base64");
 const base64 = (value) => value?.toString("base64") ?? null;
 
@@ -129,7 +130,7 @@ class Command {
     if (!held) return this.emit("busy");
     made.set(this.id, held);
     this.emit("held", { token: held.token, tokens: held.tokens });
-    held.signal.addEventListener("abort", () => this.emit("lost"));
+    aborted(held.signal).then(() => this.emit("lost"));
   }
 
   async lock({ name }) {
@@ -175,10 +176,15 @@ class Command {
     this.emit("released");
   }
 
-  run_election({ name, value }) {
+  run_election({ name, value, stubborn }) {
+    const gate = this.gate();
     const worker = q.election(name).run(value, async ({ token, signal }) => {
       this.emit("leading", { token });
-      await once(signal, "abort");
+      await aborted(signal);
+      if (stubborn) {
+        this.emit("told");
+        await gate;
+      }
       this.emit("deposed");
     });
     made.set(this.id, worker);
@@ -285,12 +291,20 @@ class Command {
     };
   }
 
+  gate() {
+    return new Promise((resolve) => gates.set(this.id, resolve));
+  }
+
   handler(mode) {
-    const gate = new Promise((resolve) => gates.set(this.id, resolve));
+    const gate = this.gate();
     return async ({ value, attempt, token, signal }) => {
       this.emit("message", { data: base64(value), attempt, token });
-      if (mode === "gate") {
-        await Promise.race([gate, once(signal, "abort")]);
+      if (mode === "gate" || mode === "stubborn") {
+        await Promise.race([gate, aborted(signal)]);
+        if (signal.aborted && mode === "stubborn") {
+          this.emit("told");
+          await gate;
+        }
         if (signal.aborted) this.emit("aborted");
         signal.throwIfAborted();
       } else if (mode === "fail" || (mode === "fail-first" && attempt === 1)) {
@@ -303,8 +317,8 @@ class Command {
     gates.get(this.id)();
   }
 
-  async stop() {
-    await made.get(this.id).stop();
+  async stop({ drain }) {
+    await made.get(this.id).stop({ drainMs: ms(drain) });
     this.emit("stopped");
   }
 

@@ -58,7 +58,7 @@ function elections(q) {
   // guide: recipes/election
   const worker = q.election("my-worker").run("10.0.0.7:8080", async (term) => {
     startLeading(term.token);
-    await once(term.signal, "abort"); // then stop the work
+    if (!term.signal.aborted) await once(term.signal, "abort"); // then stop the work
   });
   // end
   return worker;

@@ -126,6 +126,38 @@ test("close inside a lock does not free it under its holder", async () => {
   await expect(work).rejects.toThrow(LockLost);
 });
 
+test("a listener finds all holders of a drain told", async () => {
+  const closing = member.client(OPTIONS);
+  const terms = [
+    await closing.election("first").campaign("me"),
+    await closing.election("second").campaign("me"),
+  ];
+  const check = jest.fn(() => terms[1].check());
+  terms[0].signal.addEventListener("abort", () => {
+    try {
+      check();
+    } catch {
+      // The mock has recorded it.
+    }
+  });
+  await closing.close({ drainMs: 0 });
+  expect(check.mock.results).toMatchObject([{ type: "throw" }]);
+});
+
+test("a leader that close has told can write, and resigns quietly", async () => {
+  const logger = { warn: jest.fn() };
+  const closing = member.client({ ...OPTIONS, logger });
+  const term = await closing.election("quiet").campaign("me");
+  const closed = closing.close({ drainMs: 60_000 });
+  expect(() => term.check()).toThrow(LockLost);
+  await closing.kv.put("last-words", "bye", { fence: term });
+  await term.release();
+  await closed;
+  expect(logger.warn).not.toHaveBeenCalledWith(
+    expect.stringContaining("quiet"),
+  );
+});
+
 test("an idle session and its stream let the process end", async () => {
   const program = `
     const { Quorate } = require("..");

@@ -81,7 +81,7 @@ export function withDefaults(options: ClientOptions): Options {
 /** Checks the options of `close` or `stop`, and returns the end of the drain. */
 export function drainLimit(options: DrainOptions = {}): Limit {
     checkOptionNames(options, ["drainMs"]);
-    const { drainMs = 30_000 } = options;
+    const { drainMs = 15_000 } = options;
     checkDurations({ drainMs });
     return within(drainMs);
 }

@@ -82,6 +82,9 @@ export interface WaitOptions extends CallOptions {
 
 /** Options of a shutdown. */
 export interface DrainOptions {
-    /** The longest wait for running work. Default: 30,000. */
+    /**
+     * How long running work may continue before its signal aborts. Default: 15,000,
+     * so that it can stop before Kubernetes kills the process.
+     */
     drainMs?: number;
 }

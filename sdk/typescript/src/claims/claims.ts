@@ -7,8 +7,9 @@
 import { hasCode } from "../base/caught.js";
 import { LockHeld } from "../base/errors.js";
 import { Condition, type Wait, within } from "../base/time.js";
+import { Holder } from "../session/holder.js";
 import { SessionEnded } from "../session/retry.js";
-import type { HolderKind, Session } from "../session/session.js";
+import type { Session } from "../session/session.js";
 import type { Sessions } from "../session/sessions.js";
 import type { Context } from "../transport/context.js";
 import { Claim, type Target } from "./claim.js";
@@ -133,11 +134,9 @@ export class Claims {
     }
 
     #warnOfLocalHolder(claim: Claim): void {
-        const isRival = ([holder]: [object, HolderKind]) =>
-            holder instanceof Claim &&
-            holder.target.resource === claim.target.resource;
+        const isRival = ({ name }: Holder) => name === claim.name;
         if (this.#warned.has(claim)) return;
-        if (!this.sessions.holders().some(isRival)) return;
+        if (!Holder.allOf(this.sessions).some(isRival)) return;
         this.#warned.add(claim);
         this.context.diagnostics.warn(
             `still waiting for ${claim.name}, which this process holds; locks are not reentrant`,

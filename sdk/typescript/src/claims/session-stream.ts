@@ -97,12 +97,12 @@ export class SessionStream {
         const { session, table } = this;
         if (event === "ended") return session.lose("a member ended it");
         if (event === "session") return table.updateClaims(data as Holdings);
-        const { id, create_revision, reason = "", detail } = data as ClaimEvent;
+        const { id, create_revision, reason, detail } = data as ClaimEvent;
         const claim = table.claims.get(id);
         if (event === "granted") {
             claim?.handleGrant(create_revision);
         } else if (event === "lost") {
-            const text = detail ? `${reason}: ${detail}` : reason;
+            const text = [reason, detail].filter(Boolean).join(": ");
             claim?.handleGone(create_revision, text);
         }
     }

@@ -85,7 +85,7 @@ export class ClaimTable {
             // A list from before the claim was made says nothing about it.
             const isCovered = complete && revision >= created;
             if (isCovered && entry?.create_revision !== created)
-                claim.handleGone(created, "its session no longer has it");
+                claim.handleGone(created);
         }
     }
 

@@ -4,10 +4,10 @@
 // has only one request to withdraw, and no message waits inside the client.
 
 import { checkCounts, checkDurations, checkHandler } from "../base/checks.js";
-import { LockLost, QuorateError } from "../base/errors.js";
-import { Condition, Flag, FOREVER, POLL_MS, within } from "../base/time.js";
+import { Condition, FOREVER, POLL_MS, within } from "../base/time.js";
 import { decode, type Encoded, formatDuration } from "../base/values.js";
 import { returnUnhandled } from "../claims/table.js";
+import { Holder } from "../session/holder.js";
 import type { Session } from "../session/session.js";
 import { Use } from "../session/use.js";
 import { Request } from "../transport/request.js";
@@ -29,10 +29,9 @@ interface DeliveryDocument extends Encoded {
 }
 
 export class Consumer extends Service {
-    readonly changed = new Condition();
-    readonly #deliveries = new Set<Delivery>();
+    readonly #changed = new Condition();
+    readonly #deliveries = new Set<Promise<void>>();
     readonly #use: Use;
-    #isAbandoned = false;
 
     constructor(
         readonly core: Core,
@@ -51,7 +50,7 @@ export class Consumer extends Service {
     protected async step(): Promise<void> {
         const { workers = 1 } = this.options;
         const hasFreeWorker = () => this.#deliveries.size < workers;
-        await this.changed.waitFor(hasFreeWorker, this.untilStopped);
+        await this.#changed.waitFor(hasFreeWorker, this.untilStopped);
         await this.#use.backOff(this.untilStopped);
         const session = await this.#use.attach(this.context.limit(this));
         const table = this.core.claims.tableOf(session);
@@ -70,21 +69,7 @@ export class Consumer extends Service {
             });
         }
         this.#use.detach();
-        await this.changed.waitFor(() =>
-            [...this.#deliveries].every(
-                (delivery) => this.#isAbandoned && !delivery.session,
-            ),
-        );
-    }
-
-    override abandon(): void {
-        this.#isAbandoned = true;
-        this.changed.notify();
-        for (const delivery of this.#deliveries) {
-            delivery.cancel(
-                new QuorateError("the handler outlasted the drain"),
-            );
-        }
+        await Promise.all(this.#deliveries);
     }
 
     async #take(session: Session): Promise<void> {
@@ -103,20 +88,20 @@ export class Consumer extends Service {
         );
         const response = await session.send(request, limit);
         if (response.status === 204) return;
-        const delivery = new Delivery(this, response.json());
+        const delivery = new Delivery(this, response.json()).run(session);
         this.#deliveries.add(delivery);
         this.context.diagnostics.spawn(async () => {
-            await delivery.run(session);
+            await delivery;
             this.#deliveries.delete(delivery);
-            this.changed.notify();
+            this.#changed.notify();
         });
     }
 }
 
 /** One attempt to handle a message. */
-class Delivery extends Use {
-    readonly #cancellation = new AbortController();
-    readonly #decided = new Flag();
+class Delivery extends Holder {
+    readonly name: string;
+    readonly isLeader = false;
     readonly #path: string;
     readonly #message: Message;
     #failure?: { error: unknown };
@@ -126,13 +111,14 @@ class Delivery extends Use {
         document: DeliveryDocument,
     ) {
         super(consumer.core.sessions);
+        this.name = `message ${document.message} of ${decodeURIComponent(consumer.path)}`;
         this.#path = `${consumer.path}/claims/${document.claim}`;
         this.#message = new Message(
             decode(document),
             document.message,
             document.attempt,
             document.token,
-            this.#cancellation.signal,
+            this.signal,
         );
     }
 
@@ -142,47 +128,33 @@ class Delivery extends Use {
             return session.sendReliably(returnUnhandled(this.#path));
         }
         this.bind(session);
-        session.holders.set(this, "function");
+        this.beginHold(session);
+        this.holdAtMost(consumer.options.timeoutMs);
         const { deliveries } = consumer.core.claims.tableOf(session);
         deliveries.add(this.#path);
-        const { handler, options } = consumer;
-        const { timeoutMs = Infinity } = options;
-        const handling = consumer
-            .callHandler(() => handler(this.#message))
-            .then(
-                () => this.#decided.set(),
-                (error) => this.cancel(error),
-            );
-        if (!(await this.#decided.wait(within(timeoutMs)))) {
-            const reason = `the handler exceeded its timeout of ${timeoutMs} ms`;
-            this.cancel(new QuorateError(reason));
+        const { handler } = consumer;
+        try {
+            await consumer.callHandler(this, () => handler(this.#message));
+        } catch (error) {
+            this.#failure = { error };
+            this.tell();
         }
-        await session.sendReliably(this.#settlement());
+        await this.end();
+        await this.released.wait();
         deliveries.delete(this.#path);
-        this.detach();
-        consumer.changed.notify();
-        await handling;
-        session.removeHolder(this);
     }
 
-    cancel(error: unknown): void {
-        if (this.#decided.isSet) return;
-        this.#failure = { error };
-        this.#decided.set();
-        this.#cancellation.abort(error);
-    }
-
-    protected override onSessionEnd(reason: string): void {
-        this.cancel(
-            new LockLost(`the delivery ended with its session: ${reason}`),
-        );
+    protected async sendRelease(): Promise<void> {
+        // A handler that returns at its signal may have left its work undone.
+        if (this.loss) this.#failure = { error: this.loss };
+        await this.session?.sendReliably(this.#settlement());
     }
 
     /** The request that acknowledges the message, or returns it for a later attempt. */
     #settlement(): Request {
         if (!this.#failure) return new Request("DELETE", this.#path);
-        const { attempt, id } = this.#message;
-        const subject = `${this.consumer.path}: attempt ${attempt} of message ${id}`;
+        const { attempt } = this.#message;
+        const subject = `attempt ${attempt} of ${this.name}`;
         this.consumer.logError(this.#failure.error, subject);
         const delay = Math.min(2 ** (attempt - 1), LONGEST_RETRY_SECONDS);
         return new Request("POST", `${this.#path}/nack`, { body: { delay } });

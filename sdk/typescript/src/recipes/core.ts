@@ -10,10 +10,18 @@ import {
     within,
 } from "../base/time.js";
 import { Claims } from "../claims/claims.js";
+import { Holder } from "../session/holder.js";
 import { Sessions } from "../session/sessions.js";
-import type { Context } from "../transport/context.js";
+import { type Context, runningService } from "../transport/context.js";
 import type { Service } from "./service.js";
 import type { Worker } from "./worker.js";
+
+/** What a drain waits for: one service, or the whole client. */
+interface Work {
+    holders(): Iterable<Holder>;
+    isDone(): boolean;
+    onDrainOver?(): void;
+}
 
 /** One client, without its public API. */
 export class Core {
@@ -37,7 +45,7 @@ export class Core {
             this.context.workEnded.notify();
         });
         const stop = async (options?: DrainOptions) =>
-            service.stop(drainLimit(options));
+            this.#stop(service, drainLimit(options));
         return { stop, [Symbol.asyncDispose]: async () => void (await stop()) };
     }
 
@@ -45,65 +53,62 @@ export class Core {
         return (this.#closing ??= this.#close(drain));
     }
 
+    async #stop(service: Service, drain: Limit): Promise<boolean> {
+        service.stopIntake();
+        const drained = this.#drain(drain, {
+            holders: () => service.holders,
+            isDone: () => !this.#services.has(service),
+        });
+        // A handler cannot wait for its own end.
+        return runningService.getStore() === service ? false : drained;
+    }
+
     async #close(drain: Limit): Promise<void> {
-        const { workEnded, shutdown, transport } = this.context;
-        this.context.phase = "draining";
-        for (const service of this.#services) service.stopIntake();
-        this.#wakeWaiters();
-        const isDrained = () =>
-            !this.#services.size && !this.sessions.holders().length;
-        if (!(await workEnded.waitFor(isDrained, drain))) {
-            // A holder may keep the session until it expires. Claims that are being
-            // withdrawn would block other clients as long, so let their requests end.
-            await workEnded.waitFor(
-                () => this.#hasOnlyHolders(),
-                within(GRACE_MS),
-            );
-        }
-
-        this.context.phase = "closed";
-        this.#wakeWaiters();
-        await this.#endSessions();
-        shutdown.abort();
-        transport.close();
-        // A service that abandons its handler releases that handler's claim. This comes
-        // last, when no release can be sent, because the handler may still be working.
-        for (const service of this.#services) service.abandon();
-    }
-
-    /** Makes each waiting call notice the new phase. */
-    #wakeWaiters(): void {
-        this.context.transport.abortWaits();
-        this.context.backoffChanged.notify();
-        this.claims.wakeWaiters();
-    }
-
-    #hasOnlyHolders(): boolean {
-        const { shared } = this.sessions;
-        if (!shared?.isAlive()) return true;
-        return [...shared.uses.keys()].every((use) => shared.holders.has(use));
-    }
-
-    /** Signals the losses, and deletes the sessions in which nobody works. */
-    async #endSessions(): Promise<void> {
         const { context, sessions } = this;
+        for (const service of this.#services) service.stopIntake();
+        this.#enter("draining");
+        await this.#drain(drain, {
+            // A function can outlive its hold, and then only its service knows it.
+            holders: () => [
+                ...Holder.allOf(sessions),
+                ...[...this.#services].flatMap(({ holders }) => [...holders]),
+            ],
+            isDone: () =>
+                !this.#services.size && !Holder.allOf(sessions).length,
+            onDrainOver: () => this.#enter("closed"),
+        });
         for (const session of sessions.all)
             session.end("the client was closed");
-        // Functions get a moment to obey their signal. With an unreleased handle, the
-        // session stays anyway, so that wait would gain nothing.
-        if (sessions.holders().every(([, kind]) => kind === "function")) {
-            const haveReturned = () => !sessions.holders().length;
-            await context.workEnded.waitFor(haveReturned, within(GRACE_MS));
-        }
         const limit = within(SHORTEST_CALL_MS);
         for (const session of sessions.all) {
             if (!session.holders.size) await session.deleted.wait(limit);
         }
-        const { length } = sessions.holders();
-        if (length > 0) {
-            context.diagnostics.warn(
-                `the drain is over, and ${length} holders still work; their session expires by itself`,
-            );
-        }
+        context.shutdown.abort();
+        context.transport.close();
+    }
+
+    /**
+     * Signals the holders, and returns whether they have stopped within the limit. It
+     * releases nothing, because each holder does that when it stops.
+     */
+    async #drain(limit: Limit, work: Work): Promise<boolean> {
+        const { workEnded } = this.context;
+        // The work of a leader has no end for which the drain could wait.
+        for (const holder of work.holders()) if (holder.isLeader) holder.tell();
+        const isInTime = await workEnded.waitFor(work.isDone, limit);
+        work.onDrainOver?.();
+        for (const holder of work.holders())
+            if (!holder.isLeader) holder.lose("the drain is over");
+        await workEnded.waitFor(work.isDone, within(GRACE_MS));
+        for (const holder of work.holders()) holder.logIfRunning();
+        return isInTime;
+    }
+
+    /** Makes each waiting call notice the new phase. */
+    #enter(phase: Context["phase"]): void {
+        this.context.phase = phase;
+        this.context.transport.abortWaits();
+        this.context.backoffChanged.notify();
+        this.claims.wakeWaiters();
     }
 }

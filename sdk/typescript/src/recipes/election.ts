@@ -3,7 +3,7 @@
 import { checkHandler, checkOptionNames } from "../base/checks.js";
 import type { CallOptions, OnError, WaitOptions } from "../base/options.js";
 import { segment } from "../base/paths.js";
-import { Flag, onAbort, sleep, Wait } from "../base/time.js";
+import { sleep, Wait } from "../base/time.js";
 import { decode, type Encoded } from "../base/values.js";
 import type { Claims } from "../claims/claims.js";
 import { follow } from "../transport/stream.js";
@@ -27,13 +27,17 @@ export interface Leader {
  * q.election("reporter").run("10.0.0.7:8080", (term) => report(term.signal));
  */
 export interface Election {
-    /** Waits to lead for one term. Throws as {@link Quorate.lock}. */
+    /**
+     * Waits to lead for one term. Its signal also aborts when `close` begins: stop the
+     * work then, and release the term. Throws as {@link Quorate.lock}.
+     */
     campaign(value: string, options?: WaitOptions): Promise<Held>;
     /**
      * Campaigns in the background, and calls `lead` for each term.
      * @param value What others see, such as an address.
-     * @param lead Must end when `term.signal` aborts: at a loss, and when the
-     * worker stops. After it has ended, the client resigns and campaigns again.
+     * @param lead Must end when `term.signal` aborts: at a loss, and when `stop`
+     * or `close` begins. The client resigns only after it has ended, and then
+     * campaigns again, unless it was stopped.
      */
     run(
         value: string,
@@ -83,8 +87,6 @@ export function election(core: Core, name: string): Election {
 
 /** Leads term after term. It resigns only after the leader's function ends. */
 class Campaign extends Service {
-    #termOver = new Flag();
-
     constructor(
         private readonly claims: Claims,
         path: string,
@@ -99,43 +101,24 @@ class Campaign extends Service {
     }
 
     protected async step(): Promise<void> {
-        const { context, path, value, signal } = this;
+        const { path, value, signal } = this;
         const claim = await this.claims.acquire(
-            { resource: path, body: { value }, heldBy: "function" },
+            { resource: path, body: { value } },
             new Wait({ signal }),
         );
-        const endings = [signal, claim.loss.signal];
-        if (!endings.some((ending) => ending.aborted)) {
-            const term = new AbortController();
-            const subscriptions = endings.map((ending) =>
-                onAbort(ending, () => term.abort(ending.reason)),
-            );
-            this.#termOver = new Flag();
-            context.diagnostics.spawn(() =>
-                this.#callLead(new Hold(claim, term)),
-            );
-            await this.#termOver.wait();
-            term.abort();
-            for (const unsubscribe of subscriptions) unsubscribe();
-        }
-        await claim.end();
-        await sleep(BETWEEN_TERMS_MS, signal);
-    }
-
-    override abandon(): void {
-        this.#termOver.set();
-    }
-
-    async #callLead(term: Held): Promise<void> {
         try {
-            await this.callHandler(() => this.lead(term));
+            if (!signal.aborted && !claim.isLost())
+                await this.callHandler(claim, () => this.lead(new Hold(claim)));
         } catch (error) {
-            const { aborted, reason } = term.signal;
+            const { aborted, reason } = claim.signal;
             const isAbort =
                 aborted && [error, Object(error).cause].includes(reason);
             if (!isAbort) this.logError(error);
         }
-        this.#termOver.set();
+        // Tasks that the function has left behind must end with the term.
+        claim.tell();
+        await claim.end();
+        await sleep(BETWEEN_TERMS_MS, signal);
     }
 }
 

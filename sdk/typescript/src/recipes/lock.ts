@@ -40,9 +40,13 @@ export interface Held extends AsyncDisposable {
      * and refuse writes with a lower one. Only that stops a paused holder.
      */
     readonly token: number;
-    /** Aborts when this is lost. A release does not abort it. */
+    /**
+     * Aborts when the work must stop: at a loss, when a drain is over, and for a leader
+     * when it begins. A release does not abort it. The event comes only once, so read
+     * `aborted` before you wait for it.
+     */
     readonly signal: AbortSignal;
-    /** @throws LockLost if this is released, or another client may hold it. */
+    /** @throws LockLost after the signal or the release. */
     check(): void;
     /**
      * Lets the next client have the lock. A second call does nothing. If no member
@@ -136,15 +140,15 @@ abstract class Handle {
 /** @internal The handle of one claim. */
 export class Hold extends Handle implements Held {
     readonly token: number;
+    readonly signal: AbortSignal;
     readonly #claim: Claim;
-    readonly #controller: AbortController;
     #isReleased = false;
 
-    constructor(claim: Claim, controller = claim.loss) {
+    constructor(claim: Claim) {
         super();
         this.token = claim.token;
         this.#claim = claim;
-        this.#controller = controller;
+        this.signal = claim.signal;
     }
 
     /** The header that makes a write depend on a lock or a leadership. */
@@ -160,10 +164,6 @@ export class Hold extends Handle implements Held {
         return `%"${name}"${parameter};token=${fence.token};ns="${namespace}"`;
     }
 
-    get signal(): AbortSignal {
-        return this.#controller.signal;
-    }
-
     check(): void {
         this.#claim.check();
     }
@@ -171,11 +171,9 @@ export class Hold extends Handle implements Held {
     async release(): Promise<void> {
         if (this.#isReleased) return;
         this.#isReleased = true;
-        try {
-            this.check();
-        } finally {
-            await this.#claim.end();
-        }
+        const isLost = this.#claim.isLost();
+        await this.#claim.end();
+        if (isLost) throw this.#claim.loss;
     }
 }
 

@@ -11,7 +11,7 @@ export class Message {
         readonly attempt = 1,
         /** A fencing token, which rises with each delivery. */
         readonly token = 0,
-        /** Aborts when another worker may get the message. */
+        /** Aborts when the handler must stop. The attempt then counts as failed. */
         readonly signal: AbortSignal = new AbortController().signal,
     ) {}
 

@@ -2,14 +2,16 @@
 
 import { Closed } from "../base/errors.js";
 import type { OnError } from "../base/options.js";
-import { Flag, type Limit, SHORTEST_CALL_MS, within } from "../base/time.js";
+import { within } from "../base/time.js";
+import type { Holder } from "../session/holder.js";
 import { retry } from "../session/retry.js";
 import { type Context, runningService } from "../transport/context.js";
 
 /** Repeats `step`, with a backoff after errors. `Core.start` runs it. */
 export abstract class Service {
     readonly #stopping = new AbortController();
-    readonly #done = new Flag();
+    /** The holds whose functions have not returned. */
+    readonly holders = new Set<Holder>();
     /** Aborts when the service must take no new work. */
     readonly signal: AbortSignal = this.#stopping.signal;
     protected readonly untilStopped = within(Infinity, this.signal);
@@ -25,34 +27,24 @@ export abstract class Service {
     /** Runs after the last step. A drain waits for it. */
     protected async finish(): Promise<void> {}
 
-    /** Gives up the handlers that outlast a drain. */
-    abandon(): void {}
-
     async run(): Promise<void> {
         const step = () => this.step();
         while (!this.signal.aborted)
             await retry(step, this.signal, (error) => this.logError(error));
         await this.finish();
-        this.#done.set();
-    }
-
-    /** Takes no new work, and returns whether the running work has ended in time. */
-    async stop(limit: Limit): Promise<boolean> {
-        this.stopIntake();
-        // A handler cannot wait for its own end.
-        if (runningService.getStore() === this) return false;
-        if (await this.#done.wait(limit)) return true;
-        this.abandon();
-        await this.#done.wait(within(SHORTEST_CALL_MS));
-        return false;
     }
 
     stopIntake(): void {
         this.#stopping.abort(new Closed("the worker stops"));
     }
 
-    async callHandler(handler: () => unknown): Promise<void> {
-        await runningService.run(this, handler);
+    async callHandler(holder: Holder, handler: () => unknown): Promise<void> {
+        this.holders.add(holder);
+        try {
+            await runningService.run(this, handler);
+        } finally {
+            this.holders.delete(holder);
+        }
     }
 
     logError(error: unknown, subject = this.path): void {

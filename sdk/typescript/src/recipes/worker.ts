@@ -16,8 +16,9 @@ export interface WorkOptions {
     /** After so many attempts, a message moves to the queue `NAME.dead`. */
     maxAttempts?: number;
     /**
-     * After this time an attempt fails, and `message.signal` aborts. The handler
-     * counts as one of the `workers` until it ends.
+     * After this time an attempt fails, and `message.signal` aborts. The message
+     * returns when the handler ends, but at the latest after a third of `ttlMs`. The
+     * handler counts as one of the `workers` until it ends.
      */
     timeoutMs?: number;
     /** Gets the errors of handlers and requests, in place of the client's hook. */
@@ -27,8 +28,10 @@ export interface WorkOptions {
 /** Runs a function in the background, until `stop` or the client's `close`. */
 export interface Worker extends AsyncDisposable {
     /**
-     * Takes no new work, and waits for running functions.
-     * @returns False if they took too long. Their messages then go to others.
+     * Takes no new work, and waits for running functions. It aborts the signal of a
+     * leader at once, and those of handlers after `drainMs`. A second later it returns
+     * anyway. A function keeps its leadership or message until it has ended.
+     * @returns False if they took longer than `drainMs`.
      */
     stop(options?: DrainOptions): Promise<boolean>;
 }

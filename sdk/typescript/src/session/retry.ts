@@ -7,23 +7,24 @@ import { Backoff, sleep } from "../base/time.js";
 export class SessionEnded extends Unavailable {}
 
 /**
- * Repeats `step` with a backoff, until it succeeds or the signal aborts. `onError`
+ * Repeats `step` with a backoff, and returns false if the signal aborts first. `onError`
  * does not get `SessionEnded`, because the session logs its own loss.
  */
 export async function retry(
     step: () => Promise<unknown>,
     signal: AbortSignal,
     onError: (error: unknown) => void,
-): Promise<void> {
+): Promise<boolean> {
     const backoff = new Backoff();
     while (!signal.aborted) {
         try {
             await step();
-            return;
+            return true;
         } catch (error) {
             if (!signal.aborted && !(error instanceof SessionEnded))
                 onError(error);
         }
         await sleep(backoff.next(), signal);
     }
+    return false;
 }

@@ -46,19 +46,13 @@ interface Lifetime {
 /** `isGone` says that the members no longer have the session. */
 type OnEnd = (reason: string, isGone: boolean) => void;
 
-/**
- * How a holder finishes: the program releases a `handle` whenever it likes, while a
- * `function` is called by the SDK, and should return soon after its signal aborts.
- */
-export type HolderKind = "handle" | "function";
-
 interface SessionEvents {
     /** A member has confirmed the opening. */
     open: [];
     /** Comes at least every `TICK_MS` while the session is open. */
     tick: [];
     keepalive: [response: RawResponse];
-    /** The session is about to end, because it has missed its deadline. */
+    /** The session is about to end while in use, because it has missed its deadline. */
     overdue: [];
 }
 
@@ -70,7 +64,7 @@ export class Session extends EventEmitter<SessionEvents> {
     /** Whatever needs the session, each with its callback for the session's end. */
     readonly uses = new Map<object, OnEnd>();
     /** The claims and deliveries with which the program still works. */
-    readonly holders = new Map<object, HolderKind>();
+    readonly holders = new Set<object>();
     /** Set when the session is ready for use, or has ended without getting there. */
     readonly openingDone = new Flag();
     readonly ended = new Flag();
@@ -184,10 +178,10 @@ export class Session extends EventEmitter<SessionEvents> {
         }
     }
 
-    /** Repeats a request until a member confirms it, or the session ends. */
-    sendReliably(request: Request): Promise<void> {
+    /** Repeats a release until a member confirms it, or the session ends. */
+    async sendReliably(request: Request): Promise<void> {
         request.isPaced = false;
-        return this.retry(request.path, async () => {
+        const isConfirmed = await this.retry(request.path, async () => {
             try {
                 await this.send(request, FOREVER);
             } catch (error) {
@@ -196,10 +190,15 @@ export class Session extends EventEmitter<SessionEvents> {
                 if (!hasStatus(error, 404, 412) || !error.code) throw error;
             }
         });
+        if (isConfirmed || this.#wasOverdue || !this.#mayExist) return;
+        // The session is not lost, so after `close` another holder may keep it until
+        // it expires. The retries are brief, because they keep the process alive.
+        const limit = within(SHORTEST_CALL_MS);
+        await this.context.transport.send(request, limit).catch(() => {});
     }
 
     /** Repeats background work until it succeeds, or the session ends. */
-    retry(subject: string, step: () => Promise<unknown>): Promise<void> {
+    retry(subject: string, step: () => Promise<unknown>): Promise<boolean> {
         return retry(step, this.signal, (error) =>
             this.context.diagnostics.report(subject, error),
         );
@@ -228,7 +227,7 @@ export class Session extends EventEmitter<SessionEvents> {
 
     endIfOverdue(): void {
         if (this.ended.isSet || !this.deadline.hasPassed()) return;
-        this.emit("overdue");
+        if (this.uses.size > 0) this.emit("overdue");
         this.#endWithWarning("no member confirmed it before its deadline");
     }
 
@@ -294,7 +293,7 @@ export class Session extends EventEmitter<SessionEvents> {
         this.#endIfUnused(IDLE_MS);
         if (this.ended.isSet) return;
         const isDue = this.deadline.isKeepaliveDue();
-        if (isDue && !this.#isRenewing)
+        if (isDue && !this.#isRenewing && this.context.phase !== "closed")
             this.context.diagnostics.spawn(() => this.#keepAlive());
         this.emit("tick");
         const wakeAt = isDue ? this.deadline.lostAt : this.deadline.keepaliveAt;
@@ -322,15 +321,14 @@ export class Session extends EventEmitter<SessionEvents> {
     async #delete(): Promise<string | undefined> {
         const { options, transport, shutdown, phase } = this.context;
         const path = this.#wasOverdue ? `${this.path}?lost=true` : this.path;
-        if (this.#wasIdle && phase === "open") {
-            // An idle session blocks nobody, so one attempt is enough. Retries would
-            // keep the process alive.
-            const request = new Request("DELETE", path, { isBackground: true });
+        const isBackground = this.#wasIdle && phase === "open";
+        const request = new Request("DELETE", path, { isBackground });
+        if (isBackground || shutdown.signal.aborted) {
+            // Retries would keep the process of an idle or closed client alive.
             await transport.attempt(request, SHORTEST_CALL_MS).catch(() => {});
             return;
         }
         const limit = within(options.ttlMs, shutdown.signal);
-        const request = new Request("DELETE", path);
         request.isPaced = false;
         while (clock() < limit.deadline && !shutdown.signal.aborted) {
             try {

@@ -5,7 +5,7 @@ import { EventEmitter } from "node:events";
 import { within } from "../base/time.js";
 import type { Context } from "../transport/context.js";
 import { Request } from "../transport/request.js";
-import { type HolderKind, Session, type Sharing } from "./session.js";
+import { Session, type Sharing } from "./session.js";
 
 /** Creates sessions on demand, and emits `created` before it opens one. */
 export class Sessions extends EventEmitter<{ created: [Session] }> {
@@ -28,10 +28,6 @@ export class Sessions extends EventEmitter<{ created: [Session] }> {
         if (sharing === "dedicated") return this.#create(sharing);
         if (!this.shared?.isAlive()) this.shared = this.#create(sharing);
         return this.shared;
-    }
-
-    holders(): [object, HolderKind][] {
-        return [...this.all].flatMap((session) => [...session.holders]);
     }
 
     #create(sharing: Sharing): Session {

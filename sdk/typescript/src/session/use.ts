@@ -65,7 +65,6 @@ export class Use {
         session.uses.delete(this);
         session.noteUse();
         if (this.sharing === "dedicated") session.end("it is no longer needed");
-        session.context.workEnded.notify();
     }
 
     /** The callback that the session gets for its end. */

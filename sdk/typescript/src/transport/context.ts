@@ -22,11 +22,11 @@ export const runningService = new AsyncLocalStorage<object>();
 export class Context {
     readonly diagnostics: Diagnostics;
     readonly transport: Transport;
-    /** Notified when a service, a holder or a use ends. A drain waits for that. */
+    /** Notified when a service or a holder ends. A drain waits for that. */
     readonly workEnded = new Condition();
     /** Wakes those that back off: when the phase changes, and at a new session. */
     readonly backoffChanged = new Condition();
-    /** Aborts at the end of `close`, when even cleanup requests must stop. */
+    /** Aborts at the end of `close`, and ends the retries of deletions. */
     readonly shutdown = new AbortController();
     phase: "open" | "draining" | "closed" = "open";
 

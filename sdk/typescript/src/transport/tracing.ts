@@ -1,16 +1,16 @@
 // OpenTelemetry spans for requests.
 
-import type * as OpenTelemetry from "@opentelemetry/api";
 import { messageOf } from "../base/caught.js";
 import type { Request } from "./request.js";
 
-const otel = loadOpenTelemetry();
+const openTelemetry = loadOpenTelemetry();
 
 /** Opens a span and adds `traceparent`, if the caller is in a trace. */
-export function traced<T>(
+export async function traced<T>(
     request: Request,
     send: () => Promise<T>,
 ): Promise<T> {
+    const otel = await openTelemetry;
     if (!otel?.trace.getActiveSpan()) return send();
     const attributes = {
         "http.request.method": request.method,
@@ -35,9 +35,10 @@ export function traced<T>(
     });
 }
 
-function loadOpenTelemetry(): typeof OpenTelemetry | undefined {
+/** An ESM bundle has no `require`. In the CommonJS build, this import becomes one. */
+async function loadOpenTelemetry() {
     try {
-        return require("@opentelemetry/api");
+        return await import("@opentelemetry/api");
     } catch {
         return undefined; // It is an optional peer dependency.
     }
