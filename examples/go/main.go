@@ -58,7 +58,7 @@ func run(ctx context.Context) error {
 
 	current.Close() // This ends the health checks, which a stopped server would fail.
 	// Requests use the client, so the server stops first.
-	drain, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	drain, cancel := context.WithTimeout(context.Background(), 15*time.Second)
 	defer cancel()
 	return errors.Join(err, server.Shutdown(drain), q.Shutdown(drain))
 }

@@ -16,8 +16,8 @@ type claimSpec struct {
 	body     object
 	// create makes a semaphore that does not exist, within the deadline of the call.
 	create func(context.Context) error
-	// isForRun marks a term of [Election.Run], whose function a close cancels.
-	isForRun bool
+	// scope tells a leader to stop when it ends, although its claim stays.
+	scope context.Context
 }
 
 type claimResponse struct {
@@ -118,7 +118,7 @@ func (c *claim) awaitGrant(ctx context.Context, limit waitLimit) (isHeld bool, e
 		hasTimedOut := false
 		select {
 		case <-c.updated:
-		case <-s.ctx.Done():
+		case <-c.valid.Done():
 		case <-time.After(min(limit.remaining(), s.currentLease().interval)):
 			hasTimedOut = true
 		case <-ctx.Done():

@@ -117,7 +117,7 @@ type party struct {
 
 func (m meeting) arrive(ctx context.Context, limit waitLimit, body object) (*party, error) {
 	// Otherwise a caller that tries again could meet its own abandoned party.
-	if err := m.client.finishWithdrawals(ctx); err != nil {
+	if err := m.client.withdrawals.wait(ctx); err != nil {
 		return nil, err
 	}
 	s := m.client.newSession()

@@ -1,9 +1,9 @@
 package quorate
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -22,6 +22,8 @@ type claim struct {
 	id       string
 	session  *session
 	trace    context.Context // the caller's values, without its cancellation
+	valid    context.Context // ends at the loss, also with the session
+	lose     context.CancelCauseFunc
 	updated  chan struct{}
 	released chan struct{}
 
@@ -31,13 +33,10 @@ type claim struct {
 	hasWarned bool
 
 	// The client's mutex guards the rest.
-	createRevision int64         // of the newest response; the token, once the claim holds
-	lastGranted    int64         // the highest create revision for which a grant was reported
-	lastLost       int64         // the same for a loss
-	hasHolder      bool          // The program may work under the claim, also after a loss.
-	heldSince      time.Duration // an uptime
-	loss           error
-	onLoss         func(error)
+	createRevision int64 // of the newest response; the token, once the claim holds
+	lastGranted    int64 // the highest create revision for which a grant was reported
+	lastLost       int64 // the same for a loss
+	hasHolder      bool  // The program may work under the claim, also after a loss.
 }
 
 // addClaim takes over one use of the session. The id enters the table before the first request, so
@@ -51,6 +50,7 @@ func (s *session) addClaim(caller context.Context, spec claimSpec) *claim {
 		updated:   make(chan struct{}, 1),
 		released:  make(chan struct{}),
 	}
+	c.valid, c.lose = context.WithCancelCause(s.ctx)
 	s.locked(func() { s.claims[c.id] = c })
 	return c
 }
@@ -81,10 +81,11 @@ func (c *claim) noteGrantLocked(token int64) {
 }
 
 // noteLossLocked records that the members have no claim with this id from upTo or before.
+// The reason is empty if they have given none.
 func (c *claim) noteLossLocked(upTo int64, reason string) {
 	c.lastLost = max(c.lastLost, upTo)
 	if c.createRevision != 0 && c.createRevision <= upTo {
-		c.signalLossLocked(lost(reason))
+		c.lose(lost(cmp.Or(reason, "the session does not have the claim")))
 		c.dismissHolderLocked()
 	}
 }
@@ -95,65 +96,44 @@ func (c *claim) accept() (isHeld bool, err error) {
 	s.client.mu.Lock()
 	defer s.client.mu.Unlock()
 	// With the mutex, a session that ends after this check sees the holder, and waits for it.
-	if err := s.checkLocked(); err != nil {
+	err = cmp.Or(s.checkLocked(), context.Cause(c.valid))
+	if err != nil || c.createRevision == 0 || c.createRevision != c.lastGranted {
 		return false, err
 	}
-	if c.loss != nil || c.createRevision == 0 || c.createRevision != c.lastGranted {
-		return false, c.loss
-	}
 	c.hasHolder = true
-	c.heldSince = uptime()
-	s.holders.begin()
+	longHeld := time.AfterFunc(longHold, func() { notify(s.streamWanted) })
+	context.AfterFunc(c.valid, func() { longHeld.Stop() })
+	s.holds.Add(1)
 	s.client.work.begin()
 	return true, nil
 }
 
-// check returns why the holder must stop, or nil.
+// check returns why the claim is lost, or nil.
 func (c *claim) check() error {
-	c.session.client.mu.Lock()
-	defer c.session.client.mu.Unlock()
-	if cause := c.session.checkLocked(); cause != nil {
-		c.signalLossLocked(cause)
+	s := c.session
+	isClosing := s.check() != nil && context.Cause(c.valid) == ErrClosed
+	// A close is the regular end of a term, as long as the session cannot have expired.
+	if isClosing && c.resource.isElection() && s.currentLease().untilDeadline(uptime()) > 0 {
+		return nil
 	}
-	return c.loss
-}
-
-// signalLossLocked tells the holder to stop. The first cause counts.
-func (c *claim) signalLossLocked(cause error) {
-	if c.loss != nil {
-		return
-	}
-	if !errors.Is(cause, ErrLost) {
-		cause = fmt.Errorf("%w: %w", ErrLost, cause)
-	}
-	c.loss = cause
-	notify(c.updated)
-	if !c.hasHolder {
-		return
-	}
-	if c.onLoss != nil {
-		c.onLoss(cause)
-	}
-	// The program's log handler must not run with the mutex.
-	go c.session.client.observer.logger.Warn("quorate: lock lost", "resource", c.resource.String(), "reason", cause)
+	return lossOf(c.valid)
 }
 
 // dismissHolderLocked begins the release, because the holder has stopped, or nothing protects it any more.
 func (c *claim) dismissHolderLocked() {
 	if c.hasHolder {
 		c.hasHolder = false
-		c.session.holders.end()
+		c.session.endHold()
 		c.session.client.work.end()
 		go c.release()
 	}
 }
 
-// release deletes the claim, unless the session has ended, and takes it out of the table.
+// release deletes the claim, unless the session is lost, and takes it out of the table.
 func (c *claim) release() {
 	s := c.session
+	c.lose(errReleased)
 	if c.mayExist {
-		ctx, cancel := bind(c.trace, s.ctx)
-		defer cancel()
 		isFinal := isAbsent
 		if c.createRevision == 0 {
 			// No member has accepted the claim. The reason, such as an invalid name, would make its
@@ -161,7 +141,7 @@ func (c *claim) release() {
 			// keepalive shows it as a stray.
 			isFinal = func(problem Problem) bool { return problem.Code != "" }
 		}
-		s.sendUntilConfirmed(ctx, c.resource.claimRequest("DELETE", c.id, nil), isFinal)
+		s.release(c.trace, c.resource.claimRequest("DELETE", c.id, nil), isFinal)
 	}
 	s.locked(func() { delete(s.claims, c.id) })
 	s.endUse()

@@ -21,12 +21,11 @@ type Client struct {
 	stopIntake  context.CancelCauseFunc
 	lifetime    context.Context // ends after the drain
 	endLifetime context.CancelCauseFunc
-	cleanup     context.Context // ends when the shutdown returns
-	endCleanup  context.CancelFunc
 
 	work         activity // what the drain waits for
-	openSessions activity
-	withdrawals  sync.Map // Its keys are the discarded sessions, until their deletion.
+	openSessions activity // their background tasks and deletions
+	withdrawals  activity // the discarded sessions, until their deletion
+	running      sync.Map // Its keys are the holders that are neither stopped nor logged, with their workers.
 	followers    sync.Map // Its values are the ReportFailure methods of the open settings.
 
 	mu       sync.Mutex // also guards the mutable fields of sessions and claims
@@ -57,7 +56,6 @@ func New(options ...Option) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{options: o, observer: observer, transport: transport}
-	c.cleanup, c.endCleanup = context.WithCancel(context.Background())
 	c.lifetime, c.endLifetime = context.WithCancelCause(context.Background())
 	c.intake, c.stopIntake = context.WithCancelCause(c.lifetime)
 	if o.endpointsInOrder {
@@ -69,14 +67,14 @@ func New(options ...Option) (*Client, error) {
 // Shutdown drains the client, and closes it.
 //
 // Workers take no more messages, waiting calls and streams end with [ErrClosed], and the
-// functions of [Election.Run] are told to stop. Shutdown waits for these functions, for handlers,
-// and for the release of all locks, also those of its caller. They can still use the client, but
-// to take a lock or to wait, they must pass the context that they got from it.
+// contexts of all leaders end. Shutdown waits for leaders, for handlers, and for the release of all
+// locks, also those of its caller. They can still use the client, but to take a lock or to wait,
+// they must pass a context with the values of the one that they got from it.
 //
-// If ctx ends first, they lose what they hold, and Shutdown returns the context's error. Handlers
-// and functions get one more second to return. If a holder is left, the session expires after its
-// TTL, so that the holder has time to stop. Otherwise Shutdown deletes the session, which takes up
-// to five more seconds in an outage.
+// If ctx ends first, so do the contexts of all holders, which get one more second to stop, and
+// Shutdown returns the error of ctx. Give it 15 seconds, so that this comes before Kubernetes kills
+// the process. A holder that is left keeps what it holds until it stops or the session expires.
+// Otherwise Shutdown deletes the session, which takes up to five more seconds in an outage.
 func (c *Client) Shutdown(ctx context.Context) error {
 	c.stopIntake(ErrClosed)
 	err := c.work.wait(ctx)
@@ -92,12 +90,10 @@ func (c *Client) Close() {
 		c.reportPanic(value)
 	}
 	c.endLifetime(ErrClosed)
-	ctx, cancel := context.WithTimeout(c.cleanup, closeTimeout)
-	defer cancel()
-	if c.openSessions.wait(ctx) != nil {
+	c.finishDrain(&c.work, nil)
+	if !c.openSessions.waitAtMost(closeTimeout) {
 		c.observer.logger.Warn("quorate: no member deleted the session, so it must expire")
 	}
-	c.endCleanup()
 	c.transport.endpoints.closeIdleConnections()
 }
 

@@ -55,13 +55,16 @@ func (c *Client) Election(name string) *Election { return &Election{c, resource{
 
 // Campaign waits until this client leads, for one term. Others see the value, such as an address.
 // [Handle.Release] resigns. The error is [ErrHeld] if another client still leads after [Wait].
+//
+// The term's context also ends when a shutdown begins. Stop the work then, and release the term.
 func (e *Election) Campaign(ctx context.Context, value string, wait ...Wait) (Held, error) {
-	spec := claimSpec{resource: e.resource, body: valueBody(value)}
+	spec := claimSpec{resource: e.resource, body: valueBody(value), scope: e.client.intake}
 	return e.client.acquire(ctx, spec, lockOptions{limit: limitOf(wait...)})
 }
 
 // Run calls lead whenever this client leads. That function must return when its context ends:
-// after a loss, with ctx, or at a shutdown. The client resigns only after it has returned.
+// after a loss, with ctx, or when a shutdown begins. The client resigns, and Run returns, only
+// after it has returned. The client logs a function that takes over a third of the TTL for that.
 //
 // Run campaigns again after each term, and reports and retries errors, also those of lead. It
 // returns the cause of ctx when that ends, and nil when the client shuts down.
@@ -74,7 +77,7 @@ func (e *Election) Run(ctx context.Context, value string, lead func(context.Cont
 	running, cancel := bind(ctx, e.client.intake)
 	defer cancel()
 	runTerm := func() (err error) {
-		spec := claimSpec{resource: e.resource, body: valueBody(value), isForRun: true}
+		spec := claimSpec{resource: e.resource, body: valueBody(value), scope: running}
 		term, err := e.client.acquire(running, spec, lockOptions{})
 		if errors.Is(err, ErrClosed) {
 			return nil

@@ -1,6 +1,7 @@
 package quorate
 
 import (
+	"context"
 	"errors"
 	"fmt"
 )
@@ -9,7 +10,7 @@ var (
 	// ErrHeld means that a lock, a permit or a leadership was not free within [Wait]. The error
 	// is a [*Problem] that names the holder.
 	ErrHeld = errors.New("quorate: held by another caller")
-	// ErrLost means that another client may have the lock or the message. Stop the work.
+	// ErrLost means that the hold of a lock or a message ends, or has ended. Stop the work.
 	ErrLost = errors.New("quorate: lost")
 	// ErrTimeout means that a barrier or a latch did not open within [Wait].
 	ErrTimeout = errors.New("quorate: the wait is over")
@@ -59,4 +60,13 @@ func invalid(format string, args ...any) error {
 
 func lost(reason string) error {
 	return fmt.Errorf("%w: %s", ErrLost, reason)
+}
+
+// lossOf returns why ctx has ended, as an [ErrLost], or nil.
+func lossOf(ctx context.Context) error {
+	cause := context.Cause(ctx)
+	if cause == nil || errors.Is(cause, ErrLost) {
+		return cause
+	}
+	return fmt.Errorf("%w: %w", ErrLost, cause)
 }

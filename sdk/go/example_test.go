@@ -25,7 +25,7 @@ func ExampleNew() {
 }
 
 func ExampleClient_Shutdown() {
-	drain, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	drain, cancel := context.WithTimeout(context.Background(), 15*time.Second)
 	defer cancel()
 	if err := q.Shutdown(drain); err != nil {
 		log.Fatal(err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"iter"
+	"sync"
 )
 
 // A Group lists the clients that are running.
@@ -18,10 +19,9 @@ type Membership interface {
 	Leave()
 }
 
-type membership struct {
-	cancel context.CancelFunc
-	left   chan struct{}
-}
+type membership func()
+
+func (leave membership) Leave() { leave() }
 
 // Group returns the group of this name.
 func (c *Client) Group(name string) *Group { return &Group{c, resource{"groups", name}} }
@@ -34,9 +34,8 @@ func (g *Group) Join(ctx context.Context, value string) (Membership, error) {
 		return nil, err
 	}
 	staying, cancel := context.WithCancel(g.client.intake)
-	m := membership{cancel, make(chan struct{})}
-	go func() {
-		defer close(m.left)
+	var presence sync.WaitGroup
+	presence.Go(func() {
 		repeat(staying, g.client.observer.reporter(g.resource.String()), func() error {
 			if err := await(staying, session.ctx.Done()); err != nil {
 				return err
@@ -48,8 +47,11 @@ func (g *Group) Join(ctx context.Context, value string) (Membership, error) {
 			return err
 		})
 		session.discard(context.Background())
-	}()
-	return m, nil
+	})
+	return membership(func() {
+		cancel()
+		presence.Wait()
+	}), nil
 }
 
 // register uses a session of its own. Its end is the way to leave, which no late request undoes.
@@ -62,11 +64,6 @@ func (g *Group) register(ctx context.Context, value string) (*session, error) {
 		return nil, err
 	}
 	return s, nil
-}
-
-func (m membership) Leave() {
-	m.cancel()
-	<-m.left
 }
 
 // Members returns the current members.

@@ -1,9 +1,9 @@
 package quorate
 
 import (
+	"cmp"
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -33,14 +33,15 @@ type HeldLocks interface {
 // A Handle has what [Held] and [HeldLocks] share. It is safe for concurrent use.
 type Handle interface {
 	// Context returns the context for the protected work. It ends with the cause [ErrLost] before
-	// another client can hold the lock, unless an operator breaks the lock. It also ends with
-	// Release, and with the context of the call that acquired it, which releases nothing.
+	// another client can hold the lock, unless an operator breaks the lock. So it does when a
+	// drain is over, and for a leader when the drain begins. It also ends with Release,
+	// and with the context of the call that acquired it, which releases nothing.
 	//
 	// It gives no right to the lock: a call with this context waits for it like any other.
 	Context() context.Context
 
-	// Check returns [ErrLost] after a loss or a release. It sends no request, and is right even
-	// directly after a pause of the process.
+	// Check returns [ErrLost] after such an end or a release. It sends no request, and is right
+	// even directly after a pause of the process.
 	Check() error
 
 	// Release lets the next caller in. It returns [ErrLost] if the lock was lost before. It waits
@@ -55,10 +56,7 @@ type Fencer interface {
 	Fence() string
 }
 
-var (
-	errReleased    = lost("it was released")
-	errHeldTooLong = lost("HoldAtMost is over")
-)
+var errReleased = lost("it was released")
 
 type held struct {
 	*handle
@@ -87,10 +85,9 @@ func (h heldLocks) Get(name string) Fencer {
 // claims are the granted claims of one handle.
 type claims []*claim
 
-// forEach calls do with the client's mutex locked.
-func (all claims) forEach(do func(*claim)) {
+func (all claims) dismissHolder() {
 	for _, claim := range all {
-		claim.session.locked(func() { do(claim) })
+		claim.session.locked(claim.dismissHolderLocked)
 	}
 }
 
@@ -105,7 +102,7 @@ func (all claims) check() error {
 
 // release waits briefly for the members, unless ctx ends.
 func (all claims) release(ctx context.Context) {
-	all.forEach((*claim).dismissHolderLocked)
+	all.dismissHolder()
 	end := time.Now().Add(releaseWait)
 	for _, claim := range all {
 		sleep(ctx, time.Until(end), claim.released)
@@ -113,56 +110,38 @@ func (all claims) release(ctx context.Context) {
 }
 
 type handle struct {
-	claims     claims
-	ctx        context.Context
-	cancel     context.CancelCauseFunc
-	limit      *time.Timer // of HoldAtMost
-	once       sync.Once
-	isReleased atomic.Bool
-	outcome    error // of Release
+	holder  *holder
+	claims  claims
+	scope   context.Context
+	release func() error // repeats its first result
 }
 
 func newHandle(caller context.Context, holdAtMost time.Duration, all ...*claim) *handle {
-	h := &handle{claims: all}
-	h.ctx, h.cancel = context.WithCancelCause(context.WithValue(caller, holderKey{}, true))
-	h.claims.forEach(func(c *claim) {
-		c.onLoss = h.cancel
-		if c.loss != nil {
-			h.cancel(c.loss)
-		}
+	first := all[0]
+	holder := first.session.newHolder(caller, first.resource, nil)
+	h := &handle{holder: holder, claims: all, scope: cmp.Or(first.scope, context.Background())}
+	h.release = sync.OnceValue(func() error {
+		loss := h.claims.check()
+		holder.noteStop(loss)
+		h.claims.release(context.Background())
+		return loss
 	})
-	if holdAtMost > 0 {
-		h.limit = time.AfterFunc(holdAtMost, h.expire)
+	holder.when(h.scope, holder.signal)
+	// The loss of one claim is that of the whole handle.
+	holder.limit(holdAtMost, first.lose, h.claims.dismissHolder)
+	for _, claim := range all {
+		holder.when(claim.valid, func(cause error) {
+			holder.signal(cause)
+			if claim.check() != nil {
+				holder.client.observer.logger.Warn("quorate: lock lost", "resource", claim.resource.String(), "reason", cause)
+			}
+		})
 	}
 	return h
 }
 
-// expire tells the holder to stop, and gives it as much time for that as a missed deadline does.
-func (h *handle) expire() {
-	h.claims.forEach(func(c *claim) { c.signalLossLocked(errHeldTooLong) })
-	time.AfterFunc(h.claims[0].session.currentLease().timeToStop(), func() {
-		h.claims.forEach((*claim).dismissHolderLocked)
-	})
-}
+func (h *handle) Context() context.Context { return h.holder.ctx }
 
-func (h *handle) Context() context.Context { return h.ctx }
+func (h *handle) Check() error { return cmp.Or(h.claims.check(), lossOf(h.scope)) }
 
-func (h *handle) Check() error {
-	if h.isReleased.Load() {
-		return errReleased
-	}
-	return h.claims.check()
-}
-
-func (h *handle) Release() error {
-	h.once.Do(func() {
-		if h.limit != nil {
-			h.limit.Stop()
-		}
-		h.outcome = h.claims.check()
-		h.isReleased.Store(true)
-		h.cancel(h.outcome)
-		h.claims.release(context.Background())
-	})
-	return h.outcome
-}
+func (h *handle) Release() error { return h.release() }

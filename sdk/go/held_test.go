@@ -76,3 +76,17 @@ func TestCloseLeavesAHolderItsLock(t *testing.T) {
 		t.Error("the lock is free while its holder works")
 	}
 }
+
+func TestLeaderCanWriteAndResignAfterItsSignal(t *testing.T) {
+	q := quoratetest.Start(t).Client()
+	term := must(q.Election("x").Campaign(t.Context(), ""))
+	drain, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	var shutdown sync.WaitGroup
+	shutdown.Go(func() { wantError(t, q.Shutdown(drain), nil) })
+	<-term.Context().Done()
+	wantError(t, term.Check(), quorate.ErrLost)
+	must(q.KV().Put(t.Context(), "last-words", nil, quorate.FencedBy(term)))
+	wantError(t, term.Release(), nil)
+	shutdown.Wait()
+}

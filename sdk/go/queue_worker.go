@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"net/http"
 	"runtime/debug"
 	"sync"
@@ -12,12 +13,11 @@ import (
 
 const maxRedeliveryDelay = 5 * time.Minute
 
-var errHandlerTimeout = lost("HandlerTimeout is over")
-
 // A Worker handles the messages of a queue or the ticks of a schedule.
 type Worker interface {
-	// Stop takes no more messages, and waits for the running handlers. If ctx ends first, it
-	// cancels them, gives their messages back, and returns the context's error.
+	// Stop takes no more messages, and waits for the running handlers. If ctx ends first, it ends
+	// their contexts, waits for one more second, and returns the error of ctx. A handler keeps its
+	// message until it returns.
 	Stop(ctx context.Context) error
 }
 
@@ -39,8 +39,9 @@ func Workers(count int) WorkOption { return func(o *workOptions) { o.workers = c
 // That is the default for queues; for schedules it is 3.
 func MaxAttempts(count int) WorkOption { return func(o *workOptions) { o.maxAttempts = count } }
 
-// HandlerTimeout cancels a handler after this time, and counts the attempt as failed. The default,
-// 0, means no limit.
+// HandlerTimeout ends a handler's context after this time, and counts the attempt as failed. The
+// message goes back when the handler returns, or at the latest after a third of the TTL. The
+// default, 0, means no limit.
 func HandlerTimeout(limit time.Duration) WorkOption {
 	return func(o *workOptions) { o.timeout = limit }
 }
@@ -60,8 +61,7 @@ type worker struct {
 	handling      context.Context
 	abortHandlers context.CancelCauseFunc
 	freeHandlers  permits
-	handlers      sync.WaitGroup
-	stopped       chan struct{}
+	work          activity // the takes and the handlers
 }
 
 type delivery struct {
@@ -79,7 +79,6 @@ func newWorker(q *Queue, handler Handler, o workOptions) (*worker, error) {
 		queue:        q.resource,
 		handler:      handler,
 		freeHandlers: make(permits, o.workers),
-		stopped:      make(chan struct{}),
 	}, cmp.Or(q.resource.validate(), context.Cause(q.client.intake))
 }
 
@@ -87,22 +86,21 @@ func (w *worker) start() {
 	var intake context.Context
 	intake, w.stopIntake = context.WithCancel(w.client.intake)
 	w.handling, w.abortHandlers = context.WithCancelCause(context.Background())
-	w.client.work.begin()
-	go func() {
-		defer w.client.work.end()
-		defer close(w.stopped)
+	w.work.run(func() {
 		if w.prepare != nil {
 			retry(intake, w.report, func() error { return w.prepare(intake) })
 		}
 		repeat(intake, w.report, func() error { return w.dispatch(intake) })
-		w.handlers.Wait()
-	}()
+	})
+	w.client.work.run(func() { _ = w.work.wait(context.Background()) })
 }
 
 func (w *worker) Stop(ctx context.Context) error {
 	w.stopIntake()
-	defer w.abortHandlers(lost("the worker was stopped"))
-	return await(ctx, w.stopped)
+	err := w.work.wait(ctx)
+	w.abortHandlers(lost("the worker was stopped"))
+	w.client.finishDrain(&w.work, w)
+	return err
 }
 
 func (w *worker) report(err error) {
@@ -118,15 +116,13 @@ func (w *worker) dispatch(intake context.Context) error {
 		return err
 	}
 	s := w.client.useSession()
-	s.holders.begin()
 	finish := func() {
-		s.holders.end()
 		s.endUse()
 		w.freeHandlers.release()
 	}
 	taken, err := w.take(intake, s)
 	if taken != nil {
-		w.handlers.Go(func() {
+		w.work.run(func() {
 			defer finish()
 			w.handle(s, *taken)
 		})
@@ -135,12 +131,9 @@ func (w *worker) dispatch(intake context.Context) error {
 	defer finish()
 	// A stop has aborted the take, which may still have got a message. Give that back.
 	if intake.Err() != nil && s.isOpened() && s.check() == nil {
-		returned := make(chan struct{})
-		go func() {
-			defer close(returned)
-			s.returnAbortedTakes(s.ctx)
-		}()
-		sleep(s.ctx, releaseWait, returned)
+		var returning activity
+		returning.run(func() { s.returnAbortedTakes(s.ctx) })
+		returning.waitAtMost(releaseWait)
 	}
 	return err
 }
@@ -153,10 +146,8 @@ func (w *worker) take(ctx context.Context, s *session) (*delivery, error) {
 		return nil, err
 	}
 	inFlight := make(chan struct{})
-	s.locked(func() {
-		s.takes[inFlight] = w.queue
-		s.hasTakenMessages = true
-	})
+	s.locked(func() { s.takes[inFlight] = w.queue })
+	s.hasTakenMessages.Store(true)
 	defer close(inFlight)
 	defer s.locked(func() { delete(s.takes, inFlight) })
 
@@ -175,42 +166,44 @@ func (w *worker) take(ctx context.Context, s *session) (*delivery, error) {
 		Attempt                         int
 		Token                           int64
 	}
-	if err := cmp.Or(response.Decode(&taken), s.check()); err != nil {
+	if err := response.Decode(&taken); err != nil {
 		return nil, err
 	}
 	value, err := decodeBytes(taken.Value, taken.Encoding)
-	if err != nil {
+	s.client.mu.Lock()
+	defer s.client.mu.Unlock()
+	if err := cmp.Or(err, s.checkLocked()); err != nil {
 		return nil, err
 	}
 	id := deliveryID{w.queue, taken.Claim}
-	s.locked(func() { s.deliveries[id] = true })
+	s.deliveries[id] = true
+	s.holds.Add(1)
 	return &delivery{id, Message{ID: taken.Message, Value: value, Attempt: taken.Attempt, Token: taken.Token}}, nil
 }
 
-// handle settles the delivery when the handler returns or is cancelled. It returns only with the
-// handler, so that Workers also bounds handlers that ignore their context.
+// handle returns only with the handler, so that Workers also bounds handlers that outlast their timeout.
 func (w *worker) handle(s *session, d delivery) {
-	ctx, cancel := bind(context.WithValue(s.ctx, holderKey{}, true), w.handling)
-	defer cancel()
-	if w.timeout > 0 {
-		ctx, cancel = context.WithTimeoutCause(ctx, w.timeout, errHandlerTimeout)
-		defer cancel()
-	}
+	h := s.newHolder(context.Background(), w.queue, w)
 	var once sync.Once
 	settle := func(err error) { once.Do(func() { w.settle(s, d, err) }) }
-	stop := context.AfterFunc(ctx, func() { settle(context.Cause(ctx)) })
-	defer stop()
-	err := recovered(func() error { return w.handler(ctx, d.message) })
-	settle(cmp.Or(context.Cause(ctx), err))
+	h.when(s.ctx, h.signal)
+	h.when(w.handling, h.signal)
+	h.limit(w.timeout, h.signal, func() { settle(errLimitOver) })
+	err := recovered(func() error { return w.handler(h.ctx, d.message) })
+	// A handler that returns at its signal may have left its work undone.
+	err = cmp.Or(context.Cause(h.ctx), err)
+	h.noteStop(nil)
+	settle(err)
 }
 
 func (w *worker) settle(s *session, d delivery, outcome error) {
+	s.endHold()
 	r := d.id.ack()
 	if outcome != nil {
 		w.report(fmt.Errorf("message %s, attempt %d: %w", d.message.ID, d.message.Attempt, outcome))
 		r = d.id.nack(object{"delay": formatDuration(redeliveryDelay(d.message.Attempt))})
 	}
-	s.sendUntilConfirmed(s.ctx, r, isAbsent)
+	s.release(context.Background(), r, isAbsent)
 	// If the session has ended, the delivery stays in its table. Otherwise the session's cleanup
 	// would take it for a stray, and return it as a message that no handler has seen.
 	if s.ctx.Err() == nil {
@@ -219,11 +212,8 @@ func (w *worker) settle(s *session, d delivery, outcome error) {
 }
 
 func redeliveryDelay(attempt int) time.Duration {
-	delay := time.Second
-	for ; attempt > 1 && delay < maxRedeliveryDelay; attempt-- {
-		delay *= 2
-	}
-	return min(delay, maxRedeliveryDelay)
+	seconds := min(math.Exp2(float64(attempt-1)), maxRedeliveryDelay.Seconds())
+	return time.Duration(seconds) * time.Second
 }
 
 // recovered turns a panic of the program's callback into an error. Otherwise one bad message or

@@ -12,12 +12,8 @@ import (
 	"time"
 )
 
-const (
-	// idleTimeout is how long an unused session waits for the next call.
-	idleTimeout = time.Minute
-	// cancelWait is how long a close waits for the handlers and functions that it has cancelled.
-	cancelWait = time.Second
-)
+// idleTimeout is how long an unused session waits for the next call.
+const idleTimeout = time.Minute
 
 var errUnused = errors.New("quorate: the session is not used any more")
 
@@ -29,28 +25,29 @@ type session struct {
 	end    context.CancelCauseFunc
 	report func(error)
 
-	// holders counts the handles and handlers that may still work, also after the end of ctx.
-	holders       activity
-	isStreaming   atomic.Bool
-	newestListing atomic.Pointer[listing]
+	// holds counts what delays the deletion: run, and the handles and handlers that may still work.
+	// Holders begin with the client's mutex, and only before the end of ctx.
+	holds            atomic.Int64
+	hasTakenMessages atomic.Bool // The session may have deliveries.
+	isStreaming      atomic.Bool
+	newestListing    atomic.Pointer[listing]
 
 	mayOpen      chan struct{} // closes after the backoff that follows a missed deadline
 	opened       chan struct{}
 	closed       chan struct{}
 	skipBackoff  chan struct{} // tells the opening that a caller has used half of its time
 	renewalDue   chan struct{}
-	streamWanted chan struct{} // receives when a claim begins to wait, and during a long hold
+	streamWanted chan struct{} // receives when a claim begins to wait, or has been held for long
 	renewed      chan struct{} // tells the stream of a keepalive
 	listed       chan struct{} // tells releaseStrays of a keepalive
 
 	// The client's mutex guards the rest.
-	lease            lease
-	users            int
-	idle             *time.Timer
-	claims           map[string]*claim // by id
-	deliveries       map[deliveryID]bool
-	takes            map[chan struct{}]resource // Each channel closes when its request has ended.
-	hasTakenMessages bool                       // The session may have deliveries.
+	lease      lease
+	users      int
+	idle       *time.Timer
+	claims     map[string]*claim // by id
+	deliveries map[deliveryID]bool
+	takes      map[chan struct{}]resource // Each channel closes when its request has ended.
 }
 
 // newSession opens a session in the background. The caller ends it.
@@ -72,8 +69,8 @@ func (c *Client) newSession() *session {
 		takes:        map[chan struct{}]resource{},
 	}
 	s.ctx, s.end = context.WithCancelCause(c.lifetime)
-	c.openSessions.begin()
-	go s.run()
+	s.holds.Add(1)
+	c.openSessions.run(s.run)
 	return s
 }
 
@@ -81,8 +78,10 @@ func (c *Client) newSession() *session {
 func (c *Client) useSession() *session {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.session == nil || c.session.ctx.Err() != nil {
+	// The check comes first, so that this call is no user of a session that a freeze has ended.
+	if c.session == nil || c.session.checkLocked() != nil {
 		c.session = c.newSession()
+		c.session.idle = time.AfterFunc(idleTimeout, c.session.endIfUnused)
 	}
 	c.session.users++
 	return c.session
@@ -91,9 +90,6 @@ func (c *Client) useSession() *session {
 func (s *session) endUse() {
 	s.locked(func() {
 		s.users--
-		if s.idle == nil {
-			s.idle = time.AfterFunc(idleTimeout, s.endIfUnused)
-		}
 		s.idle.Reset(idleTimeout)
 	})
 }
@@ -109,22 +105,8 @@ func (s *session) endIfUnused() {
 // discard ends a session that has one user, and waits briefly for its deletion.
 func (s *session) discard(ctx context.Context) {
 	s.end(errUnused)
-	s.client.withdrawals.Store(s, nil)
-	go func() {
-		<-s.closed
-		s.client.withdrawals.Delete(s)
-	}()
+	s.client.withdrawals.run(func() { <-s.closed })
 	sleep(ctx, releaseWait, s.closed)
-}
-
-// finishWithdrawals waits for the deletion of the discarded sessions.
-func (c *Client) finishWithdrawals(ctx context.Context) error {
-	for s := range c.withdrawals.Range {
-		if err := await(ctx, s.(*session).closed); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func (s *session) locked(change func()) {
@@ -167,8 +149,21 @@ func (s *session) noteEnd(err error) error {
 	if problemIn(err).Code != "session-not-found" {
 		return err
 	}
-	s.end(errSessionEnded)
+	s.locked(func() { s.loseLocked(errSessionEnded) })
 	return context.Cause(s.ctx)
+}
+
+// release ends a claim or a delivery, unless the session is lost. After a close it tries briefly,
+// because another holder may keep the session until it expires.
+func (s *session) release(trace context.Context, r request, isFinal func(Problem) bool) {
+	ctx, cancel := bind(trace, s.ctx)
+	defer cancel()
+	s.sendUntilConfirmed(ctx, r, isFinal)
+	if context.Cause(ctx) == ErrClosed {
+		ctx, cancel := context.WithTimeout(trace, minCallTime)
+		defer cancel()
+		s.sendUntilConfirmed(ctx, r, isFinal)
+	}
 }
 
 // sendUntilConfirmed repeats a release until a member confirms it, a refusal is final, or ctx ends.
@@ -193,8 +188,7 @@ func (s *session) request(method, suffix string, body any) request {
 }
 
 func (s *session) run() {
-	defer s.client.openSessions.end()
-	defer close(s.closed)
+	defer s.endHold()
 	if err := s.open(); err != nil {
 		s.end(err)
 		return
@@ -213,47 +207,22 @@ func (s *session) run() {
 	endKeepalives()
 
 	cause := context.Cause(s.ctx)
-	s.forEachClaim(func(c *claim) { c.signalLossLocked(cause) })
 	if errors.Is(cause, ErrLost) {
 		s.client.observer.logger.Warn("quorate: session lost", "session", s.id, "reason", cause)
 		s.client.observer.setState(Lost)
 	}
-	// A deletion would let the successor of a working holder in at once.
-	mayDelete := cause != errSessionEnded && s.awaitHolders()
-	s.forEachClaim((*claim).dismissHolderLocked)
+	if cause == errSessionEnded {
+		// These claims protect nothing any more, so no drain needs to wait for them.
+		s.updateClaims(listing{Revision: math.MaxInt64, Complete: true})
+	}
 	tasks.Wait()
-	if mayDelete {
-		s.delete()
-	}
 }
 
-// forEachClaim calls do with the client's mutex locked.
-func (s *session) forEachClaim(do func(*claim)) {
-	s.locked(func() {
-		for _, claim := range s.claims {
-			do(claim)
-		}
-	})
-}
-
-// awaitHolders reports whether all holders of an ended session have finished. It gives up when the
-// session has expired, or the client closes.
-func (s *session) awaitHolders() bool {
-	ctx, cancel := context.WithTimeout(s.client.lifetime, s.client.options.ttl)
-	defer cancel()
-	err := s.holders.wait(ctx)
-	// A close cancels handlers and the functions of Election.Run, so they should return soon.
-	// Waiting for them is pointless if the program still has a handle, which keeps the session
-	// anyway.
-	if errors.Is(err, ErrClosed) && !s.hasClaim(func(c *claim) bool { return c.hasHolder && !c.isForRun }) {
-		ctx, cancel := context.WithTimeout(context.Background(), cancelWait)
-		defer cancel()
-		err = s.holders.wait(ctx)
+// endHold deletes the session after its last hold, because a deletion lets successors in at once.
+func (s *session) endHold() {
+	if s.holds.Add(-1) == 0 {
+		s.client.openSessions.run(s.delete)
 	}
-	if err != nil && s.client.lifetime.Err() != nil {
-		s.client.observer.logger.Warn("quorate: the drain is over, and holders still work; their session expires by itself")
-	}
-	return err == nil
 }
 
 func (s *session) opening() request {
@@ -302,11 +271,16 @@ func (s *session) open() error {
 
 // delete ends the session at the members, so that other clients need not wait until it expires.
 func (s *session) delete() {
-	ctx, cancel := context.WithTimeout(s.client.cleanup, s.client.options.ttl)
+	defer close(s.closed)
+	if !s.isOpened() || context.Cause(s.ctx) == errSessionEnded {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), s.client.options.ttl)
 	defer cancel()
-	var hasTakenMessages bool
-	s.locked(func() { hasTakenMessages = s.hasTakenMessages })
-	if hasTakenMessages {
+	// A closed client tries only for as long as Close can wait.
+	stop := context.AfterFunc(s.client.lifetime, func() { time.AfterFunc(stopWait+closeTimeout, cancel) })
+	defer stop()
+	if s.hasTakenMessages.Load() {
 		ctx, cancel := context.WithTimeout(ctx, minCallTime)
 		defer cancel()
 		s.returnAbortedTakes(ctx)

@@ -35,15 +35,12 @@ func (l lease) untilKeepalive(now time.Duration) time.Duration { return l.sent +
 
 func (l lease) untilDeadline(now time.Duration) time.Duration { return l.sent + l.span - now }
 
-// timeToStop is the rest of the TTL after the deadline.
-func (l lease) timeToStop() time.Duration { return l.interval }
-
 func (s *session) currentLease() (current lease) {
 	s.locked(func() { current = s.lease })
 	return current
 }
 
-// check returns why an opened session has ended. It reads the clock itself, because timers are
+// check returns why the session has ended. It reads the clock itself, because timers are
 // late after a pause of the process.
 func (s *session) check() (cause error) {
 	s.locked(func() { cause = s.checkLocked() })
@@ -51,23 +48,31 @@ func (s *session) check() (cause error) {
 }
 
 func (s *session) checkLocked() error {
-	if s.lease.untilDeadline(uptime()) <= 0 && s.ctx.Err() == nil {
+	left := s.lease.untilDeadline(uptime())
+	// A session has no lease until it is open.
+	if s.lease.span > 0 && left <= 0 && s.ctx.Err() == nil && s.loseLocked(errDeadlineMissed) {
 		// A whole fleet may miss its deadlines together, and must not come back together.
-		s.client.reopenAt = time.Now().Add(rand.N(s.lease.interval + 1))
-		s.end(errDeadlineMissed)
+		s.client.reopenAt = time.Now().Add(left + rand.N(s.lease.interval+1))
 	}
 	return context.Cause(s.ctx)
 }
 
+// loseLocked ends the session. That is no loss if nothing uses it, as when a serverless platform has
+// frozen an idle process. Only the shared session counts its users, and each other has one.
+func (s *session) loseLocked(cause error) (wasUsed bool) {
+	if s == s.client.session && s.users == 0 {
+		cause = errUnused
+	}
+	s.end(cause)
+	return cause != errUnused
+}
+
 func (s *session) hasMissedDeadline() bool { return s.check() == errDeadlineMissed }
 
-// watchLease returns when the session has ended. It also looks for long holds and for a due keepalive, so
-// that an idle session needs only one timer.
+// watchLease returns when the session has ended. It also looks for a due keepalive, so that an
+// idle session needs only one timer.
 func (s *session) watchLease() {
 	for s.check() == nil {
-		if s.hasClaim(isLongHeld) {
-			notify(s.streamWanted)
-		}
 		lease, now := s.currentLease(), uptime()
 		wait := lease.untilKeepalive(now)
 		if wait <= 0 {

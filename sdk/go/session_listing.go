@@ -41,7 +41,7 @@ func (s *session) updateClaims(l listing) {
 	for id, claim := range s.claims {
 		// A member that is behind does not have the claim yet.
 		if l.Complete && l.Revision >= claim.createRevision && created[id] != claim.createRevision {
-			claim.noteLossLocked(claim.createRevision, "the session does not have the claim")
+			claim.noteLossLocked(claim.createRevision, "")
 		}
 	}
 }

@@ -58,9 +58,7 @@ func awaitUnlessQueued[T any](s *session, done <-chan T) {
 	}
 }
 
-func isQueued(c *claim) bool { return c.createRevision > c.lastGranted && c.loss == nil }
-
-func isLongHeld(c *claim) bool { return c.hasHolder && uptime()-c.heldSince >= longHold }
+func isQueued(c *claim) bool { return c.createRevision > c.lastGranted && c.valid.Err() == nil }
 
 // readEvents reads one connection.
 func (s *session) readEvents(route route, onLine func()) error {
@@ -84,7 +82,7 @@ func (s *session) readEvents(route route, onLine func()) error {
 func (s *session) handleEvent(event Event) error {
 	switch event.Name {
 	case "ended":
-		s.end(errSessionEnded)
+		s.locked(func() { s.loseLocked(errSessionEnded) })
 	case "session":
 		var l listing
 		if err := json.Unmarshal(event.Data, &l); err != nil {
@@ -108,6 +106,6 @@ func (s *session) updateClaimLocked(event string, data listedClaim) {
 	case event == "granted":
 		claim.noteGrantLocked(data.Token)
 	case event == "lost":
-		claim.noteLossLocked(data.CreateRevision, strings.TrimSuffix(data.Reason+": "+data.Detail, ": "))
+		claim.noteLossLocked(data.CreateRevision, strings.Trim(data.Reason+": "+data.Detail, ": "))
 	}
 }

@@ -27,3 +27,25 @@ func TestDeadlineOfACallCutsTheBackoffAfterALossShort(t *testing.T) {
 		t.Errorf("after %v, the session is open: %v", waited, s.isOpened())
 	}
 }
+
+func TestOnlyAUsedSessionIsLostInAFreeze(t *testing.T) {
+	member := newFakeMember(t, "127.0.0.1:0")
+	member.Start()
+	for users, want := range []error{errUnused, errDeadlineMissed} {
+		q := newResolvingClient(t, nil, WithEndpoints(member.URL))
+		// This session has no goroutine, so the next call discovers the freeze.
+		frozen := &session{client: q, users: users}
+		frozen.ctx, frozen.end = context.WithCancelCause(t.Context())
+		frozen.lease = lease{interval: time.Hour, span: 2 * time.Hour, sent: uptime() - 2*time.Hour}
+		q.session = frozen
+		next := q.useSession()
+		if cause := context.Cause(frozen.ctx); next == frozen || cause != want {
+			t.Errorf("with %d users, the session ends with %v", users, cause)
+		}
+		next.locked(func() {
+			if users == 0 && !q.reopenAt.IsZero() {
+				t.Error("a backoff follows an unused session")
+			}
+		})
+	}
+}

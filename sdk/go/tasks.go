@@ -131,6 +131,21 @@ func (a *activity) end() {
 	}
 }
 
+// run runs a task in a new goroutine.
+func (a *activity) run(task func()) {
+	a.begin()
+	go func() {
+		defer a.end()
+		task()
+	}()
+}
+
+func (a *activity) waitAtMost(limit time.Duration) (isIdle bool) {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	return a.wait(ctx) == nil
+}
+
 func (a *activity) wait(ctx context.Context) error {
 	a.mu.Lock()
 	idle := a.idle

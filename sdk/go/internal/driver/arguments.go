@@ -107,16 +107,33 @@ func (c *call) handle(ctx context.Context, message quorate.Message) error {
 	if c.Mode == "fail" || c.Mode == "fail-first" && message.Attempt == 1 {
 		return errRefused
 	}
-	if c.Mode != "gate" {
+	if c.Mode != "gate" && c.Mode != "stubborn" {
 		return nil
 	}
 	select {
 	case <-c.gate:
 		return nil
 	case <-ctx.Done():
+		if c.Mode == "stubborn" {
+			c.workOn()
+		}
 		c.emit("aborted", nil)
 		return ctx.Err()
 	}
+}
+
+// workOn is what a stubborn function does after its signal.
+func (c *call) workOn() {
+	c.emit("told", nil)
+	<-c.gate
+}
+
+func (c command) drainContext() (context.Context, context.CancelFunc) {
+	drain := 15 * time.Second
+	if c.Drain != nil {
+		drain = c.Drain.duration()
+	}
+	return context.WithTimeout(context.Background(), drain)
 }
 
 func (c *call) configOptions() []quorate.ConfigOption {

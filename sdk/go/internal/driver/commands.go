@@ -2,18 +2,13 @@ package main
 
 import (
 	"context"
-	"time"
 
 	quorate "quorate/sdk/go"
 )
 
 var commands = map[string]func(*call) error{
 	"close": func(c *call) error {
-		drain := 30 * time.Second
-		if c.Drain != nil {
-			drain = c.Drain.duration()
-		}
-		ctx, cancel := context.WithTimeout(c.ctx, drain)
+		ctx, cancel := c.drainContext()
 		defer cancel()
 		_ = c.q.Shutdown(ctx) // The client is also closed if the drain was too short.
 		return c.reply(nil, "closed", nil)
@@ -82,6 +77,9 @@ var commands = map[string]func(*call) error{
 		return c.q.Election(c.Name).Run(c.ctx, c.Value, func(ctx context.Context, term quorate.Held) error {
 			c.emit("leading", fields{"token": term.Token()})
 			<-ctx.Done()
+			if c.Stubborn {
+				c.workOn()
+			}
 			return c.reply(nil, "deposed", nil)
 		})
 	},

@@ -8,6 +8,7 @@ import (
 	"io"
 	"log"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -28,7 +29,7 @@ type command struct {
 	Queue, Cron, Set, Cache, Gate                 string
 	Key, Prefix, Fence                            string
 	Limit, Permits, Parties, Count, Workers, Jobs int
-	Secrets, Health                               bool
+	Secrets, Health, Stubborn                     bool
 	By                                            int64
 	Body, Model                                   any
 	Data                                          []byte
@@ -54,6 +55,7 @@ type call struct {
 	cancel context.CancelFunc
 	done   chan struct{}
 	gate   chan struct{}
+	finish sync.Once
 	fence  *call
 
 	held         atomic.Pointer[quorate.Handle]
@@ -80,7 +82,7 @@ func main() {
 			log.Fatal(err)
 		}
 		if earlier := calls[c.ID]; earlier != nil {
-			go func() { earlier.emitError(earlier.resume(c.Do)) }()
+			go func() { earlier.emitError(earlier.resume(c.command)) }()
 		} else if c.Do == "open" {
 			carrier := propagation.MapCarrier{"traceparent": c.Traceparent}
 			root = propagation.TraceContext{}.Extract(context.Background(), carrier)
@@ -99,12 +101,19 @@ func main() {
 }
 
 // resume runs a command that has the id of this call.
-func (c *call) resume(do string) error {
-	if do == "cancel" {
+func (c *call) resume(next command) error {
+	switch next.Do {
+	case "finish":
+		c.finish.Do(func() { close(c.gate) })
+		return nil
+	case "stop":
+		c.stop(next)
+		return c.reply(nil, "stopped", nil)
+	case "cancel":
 		c.cancel()
 	}
 	<-c.done
-	switch do {
+	switch next.Do {
 	case "cancel":
 		c.emit("cancelled", nil)
 	case "check":
@@ -117,16 +126,28 @@ func (c *call) resume(do string) error {
 		c.emit("released", nil)
 	case "leave":
 		return c.reply(c.party.Leave(c.ctx), "left", nil)
-	case "finish":
-		close(c.gate)
-	case "stop":
-		return c.reply(c.worker.Stop(c.ctx), "stopped", nil)
 	case "crash":
 		c.crash()
 	case "settings":
 		c.emitSettings("settings")
 	}
 	return nil
+}
+
+func (c *call) stop(next command) {
+	drain, cancel := next.drainContext()
+	defer cancel()
+	if c.Do != "run_election" {
+		<-c.done
+		_ = c.worker.Stop(drain) // The worker is also stopped if the drain was too short.
+		return
+	}
+	// A program stops Run through its context, and decides itself how long it waits.
+	c.cancel()
+	select {
+	case <-c.done:
+	case <-drain.Done():
+	}
 }
 
 func (c *call) crash() {
