@@ -39,6 +39,7 @@ install_tool() { # TOOL
         need java
         has mvn || from_system maven
         ;;
+    php) has_php || from_system php-{cli,curl,mbstring,guzzlehttp-guzzle} ;;
     # The variable CHROMIUM can name another browser.
     chromium) browser >/dev/null || from_system chromium ;;
     qemu) has qemu-aarch64-static || from_system qemu-user-static ;;
@@ -53,6 +54,8 @@ install_tool() { # TOOL
     etcd-client-tests) "$root/scripts/etcd_client_build.sh" ;;
     node-packages) node_packages ;;
     go-client) go_modules "$root/tests/clients/go" ;;
+    go-sse) go_modules "$root/tests/clients/sse" ;;
+    java-sse) java_sse ;;
     go-sdk) go_modules "$sdk/go" "$sdk/go/gocron" ;;
     libfaketime) libfaketime || missing "apt-get or micromamba, for libfaketime" ;;
 
@@ -90,6 +93,10 @@ install_tool() { # TOOL
         has actionlint || from_conda actionlint=1.7.12 actionlint ||
             from_go github.com/rhysd/actionlint/cmd/actionlint@v1.7.12 || missing actionlint
         ;;
+    grpcurl)
+        has grpcurl || from_conda grpcurl=1.9.3 grpcurl ||
+            from_go github.com/fullstorydev/grpcurl/cmd/grpcurl@v1.9.3 || missing grpcurl
+        ;;
     oasdiff)
         has oasdiff || { need go && from_go github.com/oasdiff/oasdiff@v1.46.0; } ||
             missing "Go 1.26 or later, for oasdiff"
@@ -122,6 +129,11 @@ missing() { # WHAT
     echo "needs $*: install it with your package manager" >&2
     [ -z "${CI:-}" ] || exit 1
     exit 77
+}
+
+# A generated client needs Guzzle, which Debian puts on PHP's include path.
+has_php() {
+    php -r 'require "GuzzleHttp/autoload.php"; curl_init(); mb_strlen("");' &>/dev/null
 }
 
 container_runtime() {
@@ -310,6 +322,16 @@ go_modules() { # FOLDER...
         # Go has no setting for retries.
         go -C "$module" mod download || go -C "$module" mod download
     done
+}
+
+java_sse() {
+    need maven
+    local pom=$root/tests/clients/sse/pom.xml into=$tools/java/sse
+    ! cmp -s "$pom" "$into/installed.xml" || return 0
+    rm -rf "$into"
+    maven --quiet --file "$pom" "-DoutputDirectory=$into" \
+        org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies
+    cp "$pom" "$into/installed.xml"
 }
 
 # A test unpacks its own copy, because Keycloak writes into its folder.

@@ -6,5 +6,5 @@ set -euo pipefail
     skip "needs user namespaces: allow them, as tests/clients/README.md describes"
 "$root/scripts/typescript_build.sh"
 # This Python has the dependencies of the SDK, and OpenFeature.
-export PATH=$tools/python-sdk/bin:$PATH NODE_PACKAGES=$tools/node
+export PATH=$tools/python-sdk/bin:$PATH NODE_PACKAGES=$tools/node TOOLS=$tools
 exec "$root/tests/clients/docs/run.py" "$@"

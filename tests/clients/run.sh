@@ -27,7 +27,7 @@ aetcd          | quick | aetcd.sh           | aetcd-tests etcd-3.5              
 etcd3-python   | quick | etcd3_python.sh    | etcd3-tests etcd-3.5                 | etcd3 (Python), its own tests
 tooz           | quick | tooz.sh            | python-clients                       | tooz (Python) on etcd3gw, its own tests
 cluster        | quick | !cluster.sh        | etcd-3.4                             | etcdctl and a cluster, as in the tutorial
-docs           | quick | !docs.sh           | python-sdk node-packages ip etcd-3.5 | the commands of the README and the guides
+docs           | quick | !docs.sh           | python-sdk node-packages ip etcd-3.5 grpcurl python-protoc | the commands of the README and the guides
 production     | quick | !production.sh     | python-sdk node go java minio        | a secure cluster, from init to a restore
 schemathesis   | long  | @schemathesis.sh   | python-openapi                       | schemathesis over /openapi.json
 etcd-client    | quick | etcd_client.sh     | etcd-client-tests etcd-3.4           | etcd-client (Rust), its own tests
@@ -35,9 +35,10 @@ etcd3gw        | quick | etcd3gw.sh         | python-clients                    
 go             | quick | go.sh              | go-client                            | client v3 and concurrency (Go)
 go-bursts      | quick | !go_bursts.sh      | go-client                            | client v3 (Go), bursts at a follower
 generated      | quick | !generated.sh typescript python | python-openapi node-packages         | generated clients (TypeScript, Python)
-generated-long | long  | !generated.sh go java | openapi-generator go maven           | generated clients (Go, Java)
+generated-long | long  | !generated.sh go java php | openapi-generator go maven php   | generated clients (Go, Java, PHP)
 proxies        | quick | !proxies.sh quick  | $proxies                             | clients behind nginx and HAProxy
 proxies-long   | long  | !proxies.sh long   | $proxies                             | clients behind nginx and HAProxy, with long waits
+sse            | quick | !sse.sh            | python-sse go-sse java-sse nginx haproxy node-packages chromium | SSE libraries, and the followers of the guide
 flags          | quick | @flags.sh          | node-packages                        | feature flags, compared with flagd
 etcd3-node     | quick | etcd3_node.sh      | node-packages                        | etcd3 (npm)
 haproxy        | quick | !haproxy.sh        | haproxy python                       | HAProxy follows the leader of an election

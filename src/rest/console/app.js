@@ -184,12 +184,18 @@ export const toasts = [];
  * @param {string} text
  * @param {Toast} toast
  */
-export function showToast(text, { isBad, link, undo } = {}) {
+export function showToast(text, { isBad, isWarning, link, undo } = {}) {
   const message = { text, isBad, link, undo, id: performance.now() };
   toasts.push(message);
-  if (!isBad)
+  if (!isBad && !isWarning)
     setTimeout(() => dismissToast(message), undo ? UNDO_MS : TOAST_MS);
   draw();
+}
+
+/** @param {{ warning?: string }} [response] */
+function showWarning(response) {
+  if (response?.warning)
+    showToast(`Warning: ${response.warning}`, { isWarning: true });
 }
 
 /** @param {Toast} message */
@@ -217,6 +223,7 @@ export async function mutate(method, path, body, { done, headers } = {}) {
   try {
     const response = await callApi(method, path, { body, headers });
     if (done) showToast(done);
+    showWarning(response);
     return response || true;
   } catch (error) {
     showToast(errorText(error), { isBad: true, link: error.type });
@@ -296,7 +303,7 @@ export function confirm({
       if (run) await run(form);
       else {
         const [method, path, body, headers] = request(form);
-        await callApi(method, path, { body, headers });
+        showWarning(await callApi(method, path, { body, headers }));
       }
       // `run` may have opened the next dialog.
       if (modal.show === submittedDialog) closeDialog();

@@ -97,7 +97,10 @@ LOST_MAJORITY = f"{RECOVERY}; stop KILL n2 n3; rm -r prod/n[23]/data; expect_ver
 TWO_CLUSTERS = "for cluster in one two; do member --data-dir $cluster && quorate snapshot save backups/; done"
 EXPIRED_HOLD = """member && curl localhost:2379/v1/locks/my-job/claims --json '{"ttl": "2s", "name": "billing-7"}' &&
 curl localhost:2379/v1/locks/my-job/claims --json '{"ttl": "10m", "name": "billing-3", "wait": "60s"}'"""
+# etcd's own etcdctl, a Python with grpcio-tools, and the package etcd3.
+GRPC_TOOLS = 'PATH=$TOOLS/etcd-3.5:$TOOLS/python-protoc/bin:$PATH; ln -s "$NODE_PACKAGES"/node_modules/{etcd3,@grpc} node_modules'
 SETTINGS = {
+    ("docs/grpc.md", "With TLS and a token"): (f"{GRPC_TOOLS}; {INIT}; start n1", None),
     ("docs/recipes/lock/history.md", "Why did my job lose its lock?"): (EXPIRED_HOLD, None),
     **{(f"docs/runbooks/{page.name}", "Diagnosis"): (INCIDENTS.get(page.stem, INIT_ONE), None) for page in RUNBOOKS.glob("Quorate*.md")},
     ("docs/runbooks/README.md", "Prepare your shell"): (INIT, None),
@@ -220,5 +223,6 @@ NOT_RUN = {
     "quorate check perf": "writes for a minute",
     "quorate member update": "no member moves here",
     "async function followInPage(": "runs in a browser",
-    "const source = new EventSource(": "runs in a browser",
+    "function follow(apply)": "the suite `sse` runs it",
+    "# pip install httpx httpx-sse": "the suite `sse` runs it",
 }

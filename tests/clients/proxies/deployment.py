@@ -6,6 +6,7 @@ import json
 import os
 import time
 from http.client import HTTPException, HTTPSConnection
+from itertools import cycle
 from pathlib import Path
 
 from quorate_harness import TIMEOUT, Process, SecureCluster, reserve_port
@@ -53,9 +54,9 @@ def eventually(check, *arguments):
 class Deployment:
     """Owns all processes. `members` and `proxies` have their ports by name."""
 
-    def __init__(self, program, work):
+    def __init__(self, program, work, size=len(NAMES)):
         self.work, self.processes = work, []
-        self.cluster = SecureCluster(program, work / "prod", sans=["quorate.example.com"], flags=FLAGS, logs=work)
+        self.cluster = SecureCluster(program, work / "prod", size, sans=["quorate.example.com"], flags=FLAGS, logs=work)
         self.members = {member.name: member.port for member in self.cluster.members}
         self.proxies = {"nginx": reserve_port(), "haproxy": reserve_port()}
         self.ca, self.tls = Path(self.cluster.ca), self.cluster.tls
@@ -86,7 +87,7 @@ class Deployment:
     def install(self, file, replacements):
         """Copies a shipped file. Only its addresses and paths change."""
         text = (ROOT / "deploy/proxies" / file).read_text()
-        addresses = {f"10.0.0.{name[1]}:2379": f"127.0.0.1:{port}" for name, port in self.members.items()}
+        addresses = {f"10.0.0.{name[1]}:2379": f"127.0.0.1:{port}" for name, port in zip(NAMES, cycle(self.members.values()))}
         for shipped, actual in {**addresses, "/etc/quorate-proxy": self.work, **replacements}.items():
             assert shipped in text, f"{file} lacks {shipped}"
             text = text.replace(shipped, str(actual))

@@ -1,9 +1,17 @@
 //! Event streams, as server-sent events or as lines of JSON, with heartbeats.
 //!
 //! ```text
-//! text/event-stream        id: 7.18423\nevent: change\ndata: {…}\n\n          : ping\n\n
+//! text/event-stream        id: 7.18423\nevent: change\ndata: {…}\n\n          :\n
 //! application/x-ndjson     {"event":"change","id":"7.18423","data":{…}}\n       \n
 //! ```
+//!
+//! Common SSE libraries deviate from the standard, so streams use only the part that all of them
+//! read alike. `tests/clients/sse` runs these libraries.
+//!
+//! - An empty line comes only after `data`, because several libraries deliver an event for each
+//!   empty line. So heartbeats and `retry` are single lines, which become part of the next event.
+//! - The media type names UTF-8, because Python's requests would assume Latin-1.
+//! - The data are one line, also by Unicode's rules: see [`escape_line_breaks`].
 //!
 //! A quiet stream is a current stream: each stream waits through its [`Heartbeat`], which ends it
 //! with `goaway` when the member is stale.
@@ -38,12 +46,17 @@ use crate::request::duration::ApiDuration;
 pub(crate) const EVENT_STREAM: &str = "text/event-stream";
 
 /// The media type of lines of JSON.
-pub(crate) const NDJSON: &str = "application/x-ndjson";
+const NDJSON: &str = "application/x-ndjson";
 
 /// Longest time between two frames. Proxies close a silent stream after 30 s or more.
 const BEAT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Time in milliseconds after which a client reconnects.
+/// Most SSE heartbeats in a row; the next one is a [`StreamIdle`]. Go's libraries buffer all
+/// lines up to the next event, and fail at 64 KiB, which a quiet stream would reach within days.
+const COMMENTS_MAX: u16 = 500;
+
+/// Time in milliseconds after which a client reconnects. Each stream sets it, because a browser
+/// would otherwise keep the delay of the last `goaway`, which can be close to zero.
 const RETRY_MS: u32 = 2000;
 
 /// Range of the random reconnect delay after a `goaway`, in milliseconds. It keeps the clients
@@ -76,7 +89,7 @@ impl Frame {
         Self::Event {
             id: None,
             name,
-            data,
+            data: escape_line_breaks(data),
         }
     }
 
@@ -105,6 +118,30 @@ impl Frame {
             Self::Encoded(_) | Self::Goaway(..) | Self::Ping => self,
         }
     }
+}
+
+/// Escapes the line breaks of Unicode that JSON allows inside strings. Python's `splitlines`, and
+/// so httpx, requests and sseclient, would cut the data there.
+pub(crate) fn escape_line_breaks(mut json: String) -> String {
+    for (line_break, escaped) in [
+        ('\u{85}', r"\u0085"),
+        ('\u{2028}', r"\u2028"),
+        ('\u{2029}', r"\u2029"),
+    ] {
+        if json.contains(line_break) {
+            json = json.replace(line_break, escaped);
+        }
+    }
+    json
+}
+
+/// Ignore this event. It replaces a heartbeat after 500 in a row, because some SSE libraries keep
+/// all heartbeats in their buffer until an event comes.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct StreamIdle {
+    /// The reason in words.
+    #[schema(examples("nothing has changed"))]
+    reason: &'static str,
 }
 
 /// The stream ends because the member cannot serve it for now. Connect again, to this or another
@@ -162,12 +199,14 @@ impl Framing {
 
     /// Whether a media type is that of a stream.
     fn is_content_type(media_type: &str) -> bool {
-        [EVENT_STREAM, NDJSON].contains(&media_type)
+        [Self::EventStream, Self::NdJson]
+            .map(Self::content_type)
+            .contains(&media_type)
     }
 
     const fn content_type(self) -> &'static str {
         match self {
-            Self::EventStream => EVENT_STREAM,
+            Self::EventStream => "text/event-stream; charset=utf-8",
             Self::NdJson => NDJSON,
         }
     }
@@ -175,7 +214,7 @@ impl Framing {
     /// The bytes before the first frame.
     fn preamble(self) -> Bytes {
         match self {
-            Self::EventStream => format!("retry: {RETRY_MS}\n\n").into(),
+            Self::EventStream => format!("retry: {RETRY_MS}\n").into(),
             Self::NdJson => Bytes::new(),
         }
     }
@@ -204,7 +243,7 @@ impl Framing {
     pub(crate) fn encode(self, frame: &Frame) -> Bytes {
         match (self, frame) {
             (_, Frame::Encoded(bytes)) => bytes.clone(),
-            (Self::EventStream, Frame::Ping) => Bytes::from_static(b": ping\n\n"),
+            (Self::EventStream, Frame::Ping) => Bytes::from_static(b":\n"),
             (Self::NdJson, Frame::Ping) => Bytes::from_static(b"\n"),
             (Self::EventStream, Frame::Goaway(kind, delay)) => [
                 format!("retry: {}\n", delay.as_millis()).as_bytes(),
@@ -243,9 +282,13 @@ pub(crate) trait Source: Send + 'static {
 /// The response that streams `source`. It drops the source when the client disconnects.
 pub(crate) fn respond(framing: Framing, source: impl Source) -> Response {
     let preamble = futures::stream::iter([Ok::<_, std::convert::Infallible>(framing.preamble())]);
-    let frames = futures::stream::unfold(source, move |mut source| async move {
-        let frame = source.next().await?;
-        Some((Ok(framing.encode(&frame)), source))
+    let frames = futures::stream::unfold((source, 0), move |mut state| async move {
+        let (source, comments) = &mut state;
+        let mut frame = source.next().await?;
+        if framing == Framing::EventStream {
+            frame = limit_comments(frame, comments);
+        }
+        Some((Ok(framing.encode(&frame)), state))
     });
     let headers = [
         (
@@ -267,6 +310,21 @@ pub(crate) fn respond(framing: Framing, source: impl Source) -> Response {
         .into_response()
 }
 
+/// Counts the heartbeats since the last event, and replaces one beyond [`COMMENTS_MAX`].
+fn limit_comments(frame: Frame, comments: &mut u16) -> Frame {
+    *comments = if frame == Frame::Ping {
+        *comments + 1
+    } else {
+        0
+    };
+    if *comments <= COMMENTS_MAX {
+        return frame;
+    }
+    *comments = 0;
+    let reason = "nothing has changed";
+    Frame::event("idle", &StreamIdle { reason })
+}
+
 /// Turns a response with a temporary problem into a stream of one `goaway`. A standard event source
 /// stops for good after any status but 200. A quota keeps its status, because it may never free up.
 pub(crate) fn refuse_with_goaway(response: &mut Response) {
@@ -285,7 +343,8 @@ pub(crate) fn refuse_with_goaway(response: &mut Response) {
         .into();
     let headers = response.headers_mut();
     headers.remove(CONTENT_LENGTH);
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static(EVENT_STREAM));
+    let content_type = Framing::EventStream.content_type();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     headers.insert(RETRY_AFTER, delay.as_secs().max(1).into());
 }
@@ -486,13 +545,29 @@ mod tests {
         let text = Framing::EventStream.encode(&change());
         assert_eq!(
             text,
-            "id: 7.18423\nevent: change\ndata: {\"text\":\"a\\nb\u{2028}\"}\n\n"
+            "id: 7.18423\nevent: change\ndata: {\"text\":\"a\\nb\\u2028\"}\n\n"
         );
         assert_eq!(
             Framing::EventStream.encode(&Frame::event("part", &1)),
             "event: part\ndata: 1\n\n"
         );
-        assert_eq!(Framing::EventStream.encode(&Frame::Ping), ": ping\n\n");
+        assert_eq!(Framing::EventStream.encode(&Frame::Ping), ":\n");
+    }
+
+    #[tokio::test]
+    async fn each_block_of_a_quiet_stream_is_short_and_has_data() {
+        struct Pings(u32);
+        impl Source for Pings {
+            async fn next(&mut self) -> Option<Frame> {
+                self.0 = self.0.checked_sub(1)?;
+                Some(Frame::Ping)
+            }
+        }
+        let body = respond(Framing::EventStream, Pings(1003)).into_body();
+        let text = axum::body::to_bytes(body, usize::MAX).await.unwrap();
+        let block =
+            ":\n".repeat(500) + "event: idle\ndata: {\"reason\":\"nothing has changed\"}\n\n";
+        assert_eq!(text, format!("retry: 2000\n{block}{block}:\n"));
     }
 
     #[test]
@@ -500,7 +575,7 @@ mod tests {
         let text = Framing::NdJson.encode(&change());
         assert_eq!(
             text,
-            "{\"event\":\"change\",\"id\":\"7.18423\",\"data\":{\"text\":\"a\\nb\u{2028}\"}}\n"
+            "{\"event\":\"change\",\"id\":\"7.18423\",\"data\":{\"text\":\"a\\nb\\u2028\"}}\n"
         );
         assert_eq!(
             Framing::NdJson.encode(&Frame::event("part", &1)),

@@ -16,7 +16,10 @@ const STREAM: &str = "/v1/configs/shop/prod/events";
 #[track_caller]
 fn assert_too_many_requests(response: &TestResponse) {
     assert_eq!(response.status, 200);
-    assert_eq!(response.header("content-type"), "text/event-stream");
+    assert_eq!(
+        response.header("content-type"),
+        "text/event-stream; charset=utf-8"
+    );
     assert_ne!(response.header("retry-after"), "");
     let body = String::from_utf8_lossy(&response.body);
     let (retry, event) = body.split_once('\n').expect("two lines");

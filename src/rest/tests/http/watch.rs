@@ -58,7 +58,10 @@ async fn a_stream_has_the_list_and_then_its_changes() {
     put(client, "a/1", "x").await;
     let other = put(client, "b", "x").await;
     let mut events = client.watch("prefix=a/", &[]).await;
-    assert_eq!(events.headers["content-type"], "text/event-stream");
+    assert_eq!(
+        events.headers["content-type"],
+        "text/event-stream; charset=utf-8"
+    );
     assert_eq!(events.headers["cache-control"], "no-store");
     assert_eq!(events.headers["x-accel-buffering"], "no");
     assert_eq!(events.line().await, "retry: 2000");

@@ -45,6 +45,17 @@ export const checks = {
     assert.deepEqual(await live(space), { pool: 5 });
   },
 
+  "a release that outgrows 64 KiB has a warning": async (page, space) => {
+    await release(space, { text: "x".repeat(63_000) });
+    const more = "x".repeat(3000);
+    await space.send("PATCH", "/configs/shop/prod/draft", { more });
+    await space.open(page, "configuration", "shop", "prod", "publish");
+    await publish(page, 2);
+    const done = page.getByText("Published.", { exact: true });
+    await done.waitFor({ state: "hidden" });
+    await page.getByText("can exceed 64 KiB").waitFor();
+  },
+
   "a value shows when it changed, before its release is known": async (
     page,
     space,

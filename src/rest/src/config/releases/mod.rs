@@ -36,17 +36,6 @@ use crate::state::Rest;
 
 /// A release that this request has made.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({
-    "version": 42,
-    "base": 41,
-    "message": "larger pool",
-    "author": "ann",
-    "released_at": "2026-12-22T09:30:00.000Z",
-    "has_schema": false,
-    "label": "live",
-    "changes": [{"op": "replace", "path": "/pool.size", "old": 40, "value": 50}],
-    "revision": 18471
-}))]
 pub(crate) struct ReleasedDocument {
     /// The release.
     #[serde(flatten)]
@@ -63,22 +52,16 @@ pub(crate) struct ReleasedDocument {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(examples(json!(["db.password"])))]
     pub(crate) changed_secrets: Vec<String>,
+    /// A warning to show to the publisher. It is present if this release takes the configuration's
+    /// event beyond about 64 KiB, at which some SSE libraries stop.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) warning: Option<&'static str>,
     /// Revision of the release.
     pub(crate) revision: i64,
 }
 
 /// A release.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({
-    "version": 42,
-    "base": 41,
-    "message": "larger pool",
-    "author": "ann",
-    "released_at": "2026-12-22T09:30:00.000Z",
-    "has_schema": false,
-    "values": {"colour": "red", "pool.size": 50},
-    "revision": 18471
-}))]
 pub(crate) struct ReleaseDocument {
     /// The release.
     #[serde(flatten)]
@@ -118,16 +101,6 @@ pub(crate) struct ReleaseSummary {
 
 /// A release of a list.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({
-    "version": 42,
-    "base": 41,
-    "message": "larger pool",
-    "author": "ann",
-    "released_at": "2026-12-22T09:30:00.000Z",
-    "has_schema": false,
-    "item_count": 2,
-    "labels": ["live"]
-}))]
 pub(crate) struct ListedRelease {
     /// The release.
     #[serde(flatten)]
@@ -350,8 +323,7 @@ pub(crate) async fn show(
     ),
     responses(
         (status = 200, description = "A JSON Patch of the object of items", body = Vec<PatchOperation>,
-            content_type = "application/json-patch+json",
-            example = json!([{"op": "replace", "path": "/pool.size", "old": 40, "value": 50}])),
+            content_type = "application/json-patch+json"),
         (status = 404, description = "`config-not-found`"),
     )
 )]

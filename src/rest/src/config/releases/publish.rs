@@ -20,6 +20,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
 
+use crate::config::item;
 use crate::config::releases::rollout::PlanRequest;
 use crate::config::releases::{ReleaseSummary, ReleasedDocument};
 use crate::config::schema;
@@ -36,6 +37,14 @@ use crate::state::Rest;
 
 /// Longest message in bytes.
 const MESSAGE_BYTES_MAX: usize = 4096;
+
+/// Most bytes of values whose event fits into 64 KiB, the default buffer of Go's SSE libraries.
+/// The rest is for the other fields of the event, and for the heartbeats before it.
+const SMALL_VALUES_BYTES_MAX: usize = 64 * 1024 - 1536;
+
+const SIZE_WARNING: &str = "With this release, the configuration's event can exceed 64 KiB. Some \
+    SSE libraries then get no more releases, and report no error. Raise their buffer size, as the \
+    guide \"Follow over HTTP\" shows. The SDKs and browsers are not affected.";
 
 /// A request for a release. Without `changes`, `delete`, `delete_schema` and `rollback_to`, it
 /// publishes the draft.
@@ -88,12 +97,6 @@ pub(crate) struct ReleaseRequest {
 
 /// The result of the check of a release.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({
-    "valid": true,
-    "base": 41,
-    "unchanged": false,
-    "changes": [{"op": "replace", "path": "/pool.size", "old": 40, "value": 50}]
-}))]
 pub(crate) struct ReleaseCheck {
     /// Always true: an invalid release is a problem.
     pub(crate) valid: bool,
@@ -324,6 +327,7 @@ async fn released(
                 &base.items,
                 &release.items,
             ),
+            warning: (is_large(&release.items) && !is_large(&base.items)).then_some(SIZE_WARNING),
             revision: revision.get(),
         };
         reply(StatusCode::CREATED, revision, [location, etag], &document)
@@ -332,6 +336,18 @@ async fn released(
         .coordinator
         .render(caller, size(&base.items) + size(&release.items), response)
         .await)
+}
+
+/// Whether the JSON of the items exceeds [`SMALL_VALUES_BYTES_MAX`]. A secret counts with its
+/// stored size, because a stream may reveal it.
+fn is_large(items: &Items) -> bool {
+    let mut bytes = 0;
+    items.iter().any(|(key, stored)| {
+        let shown = item::document(stored).value;
+        bytes += key.len() + r#""":,"#.len();
+        bytes += shown.map_or(stored.value.len(), |value| value.to_string().len());
+        bytes > SMALL_VALUES_BYTES_MAX
+    })
 }
 
 /// The secrets that a release changes, if it is a rollback. A rollback to the live release only

@@ -1,0 +1,237 @@
+"""Tests the streams with SSE libraries, and the guide's followers: run.py PROGRAM"""
+
+import json
+import os
+import re
+import subprocess
+import sys
+from contextlib import ExitStack, closing
+from http.client import HTTPSConnection
+from pathlib import Path
+from uuid import uuid4
+
+from deployment import ROOT, Deployment
+from quorate_harness import TIMEOUT, eventually, work_directory
+
+HERE = Path(__file__).parent
+CONFIG = "/v1/configs/shop/prod"
+# Read as Latin-1, the Å has a line break. The escapes are line breaks of Unicode.
+TEXT = "Grüße, Åland, 東京 🙂 \x85 \u2028 \u2029 \r\n\r\ndata: end"
+READERS = {
+    "httpx-sse": [sys.executable, HERE / "reader.py"],
+    "sseclient": [sys.executable, HERE / "reader.py"],
+    "r3labs": ["./reader"],
+    "go-sse": ["./reader"],
+}
+
+
+def main(program):
+    with work_directory() as work, closing(Site(program, work, size=1)) as site:
+        build_go(HERE / "reader.go", work / "reader")
+        site.start()
+        for check in (
+            libraries_deliver_only_the_events,
+            proxies_without_a_member_cause_no_spurious_event,
+            followers_get_each_release,
+        ):
+            check(site)
+            print(f"ok {check.__name__}", flush=True)
+
+
+class Site(Deployment):
+    """One member behind both proxies, and the processes of its clients."""
+
+    def install(self, file, replacements):
+        """The proxies must not end a stream because this machine is overloaded."""
+        timeouts = {" 15s": " 120s"}
+        if file == "nginx.conf":
+            timeouts["700ms"] = "120s"
+        else:
+            timeouts[" on-marked-down shutdown-sessions"] = ""
+        super().install(file, replacements | timeouts)
+
+    @property
+    def member(self):
+        return self.cluster.members[0]
+
+    def send(self, method, path, body):
+        return self.call(self.member.port, method, path, body, timeout=TIMEOUT)
+
+    def start_client(self, name, command, stdin=None, **variables):
+        trust = dict.fromkeys(["SSL_CERT_FILE", "REQUESTS_CA_BUNDLE"], str(self.ca))
+        env = os.environ | self.cluster.environment(self.token) | trust | variables
+        self.spawn(name, *command, env=env | {"no_proxy": "*"}, stdin=stdin)
+        return self.processes[-1]
+
+
+def libraries_deliver_only_the_events(site):
+    """Each stream has its start, two heartbeats, a change, and the member's stop."""
+    session = site.send("POST", "/v1/sessions", {"ttl": "1h"})["id"]
+    streams = {
+        f"{CONFIG}/events": ["absent", "message"],
+        # With a cursor of another cluster, this stream too begins with an event.
+        f"{CONFIG}/ofrep/v1/events?cursor=1.1": ["message", "message"],
+        "/v1/watch?prefix=/payments/kv/": ["snapshot", "change"],
+        "/v1/locks/a/events": ["free", "queue", "held"],
+        "/v1/elections/a/events": ["no-leader", "candidates", "leader"],
+        "/v1/groups/a/events": ["members", "members"],
+        f"/v1/sessions/{session}/events": ["session", "granted"],
+    }
+    expected = {
+        f"https://127.0.0.1:{port}{path}": names
+        for port in (site.member.port, *site.proxies.values())
+        for path, names in streams.items()
+    }
+    readers = [
+        site.start_client(library, [*command, library, *expected])
+        for library, command in READERS.items()
+    ]
+
+    def have_events(missing):
+        for reader in readers:
+            reader.assert_running()
+        found = [events_by_url(reader) for reader in readers]
+        return all(
+            len(events.get(url, [])) >= len(names) - missing
+            for events in found
+            for url, names in expected.items()
+        )
+
+    eventually(lambda: have_events(missing=1), "the first events")
+    wait_for_two_heartbeats(site, streams)
+    site.send("POST", f"{CONFIG}/releases", {"changes": {"text": TEXT}})
+    site.send("PUT", "/v1/kv/%2Fpayments%2Fkv%2Fa", TEXT.encode())
+    site.send("PUT", f"/v1/locks/a/claims/{session}.{uuid4()}", {})
+    site.send("POST", "/v1/elections/a/candidates", {"ttl": "1h", "value": TEXT})
+    site.send("POST", "/v1/groups/a/members", {"ttl": "1h", "value": TEXT})
+    eventually(lambda: have_events(missing=0), "the changes")
+    site.member.stop()
+
+    for reader in readers:
+        assert reader.wait(TIMEOUT) == 0, reader.failure()
+        for url, events in events_by_url(reader).items():
+            names, data = zip(*events)
+            assert names == (*expected[url], "goaway"), (reader.log, url, events)
+            if re.search("prod/events|watch|elections|groups", url):
+                assert json.dumps(TEXT) in json.dumps(data), (reader.log, url, data)
+
+
+def wait_for_two_heartbeats(site, paths):
+    """The libraries hide heartbeats, so this counts those of younger streams."""
+    with ExitStack() as stack:
+        responses = []
+        for path in paths:
+            connection = HTTPSConnection(
+                "127.0.0.1", site.member.port, timeout=TIMEOUT, context=site.tls
+            )
+            stack.callback(connection.close)
+            headers = {"Authorization": f"Bearer {site.token}"}
+            connection.request("GET", path, headers=headers)
+            responses.append(connection.getresponse())
+        for response in responses:
+            heartbeats = (line for line in response if line.startswith(b":"))
+            assert next(heartbeats) and next(heartbeats)
+
+
+def proxies_without_a_member_cause_no_spurious_event(site):
+    urls = {
+        proxy: f"https://127.0.0.1:{port}/v1/locks/a/events"
+        for proxy, port in site.proxies.items()
+    }
+    for library, command in READERS.items():
+        # sseclient would never return from HAProxy's empty response.
+        targets = [urls["nginx"]] if library == "sseclient" else urls.values()
+        reader = site.start_client(
+            f"{library}-refused", [*command, library, *targets], LAST_EVENT_ID="1.1"
+        )
+        assert reader.wait(TIMEOUT) == 0, reader.failure()
+        events = events_by_url(reader)
+        names = {url: [name for name, _ in events[url]] for url in events}
+        assert names == {urls["nginx"]: ["goaway"]}, (library, events)
+
+
+def followers_get_each_release(site):
+    site.cluster.start()
+    followers = start_followers(site)
+    scope = "--scope=config:admin"
+    site.token = site.cluster.create_token("editor", "--namespace=payments", scope)
+    releases = []
+
+    def is_current(follower):
+        follower.assert_running()
+        printed = json_lines(follower)
+        assert all(values in releases for values in printed), follower.log
+        return printed[-1:] == releases[-1:]
+
+    def expect(text):
+        releases.append({"text": text})
+        for follower in followers:
+            eventually(lambda: is_current(follower), f"values in {follower.log}")
+
+    def publish(text):
+        """Returns the output of the command line."""
+        site.send("PATCH", f"{CONFIG}/draft", {"text": text})
+        command = [site.cluster.program, "config", "publish", "shop/prod"]
+        command += [f"--command-timeout={TIMEOUT}s", f"--dial-timeout={TIMEOUT}s"]
+        publisher = site.start_client(f"publish-{len(releases)}", command)
+        assert publisher.wait(TIMEOUT) == 0, publisher.failure()
+        expect(text)
+        return publisher.log.read_text()
+
+    expect(TEXT)
+    large = TEXT + "ü" * 150_000
+    assert re.search("warning: .* 64 KiB", publish(large))
+    site.member.restart()
+    assert "warning" not in publish(f"{large} after a restart")
+    site.member.kill()
+    site.cluster.start()
+    publish(f"{TEXT} after a crash")
+
+
+def start_followers(site):
+    """Starts the programs of the guide, exactly as it shows them."""
+    page = (ROOT / "docs/recipes/config/follow.md").read_text()
+    for language in ("js", "python", "go", "java"):
+        [source] = re.findall(rf"```{language}\n(.*?)```", page, re.DOTALL)
+        (site.work / f"Follower.{language}").write_text(source)
+    build_go(site.work / "Follower.go", site.work / "follower")
+    keytool = ["keytool", "-importcert", "-noprompt", "-file", site.ca]
+    keytool += ["-keystore", site.work / "trust.p12", "-storepass", "public"]
+    subprocess.run(keytool, check=True)
+    java = [
+        "java",
+        "-XX:TieredStopAtLevel=1",
+        "-Djavax.net.ssl.trustStore=trust.p12",
+        "-Djavax.net.ssl.trustStorePassword=public",
+    ]
+    browser = ["node", ROOT / "tests/clients/node/page_script.mjs"]
+    return [
+        site.start_client("browser", [*browser, "Follower.js"], subprocess.PIPE),
+        site.start_client("python", [sys.executable, "Follower.python"]),
+        site.start_client("go", ["./follower"]),
+        site.start_client("java", [*java, "Follower.java"], LC_ALL="C.UTF-8"),
+    ]
+
+
+def build_go(source, program):
+    subprocess.run(["go", "build", "-o", program, source], cwd=HERE, check=True)
+
+
+def events_by_url(reader):
+    """Returns names and data, without `progress`, whose number depends on timing."""
+    events = {}
+    for line in json_lines(reader):
+        assert line["data"], f"an event without data in {reader.log}: {line}"
+        if line["name"] != "progress":
+            event = (line["name"] or "message", json.loads(line["data"]))
+            events.setdefault(line["url"], []).append(event)
+    return events
+
+
+def json_lines(process):
+    *complete, _ = process.log.read_bytes().split(b"\n")
+    return [json.loads(line) for line in complete if line.startswith(b"{")]
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
