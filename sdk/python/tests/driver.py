@@ -33,7 +33,7 @@ ERRORS: dict[type, str] = {
 
 output = threading.Lock()
 made: dict[str, Any] = {}
-gates: dict[str, Any] = {}
+finished: set[str] = set()
 tasks: dict[str, list[asyncio.Task[None]]] = {}
 
 
@@ -83,6 +83,11 @@ async def for_each(items: Any, function: Callable[[Any], None]) -> None:
         async with aclosing(items):
             async for item in items:
                 function(item)
+
+
+async def until(condition: Callable[[], object]) -> None:
+    while not condition():
+        await result((time if USES_THREADS else asyncio).sleep(0.02))
 
 
 def run_to_end(coroutine: Any) -> None:
@@ -225,13 +230,13 @@ class Command:
             "released", held.release() if hasattr(held, "release") else held.leave()
         )
 
-    async def run_election(self, name: str, value: str) -> None:
+    async def run_election(self, name: str, value: str, stubborn: bool = False) -> None:
         async def lead(term: Any) -> None:
             self.emit("leading", token=term.token)
-            try:
-                await result(term.lost.wait())
-            finally:
-                self.emit("deposed")
+            await result(term.lost.wait())
+            if stubborn:
+                await self.work_on()
+            self.emit("deposed")
 
         made[self.id] = await result(self.q.election(name).run(value, as_handler(lead)))
 
@@ -305,11 +310,16 @@ class Command:
                 token=message.token,
             )
             if mode == "gate":
-                await self.pass_gate(message)
+                await until(lambda: self.id in finished or message.lost.is_set())
+            elif mode == "stubborn":
+                await until(message.lost.is_set)
+                await self.work_on()
             elif mode == "fail" or (mode == "fail-first" and message.attempt == 1):
                 raise ValueError("refused")
+            if message.lost.is_set():
+                self.emit("aborted")
+                raise sdk.LockLost("aborted")
 
-        gates[self.id] = threading.Event() if USES_THREADS else asyncio.Event()
         made[self.id] = await result(
             start(
                 handler=as_handler(handle),
@@ -319,21 +329,20 @@ class Command:
         )
         self.emit("working")
 
-    async def pass_gate(self, message: sdk.Message) -> None:
-        gate = gates[self.id]
+    async def work_on(self) -> None:
+        """What a stubborn function does after its signal."""
+        self.emit("told")
         try:
-            while not (gate.wait(0.05) if USES_THREADS else await gate.wait()):
-                if message.lost.is_set():
-                    raise sdk.LockLost("aborted")
-        except BaseException:
-            self.emit("aborted")
+            await until(lambda: self.id in finished)
+        except asyncio.CancelledError:
+            self.emit("dropped")
             raise
 
     async def finish(self) -> None:
-        gates[self.id].set()
+        finished.add(self.id)
 
-    async def stop(self) -> None:
-        await self.emit_after("stopped", made[self.id].stop())
+    async def stop(self, **options: Any) -> None:
+        await self.emit_after("stopped", made[self.id].stop(**options))
 
     async def config(
         self,
@@ -350,8 +359,7 @@ class Command:
             values = values_of(current)
             if values.get("block"):
                 self.emit("blocked")
-                while is_gated():
-                    await result((time if USES_THREADS else asyncio).sleep(0.02))
+                await until(lambda: not is_gated())
             if values.get("refuse"):
                 raise ValueError(f"refused {values.get('password', '')}".strip())
             self.emit("applied", values=values)

@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from quorate_client import AsyncQuorate, LockLost, Message, Quorate
+from quorate_client import AsyncHeld, AsyncQuorate, LockHeld, LockLost, Message, Quorate
 from quorate_client.testing import Member
 
 
@@ -56,6 +56,63 @@ def test_hold_at_most_lets_the_block_stop(q: AsyncQuorate) -> None:
 
     with pytest.raises(LockLost, match="hold_at_most"):
         asyncio.run(main())
+
+
+def test_a_cancelled_block_keeps_its_other_locks(
+    quorate_member: Member, quorate: Quorate
+) -> None:
+    """A thread of the block may still run, so neither its end nor a close releases."""
+
+    async def main() -> None:
+        async with AsyncQuorate(ttl=600) as q, q.locks(["x", "y"]):
+            await asyncio.to_thread(quorate_member.lose_lock, "x")
+            await asyncio.sleep(60)
+
+    with pytest.raises(LockLost):
+        asyncio.run(main())
+    assert not quorate.try_lock("y")
+
+
+def test_a_leader_that_swallows_its_cancellation_keeps_its_term(
+    q: AsyncQuorate,
+) -> None:
+    ttl = 12
+    leading, may_return = asyncio.Event(), asyncio.Event()
+
+    async def lead(term: AsyncHeld) -> None:
+        leading.set()
+        try:
+            await may_return.wait()
+        except asyncio.CancelledError:
+            await may_return.wait()
+
+    async def main() -> None:
+        async with q, AsyncQuorate(ttl=ttl) as old:
+            worker = await old.election("e").run("old", lead)
+            await leading.wait()
+            assert not await worker.stop(drain=0)
+            with pytest.raises(LockHeld):
+                await q.election("e").campaign("new", wait=ttl / 3)
+            may_return.set()
+            await (await q.election("e").campaign("new", wait=60)).release()
+
+    asyncio.run(main())
+
+
+def test_a_close_lets_the_block_of_a_term_finish(
+    q: AsyncQuorate, quorate: Quorate, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def main() -> None:
+        async with q.election("e").campaign("me") as term:
+            closing = asyncio.create_task(q.close(drain=60))
+            await term.lost.wait()
+            with pytest.raises(LockHeld):
+                await asyncio.to_thread(quorate.election("e").campaign, "next", wait=1)
+        await closing
+
+    asyncio.run(main())
+    assert not quorate.election("e").leader()
+    assert "is lost" not in caplog.text
 
 
 def test_tasks_that_share_a_lock_object_exclude_each_other(q: AsyncQuorate) -> None:

@@ -115,6 +115,18 @@ def test_an_idle_session_closes_after_a_minute(
     eventually(lambda: not q.request("GET", "sessions").json()["items"])
 
 
+def test_an_unused_session_ends_without_a_backoff(
+    client: Quorate, advance: Callable[[float], None], caplog: pytest.LogCaptureFixture
+) -> None:
+    client.lock("x").acquire().release()
+    [session] = client._context.sessions._tasks
+    advance(401)
+    eventually(lambda: session.lease.ended.is_set)
+    assert not client._context.sessions._reopen_at
+    client.lock("x").acquire().release()
+    assert "lost" not in caplog.text
+
+
 def test_a_long_wait_behind_a_local_holder_is_logged(
     client: Quorate,
     advance: Callable[[float], None],

@@ -13,7 +13,7 @@ import pytest
 from waiting import eventually
 
 import quorate_client
-from quorate_client import Held, LockHeld, LockLost, Quorate
+from quorate_client import AsyncQuorate, Held, LockHeld, LockLost, Quorate
 from quorate_client.testing import Member
 
 PACKAGE = str(Path(quorate_client.__file__).parent)
@@ -84,6 +84,36 @@ def test_the_client_for_threads_does_not_wait_in_an_event_loop(q: Quorate) -> No
             pass
 
     asyncio.run(main())
+
+
+def test_a_cell_of_jupyter_may_wait(
+    q: Quorate, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def cell() -> None:
+        with q.lock("x", wait=60) as held:
+            held.check()
+
+    monkeypatch.setattr("builtins.__IPYTHON__", True, raising=False)
+    asyncio.run(cell())
+
+
+def test_a_lock_that_is_not_taken_has_no_truth_value(q: Quorate) -> None:
+    other = AsyncQuorate()
+    locks: list[object] = [
+        other.semaphore("x", 1).acquire(),
+        other.election("x").campaign("me"),
+    ]
+    for client in (q, other):
+        locks += [
+            client.lock("x", wait=0),
+            client.locks(["x"]),
+            client.rw_lock("x"),
+            client.rw_lock("x").read(),
+            client.semaphore("x", 1),
+        ]
+    for lock in locks:
+        with pytest.raises(TypeError, match="try_lock"):
+            bool(lock)
 
 
 def test_a_dropped_handle_warns_and_stays_held(q: Quorate) -> None:

@@ -82,15 +82,19 @@ def test_close_withdraws_waiters_and_waits_for_holders(connect, api):
     api.expect("sessions", {"items.count": 1, "items.0.name": "b"})
 
 
-def test_close_ends_a_term_before_it_resigns(connect, api):
-    a, b = map(connect, "ab")
-    first = a.do("run_election", name="e", value="one")
-    first.expect("leading")
-    second = b.do("run_election", name="e", value="two")
-    api.expect("elections/e", {"waiting": 1})
-    a.do("close", drain=600).expect("closed")
-    # Drivers round their times differently.
-    assert first.expect("deposed")["at"] <= second.expect("leading")["at"] + 1
+def test_leader_finishes_a_fenced_write_in_the_drain(each_sdk, api):
+    def scenario(client, _proxy):
+        name = client.driver.sdk
+        term = client.do("elect", name=name, value="one").held()
+        close = client.do("close", drain=600)
+        term.expect("lost")
+        term.do("check").expect("error")
+        key = f"{api.namespace}/{name}"
+        client.do("kv_put", key=key, data=data("last"), fence=term.id).expect("written")
+        term.release()
+        close.expect("closed")
+
+    each_sdk(scenario)
 
 
 def test_close_deletes_a_session_without_holders(each_sdk):
@@ -103,27 +107,8 @@ def test_close_deletes_a_session_without_holders(each_sdk):
     each_sdk(scenario)
 
 
-def test_session_of_a_holder_that_outlasts_the_drain_expires(connect, each_sdk):
-    """So the holder has time to stop, as after a missed deadline."""
-    ttl = 6
-    rival = connect("rival")
-
-    def scenario(client, proxy):
-        name = client.driver.sdk
-        held = client.hold(name)
-        session = session_of(proxy.matching("PUT .*/claims/")[-1])
-        waiter = rival.do("lock", name=name)
-        client.do("close", drain=0.5).expect("closed")
-        held.do("check").expect("error")
-        held.expect("lost")
-        assert waiter.expect("held")["at"] / 1000 - held.began > ttl - 0.05
-        assert not proxy.matching(f"DELETE .*/{session}")
-
-    each_sdk(scenario, ttl=ttl)
-
-
 def test_message_of_a_handler_that_outlasts_the_drain_returns(connect, api):
-    # If a stall delays the cancelled handler, the session has to expire.
+    # If a stall delays the handler after its signal, the session has to expire.
     a = connect(ttl=None)
     worker = a.work("jobs", "gate")
     api.send("jobs", "one")

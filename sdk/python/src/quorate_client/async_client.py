@@ -273,11 +273,11 @@ class AsyncQuorate(BaseClient):
         """Follows a stream such as `locks/job/events`, until the client closes."""
         return self._channel.events(relative_path(path))
 
-    async def close(self, drain: float = 30) -> None:
+    async def close(self, drain: float = 15) -> None:
         """Takes no new work, waits for running work, and releases everything.
 
-        It cancels the handlers that outlast `drain` seconds. `Quorate.close` has the
-        details.
+        It cancels the blocks, handlers and leaders that outlast `drain` seconds.
+        `Quorate.close` has the details.
         """
         if self._declared and not self._is_entered:
             log.warning("the schedules of @q.every never ran: they need `async with q`")

@@ -351,15 +351,16 @@ class Quorate(BaseClient):
         """Follows a stream such as `locks/job/events`, until the client closes."""
         return self._runtime.iterate(self._channel.events(relative_path(path)))
 
-    def close(self, drain: float = 30) -> None:
+    def close(self, drain: float = 15) -> None:
         """Takes no new work, waits for running work, and releases everything.
 
         It waits up to `drain` seconds for handlers, leaders, and the release of each
         handle, also of the caller's own. Waiting calls raise `Closed`, and only
         handlers and leaders can take further locks.
 
-        If a holder still works after that, its lock is lost but not freed: it ends
-        with the TTL, so that the holder has time to stop.
+        It sets `lost` of leaders at once, and of other holders when the drain is over.
+        All then have one more second. The lock of a holder that still works stays taken
+        until its release or the end of the TTL, so that the holder has time to stop.
         """
         self._runtime.run(self._context.close(drain))
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from ._core.base.diagnostics import OnError
 from ._core.base.endpoints import segment
-from ._core.base.runtime import Event, sleep
+from ._core.base.runtime import sleep
 from ._core.base.thread_runtime import Blocking
 from ._core.base.values import as_text, value_of
 from ._core.claims.claim import Target
@@ -44,7 +44,10 @@ class Election(Blocking["AsyncElection"]):
     """
 
     def campaign(self, value: str, *, wait: float | None = None) -> Held:
-        """Waits to lead for one term. `wait` and errors are as in `Quorate.lock`."""
+        """Waits to lead for one term. `wait` and errors are as in `Quorate.lock`.
+
+        `lost` is also set when `close` begins. Then stop the work, and release.
+        """
         return Lock(self._runtime, self._inner._plan(value, wait), Held).acquire()
 
     def run(
@@ -58,8 +61,9 @@ class Election(Blocking["AsyncElection"]):
 
         Args:
             value: What others see, such as an address.
-            lead: Must return when `term.lost` is set: at a loss, and when the worker
-                stops. After it has ended, the client resigns and campaigns again.
+            lead: Must return when `term.lost` is set: at a loss, and when `stop` or
+                `close` begins. The client resigns only after it has returned, and then
+                campaigns again unless the worker is stopped.
             on_error: Gets the errors of `lead` and of the campaign.
         """
         plan = self._inner._plan(value, None)
@@ -104,8 +108,9 @@ class AsyncElection:
     ) -> AsyncWorker:
         """Campaigns in the background, and calls `lead` in a task for each term.
 
-        Returns the worker. A loss or a stop cancels `lead`. `Election.run` has the
-        arguments.
+        Returns the worker. If `lead` does not return at a loss, or by the end of a
+        drain, the client cancels it, and resigns a third of the TTL later.
+        `Election.run` has the arguments.
         """
         plan = self._plan(value, None)
         campaign = _Campaign(self._context, plan, lead, AsyncHeld, on_error)
@@ -137,10 +142,7 @@ class AsyncElection:
 
 
 class _Campaign(Service):
-    """Leads term after term.
-
-    It resigns when the leader's function has ended, or has outlasted `stop`.
-    """
+    """Leads term after term."""
 
     def __init__(
         self,
@@ -155,38 +157,15 @@ class _Campaign(Service):
         self._plan = plan
         self._lead = lead
         self._make_handle = make_handle
-        self._term_over = Event(self.channel.runtime)
 
     async def step(self) -> None:
-        runtime = self.channel.runtime
         hold = Hold(self._plan)
         term = self._make_handle(hold)
         await hold.acquire()
-        hold.claims[0].is_handler = True
-        self._term_over = Event(runtime)
-        leading = runtime.spawn(self._call_lead(term))
-        hold.on_loss.append(leading.cancel)
-        try:
-            await self._term_over.wait()
-        finally:
-            # Also after a stop: signal the leader, wait for it, and only then resign.
-            if not term.lost.is_set():
-                term.lost.set()
-                leading.cancel()
-            await self._term_over.wait()
-            await hold.release()
-        await sleep(runtime, _SECONDS_BETWEEN_TERMS)
-
-    def abandon_handlers(self) -> None:
-        self._term_over.set()
-
-    async def _call_lead(self, term: Held | AsyncHeld) -> None:
-        try:
-            await self.call_handler(self._lead, term)
-        except Exception as error:
-            self.channel.hooks.report(self.subject, error, self.on_error)
-        finally:
-            self._term_over.set()
+        self.start_holder(hold, partial(self.channel.runtime.call, self._lead, term))
+        await self.changed.wait_for(lambda: not self.holders)
+        await self.channel.changed.wait_for(lambda: not hold.is_winding_down)
+        await sleep(self.channel.runtime, _SECONDS_BETWEEN_TERMS)
 
 
 def _leader_of(document: dict[str, Any]) -> Leader:

@@ -92,7 +92,7 @@ class AsyncMembership:
 
     async def leave(self) -> None:
         """Leaves the group. In an outage, the client retries in the background."""
-        await self._presence.stop(0)
+        await self._presence.stop(SHORTEST_CALL_SECONDS)
 
 
 class _Presence(Service):

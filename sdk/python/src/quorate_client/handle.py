@@ -5,7 +5,7 @@ import itertools
 import sys
 import threading
 import warnings
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from ._core.base.diagnostics import log
 from ._core.base.endpoints import segment
@@ -87,24 +87,24 @@ class BaseHandle:
         self._entries = itertools.count()
 
     def check(self) -> None:
-        """Raises `LockLost` if this is released, or another client may hold it."""
+        """Raises `LockLost` if this is released, or its holder must stop."""
         self._hold.check()
 
     def __del__(self) -> None:
         # A signal handler can interrupt `__init__`.
-        if hasattr(self, "_hold") and self._hold.is_held and not sys.is_finalizing():
+        if hasattr(self, "_hold") and self._hold.is_running and not sys.is_finalizing():
             try:
                 self._hold.check()
             except LockLost:
                 return
-            text = f"{self._hold.plan.name} stays held, but its handle was dropped"
+            text = f"{self._hold.name} stays held, but its handle was dropped"
             log.warning("%s", text)
             warnings.warn(text, ResourceWarning, stacklevel=2)
 
     def _enter_once(self) -> None:
         if next(self._entries):
             raise RuntimeError(
-                f"this handle of {self._hold.plan.name} has had its block; "
+                f"this handle of {self._hold.name} has had its block; "
                 "take the lock again for each one"
             )
 
@@ -116,11 +116,11 @@ class Handle(BaseHandle):
         super().__init__(hold)
         self._runtime = runtime
         self._lost = threading.Event()
-        hold.on_loss.append(self._lost.set)
+        hold.on_signal.append(self._lost.set)
 
     @property
     def lost(self) -> threading.Event:
-        """Is set when this is lost. A release does not set it."""
+        """Is set when the holder must stop. A release does not set it."""
         self._runtime.follow_fork()
         return self._lost
 
@@ -156,19 +156,21 @@ class Handle(BaseHandle):
 
 
 class AsyncHandle(BaseHandle):
-    """`Handle` for asyncio. A loss cancels its block, which then raises `LockLost`."""
+    """`Handle` for asyncio. A loss cancels its block, which then raises `LockLost`.
+
+    A thread of a cancelled block may still run, so the release then comes a third of
+    the TTL later.
+    """
 
     def __init__(self, hold: Hold) -> None:
         super().__init__(hold)
         self._lost = asyncio.Event()
-        self._block: asyncio.Task[Any] | None = None
-        self._has_cancelled = False
         self._earlier_cancellations = 0
-        hold.on_loss.append(self._lost.set)
+        hold.on_signal.append(self._lost.set)
 
     @property
     def lost(self) -> asyncio.Event:
-        """Is set when this is lost. A release does not set it."""
+        """Is set when the holder must stop. A release does not set it."""
         return self._lost
 
     async def release(self) -> None:
@@ -185,31 +187,20 @@ class AsyncHandle(BaseHandle):
         except LockLost:
             self._hold.release_in_background()
             raise
-        self._block = asyncio.current_task()
-        if sys.version_info >= (3, 11) and self._block:
-            self._earlier_cancellations = self._block.cancelling()
-        self._hold.on_loss.append(self._on_loss)
+        self._hold.task = task = asyncio.current_task()
+        if sys.version_info >= (3, 11) and task:
+            self._earlier_cancellations = task.cancelling()
         return self
 
     async def __aexit__(
         self, kind: object, error: BaseException | None, trace: object
     ) -> None:
         # Like asyncio.timeout, this turns only its own cancellation into an error.
-        is_own = self._has_cancelled
-        if sys.version_info >= (3, 11) and is_own and self._block:
-            is_own = self._block.uncancel() <= self._earlier_cancellations
+        is_own = self._hold.was_cancelled
+        if sys.version_info >= (3, 11) and is_own and self._hold.task:
+            is_own = self._hold.task.uncancel() <= self._earlier_cancellations
         is_loss = is_own and isinstance(error, asyncio.CancelledError)
-        self._hold.on_loss.remove(self._on_loss)
         await self._hold.check_and_release(None if is_loss else error)
-
-    def _on_loss(self) -> None:
-        # Deferred, because the block's own task may have noticed the loss in its
-        # release. A cancellation would then interrupt that release.
-        asyncio.get_running_loop().call_soon(self._cancel_block)
-
-    def _cancel_block(self) -> None:
-        if self._block and self._hold.is_held and not self._has_cancelled:
-            self._has_cancelled = self._block.cancel()
 
 
 class Held(Handle, Fence):

@@ -21,7 +21,14 @@ A = TypeVar("A", bound=AsyncHandle)
 _IN_USE = "a block still runs in this object of {}; ask the client for one for each"
 
 
-class Lock(Generic[B]):
+class _NotTaken:
+    """Has no truth value, because `if q.lock(…):` would run without the lock."""
+
+    def __bool__(self) -> bool:
+        raise TypeError("this holds nothing yet: take it in a block, or use try_lock")
+
+
+class Lock(_NotTaken, Generic[B]):
     """A lock that is not taken yet. `with` takes it, and so does `acquire`.
 
     Each use is an acquisition of its own, so threads can share the object, and then
@@ -97,7 +104,7 @@ class Lock(Generic[B]):
         return not self._block or threading.get_ident() == thread != self._thread
 
 
-class AsyncLock(Generic[A]):
+class AsyncLock(_NotTaken, Generic[A]):
     """`Lock` for asyncio. Use it with `async with`, or await it for its handle."""
 
     def __init__(self, plan: Plan, kind: type[A]) -> None:
@@ -129,7 +136,7 @@ class AsyncLock(Generic[A]):
         return held
 
 
-class ReadWriteLock(Blocking["AsyncReadWriteLock"]):
+class ReadWriteLock(_NotTaken, Blocking["AsyncReadWriteLock"]):
     """Many readers or one writer, in order of arrival.
 
     Options and errors are those of `Quorate.lock`. Do not take a read lock inside
@@ -154,7 +161,7 @@ class ReadWriteLock(Blocking["AsyncReadWriteLock"]):
         return Lock(self._runtime, plan, Held)
 
 
-class AsyncReadWriteLock:
+class AsyncReadWriteLock(_NotTaken):
     """`ReadWriteLock` for asyncio."""
 
     def __init__(self, context: Context, name: str) -> None:
@@ -186,7 +193,7 @@ class AsyncReadWriteLock:
         return self._context.plan([target], wait, hold_at_most)
 
 
-class Semaphore(Blocking["AsyncSemaphore"]):
+class Semaphore(_NotTaken, Blocking["AsyncSemaphore"]):
     """A number of permits that all clients share.
 
     `acquire` stores the limit only if the semaphore does not exist.
@@ -207,7 +214,7 @@ class Semaphore(Blocking["AsyncSemaphore"]):
         return Lock(self._runtime, plan, Held).acquire()
 
 
-class AsyncSemaphore:
+class AsyncSemaphore(_NotTaken):
     """`Semaphore` for asyncio."""
 
     def __init__(self, context: Context, name: str, limit: int) -> None:

@@ -15,8 +15,8 @@ class Message:
         id: The same for each delivery of the message.
         attempt: 1 for the first delivery.
         token: A fencing token, which rises with each delivery.
-        lost: Is set when another worker may get the message. Then the handler should
-            stop. `AsyncQuorate` also cancels it.
+        lost: Is set at a loss, at the `timeout`, and when a drain is over. The attempt
+            has then failed, and the handler should stop. `AsyncQuorate` cancels it.
     """
 
     value: bytes

@@ -61,7 +61,8 @@ class Queue(Blocking["AsyncQueue"]):
             workers: How many handlers run at once.
             max_attempts: After so many, the message moves to the queue `NAME.dead`.
             timeout: Seconds after which an attempt fails, and `message.lost` is set.
-                The handler counts as one of the `workers` until it returns.
+                The message goes back when the handler returns, or a third of the TTL
+                later. The handler counts as one of the `workers` until it returns.
             on_error: Gets the errors of handlers and requests, in place of the
                 client's hook.
 

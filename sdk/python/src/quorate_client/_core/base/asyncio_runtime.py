@@ -44,6 +44,8 @@ is_reused = ContextVar("is_reused", default=False)
 class AsyncioRuntime:
     """Implements `Runtime` with aiohttp. It belongs to the loop of its first use."""
 
+    can_cancel_calls = True
+
     def __init__(self, tls: ssl.SSLContext | None) -> None:
         self._tls = tls
         self.on_connected: OnConnected = lambda _: None
@@ -119,8 +121,8 @@ class AsyncioRuntime:
         return await asyncio.to_thread(function, *arguments)
 
     async def close(self) -> None:
-        for pool in list(self._pools.values()):
-            await pool.close()
+        while self._pools:
+            await self._pools.popitem()[1].close()
 
     def _own_loop(self) -> asyncio.AbstractEventLoop:
         loop = asyncio.get_running_loop()

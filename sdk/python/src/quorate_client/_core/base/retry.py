@@ -15,7 +15,7 @@ SHORTEST_CALL_SECONDS = 3.0
 
 GRACE_SECONDS = 1.0
 """The time for a last step: the response after a `wait`, the confirmation of a release,
-or the return of a cancelled handler."""
+or the return of a holder after a drain."""
 
 
 class Wait(NamedTuple):

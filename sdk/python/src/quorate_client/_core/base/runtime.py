@@ -113,6 +113,8 @@ class Runtime(Protocol):
     """Tasks, waits and HTTP."""
 
     on_connected: OnConnected
+    # Whether `call` runs the program in an asyncio task. Nothing can stop a thread.
+    can_cancel_calls: bool
 
     def waiter(self) -> Waiter: ...
 

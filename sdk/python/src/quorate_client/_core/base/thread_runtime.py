@@ -5,6 +5,7 @@ caller, without an event loop or a hand-over. A thread holds the client's lock, 
 releases it only while it blocks. So one coroutine runs at a time, as with asyncio.
 """
 
+import builtins
 import inspect
 import os
 import socket
@@ -47,6 +48,8 @@ IN_EVENT_LOOP = (
 
 class ThreadRuntime:
     """Implements `Runtime` with threads and `http.client`."""
+
+    can_cancel_calls = False
 
     def __init__(self, tls: ssl.SSLContext | None) -> None:
         self.tls = tls
@@ -96,7 +99,8 @@ class ThreadRuntime:
                 self._pid = pid
 
     def check_may_block(self) -> None:
-        if _get_running_loop():
+        # Jupyter runs each cell inside its event loop, and expects cells to block it.
+        if _get_running_loop() and not hasattr(builtins, "__IPYTHON__"):
             raise RuntimeError(IN_EVENT_LOOP)
 
     def iterate(self, items: AsyncGenerator[T, None]) -> Generator[T, None, None]:

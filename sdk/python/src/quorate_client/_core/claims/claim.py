@@ -27,10 +27,6 @@ from ..sessions.session import Session
 from ..sessions.use import Use
 from ..transport.transport import Request
 
-STREAM_AFTER_SECONDS = 1.0
-"""After a hold of this length, the session's stream opens to report a loss at once.
-Most holds are shorter, and not worth a connection."""
-
 Gates = dict[str, dict["Claim", None]]
 """For each resource, the claims of a client that wait for it, in order of arrival."""
 
@@ -55,9 +51,8 @@ class Claim(Use):
         super().__init__(sessions)
         self.target = target
         self.token = 0
-        self.loss: str | None = None
-        self.on_loss: list[Callable[[], object]] = []
-        self.hold_until = inf
+        self.on_loss: Callable[[str], None]
+        self.on_loss = lambda reason: log.warning("%s is lost: %s", target.name, reason)
         self.document: Mapping[str, Any] = {}
         self._gates = gates
         # The session and the path at which the claim may exist.
@@ -67,12 +62,8 @@ class Claim(Use):
         # and the response says which of them count.
         self._granted: set[int] = set()
         self._removed: set[int] = set()
-        self._granted_at = inf
-        self._queued_at = inf
-        # When the client releases the claim, although its holder has not stopped.
-        self._release_at = inf
+        self._log_wait_at = inf
         self._should_poll = False
-        self._has_logged_wait = False
 
     async def acquire(self, wait: Wait) -> None:
         """Waits for the grant. After an error, the caller must release the claim."""
@@ -89,25 +80,6 @@ class Claim(Use):
             self.document = {}
             self.is_queued = False
 
-    def reason_to_stop(self) -> str | None:
-        """None while the claim is held. It only reads, so it needs no runtime lock."""
-        session = self.session
-        if self.loss or not session:
-            return self.loss or "it was released"
-        if session.lease.is_inherited():
-            return "the parent of this forked process holds it"
-        if not session.lease.is_alive():
-            return "its session has passed its deadline"
-        return "hold_at_most is over" if clock() >= self.hold_until else None
-
-    def lose(self, reason: str) -> None:
-        """Tells the holder to stop. It may need time, so this releases nothing."""
-        if self.token and self.session and not self.loss:
-            log.warning("%s is lost: %s", self.target.name, reason)
-            self.loss = reason
-            for signal in self.on_loss:
-                signal()
-
     async def try_release(self) -> bool:
         """Releases or withdraws the claim, and waits briefly for the confirmation.
 
@@ -115,7 +87,7 @@ class Claim(Use):
         """
         self._leave_gate()
         self.detach()
-        if self._sent and self._sent[0].lease.is_alive():
+        if self._sent and self._sent[0].lease.is_alive(to_release=True):
             session, path = self._sent
             # The caller waits so briefly that a timeout says nothing about the member.
             request = Request("DELETE", path, fails_over_at_timeout=False)
@@ -135,27 +107,22 @@ class Claim(Use):
         self._leave_gate()
         self._withdraw()
 
-    def detach(self) -> None:
-        if self.session:
-            self.session.remove_holder(self)
-        super().detach()
-
     def on_granted(self, create_revision: int) -> None:
         self._granted.add(create_revision)
         self.changed.notify()
 
-    def on_removed(self, create_revision: int, reason: str) -> None:
+    def on_removed(self, create_revision: int, *causes: str) -> None:
         self._removed.add(create_revision)
         self.changed.notify()
         if create_revision == self.token:
-            self.lose(reason)
             self._sent = None
             self.detach()
+            self.on_loss(": ".join([f"the claim on {self.target.name} ended", *causes]))
 
     def on_claims_listed(self, listed: Mapping[str, int], revision: int) -> None:
         # A list from before the claim's creation says nothing about it.
         if 0 < self._revision <= revision and listed.get(self.key) != self._revision:
-            self.on_removed(self._revision, "missing from its session")
+            self.on_removed(self._revision)
 
     def on_keepalive(self) -> None:
         session = self.session
@@ -165,36 +132,13 @@ class Claim(Use):
             # No event can report the grant, so the waiter repeats its PUT.
             self._should_poll = True
             self.changed.notify()
-        is_long = clock() >= self._queued_at + session.lease.deadline.interval
-        if is_long and not self._has_logged_wait and self._has_local_holder(session):
-            self._has_logged_wait = True
+        if clock() >= self._log_wait_at and self._has_local_holder(session):
+            self._log_wait_at = inf
             log.warning(
                 "still waiting for %s, which this process holds; "
                 "locks are not reentrant",
                 self.target.name,
             )
-
-    def on_session_end(self, reason: str) -> None:
-        self.changed.notify()
-        self.lose(f"its session ended: {reason}")
-        if self.token and self.session and self.session.lease.is_gone:
-            self.detach()
-
-    def on_tick(self) -> None:
-        assert self.session
-        now = clock()
-        if now >= self._granted_at + STREAM_AFTER_SECONDS:
-            self.session.stream.open()
-        if now >= self._release_at:
-            self.release_in_background()
-        elif now >= self.hold_until and not self.loss:
-            self.lose("hold_at_most is over")
-            self._release_at = now + self.session.lease.deadline.time_to_stop
-
-    def on_fork(self) -> None:
-        self.loss = self.reason_to_stop()
-        for signal in self.on_loss:
-            signal()
 
     @property
     def _revision(self) -> int:
@@ -203,8 +147,8 @@ class Claim(Use):
 
     def _has_local_holder(self, session: Session) -> bool:
         return any(
-            isinstance(holder, Claim) and holder.target.resource == self.target.resource
-            for holder in session.holders
+            isinstance(use, Claim) and use.token and use.target.name == self.target.name
+            for use in session.ledger.entries.values()
         )
 
     async def _pass_gate(self, until: float) -> None:
@@ -251,7 +195,8 @@ class Claim(Use):
             if is_last_try:
                 raise self._lock_held(self.document)
             if not self.is_queued:
-                self.is_queued, self._queued_at = True, clock()
+                self.is_queued = True
+                self._log_wait_at = clock() + session.lease.deadline.interval
             self._should_poll = False
             session.stream.open_for_waiter()
             await self._wait_for(
@@ -263,8 +208,6 @@ class Claim(Use):
             return False
         self.token = self._revision
         self.is_queued = False
-        self._granted_at = clock()
-        session.holders.add(self)
         return True
 
     async def _put(self, session: Session, deadline: float, is_last_try: bool) -> Any:

@@ -1,6 +1,6 @@
 """One acquisition, from its call to its release. One handle owns it."""
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -8,8 +8,13 @@ from ...errors import LockHeld, LockLost
 from ..base.endpoints import segment
 from ..base.retry import Wait
 from ..base.runtime import clock
+from ..sessions.holder import Holder
 from ..sessions.pool import SessionPool
 from .claim import Claim, Gates, Target
+
+STREAM_AFTER_SECONDS = 1.0
+"""After a hold of this length, the session's stream opens to report a loss at once.
+Most holds are shorter, and not worth a connection."""
 
 
 @dataclass
@@ -27,19 +32,20 @@ class Plan:
         return ", ".join(target.name for target in self.targets)
 
 
-class Hold:
+class Hold(Holder):
     """The claims of one acquisition: one, or one for each name of `locks`."""
 
+    limit_reason = "hold_at_most is over"
+
     def __init__(self, plan: Plan) -> None:
+        super().__init__(plan.sessions.channel, plan.name)
         self.plan = plan
         self.claims: list[Claim] = []
-        self.on_loss: list[Callable[[], object]] = []
-        self.is_held = False
+        self.is_leader = plan.targets[0].resource.startswith("elections/")
 
     async def acquire(self) -> None:
         """Takes all targets within one wait. After an error, it holds none."""
-        plan = self.plan
-        wait = Wait.of(plan.sessions.channel.runtime, plan.wait)
+        wait = Wait.of(self.channel.runtime, self.plan.wait)
         try:
             while not await self._take_all(wait):
                 await self.release()
@@ -49,18 +55,18 @@ class Hold:
         except BaseException:
             self.release_in_background()
             raise
-        if plan.hold_at_most is not None:
-            for claim in self.claims:
-                claim.hold_until = clock() + plan.hold_at_most
-        self.is_held = True
+        self.stream_at = clock() + STREAM_AFTER_SECONDS
+        if self.channel.is_draining:
+            self.on_drain()
 
     def check(self) -> None:
         """Raises `LockLost` unless held. It only reads, so it needs no runtime lock."""
-        if not self.is_held:
-            raise LockLost(f"{self.plan.name} was released; take it again")
-        for claim in self.claims:
-            if reason := claim.reason_to_stop():
-                raise LockLost(f"{claim.target.name} is lost: {reason}")
+        if not self.is_running:
+            raise LockLost(f"{self.name} was released; take it again")
+        if reason := self._reason_of_loss():
+            raise LockLost(f"{self.name} is lost: {reason}")
+        if self.is_signalled:
+            raise LockLost(f"the term of {self.name} ends, because a drain has begun")
 
     async def check_and_release(self, error: BaseException | None = None) -> None:
         """Releases, and raises `LockLost` if the work was not protected to its end.
@@ -68,52 +74,69 @@ class Hold:
         If the holder's block has raised `error`, a `LockLost` would hide that. So the
         loss is then only signalled.
         """
-        if not self.is_held:
+        if not self.is_running:
             return
         try:
-            for claim in self.claims:
-                if reason := claim.reason_to_stop():
-                    claim.lose(reason)
-            if error is None:
-                self.check()
+            if reason := self._reason_of_loss():
+                self.lose(reason)
+                if error is None:
+                    self.check()
         finally:
             await self.release()
 
-    async def release(self) -> None:
+    def release_in_background(self) -> None:
+        """Safe at any point of an acquisition or a release, and also after them."""
+        self.is_running = False
+        self._withdraw()
+
+    async def _give_up(self) -> None:
         """Releases the claims one by one, and waits briefly for each confirmation.
 
         If one is not confirmed in time, the others would probably be as slow. So the
         caller stops waiting, and background tasks release all claims that are left.
         """
-        self.is_held = False
         try:
             for claim in reversed(self.claims):
                 if not await claim.try_release():
                     break
         finally:
-            self.release_in_background()
+            self._withdraw()
 
-    def release_in_background(self) -> None:
-        """Safe at any point of an acquisition or a release, and also after them."""
-        self.is_held = False
+    def _withdraw(self) -> None:
         for claim in self.claims:
             claim.release_in_background()
+        self._leave_session()
 
     async def _take_all(self, wait: Wait) -> bool:
         """Returns false if a claim is lost before the caller could use it."""
         self.claims = []
         for target in self.plan.targets:
-            self.plan.sessions.channel.check_may_wait()
+            self.channel.check_may_wait()
             claim = Claim(self.plan.sessions, self.plan.gates, target)
             self.claims.append(claim)
             await claim.acquire(wait)
-        for claim in self.claims:
-            if claim.reason_to_stop():
-                return False
+        # A lost claim has no session, or an earlier one than the later claims.
+        session, *others = {claim.session for claim in self.claims}
+        if others or not session or not session.lease.is_alive():
+            return False
         # Only now may a loss reach the handle. An earlier one just causes a retry.
         for claim in self.claims:
-            claim.on_loss = self.on_loss
+            claim.on_loss = self._on_claim_lost
+        self.begin(session.lease, session.holders, self.plan.hold_at_most)
         return True
+
+    def _reason_of_loss(self) -> str | None:
+        if self.lease.is_inherited():
+            return "the parent of this forked process holds it"
+        if not self.loss and not self.lease.is_alive():
+            return "its session has passed its deadline"
+        return self.limit_reason if clock() >= self.hold_until else self.loss
+
+    def _on_claim_lost(self, reason: str) -> None:
+        self.lose(reason)
+        # A handle that protects nothing must not delay a drain.
+        if not any(claim.session for claim in self.claims):
+            self._leave_session()
 
 
 def lock_target(name: str, meta: Mapping[str, Any] | None = None) -> Target:

@@ -14,8 +14,8 @@ from ...message import Message
 from ..base.diagnostics import OnError
 from ..base.endpoints import segment
 from ..base.retry import POLL_SECONDS
-from ..base.runtime import Event, clock
 from ..base.values import check_counts, check_seconds, fields, value_of
+from ..sessions.holder import Holder
 from ..sessions.lease import retry
 from ..sessions.ledger import unhandled_nack
 from ..sessions.session import Session
@@ -48,14 +48,11 @@ class Consumer(Service):
         super().__init__(context.channel, context.services, self.path, work.on_error)
         self.channel.runtime.check_callable(work.handler)
         self.work = work
-        self.deliveries: set[Delivery] = set()
-        self.changed = Event(self.channel.runtime)
         self.sessions = context.sessions
         self._use = Use(self.sessions)
-        self._is_abandoned = False
 
     async def step(self) -> None:
-        await self.changed.wait_for(lambda: len(self.deliveries) < self.work.workers)
+        await self.changed.wait_for(lambda: len(self.holders) < self.work.workers)
         await self.sessions.back_off()
         deadline = self.channel.deadline()
         session = await self._use.attach(deadline)
@@ -69,8 +66,7 @@ class Consumer(Service):
             response = await session.lease.send(request, deadline + POLL_SECONDS)
             if document := response.json():
                 delivery = Delivery(self, session, document)
-                self.deliveries.add(delivery)
-                self.channel.runtime.spawn(delivery.run(session))
+                self.start_holder(delivery, delivery.handle)
 
     async def finish(self) -> None:
         session = self._use.session
@@ -79,19 +75,6 @@ class Consumer(Service):
                 await self._withdraw_take(session)
         finally:
             self._use.detach()
-        await self.changed.wait_for(self._is_drained)
-
-    def abandon_handlers(self) -> None:
-        self._is_abandoned = True
-        self.changed.notify()
-        for delivery in self.deliveries:
-            delivery.cancel(TimeoutError("the handler outlasted the drain"))
-
-    def _is_drained(self) -> bool:
-        if self._is_abandoned:
-            # A delivery detaches when it is settled, even if its handler still runs.
-            return not any(delivery.session for delivery in self.deliveries)
-        return not self.deliveries
 
     async def _withdraw_take(self, session: Session) -> None:
         """Puts back a message that a member has assigned to the aborted take."""
@@ -106,87 +89,39 @@ class Consumer(Service):
         await retry(self.channel, self.subject, withdraw, self.on_error)
 
 
-class Delivery(Use):
+class Delivery(Holder):
     """One attempt to handle a message."""
 
-    def __init__(
-        self, consumer: Consumer, session: Session, document: dict[str, Any]
-    ) -> None:
-        super().__init__(
-            consumer.sessions, f"{consumer.path}/claims/{document['claim']}"
-        )
-        self.bind(session)
-        self.is_handler = True
-        self._consumer = consumer
-        self._message = Message(
-            value_of(document),
-            document["message"],
-            document["attempt"],
-            document["token"],
-        )
-        self._decided = Event(self.channel.runtime)
-        self._error: Exception | None = None
+    def __init__(self, consumer: Consumer, session: Session, taken: Any) -> None:
+        """`taken` is the JSON of the take's response."""
+        value = value_of(taken)
+        message = Message(value, taken["message"], taken["attempt"], taken["token"])
+        name = f"{consumer.path}: attempt {message.attempt} of message {message.id}"
+        super().__init__(consumer.channel, name)
+        self._work = work = consumer.work
+        self.limit_reason = f"the handler exceeded its timeout of {work.timeout} s"
+        self._message = message
+        self._use = Use(consumer.sessions, f"{consumer.path}/claims/{taken['claim']}")
+        # The request that the release sends. It follows the handler's progress.
+        self._settlement = unhandled_nack(self._use.key)
+        self._use.bind(session)
+        self.on_signal.append(self._message.lost.set)
+        self.begin(session.lease, session.holders, work.timeout)
 
-    async def run(self, session: Session) -> None:
-        try:
-            if session.lease.is_alive() and not self._consumer.is_stopping:
-                await self._handle(session)
-            else:
-                await session.lease.release(unhandled_nack(self.key))
-        finally:
-            session.remove_holder(self)
-            self.detach()
-            self._consumer.deliveries.discard(self)
-            self._consumer.changed.notify()
+    async def handle(self) -> None:
+        delay = min(2 ** (self._message.attempt - 1), LONGEST_RETRY_SECONDS)
+        self._settlement = Request("POST", f"{self._use.key}/nack", {"delay": delay})
+        await self.channel.runtime.call(self._work.handler, self._message)
+        # A handler that returns at its signal may have left its work unfinished.
+        if not self.is_signalled:
+            self._settlement = Request("DELETE", self._use.key)
 
-    def cancel(self, reason: Exception) -> None:
-        if not self._decided.is_set:
-            self._message.lost.set()
-            self._decide(reason)
+    def _report_loss(self, reason: str) -> None:
+        error = TimeoutError(reason) if self.lease.is_alive() else LockLost(reason)
+        self.channel.hooks.report(self.name, error, self._work.on_error)
 
-    def on_session_end(self, reason: str) -> None:
-        self.cancel(LockLost(f"the delivery ended with its session: {reason}"))
-
-    async def _handle(self, session: Session) -> None:
-        timeout = self._consumer.work.timeout
-        session.holders.add(self)
-        handler = self.channel.runtime.spawn(self._call_handler())
-        if not await self._decided.wait(inf if timeout is None else clock() + timeout):
-            self.cancel(
-                TimeoutError(f"the handler exceeded its timeout of {timeout} s")
-            )
-        handler.cancel()
-        await self._settle(session)
-        self.detach()
-        self._consumer.changed.notify()
-        # Nothing can stop a thread, so the handler counts as a worker until it ends.
-        await handler.done.wait()
-
-    async def _call_handler(self) -> None:
-        try:
-            await self._consumer.call_handler(
-                self._consumer.work.handler, self._message
-            )
-            self._decide(None)
-        except Exception as error:
-            self._decide(error)
-        finally:
-            self._decide(RuntimeError("the handler was cancelled or exited"))
-
-    def _decide(self, error: Exception | None) -> None:
-        if not self._decided.is_set:
-            self._error = error
-            self._decided.set()
-
-    async def _settle(self, session: Session) -> None:
-        if self._error is None:
-            return await session.lease.release(Request("DELETE", self.key))
-        message = self._message
-        subject = (
-            f"{self._consumer.path}: attempt {message.attempt} of message {message.id}"
-        )
-        self.channel.hooks.report(subject, self._error, self._consumer.on_error)
-        delay = min(2 ** (message.attempt - 1), LONGEST_RETRY_SECONDS)
-        await session.lease.release(
-            Request("POST", f"{self.key}/nack", {"delay": delay})
-        )
+    async def _give_up(self) -> None:
+        if self._use.session:
+            await self.lease.release(self._settlement)
+            self._use.detach()
+            self._leave_session()

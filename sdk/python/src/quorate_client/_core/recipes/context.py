@@ -28,7 +28,7 @@ class Context:
         check_seconds(wait=wait, hold_at_most=hold_at_most)
         return Plan(self.sessions, self.gates, targets, wait, hold_at_most)
 
-    async def close(self, drain: float = 30, cause: object = None) -> None:
+    async def close(self, drain: float = 15, cause: object = None) -> None:
         """`cause` is the exception that has ended the client's `with` block, if any."""
         check_seconds(drain=drain)
         if self.channel.is_draining:
@@ -48,6 +48,9 @@ class Context:
             self._wake_waiters()
             try:
                 await self.sessions.close()
+                functions = (service.holders for service in self.services)
+                for holder in set(self.sessions.holders()).union(*functions):
+                    holder.log_if_running()
             finally:
                 await self.channel.transport.endpoints.cancel_lookups()
                 await self.channel.runtime.close()
@@ -63,11 +66,12 @@ class Context:
         return services
 
     async def _drain(self, deadline: float) -> None:
-        services = list(self.services)
-        for service in services:
+        for service in self.services:
             service.stop_intake()
+        for holder in self.sessions.holders():
+            holder.on_drain()
         self._wake_waiters()
-        for service in services:
+        for service in list(self.services):
             await service.drain(deadline)
         await self.sessions.wait_for_holders(deadline)
 

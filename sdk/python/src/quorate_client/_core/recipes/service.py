@@ -1,16 +1,19 @@
 """Background work that runs until it is stopped."""
 
+import asyncio
 from abc import ABC, abstractmethod
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Awaitable, Callable
 
-from ...errors import Closed
+from ...errors import Closed, LockLost
 from ..base.diagnostics import OnError
-from ..base.retry import SHORTEST_CALL_SECONDS
-from ..base.runtime import clock
+from ..base.retry import GRACE_SECONDS
+from ..base.runtime import Event, clock
 from ..base.values import check_seconds
+from ..sessions.holder import Holder
 from ..sessions.lease import retry
 from ..transport.channel import Channel, handler_owner
+
+Function = Callable[[], Awaitable[object]]
 
 
 class Service(ABC):
@@ -32,6 +35,9 @@ class Service(ABC):
         self.subject = subject
         self.on_error = on_error
         self.is_stopping = False
+        # Each stays until its function and its release have ended.
+        self.holders: set[Holder] = set()
+        self.changed = Event(channel.runtime)
         self._running = running
 
     @abstractmethod
@@ -43,10 +49,6 @@ class Service(ABC):
 
     async def report_failure(self, error: BaseException) -> None:
         """Runs before a close that an exception of the program causes."""
-        return
-
-    def abandon_handlers(self) -> None:
-        """Gives up the handlers that outlast the drain of `stop`."""
         return
 
     def resume_after_fork(self) -> None:
@@ -64,29 +66,58 @@ class Service(ABC):
         if self not in self._running:
             return True
         self.stop_intake()
-        deadline = clock() + drain
-        if await self.drain(deadline):
+        if await self.drain(clock() + drain):
             return True
         if handler_owner.get() is not self:
-            self.abandon_handlers()
-            await self._task.done.wait(deadline + SHORTEST_CALL_SECONDS)
+            for holder in self.holders:
+                holder.lose("the drain is over")
+            await self.drain(clock() + GRACE_SECONDS)
+            for holder in self.holders:
+                holder.log_if_running()
         return False
 
     def stop_intake(self) -> None:
         if not self.is_stopping:
             self.is_stopping = True
             self._task.cancel()
+            for holder in self.holders:
+                holder.on_drain()
 
     async def drain(self, deadline: float) -> bool:
         """Returns whether the work has ended in time."""
         # A handler cannot wait for its own end.
         return handler_owner.get() is not self and await self._task.done.wait(deadline)
 
-    async def call_handler(
-        self, handler: Callable[[Any], object], argument: object
-    ) -> None:
+    def start_holder(self, holder: Holder, function: Function) -> None:
+        """Runs a leader or a handler in a task of its own, and releases after it."""
+        self.holders.add(holder)
+        self.channel.runtime.spawn(self._supervise(holder, function))
+
+    async def _supervise(self, holder: Holder, function: Function) -> None:
+        done = self.channel.runtime.spawn(self._call(holder, function)).done
+        holder.on_signal.append(done.notify)
+        try:
+            await done.wait_for(lambda: done.is_set or holder.is_signalled)
+            await done.wait(clock() + holder.lease.deadline.time_to_stop)
+            holder.log_if_running()
+            await done.wait()
+        finally:
+            self.holders.discard(holder)
+            self.changed.notify()
+
+    async def _call(self, holder: Holder, function: Function) -> None:
         handler_owner.set(self)
-        await self.channel.runtime.call(handler, argument)
+        if self.channel.runtime.can_cancel_calls:
+            holder.task = asyncio.current_task()
+        try:
+            if holder.lease.is_alive() and not (self.is_stopping or holder.loss):
+                await function()
+        except Exception as error:
+            # A `check()` that raises is a regular way to obey the signal.
+            if not (holder.is_signalled and isinstance(error, LockLost)):
+                self.channel.hooks.report(holder.name, error, self.on_error)
+        finally:
+            await holder.release()
 
     async def _run(self) -> None:
         try:
@@ -95,4 +126,5 @@ class Service(ABC):
         finally:
             self.is_stopping = True
             await self.finish()
+            await self.changed.wait_for(lambda: not self.holders)
             self._running.discard(self)

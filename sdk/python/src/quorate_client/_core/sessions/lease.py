@@ -3,6 +3,7 @@
 import os
 import secrets
 from collections.abc import Awaitable, Callable
+from functools import partial
 from math import inf
 
 from ...errors import Closed, Problem, Unavailable
@@ -36,17 +37,22 @@ class Lease:
         self.ended = Event(channel.runtime)
         # The members no longer have it, nor any of its claims.
         self.is_gone = False
+        # A close has ended it, but its deletion has to wait for holders.
+        self.is_closing = False
         self._on_gone = on_gone
         self._pid = os.getpid()
 
-    def check(self) -> None:
-        if not self.is_alive():
+    def check(self, *, to_release: bool = False) -> None:
+        if not self.is_alive(to_release=to_release):
             raise SessionEnded("the session has ended")
 
-    def is_alive(self) -> bool:
-        """Reads the clock, because after a pause `ended` may not be set yet."""
-        is_over = self.ended.is_set or self.deadline.has_passed()
-        return not is_over and not self.is_inherited()
+    def is_alive(self, *, to_release: bool = False) -> bool:
+        """Reads the clock, because after a pause `ended` may not be set yet.
+
+        A closing session still sends releases, so that no holder delays another's.
+        """
+        has_ended = self.ended.is_set and not (to_release and self.is_closing)
+        return not (has_ended or self.deadline.has_passed() or self.is_inherited())
 
     def is_inherited(self) -> bool:
         return self._pid != os.getpid()
@@ -72,7 +78,7 @@ class Lease:
         """
         request.is_paced = False
         try:
-            await self.send(request, deadline)
+            await self.send(request, deadline, to_release=True)
         except SessionEnded:
             pass
         except Problem as problem:
@@ -80,10 +86,13 @@ class Lease:
             if not problem.code or problem.status not in (404, 412):
                 raise
 
-    async def send(self, request: Request, deadline: float) -> Response:
+    async def send(
+        self, request: Request, deadline: float, *, to_release: bool = False
+    ) -> Response:
         """Sends a request. When the session ends, it stops with `SessionEnded`."""
+        check = partial(self.check, to_release=to_release)
         try:
-            return await self.channel.transport.send(request, deadline, self.check)
+            return await self.channel.transport.send(request, deadline, check)
         except Problem as problem:
             if problem.code != "session-not-found":
                 raise

@@ -47,7 +47,7 @@ class Ledger:
                 listener.on_claims_listed(listed, state["revision"])
 
     def release_in_background(self, path: str) -> None:
-        if self._lease.is_alive() and path not in self._releasing:
+        if self._lease.is_alive(to_release=True) and path not in self._releasing:
             self._channel.runtime.spawn(self._delete(path))
             self._releasing.add(path)
 

@@ -13,13 +13,12 @@ from contextlib import suppress
 from math import inf
 
 from ...errors import QuorateError
-from ..base.diagnostics import log
 from ..base.retry import GRACE_SECONDS, SHORTEST_CALL_SECONDS
-from ..base.runtime import Event, Task, clock, sleep
+from ..base.runtime import Task, clock, sleep
 from ..transport.channel import Channel
 from ..transport.transport import Request
+from .holder import Holder
 from .lease import Lease
-from .listener import Listener
 from .session import Session
 
 DELETE_RETRY_SECONDS = 1.0
@@ -33,8 +32,6 @@ class SessionPool:
         self._undeleted: list[str] = []
         # After a missed deadline, the next session opens at this time.
         self._reopen_at = 0.0
-        # Notified when the last holder of a session has finished.
-        self._released = Event(channel.runtime)
 
     async def back_off(self, deadline: float = inf, *, dedicated: bool = False) -> None:
         """Waits until a new session may open, for at most half of the time left.
@@ -58,7 +55,7 @@ class SessionPool:
         self.channel.check_open()
         if not dedicated and (shared := self._shared()):
             return shared
-        session = Session(self.channel, self._released.notify, dedicated=dedicated)
+        session = Session(self.channel, dedicated=dedicated)
         self.channel.changed.notify()
         self._tasks[session] = self.channel.runtime.spawn(self._run(session))
         return session
@@ -75,31 +72,36 @@ class SessionPool:
             if has_ended and not await task.done.wait(deadline):
                 raise self.channel.transport.unavailable()
 
+    def holders(self) -> list[Holder]:
+        return [holder for session in self._tasks for holder in session.holders]
+
     async def wait_for_holders(self, deadline: float) -> None:
-        await self._released.wait_for(lambda: not self._holders(), deadline)
+        """Waits for all releases, except those that a cancellation has put off."""
+        await self.channel.changed.wait_for(
+            lambda: all(h.is_winding_down and not h.is_running for h in self.holders()),
+            deadline,
+        )
 
     async def close(self) -> None:
-        """Signals the loss to all holders, and deletes each session that has none."""
+        """Signals all holders, and waits for the deletion of sessions that have none.
+
+        The task of any other session stays, and deletes it after its last holder.
+        """
         tasks = dict(self._tasks)
         for session in tasks:
+            session.lease.is_closing = bool(session.holders)
             session.end("the client was closed")
-        if all(holder.is_handler for holder in self._holders()):
-            await self.wait_for_holders(clock() + GRACE_SECONDS)
-        if holders := self._holders():
-            log.warning(
-                "the drain is over, and %d holders still work; "
-                "their session expires by itself",
-                len(holders),
-            )
+        await self.wait_for_holders(clock() + GRACE_SECONDS)
         deadline = clock() + SHORTEST_CALL_SECONDS
         for session, task in tasks.items():
-            if session.holders or not await task.done.wait(deadline):
+            is_held = any(h.is_running or h.is_winding_down for h in session.holders)
+            if not is_held and not await task.done.wait(deadline):
                 task.cancel()
 
     def reset_after_fork(self) -> None:
         """Forgets all sessions without ending them, because the parent keeps them."""
-        for holder in self._holders():
-            holder.on_fork()
+        for holder in self.holders():
+            holder.signal()
         self._tasks = {}
         self._undeleted = []
         self._reopen_at = 0.0
@@ -110,9 +112,6 @@ class SessionPool:
                 return session
         return None
 
-    def _holders(self) -> list[Listener]:
-        return [holder for session in self._tasks for holder in session.holders]
-
     async def _run(self, session: Session) -> None:
         request = session.lease.open_request()
         try:
@@ -120,14 +119,20 @@ class SessionPool:
                 self._admit_uses(session)
                 await session.keep_alive()
                 self._lose_if_overdue(session)
-                await self._released.wait_for(lambda: not session.holders)
+                if not session.lease.is_gone:
+                    await self.channel.changed.wait_for(lambda: not session.holders)
             elif not request.outcome_unknown:
                 return  # No member has created it, so there is nothing to delete.
             if not session.lease.is_gone:
                 await self._delete(session.lease)
         finally:
             session.end("the client stopped")
+            session.lease.is_closing = False
             self._tasks.pop(session, None)
+            self.channel.changed.notify()
+            if self.channel.is_closed and not self._tasks:
+                # A release after the close has opened new connections.
+                await self.channel.runtime.close()
 
     def _admit_uses(self, session: Session) -> None:
         """An opening shows that the members are back, so it also ends the backoff."""
@@ -157,7 +162,10 @@ class SessionPool:
     def _lose_if_overdue(self, session: Session) -> None:
         deadline = session.lease.deadline
         if not session.lease.ended.is_set and deadline.has_passed():
-            self._reopen_at = deadline.lost_at + random.uniform(0, deadline.interval)
+            # Serverless platforms freeze idle processes, which shows no overload.
+            if session.is_used():
+                backoff = random.uniform(0, deadline.interval)
+                self._reopen_at = deadline.lost_at + backoff
             session.lose("no member confirmed it before its deadline")
 
     async def _delete(self, lease: Lease) -> None:

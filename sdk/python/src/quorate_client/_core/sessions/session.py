@@ -1,6 +1,6 @@
 """One session: its opening, the timer of its keepalives, and its end."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from math import inf
 from typing import Any
 
@@ -10,9 +10,9 @@ from ..base.values import parse_duration
 from ..transport.channel import Channel
 from ..transport.transport import Request
 from .deadline import Deadline
+from .holder import Holder
 from .lease import Lease, SessionEnded
 from .ledger import Ledger
-from .listener import Listener
 from .renewal import Renewal
 from .stream import SessionStream
 
@@ -23,21 +23,16 @@ TICK_SECONDS = 0.2
 
 
 class Session:
-    """Calls `on_released` each time that its last holder finishes."""
-
-    def __init__(
-        self, channel: Channel, on_released: Callable[[], None], *, dedicated: bool
-    ) -> None:
+    def __init__(self, channel: Channel, *, dedicated: bool) -> None:
         self.is_dedicated = dedicated
         self.lease = Lease(channel, on_gone=self.lose)
         self.ledger = Ledger(self.lease)
         self.stream = SessionStream(self.lease, self.ledger)
-        # The claims and deliveries with which the program still works.
-        self.holders: set[Listener] = set()
+        # The work of the program that its claims and deliveries still protect.
+        self.holders: set[Holder] = set()
         # Set when the session is ready for use, or has ended before that.
         self.opening_done = Event(channel.runtime)
         self._channel = channel
-        self._on_released = on_released
         self._used_at = clock()
         self._opening_error: Exception | None = None
         self._waiter_deadlines: list[float] = []
@@ -100,14 +95,11 @@ class Session:
                 renewal = Renewal(self.lease, on_confirmed=self._on_keepalive)
                 renewing = self._channel.runtime.spawn(renewal.run())
             for holder in list(self.holders):
-                holder.on_tick()
+                holder.check_limit()
+                if clock() >= holder.stream_at:
+                    self.stream.open()
             wake_at = deadline.lost_at if is_due else deadline.keepalive_at
             await self.lease.ended.wait(min(clock() + TICK_SECONDS, wake_at))
-
-    def remove_holder(self, holder: Listener) -> None:
-        self.holders.discard(holder)
-        if not self.holders:
-            self._on_released()
 
     def remove_use(self, key: str) -> None:
         self.ledger.entries.pop(key, None)
@@ -115,14 +107,17 @@ class Session:
         if self.is_dedicated:
             self.end("it is no longer needed")
 
+    def is_used(self) -> bool:
+        """Whether anything uses the session, or still did so at its deadline."""
+        return bool(self.ledger.entries) or self._used_at >= self.lease.deadline.lost_at
+
     def lose(self, reason: str) -> None:
         """Ends the session, and reports that unless nothing was using it."""
-        lease = self.lease
-        was_idle = not self.ledger.entries and self._used_at < lease.deadline.lost_at
-        if not lease.ended.is_set and not was_idle:
-            log.warning("session %s is lost: %s", lease.id, reason)
-            self._channel.hooks.set_state("lost")
+        should_report = not self.lease.ended.is_set and self.is_used()
         self.end(reason)
+        if should_report:
+            log.warning("session %s is lost: %s", self.lease.id, reason)
+            self._channel.hooks.set_state("lost")
 
     def end(self, reason: str) -> None:
         """Stops the keepalives, and signals the loss to all holders."""
@@ -132,7 +127,9 @@ class Session:
             self._channel.transport.on_session_end(self)
             self.stream.close()
             for listener in list(self.ledger.entries.values()):
-                listener.on_session_end(reason)
+                listener.on_session_end()
+            for holder in list(self.holders):
+                holder.lose(f"its session ended: {reason}")
 
     def _on_keepalive(self, state: Mapping[str, Any]) -> None:
         self._channel.transport.end_detour()

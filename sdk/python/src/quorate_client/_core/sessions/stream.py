@@ -87,5 +87,5 @@ class SessionStream:
         elif event == "granted" and (entry := self._ledger.entries.get(key_of(data))):
             entry.on_granted(data["token"])
         elif event == "lost" and (entry := self._ledger.entries.get(key_of(data))):
-            detail = f": {data['detail']}" if "detail" in data else ""
-            entry.on_removed(data["create_revision"], data["reason"] + detail)
+            causes = filter(None, (data.get("reason"), data.get("detail")))
+            entry.on_removed(data["create_revision"], *causes)

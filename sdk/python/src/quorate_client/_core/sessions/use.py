@@ -43,5 +43,5 @@ class Use(Listener):
             self.session.remove_use(self.key)
             self.session = None
 
-    def on_session_end(self, reason: str) -> None:
+    def on_session_end(self) -> None:
         self.changed.notify()

@@ -28,7 +28,7 @@ class Channel:
         self.options = options
         self.is_draining = False
         self.is_closed = False
-        # Wakes the tasks that back off, so that they check whether they still must.
+        # Wakes the tasks that back off or wait for holders, so that they check again.
         self.changed = Event(runtime)
         self.reset()
 
