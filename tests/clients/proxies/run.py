@@ -8,7 +8,6 @@ import re
 import subprocess
 import sys
 import time
-import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from http.client import HTTPSConnection
@@ -66,22 +65,27 @@ class Holders:
     def __init__(self, site):
         self.site = site
         page = (ROOT / "docs/client-rules.md").read_text()
-        source = re.search(r"```python\n(.*?)\nlock = Lock", page, re.DOTALL)[1]
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=site.tls))
-        opener.addheaders = [("Authorization", f"Bearer {site.token}")]
-        urllib.request.install_opener(opener)
+        source = re.search(r"```python\n(.*?)\nwith Claim", page, re.DOTALL)[1]
         self.locks = {}
         for proxy, port in site.proxies.items():
             client = {}
             exec(source, client)
-            client["members"][0] = f"https://127.0.0.1:{port}"
+            client.update(MEMBERS=[f"https://127.0.0.1:{port}"], TOKEN=site.token, TLS=site.tls)
             # With as many holders as members, the keepalives of one round reach each member.
-            self.locks |= {f"{proxy}-{index}": client["Lock"](f"{proxy}-{index}") for index in range(len(NAMES))}
+            for name in (f"{proxy}-{index}" for index in range(len(NAMES))):
+                self.locks[name] = client["Claim"](f"/v1/locks/{name}/claims").__enter__()
 
     def renew(self):
         """Makes the next keepalive of each holder due now, so that it meets the present failure."""
-        renewed = at_once(lambda lock: lock.renew() and not lock.lost.is_set(), self.locks.values())
-        lost = [name for name, is_held in zip(self.locks, renewed) if not is_held]
+        began = time.clock_gettime(time.CLOCK_BOOTTIME)
+        for lock in self.locks.values():
+            lock.is_due = lambda lock=lock: lock.confirmed < began or type(lock).is_due(lock)
+
+        def have_results():
+            assert all(lock.confirmed >= began or lock.is_lost() for lock in self.locks.values())
+
+        eventually(have_results)
+        lost = [name for name, lock in self.locks.items() if lock.is_lost()]
         assert not lost, f"lost: {lost}"
 
     def release(self):
@@ -89,7 +93,7 @@ class Holders:
             claim = eventually(self.site.call, self.site.members["n1"], "GET", lock.path)
             assert (claim["state"], claim["token"]) == ("held", lock.claim["token"]), claim
         self.renew()
-        at_once(lambda lock: lock.release(), self.locks.values())
+        at_once(lambda lock: lock.__exit__(), self.locks.values())
 
 
 class Followers:

@@ -1,0 +1,238 @@
+"""Each hold ends by one rule: signal, wait, release. See SPEC.md.
+
+A row of the table is what ends a hold, and a column is when the holder stops. Each cell
+has a rival that waits, and checks when it begins. All SDKs run a cell at once.
+
+Where the rule demands a release, the session cannot expire while the test waits. So the
+rival's grant proves that release, without a limit of time.
+"""
+
+import signal
+import time
+
+import pytest
+from quorate_harness import eventually
+
+from harness.proxy import Action
+
+# For the cells that wait for an expiry, or for the time to stop.
+TTL = 12
+TIME_TO_STOP = TTL / 3
+# A late holder outlasts the last second of a drain, but not its time to stop.
+LATE = 2
+LIMIT = 0.5
+# Drivers round their times, and timers may fire a little early.
+ROUNDING = 0.05
+
+columns = pytest.mark.parametrize("stops", ["at-once", "late", "never"])
+
+
+def time_of(event):
+    return event["at"] / 1000
+
+
+class Lock:
+    """A holder and its rival. The holder works until the test calls `stop`."""
+
+    command, fields = "lock", {}
+    begins, signal, ending = "held", "lost", "release"
+    is_leader = False
+
+    def __init__(self, client, rival, **fields):
+        self.client = client
+        self.name = client.driver.sdk
+        self.stopped = None
+        self.call = self.acquire(client, **fields)
+        self.call.expect(self.begins)
+        self.next = self.acquire(rival)
+
+    def acquire(self, client, **fields):
+        return client.do(self.command, name=self.name, **self.fields | fields)
+
+    def stop(self, stops):
+        """Waits for the signal, and then stops as the column says."""
+        self.told = time_of(self.call.expect(self.signal))
+        if stops == "late":
+            time.sleep(LATE)  # This is the holder's work.
+        if stops != "never":
+            self.stopped = time.time()
+            self.call.do(self.ending)
+
+    def expect_next(self, unproved=float("inf")):
+        """The rival begins after the holder's stop, or after the time `unproved`."""
+        began = time_of(self.next.expect(self.begins))
+        self.next.do(self.ending)
+        is_proved = self.stopped and not self.call.unread("dropped")
+        earliest = min(self.stopped, unproved) if is_proved else unproved
+        assert began > earliest - ROUNDING
+
+
+class Term(Lock):
+    command, fields = "elect", {"value": "v"}
+    is_leader = True
+
+
+class Leader(Lock):
+    command, fields = "run_election", {"value": "v", "stubborn": True}
+    begins, signal, ending = "leading", "told", "finish"
+    is_leader = True
+
+
+class Handler(Lock):
+    begins, signal, ending = "message", "told", "finish"
+
+    def acquire(self, client, **fields):
+        if client is not self.client:
+            return client.work(self.name)
+        client.do("send", queue=self.name, data="").expect("sent")
+        return client.do("work", queue=self.name, mode="stubborn", **fields)
+
+
+@pytest.fixture
+def rival(connect):
+    return connect("rival")
+
+
+def drain(holder, how, seconds):
+    """Begins a drain. Returns a function that waits until its call has returned."""
+    if how == "close":
+        call = holder.client.do("close", drain=seconds)
+        return lambda: call.expect("closed")
+    holder.call.do("stop", drain=seconds)
+    return lambda: holder.call.expect("stopped")
+
+
+@pytest.mark.parametrize("stops", ["at-once", "late"])
+@pytest.mark.parametrize(
+    ("how", "kind"),
+    [("close", Lock), ("close", Term), ("close", Leader), ("stop", Leader)],
+)
+def test_drain_releases_when_the_holder_stops(each_sdk, rival, api, how, kind, stops):
+    def scenario(client, proxy):
+        holder = kind(client, rival)
+        # Another holder must not delay the release.
+        other = client.pin_session()
+        began = time.time()
+        # A leader that is told only after this drain fails the test.
+        await_return = drain(holder, how, 600 if kind.is_leader else LIMIT)
+        holder.stop(stops)
+        assert kind.is_leader or holder.told > began + LIMIT - ROUNDING
+        holder.expect_next()
+        other.do("release")
+        await_return()
+        if kind is Leader:
+            assert api.get(f"elections/{holder.name}")["waiting"] == 0
+
+    each_sdk(scenario)
+
+
+@pytest.mark.parametrize("kind", [Lock, Term, Leader, Handler])
+def test_close_leaves_a_holder_that_never_stops_to_expire(each_sdk, rival, kind):
+    def scenario(client, proxy):
+        holder = kind(client, rival)
+        over = time.time() + LIMIT
+        await_return = drain(holder, "close", LIMIT)
+        holder.stop("never")
+        await_return()
+        holder.expect_next(unproved=over + TIME_TO_STOP)
+        if not holder.call.unread("dropped"):
+            assert not proxy.matching("^DELETE ")
+            client.await_log("still running", holder.name)
+        holder.call.do(holder.ending)
+
+    each_sdk(scenario, ttl=TTL)
+
+
+@pytest.mark.parametrize("kind", [Leader, Handler])
+def test_stop_keeps_the_hold_of_a_function_that_never_stops(each_sdk, rival, kind):
+    def scenario(client, proxy):
+        holder = kind(client, rival)
+        over = time.time() + LIMIT
+        await_return = drain(holder, "stop", LIMIT)
+        holder.stop("never")
+        await_return()
+        time.sleep(TIME_TO_STOP + LATE)  # The function works on.
+        if holder.call.unread("dropped"):
+            holder.expect_next(unproved=over + TIME_TO_STOP)
+            return
+        client.await_log("still running", holder.name)
+        holder.stopped = time.time()
+        holder.call.do("finish")
+        holder.expect_next()
+
+    each_sdk(scenario, ttl=TTL)
+
+
+@columns
+@pytest.mark.parametrize("kind", [Lock, Leader])
+def test_loss_leaves_time_to_stop(each_sdk, rival, kind, stops):
+    """Only keepalives fail, so an early release would reach the members."""
+
+    def scenario(client, proxy):
+        outage = proxy.outage(Action.HANG, "keepalive")
+        holder = kind(client, rival)
+        holder.stop(stops)
+        outage.end()
+        holder.expect_next(unproved=holder.call.began + TTL)
+        is_cancelled = holder.call.unread("dropped")
+        if holder.stopped and not is_cancelled:
+            eventually(lambda: proxy.matching("^DELETE "), "the release")
+        if kind is Leader:
+            holder.next.do("stop").expect("stopped")
+            if stops == "never" and not is_cancelled:
+                client.await_log("still running", holder.name)
+                assert not holder.call.unread("leading")
+            holder.call.do("finish").expect("leading")
+        elif stops == "never":
+            holder.call.do("release")
+
+    each_sdk(scenario, ttl=TTL)
+
+
+@columns
+def test_hold_at_most_leaves_time_to_stop(each_sdk, rival, stops):
+    # With this TTL, the time to stop is longer than a test waits.
+    ttl = TTL if stops == "never" else 600
+
+    def scenario(client, proxy):
+        holder = Lock(client, rival, hold_at_most=LIMIT)
+        limit = holder.call.began + LIMIT
+        holder.stop(stops)
+        assert holder.told > limit - ROUNDING
+        holder.expect_next(unproved=limit + ttl / 3)
+
+    each_sdk(scenario, ttl=ttl)
+
+
+@columns
+def test_timeout_of_a_handler_leaves_time_to_stop(each_sdk, rival, stops):
+    def scenario(client, proxy):
+        holder = Handler(client, rival, timeout=LIMIT)
+        # Otherwise this worker could get the message again.
+        proxy.outage(Action.FAIL, "POST .*/claims$")
+        holder.stop(stops)
+        holder.expect_next(unproved=holder.call.began + LIMIT + TIME_TO_STOP)
+        holder.call.do("finish")
+
+    each_sdk(scenario, ttl=TTL)
+
+
+def test_unused_session_ends_quietly_in_a_freeze(each_sdk, api):
+    """Serverless platforms freeze a process between its calls."""
+
+    def scenario(client, proxy):
+        name = client.driver.sdk
+        held = client.hold(name)
+        session = api.get(f"locks/{name}")["holder"]["session"]
+        held.release()
+        # A keepalive shows that the client has handled the response to its release.
+        proxy.await_success("keepalive", len(proxy.requests))
+        client.signal(signal.SIGSTOP)
+        api.expect(f"sessions/{session}", {"status": 404})
+        again = client.do("lock", name=name)
+        client.signal(signal.SIGCONT)
+        again.held().release()
+        assert "lost" not in [each["state"] for each in client.opening.unread("state")]
+        assert "lost" not in client.log().lower()
+
+    each_sdk(scenario, ttl=TTL)

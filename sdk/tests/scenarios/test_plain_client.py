@@ -1,0 +1,101 @@
+"""The client to copy of docs/client-rules.md, as it is printed there."""
+
+import os
+import re
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from types import ModuleType
+
+import pytest
+from quorate_harness import TIMEOUT, SecureCluster, eventually
+
+from harness.proxy import Action
+
+PAGE = Path(__file__).parents[3] / "docs/client-rules.md"
+
+
+def load_client(monkeypatch, urls):
+    monkeypatch.setenv("QUORATE", ",".join(urls))
+    source = re.search(r"```python\n(.*?)\nwith Claim", PAGE.read_text(), re.DOTALL)[1]
+    client = ModuleType("client")
+    exec(source, vars(client))  # noqa: S102
+    return client
+
+
+@pytest.fixture
+def client(monkeypatch, proxy):
+    return load_client(monkeypatch, proxy.urls)
+
+
+@pytest.fixture
+def lock(client, api):
+    return client.Claim(f"/v1/ns/{api.namespace}/locks/x/claims")
+
+
+def assert_free(api):
+    assert not api.attempt("GET", "locks/x")[1].get("holder")
+
+
+def test_slow_responses_and_a_silent_member_cost_no_lock(lock, proxy, cluster, api):
+    proxy.outage(Action.HANG, "keepalive", member=cluster.members[0])
+    proxy.outage(Action.SLOW, seconds=3)
+    with lock:
+        opened = lock.confirmed
+        eventually(lambda: lock.confirmed > opened or lock.is_lost(), "a keepalive")
+        assert not lock.is_lost()
+    assert_free(api)
+
+
+def test_release_is_retried(lock, proxy, api):
+    proxy.inject(Action.DROP_REQUEST, "^DELETE ", times=3)
+    with lock:
+        assert api.get("locks/x")["holder"]["token"] == lock.token
+    assert_free(api)
+
+
+def test_grant_after_a_long_outage_is_confirmed_first(client, lock, proxy):
+    outage = proxy.inject(Action.FAIL)
+    # For the client, the failed attempt takes longer than its deadline.
+    client.now = lambda: time.monotonic() + (22 if outage.hits else 0)
+    with lock:
+        assert proxy.matching("keepalive")
+        assert not lock.is_lost()
+
+
+def test_failed_wait_withdraws_the_claim(client, lock, proxy, api):
+    api.hold("x")
+    proxy.inject(Action.FAIL, "^GET ", status=403, code="permission-denied")
+    with pytest.raises(client.Refused, match="permission-denied"), lock:
+        pass
+    assert api.get("locks/x")["waiting"] == 0
+
+
+def test_cut_off_holder_knows_before_its_lock_is_free(client, proxy, api):
+    client.TTL = 9
+    with client.Claim(f"/v1/ns/{api.namespace}/locks/x/claims") as lock:
+        proxy.outage(Action.HANG, "keepalive")
+        api.expect(f"sessions/{lock.claim['session']}", {"status": 404})
+        assert lock.is_lost()
+
+
+def test_election_with_a_token_and_a_ca(monkeypatch, tmp_path):
+    with SecureCluster(os.environ["QUORATE_PROGRAM"], tmp_path) as cluster:
+        cluster.start()
+        token = cluster.create_token("billing", "--namespace=payments")
+        monkeypatch.setenv("QUORATE_TOKEN", token)
+        monkeypatch.setenv("QUORATE_CA_FILE", str(cluster.ca))
+        client = load_client(monkeypatch, cluster.urls)
+        first = client.Claim("/v1/elections/e/candidates", value="one")
+        second = client.Claim("/v1/elections/e/candidates", value="two")
+
+        def lead():
+            with second:
+                return second.token
+
+        with ThreadPoolExecutor() as threads:
+            with first:
+                term = threads.submit(lead)
+                eventually(lambda: hasattr(second, "path"), "the second candidacy")
+                assert second.claim["state"] == "candidate"
+            assert term.result(TIMEOUT) > first.token
