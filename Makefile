@@ -50,7 +50,8 @@ test-all: ## All that must pass: each Rust test, lints, the site, SDKs and real 
 	scripts/stages.sh test-build
 	scripts/stages.sh test-built
 
-openapi: ## Writes openapi/openapi.json and the table in docs/recipes.md
+openapi: ## Writes openapi/openapi.json with newly recorded examples, and the table in docs/recipes.md
+	QUORATE_WRITE_OPENAPI=1 $(CARGO) test $(WORKSPACE) --test http docs::
 	QUORATE_WRITE_OPENAPI=1 $(CARGO) test $(WORKSPACE) --lib openapi
 
 reference: $(if $(PROGRAM),,test-program) ## Writes docs/reference from the program; takes PROGRAM

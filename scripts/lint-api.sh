@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/tools.sh
 
-need oasdiff
+need oasdiff python
 
 # Our promise differs from the defaults of oasdiff in four ways:
 # - Clients read optional fields and headers, and generated clients name their methods after the
@@ -20,19 +20,41 @@ levels() {
         api-operation-id-removed api-removed-with-deprecation api-path-removed-with-deprecation \
         request-{parameter,property}-removed-with-deprecation \
         response-required-property-removed-with-deprecation \
-        response-property-{enum-value,any-of}-removed response-body-any-of-removed \
+        response-property-enum-value-removed \
         request-{parameter,property}-default-value-{changed,removed}
-    printf '%s info\n' response-property-{enum-value,any-of}-added response-body-any-of-added
+    printf '%s info\n' response-property-enum-value-added
 }
+
+# oasdiff does not read the extension that lists the events of a stream. So this prints the document
+# with each stream as an object that has a field for each event.
+with_events_as_fields() { # DOCUMENT
+    python3 - "$1" <<'PYTHON'
+import json, sys
+
+def convert(part):
+    if "x-events" in part:
+        events = {"type": "object", "properties": part.pop("x-events")}
+        part["content"]["text/event-stream"] = {"schema": events}
+    return part
+
+with open(sys.argv[1], "rb") as document:
+    print(json.dumps(json.load(document, object_hook=convert)))
+PYTHON
+}
+
+work=$(mktemp -d)
+trap 'rm -r "$work"' EXIT
+with_events_as_fields tests/compatibility/openapi.json >"$work/released.json"
+with_events_as_fields "${1:-openapi/openapi.json}" >"$work/current.json"
 
 status=0
 # Without --flatten-allof, a field that only moves between the parts of a schema counts as removed.
-oasdiff breaking tests/compatibility/openapi.json "${1:-openapi/openapi.json}" \
+oasdiff breaking "$work/released.json" "$work/current.json" \
     --flatten-allof --severity-levels <(levels) --fail-on WARN || status=$?
 # Any other status is a failure of oasdiff itself.
 [ "$status" != 1 ] || cat >&2 <<'TEXT'
 These changes can break a client of /v1, so docs/compatibility.md forbids them. Keep the old field,
-parameter or operation, add the new one beside it, and run `make openapi` again.
+event, parameter or operation, add the new one beside it, and run `make openapi` again.
 Only if no published release has what you changed, accept the change with `make api-baseline`.
 TEXT
 exit "$status"

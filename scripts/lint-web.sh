@@ -17,5 +17,7 @@ need node-packages
 "$bin/tsc" --project src/rest/console
 
 # Only errors fail. Without the two variables, Redocly would contact its maker and the registry.
+# It overlooks the references in `x-events`, so a test of the crate `rest` finds unused components.
 REDOCLY_TELEMETRY=off REDOCLY_SUPPRESS_UPDATE_NOTICE=true \
-    "$bin/redocly" lint --extends recommended --format stylish openapi/openapi.json
+    "$bin/redocly" lint --extends recommended --skip-rule no-unused-components \
+    --format stylish openapi/openapi.json

@@ -38,6 +38,11 @@ java_client() {
     java -cp "client/target/classes:$(cat client/classpath)" "$root/tests/clients/generated/Program.java"
 }
 
+php_client() {
+    openapi-generator-cli generate -i openapi.json -g php -o client >generator.log
+    php "$root/tests/clients/generated/program.php"
+}
+
 cd "$work"
 echo secret >password
 QUORATE=$(harness create "$quorate" --initial-root-password-file password --bcrypt-cost 4)

@@ -7,8 +7,13 @@ Scalar.createApiReference("#docs", {
   url: `${root}openapi.json`,
   servers: [{ url: root.replace(/\/$/, "") }],
   documentDownloadType: "direct",
-  // Each operation shows its own types.
-  hideModels: true,
+  // Scalar has no options for these. The first two rules move the headers, which
+  // few requests need, below the body. The last one wraps the line of an event.
+  customCss: `
+    .operation-details:has(> .request-body) { display: flex; flex-direction: column; }
+    .operation-details > :has([id*=".headers."]), .request-body ~ * { order: 1; }
+    .response-card :is(pre, code) { white-space: pre-wrap !important; overflow-wrap: anywhere; }
+  `,
   featuredClients: [
     "shell/curl",
     "go/native",

@@ -234,7 +234,7 @@ pub(crate) struct WaitingDocument {
 
 /// An alarm.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Alarm)]
+#[schema(as = MemberAlarm)]
 pub(crate) struct AlarmDocument {
     /// Kind of the alarm. `NOSPACE` and `CORRUPT` refuse writes. `DISKPRESSURE` and `DIVERGED`
     /// concern only one member.

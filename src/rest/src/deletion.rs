@@ -22,7 +22,7 @@ use crate::state::Rest;
     path = "/counters/{name}",
     operation_id = "deleteCounter",
     tag = "counters",
-    params(("name" = String, Path, description = "Its name", example = "visits"), IfLock),
+    params(("name" = String, Path, description = "Its name", example = "stock"), IfLock),
     responses(
         (status = 204, description = "The counter does not exist"),
     )
@@ -41,7 +41,7 @@ pub(crate) async fn counter(
     path = "/semaphores/{name}",
     operation_id = "deleteSemaphore",
     tag = "semaphores",
-    params(("name" = String, Path, description = "Its name", example = "downloads"), IfLock),
+    params(("name" = String, Path, description = "Its name", example = "workers"), IfLock),
     responses(
         (status = 204, description = "The semaphore does not exist"),
         (status = 409, description = "`in-use`: it has claims"),
@@ -61,7 +61,7 @@ pub(crate) async fn semaphore(
     path = "/double-barriers/{name}",
     operation_id = "deleteDoubleBarrier",
     tag = "barriers",
-    params(("name" = String, Path, description = "Its name", example = "batch"), IfLock),
+    params(("name" = String, Path, description = "Its name", example = "stage"), IfLock),
     responses(
         (status = 204, description = "The barrier does not exist"),
         (status = 409, description = "`in-use`: it has parties"),
@@ -82,7 +82,7 @@ pub(crate) async fn double_barrier(
     path = "/cyclic-barriers/{name}",
     operation_id = "deleteCyclicBarrier",
     tag = "barriers",
-    params(("name" = String, Path, description = "Its name", example = "round"), IfLock),
+    params(("name" = String, Path, description = "Its name", example = "step"), IfLock),
     responses(
         (status = 204, description = "The barrier does not exist"),
         (status = 409, description = "`in-use`: it has parties"),

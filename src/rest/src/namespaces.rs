@@ -76,7 +76,7 @@ pub(crate) struct QuotaDocument {
 
 /// Usage of a namespace.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Usage, example = json!({"keys": 1204, "bytes": 88_130, "sessions": 12}))]
+#[schema(as = Usage)]
 pub(crate) struct UsageDocument {
     /// Number of live keys.
     keys: u64,
@@ -88,10 +88,7 @@ pub(crate) struct UsageDocument {
 
 /// One quota at the member that responds.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(
-    as = QuotaLimit,
-    example = json!({"name": "writes_per_second", "used": 41, "refused": 0})
-)]
+#[schema(as = QuotaLimit)]
 pub(crate) struct LimitDocument {
     /// The name of its field in `quota`.
     name: &'static str,

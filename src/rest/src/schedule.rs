@@ -67,19 +67,6 @@ pub(crate) struct ScheduleRequest {
 
 /// A schedule.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({
-    "name": "nightly",
-    "namespace": "default",
-    "resource": "/v1/schedules/nightly",
-    "cron": "0 3 * * *",
-    "time_zone": "Europe/Berlin",
-    "paused": false,
-    "queue": "nightly",
-    "next_at": "2026-12-23T02:00:00.000Z",
-    "last_at": null,
-    "skipped": 0,
-    "revision": 18440
-}))]
 pub(crate) struct Schedule {
     /// Its name, namespace and path.
     #[serde(flatten)]

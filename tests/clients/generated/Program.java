@@ -10,7 +10,6 @@ import org.openapitools.client.api.ElectionsApi;
 import org.openapitools.client.api.KvApi;
 import org.openapitools.client.api.LocksApi;
 import org.openapitools.client.api.SessionsApi;
-import org.openapitools.client.model.ApiDuration;
 import org.openapitools.client.model.Candidacy;
 import org.openapitools.client.model.CandidateWithSession;
 import org.openapitools.client.model.Claim;
@@ -47,13 +46,13 @@ class Program {
   }
 
   static Claim acquire() throws ApiException {
-    var request = new ClaimWithSession().ttl(new ApiDuration("60s"));
+    var request = new ClaimWithSession().ttl("60s");
     return new LocksApi(client).createLockClaim(NAME, request, null, null, null);
   }
 
   static void election() throws ApiException {
     var elections = new ElectionsApi(client);
-    var request = new CandidateWithSession().ttl(new ApiDuration("60s"));
+    var request = new CandidateWithSession().ttl("60s");
     Candidacy candidacy = elections.createCandidacy(NAME, request, null, null, null);
     expect(candidacy.getState().getValue(), "leader");
     expect(elections.getElection(NAME, null).getLeader().getId(), candidacy.getId());

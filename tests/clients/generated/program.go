@@ -13,9 +13,10 @@ import (
 	openapi "github.com/GIT_USER_ID/GIT_REPO_ID"
 )
 
-const name = "go"
-
-var ttl = openapi.ApiDuration{String: openapi.PtrString("60s")}
+const (
+	name = "go"
+	ttl  = "60s"
+)
 
 func main() {
 	settings := openapi.NewConfiguration()
@@ -39,8 +40,8 @@ func lock(ctx context.Context, client *openapi.APIClient) {
 	expect(errors.As(err, &refusal), true)
 	expect(string(refusal.Model().(openapi.Problem).Code), "lock-held")
 
-	// Without a body, the generated client would send `null`, which the member refuses.
-	keepalive := client.SessionsAPI.KeepSessionAlive(ctx, claim.Session).KeepaliveRequest(openapi.KeepaliveRequest{})
+	// Without a body, the generated client sends `null`.
+	keepalive := client.SessionsAPI.KeepSessionAlive(ctx, claim.Session)
 	expect(ok(keepalive.Execute()).GetKeepaliveIntervalMs(), 20_000)
 	must(client.LocksAPI.ReleaseLock(ctx, name, claim.Id).Execute())
 	expect(ok(acquire.Execute()).GetToken() > claim.GetToken(), true)

@@ -136,7 +136,7 @@ export function show() {
     "configs?limit=1000",
     "resources?kind=queues,schedules&limit=1000",
   ].map((path) => polled(apiPath(path)).value?.items);
-  /** @type {Api["Lock"][]} */
+  /** @type {Api["LockSummary"][]} */
   const locks = polledList("locks").value?.items;
   const elections = polledList("elections").value?.items;
   // The list does not say how long clients have waited, so the locks that have

@@ -77,9 +77,9 @@ const summaries = {
         : "one writer",
     waiters(waiting),
   ],
-  /** @param {Api["Group"]} group */
+  /** @param {Api["GroupSummary"]} group */
   groups: ({ size }) => plural(size, "member"),
-  /** @param {Api["Barrier"]} barrier */
+  /** @param {Api["BarrierState"]} barrier */
   barriers: ({ held }) => (held ? "closed" : "open"),
   "double-barriers": barrierSummary,
   "cyclic-barriers": barrierSummary,

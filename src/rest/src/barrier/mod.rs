@@ -32,6 +32,7 @@ use crate::state::Rest;
 
 /// A barrier.
 #[derive(Debug, Serialize, ToSchema)]
+#[schema(as = BarrierState)]
 pub(crate) struct Barrier {
     /// Its name, namespace and path.
     #[serde(flatten)]

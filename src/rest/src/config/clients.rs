@@ -54,16 +54,6 @@ pub(crate) struct AckRequest {
 
 /// The last report of a client.
 #[derive(Clone, Debug, Serialize, ToSchema)]
-#[schema(example = json!({
-    "name": "web-1",
-    "resource": "/v1/configs/shop/prod/clients/web-1",
-    "session": "694d805f7877a227",
-    "version": 42,
-    "status": "applied",
-    "labels": {"zone": "a"},
-    "since": "2026-12-22T09:30:00.000Z",
-    "mod_revision": 18423
-}))]
 pub(crate) struct ClientDocument {
     /// Its name.
     pub(crate) name: String,
@@ -97,22 +87,6 @@ pub(crate) struct ClientDocument {
 
 /// Clients whose sessions are open.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({
-    "counts": {"42": {"applied": 9, "failed": 1}, "41": {"applied": 2}}, "behind": 3,
-    "items": [{
-        "name": "web-7",
-        "resource": "/v1/configs/shop/prod/clients/web-7",
-        "session": "694d805f7877a227",
-        "version": 42,
-        "status": "failed",
-        "error": "pool.size: out of memory",
-        "last_failure": {"version": 42, "error": "pool.size: out of memory"},
-        "since": "2026-12-22T09:30:00.000Z",
-        "expected": 42,
-        "mod_revision": 18423
-    }],
-    "revision": 18430
-}))]
 pub(crate) struct ClientList {
     /// Number of reports by release and status, over all clients.
     #[schema(value_type = BTreeMap<String, BTreeMap<Status, usize>>)]

@@ -18,16 +18,6 @@ use crate::state::Rest;
 
 /// A configuration as its client gets it.
 #[derive(Clone, Debug, Serialize, ToSchema)]
-#[schema(example = json!({
-    "app": "shop",
-    "env": "prod",
-    "namespace": "default",
-    "resource": "/v1/configs/shop/prod",
-    "version": 42,
-    "label": "live",
-    "values": {"colour": "red", "pool.size": 50},
-    "revision": 18471
-}))]
 pub(crate) struct ConfigDocument {
     /// The application.
     pub(crate) app: String,

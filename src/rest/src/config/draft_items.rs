@@ -30,12 +30,6 @@ use crate::state::Rest;
 
 /// The result of writing an item.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({
-    "key": "colour",
-    "value": "red",
-    "mod_revision": 18423,
-    "created": true
-}))]
 pub(crate) struct WrittenItem {
     /// Its key.
     pub(crate) key: String,

@@ -31,12 +31,6 @@ use crate::state::Rest;
 
 /// A draft.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({
-    "values": {"colour": "red", "pool.size": 50},
-    "changes": [{"op": "add", "path": "/colour", "value": "red"}],
-    "has_schema": false,
-    "revision": 18470
-}))]
 pub(crate) struct DraftDocument {
     /// The items as plain JSON.
     #[serde(flatten)]
@@ -91,7 +85,6 @@ impl DraftItemDocument {
 
 /// Numbers of changed items in a draft.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({"created": 2, "replaced": 0, "deleted": 1, "revision": 18470}))]
 pub(crate) struct EditedDraft {
     /// Created items.
     pub(crate) created: usize,

@@ -52,7 +52,6 @@ pub(crate) struct ItemDocument {
 
 /// Items as plain JSON.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
-#[schema(example = json!({"values": {"colour": "red", "pool.size": 50}}))]
 pub(crate) struct Plain {
     /// The values by the keys of their items.
     #[schema(value_type = serde_json::Map<String, Value>)]

@@ -58,11 +58,7 @@ pub(crate) struct SchemaParams {
             status = 200,
             description = "The schema",
             body = serde_json::Value,
-            content_type = "application/schema+json",
-            example = json!({
-                "type": "object",
-                "properties": {"pool.size": {"type": "integer", "maximum": 100}}
-            })
+            content_type = "application/schema+json"
         ),
         (status = 404, description = "`config-not-found`: there is no schema"),
     )

@@ -29,34 +29,6 @@ use crate::state::Rest;
 
 /// A configuration in a list.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({
-    "app": "shop",
-    "env": "prod",
-    "namespace": "default",
-    "resource": "/v1/configs/shop/prod",
-    "version": 42,
-    "released_at": "2026-12-22T09:30:00.000Z",
-    "live": {
-        "version": 42,
-        "base": 41,
-        "message": "larger pool",
-        "author": "ann",
-        "released_at": "2026-12-22T09:30:00.000Z",
-        "has_schema": false
-    },
-    "newest": {
-        "version": 43,
-        "base": 42,
-        "message": "canary",
-        "author": "bob",
-        "released_at": "2026-12-22T09:45:00.000Z",
-        "has_schema": false
-    },
-    "clients": 12,
-    "flags": 3,
-    "draft_changes": 1,
-    "old_key_secrets": 0
-}))]
 pub(crate) struct ListedConfig {
     /// The application.
     pub(crate) app: String,

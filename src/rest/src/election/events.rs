@@ -23,6 +23,7 @@ use crate::state::Rest;
 
 /// The changed list of waiting candidates.
 #[derive(Debug, Serialize, ToSchema)]
+#[schema(as = CandidateList)]
 pub(crate) struct Candidates {
     /// Waiting candidates in the order in which they will lead; at most 1000 of them, and fewer if
     /// their values are large.

@@ -55,6 +55,7 @@ pub(crate) struct CursorReset {
 
 /// Nothing has changed up to this revision.
 #[derive(Debug, Serialize, ToSchema)]
+#[schema(as = StreamProgress)]
 pub(crate) struct Progress {
     /// Store revision.
     pub(crate) revision: i64,

@@ -20,6 +20,7 @@ const VALUE_BYTES: usize = 1 << 20;
 
 /// All changes of one revision, or a part of them.
 #[derive(Debug, Serialize, ToSchema)]
+#[schema(as = KeyChanges)]
 pub(crate) struct Changes {
     /// Store revision of the changes.
     pub(crate) revision: i64,
@@ -27,24 +28,18 @@ pub(crate) struct Changes {
     pub(crate) changes: Vec<KeyChange>,
 }
 
-/// A change of a key.
+/// A change of a key. A `put` has the key with its value, and a `delete` has only the key.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "type", rename_all = "lowercase")]
 pub(crate) enum KeyChange {
     /// The key was written.
     Put(KeyDocument),
     /// The key was deleted, or ended with its session.
-    Delete(DeletedKey),
-}
-
-/// A deleted key.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct DeletedKey {
-    /// The key.
-    pub(crate) key: String,
-    /// `base64` if the key is not UTF-8; absent otherwise.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) key_encoding: Option<Encoding>,
+    Delete {
+        key: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        key_encoding: Option<Encoding>,
+    },
 }
 
 impl KeyChange {
@@ -53,7 +48,7 @@ impl KeyChange {
             EventKind::Put => Self::Put(wanted.document(&event.kv)),
             EventKind::Delete => {
                 let (key, key_encoding) = show_key(&event.kv.key);
-                Self::Delete(DeletedKey { key, key_encoding })
+                Self::Delete { key, key_encoding }
             }
         }
     }

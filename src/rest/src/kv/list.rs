@@ -54,7 +54,6 @@ pub(crate) struct KeyPage {
 
 /// A folder: all keys with the same text up to a delimiter.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({"prefix": "app/flags/", "keys": 12}))]
 pub(crate) struct KeyFolder {
     /// The common prefix, delimiter included.
     pub(crate) prefix: String,

@@ -48,10 +48,6 @@ pub(crate) struct TicketRequest {
 
 /// A ticket.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({
-    "url": "/v1/watch?prefix=app/&ticket=bZ0kqVfH3Q6m2rS9xT1uYw8aLc4eNg7i",
-    "expires_in": "43200s"
-}))]
 pub(crate) struct IssuedTicket {
     /// URL for an event source, valid at each member.
     url: String,

@@ -1,31 +1,24 @@
 //! Adapts the document to generators of clients, so that their code compiles and works with their
-//! default options. The meaning of each schema stays the same.
+//! default options. The tests are the lint for the shapes and names that break a generator.
 
 use serde_json::{Map, Value, json};
 
-/// The beginning of a reference to a schema.
-const SCHEMAS: &str = "#/components/schemas/";
+use crate::openapi::json::{entries, entries_mut, operations_mut, reference, resolve};
 
 /// Adapts the whole document `api`.
 pub(super) fn adapt(api: &mut Value) {
-    let Value::Object(mut schemas) = api["components"]["schemas"].take() else {
-        unreachable!("the document has schemas");
-    };
-    let mut variants = Map::new();
-    for (name, schema) in &mut schemas {
+    let schemas = api["components"]["schemas"].clone();
+    for (name, schema) in entries_mut(&mut api["components"], "schemas") {
         name_constants(name, schema);
-        name_variants(name, schema, &mut variants);
+        merge_variants(schema, &schemas);
         // utoipa copies the type of an entry into each list, so a client would have it twice.
         if let Some(entry) = name.strip_prefix("Listing_") {
             schema["properties"]["items"]["items"] = reference(entry);
         }
     }
-    schemas.append(&mut variants);
-    let items = api["paths"].as_object_mut().into_iter().flatten();
-    for (_, operation) in items.filter_map(|(_, item)| item.as_object_mut()).flatten() {
+    for operation in operations_mut(api) {
         require_body(operation, &schemas);
     }
-    api["components"]["schemas"] = Value::Object(schemas);
 }
 
 /// Puts the name of an enum before the names of its values, as in `CLAIM_STATE_HELD`. In Go, the
@@ -53,126 +46,64 @@ fn name_constants(name: &str, schema: &mut Value) {
     schema["x-enum-varnames"] = constants;
 }
 
-/// Moves each variant of a tagged union into `named`, as in `KeyChangePut`. The generator for
-/// Python leaves out a union with an unnamed `allOf`.
-fn name_variants(name: &str, schema: &mut Value, named: &mut Map<String, Value>) {
-    let variants = schema.get_mut("oneOf").and_then(Value::as_array_mut);
-    for variant in variants.into_iter().flatten() {
-        if let Some(tag) = variant["allOf"][1]["properties"]["type"]["enum"][0].as_str() {
-            let name = format!("{name}{}{}", tag[..1].to_ascii_uppercase(), &tag[1..]);
-            let schema = std::mem::replace(variant, reference(&name));
-            named.insert(name, schema);
+/// Replaces a union of objects by one object with the fields of all variants, and requires only
+/// those that each variant requires. The generators for PHP and Kotlin merge a union too, but then
+/// require the fields of all variants, so that no value fits.
+fn merge_variants(schema: &mut Value, schemas: &Value) {
+    let Some(variants) = schema.get("oneOf").and_then(Value::as_array) else {
+        return;
+    };
+    let mut properties = Map::new();
+    let mut demands = Vec::new();
+    for part in variants.iter().flat_map(|variant| parts(variant, schemas)) {
+        demands.extend(part["required"].as_array().into_iter().flatten());
+        for (name, field) in entries(part, "properties") {
+            let merged = properties.entry(name).or_insert_with(|| field.clone());
+            // Each variant has its own value of the tag.
+            if let Some(Value::Array(tags)) = merged.get_mut("enum")
+                && !tags.contains(&field["enum"][0])
+            {
+                tags.push(field["enum"][0].clone());
+            }
         }
+    }
+    let demands_for = |name: &str| {
+        demands
+            .iter()
+            .filter(|one| one.as_str() == Some(name))
+            .count()
+    };
+    let names = properties.keys();
+    let required: Vec<_> = names
+        .filter(|name| demands_for(name) == variants.len())
+        .collect();
+    // A variant that is no object has no fields. It stays a union, which the lint reports.
+    if !required.is_empty() {
+        *schema = json!({
+            "type": "object",
+            "description": schema["description"],
+            "properties": properties,
+            "required": required,
+        });
+    }
+}
+
+/// The plain objects whose fields `schema` has.
+fn parts<'a>(schema: &'a Value, schemas: &'a Value) -> Vec<&'a Value> {
+    let schema = resolve(schema, schemas);
+    match schema["allOf"].as_array() {
+        Some(all) => all.iter().flat_map(|part| parts(part, schemas)).collect(),
+        None => vec![schema],
     }
 }
 
 /// Requires the body of an operation if that has a required field.
-fn require_body(operation: &mut Value, schemas: &Map<String, Value>) {
-    let has_required_field =
-        operation["requestBody"]["content"]["application/json"]["schema"]["$ref"]
-            .as_str()
-            .and_then(|reference| schemas.get(reference.strip_prefix(SCHEMAS)?))
-            .is_some_and(|schema| schema["required"].is_array());
-    if has_required_field {
+fn require_body(operation: &mut Value, schemas: &Value) {
+    let body = &operation["requestBody"]["content"]["application/json"]["schema"];
+    if resolve(body, schemas)["required"].is_array() {
         operation["requestBody"]["required"] = true.into();
     }
 }
 
-fn reference(name: &str) -> Value {
-    json!({"$ref": format!("{SCHEMAS}{name}")})
-}
-
 #[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-    use crate::ROUTES;
-    use crate::openapi::render;
-
-    fn rendered() -> Value {
-        serde_json::from_str(&render(&ROUTES)).unwrap()
-    }
-
-    fn members(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
-        object.as_object().into_iter().flatten()
-    }
-
-    /// A generated method has one return type.
-    #[test]
-    fn an_operation_has_one_type_of_success_and_shares_its_plain_errors() {
-        let api = rendered();
-        for (_, operation) in members(&api["paths"]).flat_map(|(_, item)| members(item)) {
-            let id = &operation["operationId"];
-            let responses = &operation["responses"];
-            let types: BTreeSet<String> = members(responses)
-                .filter(|(status, _)| status.starts_with('2'))
-                .flat_map(|(_, response)| members(&response["content"]))
-                .filter(|(media_type, _)| *media_type != "application/x-ndjson")
-                .map(|(_, content)| content["schema"].to_string())
-                .collect();
-            assert!(types.len() <= 1, "{id}: {types:?}");
-            assert!(responses["default"]["$ref"].is_string(), "{id}");
-        }
-        let unavailable = &api["paths"]["/v1/locks"]["get"]["responses"]["503"];
-        assert_eq!(
-            unavailable["$ref"],
-            "#/components/responses/no-quorum.not-ready"
-        );
-    }
-
-    #[test]
-    fn references_and_components_match() {
-        let text = render(&ROUTES);
-        let api: Value = serde_json::from_str(&text).unwrap();
-        let referenced: BTreeSet<String> = text
-            .split("\"#/components/")
-            .skip(1)
-            .map(|rest| rest.split('"').next().unwrap().to_owned())
-            .collect();
-        let mut defined = BTreeSet::new();
-        for kind in ["schemas", "responses", "examples"] {
-            let names = members(&api["components"][kind]);
-            defined.extend(names.map(|(name, _)| format!("{kind}/{name}")));
-        }
-        let wrong: Vec<_> = referenced.symmetric_difference(&defined).collect();
-        assert!(wrong.is_empty(), "{wrong:?}");
-    }
-
-    #[test]
-    fn names_are_distinct_in_go_and_unions_have_named_objects() {
-        let api = rendered();
-        let mut constants = BTreeSet::new();
-        for (name, schema) in members(&api["components"]["schemas"]) {
-            assert!(!name.starts_with("New"), "{name} is like a constructor");
-            let list = |field: &str| schema[field].as_array().cloned().unwrap_or_default();
-            assert_eq!(list("enum").len(), list("x-enum-varnames").len(), "{name}");
-            for constant in list("x-enum-varnames") {
-                assert!(constants.insert(constant.to_string()), "{constant}");
-            }
-            for variant in list("oneOf") {
-                let is_scalar = variant["type"] == "integer" || variant["type"] == "string";
-                assert!(is_scalar || variant["$ref"].is_string(), "{name}");
-            }
-        }
-    }
-
-    #[test]
-    fn a_required_field_is_required_in_its_schema() {
-        let api = rendered();
-        let schemas = &api["components"]["schemas"];
-        for (name, required) in [
-            ("ClaimWithSession", json!(["ttl"])),
-            ("PermitClaimWithSession", json!(["ttl"])),
-            ("ArrivalWithSession", json!(["ttl", "parties"])),
-            ("ScheduleRequest", json!(["cron"])),
-            ("SessionRequest", Value::Null),
-        ] {
-            assert_eq!(schemas[name]["required"], required, "{name}");
-        }
-        let body = |path: &str| &api["paths"][path]["post"]["requestBody"];
-        assert_eq!(body("/v1/locks/{name}/claims")["required"], true);
-        assert_eq!(body("/v1/sessions")["required"], false);
-        assert!(!schemas.to_string().contains("Required:"));
-    }
-}
+mod tests;

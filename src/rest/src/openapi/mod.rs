@@ -8,6 +8,7 @@ mod claims;
 mod common_errors;
 mod examples;
 mod generators;
+mod json;
 mod kinds;
 mod streams;
 mod texts;
@@ -28,7 +29,7 @@ use utoipa::openapi::{
 use crate::config::flags::events::RefetchEvent;
 use crate::config::watch::ConfigAbsent;
 use crate::election::events::{Candidates, NoLeader};
-use crate::events::framing::{AuthExpired, Goaway};
+use crate::events::framing::{AuthExpired, Goaway, StreamIdle};
 use crate::events::resume::{CursorReset, Progress};
 use crate::kv::changes::{Changes, KeyChange};
 use crate::kv::watch_stream::{Reset, Snapshot};
@@ -44,6 +45,8 @@ const BEARER: &str = "bearer";
 /// The extension of an operation that names its [`Callers`].
 const CALLERS: &str = "x-callers";
 
+/// The chapters of `/docs`. The text begins with a heading, because Scalar would otherwise fold
+/// them all into one entry of its sidebar. Its search finds only their headings.
 const INTRODUCTION: &str = include_str!("introduction.md");
 
 /// The types that only streams use, and the groups of operations. [`kinds`] adds the groups of
@@ -52,7 +55,7 @@ const INTRODUCTION: &str = include_str!("introduction.md");
 #[openapi(
     components(schemas(
         Changes, KeyChange, Snapshot, Reset, Progress, LostClaim, Candidates, NoLeader,
-        LockFree, LockHeld, LockQueue, CursorReset, Goaway, AuthExpired,
+        LockFree, LockHeld, LockQueue, CursorReset, Goaway, AuthExpired, StreamIdle,
         SessionEnded, ProblemDocument, ConfigAbsent, RefetchEvent
     )),
     tags(
@@ -106,6 +109,7 @@ struct OrderedDocument {
 /// The document of `routes` as JSON, with the operations in the order of their declaration.
 pub(crate) fn render(routes: &[Route]) -> String {
     let mut api = serde_json::to_value(document(routes)).expect("the document is JSON");
+    examples::add(&mut api);
     generators::adapt(&mut api);
     let mut head = fields(api);
     let paths = in_order(head.remove("paths").unwrap_or_default(), routes);
@@ -121,7 +125,6 @@ fn document(routes: &[Route]) -> OpenApi {
     }
     kinds::add_tags(&mut api);
     bound_numbers(&mut api);
-    examples::add(&mut api);
     common_errors::share(&mut api);
     api
 }
@@ -140,11 +143,12 @@ fn head() -> OpenApi {
         .scheme(HttpAuthScheme::Bearer)
         .description(Some(
             "A service token from `quorate token create NAME`, an OIDC access token, or the token \
-             of a user's login",
+             of a user's login. Leave it empty while authentication is off.",
         ));
-    api.components
-        .get_or_insert_default()
-        .add_security_scheme(BEARER, SecurityScheme::Http(bearer.build()));
+    let components = api.components.get_or_insert_default();
+    components.add_security_scheme(BEARER, SecurityScheme::Http(bearer.build()));
+    let schemas = &mut components.schemas;
+    schemas.insert("WatchPart".to_owned(), streams::watch_part());
     api
 }
 
@@ -213,17 +217,16 @@ fn bound_numbers(document: &mut OpenApi) {
     }
 }
 
-/// The alternatives for authentication: a token, with the scope that an access token needs, or none
-/// while authentication is off. An empty list marks an operation as public.
+/// The token that an operation needs, with its scope. An empty list marks an operation as public.
+///
+/// The document describes a cluster with authentication, as in production. If it also listed the
+/// alternative without a token, `/docs` would call authentication optional where it is not.
 fn security(facts: Facts) -> Vec<SecurityRequirement> {
     if facts.callers == Callers::Everybody {
         return Vec::new();
     }
     let scope = facts.scope_verb.and_then(|verb| facts.target.scope(verb));
-    vec![
-        SecurityRequirement::new(BEARER, scope),
-        SecurityRequirement::default(),
-    ]
+    vec![SecurityRequirement::new(BEARER, scope)]
 }
 
 /// Adds the parts that handlers leave out: the common parts of streams, the body of errors, and
@@ -324,6 +327,18 @@ mod tests {
         super::document(&ROUTES)
     }
 
+    pub(super) fn rendered() -> Value {
+        serde_json::from_str(&render(&ROUTES)).unwrap()
+    }
+
+    /// The operations of [`rendered`], each with its path.
+    pub(super) fn rendered_operations(api: &Value) -> impl Iterator<Item = (&String, &Value)> {
+        json::entries(api, "paths").flat_map(|(path, item)| {
+            let operations = item.as_object().unwrap().values();
+            operations.map(move |operation| (path, operation))
+        })
+    }
+
     /// Compares a file of the repository with its generated text. `make openapi` writes the text
     /// first.
     pub(super) fn check_file(name: &str, text: &str) {
@@ -358,7 +373,22 @@ mod tests {
     fn every_operation_that_needs_a_token_declares_it() {
         for (path, operation) in all_operations(&mut document()) {
             let is_public = operation.extensions.unwrap()[CALLERS] == "Everybody";
-            assert_eq!(operation.security.unwrap().is_empty(), is_public, "{path}");
+            let alternatives = operation.security.unwrap().len();
+            assert_eq!(alternatives, usize::from(!is_public), "{path}");
+        }
+    }
+
+    #[test]
+    fn the_introduction_has_the_five_rules_of_the_guide() {
+        let guide = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/client-rules.md");
+        let guide = std::fs::read_to_string(guide).unwrap();
+        let link = regex::Regex::new(r"\[(.*?)\]\(.*?\)").unwrap();
+        let guide = link.replace_all(&guide, "$1");
+        let rule = regex::Regex::new(r"\n\d\. \*\*.*?\*\*").unwrap();
+        let rules: Vec<_> = rule.find_iter(&guide).map(|rule| rule.as_str()).collect();
+        assert_eq!(rules.len(), 5);
+        for rule in rules {
+            assert!(INTRODUCTION.contains(rule), "{rule}");
         }
     }
 
@@ -378,7 +408,7 @@ mod tests {
 
     #[test]
     fn paths_are_whole_and_only_those_of_a_namespace_take_its_header() {
-        let api: Value = serde_json::from_str(&render(&ROUTES)).unwrap();
+        let api = rendered();
         assert_eq!(api["servers"], serde_json::json!([{"url": "/"}]));
         for (path, takes_it) in [
             ("/v1/locks/{name}", true),

@@ -1,18 +1,18 @@
 //! Descriptions of event streams: the events of each, and their types.
 //!
-//! OpenAPI 3.1 can describe a stream only as text. So the description of the response has a table
-//! of its events, with the names of their schemas. The schema of a line of JSON refers to them all,
-//! because some generators of clients leave out types without a reference.
+//! OpenAPI 3.1 can describe a stream only as text, and a union of its events breaks generators. So
+//! an operation names the schema of each event in a table for people, and in `x-events` of its
+//! response for programs. `scripts/lint-api.sh` compares that extension with the last release.
 
-use std::collections::BTreeSet;
-
-use serde_json::{Value, json};
+use serde_json::Value;
 use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn};
-use utoipa::openapi::schema::{AnyOfBuilder, SchemaType};
-use utoipa::openapi::{Content, ObjectBuilder, Ref, RefOr, Required, ResponseBuilder, Type};
+use utoipa::openapi::schema::OneOfBuilder;
+use utoipa::openapi::{
+    Content, ObjectBuilder, Ref, RefOr, Required, ResponseBuilder, Schema, Type,
+};
 
-use crate::events::framing::{EVENT_STREAM, NDJSON};
-use crate::openapi::examples::TypeExamples;
+use crate::events::framing::EVENT_STREAM;
+use crate::openapi::json::reference;
 
 /// The name of an event, and the type of its data.
 type Event = (&'static str, &'static str);
@@ -21,8 +21,8 @@ const OF_ELECTIONS: &[Event] = &[
     ("leader", "Leader"),
     ("no-leader", "NoLeader"),
     ("proclaimed", "Leader"),
-    ("candidates", "Candidates"),
-    ("progress", "Progress"),
+    ("candidates", "CandidateList"),
+    ("progress", "StreamProgress"),
     ("reset", "CursorReset"),
 ];
 
@@ -32,10 +32,10 @@ const EVENTS: [(&str, &[Event]); 7] = [
         "watchKeys",
         &[
             ("snapshot", "Snapshot"),
-            ("change", "Changes"),
-            ("progress", "Progress"),
+            ("change", "KeyChanges"),
+            ("progress", "StreamProgress"),
             ("reset", "Reset"),
-            ("part", "Changes"),
+            ("part", "WatchPart"),
         ],
     ),
     ("followElection", OF_ELECTIONS),
@@ -45,7 +45,7 @@ const EVENTS: [(&str, &[Event]); 7] = [
             ("held", "LockHeld"),
             ("free", "LockFree"),
             ("queue", "LockQueue"),
-            ("progress", "Progress"),
+            ("progress", "StreamProgress"),
             ("reset", "CursorReset"),
         ],
     ),
@@ -53,7 +53,7 @@ const EVENTS: [(&str, &[Event]); 7] = [
         "followGroup",
         &[
             ("members", "GroupState"),
-            ("progress", "Progress"),
+            ("progress", "StreamProgress"),
             ("reset", "CursorReset"),
         ],
     ),
@@ -67,7 +67,7 @@ const EVENTS: [(&str, &[Event]); 7] = [
     ),
     (
         "followFlags",
-        &[("message", "RefetchEvent"), ("progress", "Progress")],
+        &[("message", "RefetchEvent"), ("progress", "StreamProgress")],
     ),
     (
         "followSession",
@@ -90,92 +90,58 @@ const DESCRIPTION: &str = "An endless stream of events: server-sent events, or l
 /// The header in which an event source sends the last id.
 const LAST_EVENT_ID: &str = "Last-Event-ID";
 
-/// Events that can end any stream.
-const ENDS: [Event; 3] = [
+/// Events that any stream can have.
+const COMMON: [Event; 4] = [
+    ("idle", "StreamIdle"),
     ("goaway", "Goaway"),
     ("auth-expired", "AuthExpired"),
     ("problem", "Problem"),
 ];
 
-/// The events of an operation; empty if it has no stream.
-pub(crate) fn events_of(operation: &Operation) -> Vec<Event> {
-    let id = operation.operation_id.as_deref().unwrap_or_default();
-    let own = EVENTS
-        .iter()
-        .find(|(known, _)| *known == id)
-        .map(|(_, events)| *events);
-    own.map(|own| [own, &ENDS].concat()).unwrap_or_default()
+/// The schema of the event `part`, which has the shape of the event that completes it.
+pub(super) fn watch_part() -> RefOr<Schema> {
+    OneOfBuilder::new()
+        .description(Some(
+            "The beginning of a large event: `items` of a snapshot, or `changes` of a revision.",
+        ))
+        .item(Ref::from_schema_name("Snapshot"))
+        .item(Ref::from_schema_name("KeyChanges"))
+        .into()
 }
 
-/// Adds the response of streams, and the header to resume a stream with a cursor, unless the
-/// operation describes them itself.
-pub(crate) fn finish(operation: &mut Operation) {
-    let events = events_of(operation);
-    if events.is_empty() {
+/// If the operation has a stream, adds its response, and the header to resume it with a cursor.
+pub(super) fn finish(operation: &mut Operation) {
+    let id = operation.operation_id.as_deref().unwrap_or_default();
+    let Some((_, own)) = EVENTS.iter().find(|(known, _)| *known == id) else {
         return;
-    }
-    let text = || Content::new(Some(ObjectBuilder::new().schema_type(Type::String)));
-    let response = ResponseBuilder::new()
+    };
+    let events = [*own, &COMMON].concat();
+    *operation.description.get_or_insert_default() += &table(&events);
+    let text = || ObjectBuilder::new().schema_type(Type::String);
+    let mut response = ResponseBuilder::new()
         .description(DESCRIPTION)
-        .content(EVENT_STREAM, text())
-        .content(NDJSON, text());
-    operation
-        .responses
-        .responses
-        .entry("200".to_owned())
-        .or_insert_with(|| RefOr::T(response.build()));
-    for response in operation.responses.responses.values_mut() {
-        if let RefOr::T(response) = response
-            && response.content.contains_key(EVENT_STREAM)
-        {
-            response.description += &table(&events);
-            if let Some(RefOr::T(lines)) = response.content.get_mut(NDJSON) {
-                lines.schema = Some(line(&events).into());
-            }
-        }
-    }
+        .content(EVENT_STREAM, Content::new(Some(text())))
+        .build();
+    let schemas: Value = events
+        .iter()
+        .map(|(name, schema)| (*name, reference(schema)))
+        .collect();
+    let extensions = response.extensions.get_or_insert_default();
+    extensions.insert("x-events".to_owned(), schemas);
+    let responses = &mut operation.responses.responses;
+    responses.insert("200".to_owned(), RefOr::T(response));
     if has_parameter(operation, "cursor") && !has_parameter(operation, LAST_EVENT_ID) {
-        let text =
-            ObjectBuilder::new().schema_type(SchemaType::from_iter([Type::String, Type::Null]));
         let header = ParameterBuilder::new()
             .name(LAST_EVENT_ID)
             .parameter_in(ParameterIn::Header)
             .required(Required::False)
             .description(Some("As `cursor`, and takes precedence over it"))
-            .schema(Some(text));
+            .schema(Some(text()));
         operation
             .parameters
             .get_or_insert_default()
             .push(RefOr::T(header.build()));
     }
-}
-
-/// A stream of this media type with its first event.
-pub(crate) fn example(media_type: &str, events: &[Event], types: &TypeExamples) -> Option<Value> {
-    let (name, data) = events.first()?;
-    let id = "cdf818194e3a8c32.18423";
-    let data = types.named(data)?;
-    Some(if media_type == NDJSON {
-        json!({"event": name, "id": id, "data": data})
-    } else {
-        format!("id: {id}\nevent: {name}\ndata: {data}\n\n").into()
-    })
-}
-
-/// The schema of one line of JSON in a stream of these events.
-fn line(events: &[Event]) -> ObjectBuilder {
-    let types: BTreeSet<&str> = events.iter().map(|(_, schema)| *schema).collect();
-    let data = types
-        .into_iter()
-        .map(Ref::from_schema_name)
-        .fold(AnyOfBuilder::new(), AnyOfBuilder::item);
-    let text = || ObjectBuilder::new().schema_type(Type::String);
-    ObjectBuilder::new()
-        .property("event", text())
-        .required("event")
-        .property("id", text())
-        .property("data", data)
-        .required("data")
 }
 
 /// A Markdown table of events, as a paragraph of its own.
@@ -196,26 +162,24 @@ fn has_parameter(operation: &Operation, name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::openapi::examples::contents;
-    use crate::openapi::tests::document;
-    use crate::routes::operations;
+    use crate::ROUTES;
+    use crate::openapi::tests::{rendered, rendered_operations};
 
     #[test]
-    fn every_stream_lists_events_with_known_schemas() {
-        let mut document = document();
-        let schemas = document.components.unwrap().schemas;
+    fn every_stream_is_text_and_names_its_events() {
+        let api = rendered();
         let mut streams = 0;
-        for (_, operation) in document.paths.paths.values_mut().flat_map(operations) {
-            let events = events_of(operation);
-            let stream = contents(operation).find(|(_, media_type, _)| *media_type == EVENT_STREAM);
-            let Some((description, ..)) = stream else {
-                continue;
-            };
-            streams += 1;
-            assert!(!events.is_empty(), "{description}");
-            for (name, schema) in events {
-                assert!(description.contains(&format!("| `{name}` | `{schema}` |")));
-                assert!(schemas.contains_key(schema), "{schema}");
+        for (_, operation) in rendered_operations(&api) {
+            let id = operation["operationId"].as_str().unwrap();
+            let route = ROUTES.iter().find(|route| route.operation.id == id);
+            if route.unwrap().operation.facts.holds == server::Holds::Stream {
+                streams += 1;
+                let response = &operation["responses"]["200"];
+                assert_eq!(
+                    response["content"][EVENT_STREAM]["schema"]["type"], "string",
+                    "{id}"
+                );
+                assert_eq!(response["x-events"]["goaway"], reference("Goaway"), "{id}");
             }
         }
         assert_eq!(streams, EVENTS.len());

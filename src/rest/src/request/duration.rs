@@ -28,12 +28,9 @@ pub(crate) struct ApiDuration(Duration);
 
 impl utoipa::PartialSchema for ApiDuration {
     fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::Schema> {
-        use utoipa::openapi::schema::{ObjectBuilder, SchemaType, Type};
-        let seconds_too = SchemaType::from_iter([Type::String, Type::Number]);
-        let duration = ObjectBuilder::new()
-            .schema_type(seconds_too)
-            .minimum(Some(0.0));
-        duration
+        // Numbers stay out of the schema, because many generators cannot express two types.
+        utoipa::openapi::ObjectBuilder::new()
+            .schema_type(utoipa::openapi::Type::String)
             .pattern(Some(PATTERN))
             .max_length(Some(TEXT_BYTES_MAX))
             .examples(["10s", "0.25s", "5m"])

@@ -7,7 +7,6 @@
 //! `serde_urlencoded` does not fit: it replaces bytes that are not UTF-8, and keys are bytes.
 
 use std::fmt;
-use std::str::FromStr;
 
 use axum::extract::FromRequestParts;
 use axum::http::Uri;
@@ -180,7 +179,12 @@ impl<'de> Deserializer<'de> for Parameter {
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        self.read(|text| visitor.visit_bool(bool::from_str(text).map_err(Error::custom)?))
+        // Generated PHP clients write 1 and 0, and Python and .NET print True and False.
+        self.read(|text| match text {
+            "true" | "True" | "1" => visitor.visit_bool(true),
+            "false" | "False" | "0" => visitor.visit_bool(false),
+            _ => Err(Error::custom("expected `true` or `false`")),
+        })
     }
 
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -286,6 +290,17 @@ mod tests {
         assert_eq!(options.order, Some(Order::Down));
     }
 
+    /// Middleware decides by `force` which scope a request needs, so it must read the same value.
+    #[test]
+    fn handlers_and_middleware_read_each_spelling_of_a_boolean() {
+        for (text, expected) in [("1", true), ("True", true), ("0", false), ("False", false)] {
+            let uri: Uri = format!("/?force={text}").parse().unwrap();
+            let parsed: Options = parse(uri.query().unwrap()).unwrap();
+            let peeked: Options = peek(&uri).unwrap();
+            assert_eq!([parsed.force, peeked.force], [Some(expected); 2], "{text}");
+        }
+    }
+
     #[test]
     fn an_error_names_its_parameter() {
         for (text, expected) in [
@@ -293,7 +308,7 @@ mod tests {
             ("prefix&%70refix", "\"prefix\" is given twice"),
             ("prefix&a=1", "no parameter \"a\""),
             ("prefix&name=%ff", "\"name\": invalid utf-8"),
-            ("prefix&force=1", "\"force\""),
+            ("prefix&force=2", "\"force\""),
             ("prefix&order=Up", "`up` or `down`"),
             ("prefix&limit=0", "\"limit\""),
             ("prefix&limit=1.5", "\"limit\""),

@@ -9,6 +9,7 @@ use utoipa::ToSchema;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(into = "String")]
 #[schema(value_type = String, format = DateTime, examples("2026-12-18T03:00:00Z"))]
+#[schema(as = ApiTimestamp)]
 pub(crate) struct Timestamp(OffsetDateTime);
 
 impl Timestamp {
@@ -27,7 +28,16 @@ impl Timestamp {
 
 impl<'de> Deserialize<'de> for Timestamp {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        OffsetDateTime::parse(&String::deserialize(deserializer)?, &Rfc3339)
+        // Generated Rust clients write `2026-12-18 04:00:00 +01:00`, or end with ` UTC`.
+        let text = String::deserialize(deserializer)?;
+        let text = match text.split(' ').collect::<Vec<_>>()[..] {
+            [date, time, "UTC"] => format!("{date}T{time}Z"),
+            [date, time, offset] if offset.starts_with(['+', '-']) => {
+                format!("{date}T{time}{offset}")
+            }
+            _ => text.clone(),
+        };
+        OffsetDateTime::parse(&text, &Rfc3339)
             .ok()
             .and_then(|time| time.checked_to_offset(time::UtcOffset::UTC))
             .map(Self)
@@ -52,6 +62,21 @@ impl From<Timestamp> for String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_time_may_have_blanks_but_needs_its_zone() {
+        let read = |text: &str| serde_json::from_value::<Timestamp>(text.into()).ok();
+        for text in [
+            "2026-12-18T03:00:00Z",
+            "2026-12-18 03:00:00 UTC",
+            "2026-12-18 04:00:00 +01:00",
+        ] {
+            assert_eq!(read(text), Timestamp::from_ms(1_797_562_800_000), "{text}");
+        }
+        for text in ["2026-12-18 03:00:00", "2026-12-18T04:00:00 01:00"] {
+            assert_eq!(read(text), None, "{text}");
+        }
+    }
 
     #[test]
     fn a_time_is_written_in_utc_with_milliseconds() {

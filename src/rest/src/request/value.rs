@@ -22,6 +22,7 @@ const PARSED_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Encoding of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
+#[schema(as = ValueEncoding)]
 pub(crate) enum Encoding {
     /// Text.
     Utf8,

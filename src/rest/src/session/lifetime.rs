@@ -17,13 +17,6 @@ const LIFETIME_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Lifetime of a session, and the times for its keepalives.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
-#[schema(example = json!({
-    "ttl": "30s",
-    "keepalive_interval": "10s",
-    "keepalive_interval_ms": 10_000,
-    "client_deadline": "20s",
-    "client_deadline_ms": 20_000
-}))]
 pub(crate) struct Lifetime {
     /// Lifetime of the session without a keepalive.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -29,7 +29,7 @@ const LABELS_MAX: usize = 64;
 /// Settings of a new session. All fields are optional.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(example = json!({"ttl": "30s"}))]
+#[schema(example = json!({"ttl": "60s"}))]
 pub(crate) struct SessionRequest {
     /// Lifetime without a keepalive: `1ms` to `8760h`, raised to whole seconds, and to at least 1.5
     /// election timeouts. Default `30s`. A client that crashes keeps its locks for this time.

@@ -116,7 +116,7 @@ async fn a_step_waits_for_nine_in_ten_of_its_clients() {
     }
     let second = rollout().await;
     assert_eq!([&second["selected"], &second["min_acks"]], [12, 11]);
-    let defaults = json!({"percent": 100, "bake": "60s", "timeout": "600s", "max_failures": 0});
+    let defaults = json!({"percent": 100, "bake": "60s", "timeout": "600s", "max_failures": "0"});
     assert_eq!(second["steps"][1], defaults);
     member.stop().await;
 }

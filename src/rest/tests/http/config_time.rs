@@ -159,7 +159,7 @@ async fn a_step_without_reports_is_refused_or_times_out() {
     assert!(refused["detail"].to_string().contains("fractional"));
     step["min_acks"] = json!(1);
     for (field, value) in [
-        ("max_failures", "5"),
+        ("max_failures", "five"),
         ("max_failures", "101%"),
         ("timeout", "0s"),
     ] {

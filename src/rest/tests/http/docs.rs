@@ -1,103 +1,227 @@
-//! Sends every write to an empty member in the order of the page `/docs`, with the values that the
-//! page fills in.
+//! Compares the examples on the page `/docs` with real responses.
+//!
+//! `docs.txt` lists requests, which use the values that the page fills in. The document takes its
+//! examples from a recording of their responses, which `make openapi` renews.
+
+use std::collections::BTreeSet;
 
 use http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
+use regex::{Captures, Regex};
+use serde_json::{Value, json};
 
 use crate::operations::{self, Operation, text_of};
-use crate::support::RestMember;
+use crate::support::{Client, RestMember};
 
-/// A release that reaches clients in steps. Only such a release can be paused, resumed, promoted
-/// and aborted.
-const ROLLOUT: &str =
-    r#"{"changes":{"pool.size":60},"rollout":{"steps":[{"percent":100,"min_acks":1}]}}"#;
+const REQUESTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/http/docs.txt");
+const RECORDING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/openapi/responses.json");
 
-/// The bodies of the releases that the operation at `path` needs.
-fn releases_before(path: &str) -> &'static [&'static str] {
-    match path.rsplit('/').next() {
-        // The draft has the flag that later examples evaluate.
-        Some("pause") => &["{}", ROLLOUT],
-        // The promotion has ended the first rollout.
-        Some("abort") => &[ROLLOUT],
-        _ => &[],
+/// What differs between two runs, in the text of a response or of an event inside it.
+const VARYING: [&str; 4] = [
+    // Random ids, and cursors.
+    r"[0-9a-f]{16}(\.[0-9]+\b)?",
+    r"[0-9-]{10}T[0-9:.]+Z",
+    r#"(expires_in|request_id|lease_id)\\?":\\?"[^"]*"#,
+    // The member also writes by itself, and measures rates.
+    r#"(revision|token|used|bytes)\\?":[0-9]+"#,
+];
+
+/// Most entries of a list that an example shows.
+const ITEMS_MAX: usize = 3;
+
+/// A member with authentication, so that responses name owners and authors as in production.
+struct Tour {
+    client: Client,
+    operations: Vec<Operation>,
+    /// The `Authorization` header for operations inside a namespace.
+    service: String,
+    /// The one for all other operations.
+    root: String,
+}
+
+struct Request {
+    method: Method,
+    url: String,
+    headers: Vec<(String, String)>,
+    body: String,
+    is_stream: bool,
+}
+
+#[tokio::test]
+async fn the_examples_are_real_responses() {
+    let member = RestMember::start().await;
+    let real = Tour::begin(member.client).await.record().await;
+    member.stop().await;
+
+    let recorded = std::fs::read(RECORDING).unwrap();
+    let differences = differences(&serde_json::from_slice(&recorded).unwrap(), &real);
+    if !differences.is_empty() {
+        assert!(
+            std::env::var_os("QUORATE_WRITE_OPENAPI").is_some(),
+            "run \"make openapi\", and review the change:\n{}",
+            differences.join("\n")
+        );
+        std::fs::write(RECORDING, format!("{real:#}\n")).unwrap();
     }
 }
 
-/// Fencing tokens and delivery ids have no fixed examples: they come from the last response that
-/// has one.
-#[tokio::test]
-async fn every_write_succeeds_with_the_values_that_the_page_fills_in() {
-    let member = RestMember::start().await;
-    let mut writes = operations::all(member.client).await;
-    writes
-        .retain(|operation| matches!(operation.method, Method::PUT | Method::POST | Method::PATCH));
-    assert_eq!(writes[0].spec["operationId"], "createLockClaim");
-    // Other examples need their session, and the limit of their semaphore.
-    writes.sort_by_key(|Operation { spec, .. }| {
-        spec["operationId"] != "openSession" && spec["operationId"] != "setSemaphoreLimit"
-    });
-    let mut token = String::new();
-    let mut delivery = String::new();
-    let mut refused = Vec::new();
-    for Operation {
-        method,
-        mut path,
-        spec,
-    } in writes
-    {
-        for release in releases_before(&path) {
-            member
-                .client
-                .post("/v1/configs/shop/prod/releases", release)
-                .await
-                .expect(201);
-        }
-        let mut headers = Vec::new();
-        for parameter in spec["parameters"].as_array().into_iter().flatten() {
-            let name = parameter["name"].as_str().expect("a name");
-            if parameter["in"] == "path" {
-                let value = if name == "claim" {
-                    delivery.clone()
-                } else {
-                    text_of(&parameter["example"])
-                };
-                let value = utf8_percent_encode(&value, NON_ALPHANUMERIC).to_string();
-                path = path.replace(&format!("{{{name}}}"), &value);
-            } else if parameter["required"] == true {
-                assert_eq!(name, "If-Match", "of {path}");
-                headers.push((name, token.as_str()));
-            } else {
-                assert!(
-                    parameter["example"].is_null(),
-                    "the page sends {name} of {path}, which is optional"
-                );
-            }
-        }
-        let content = spec["requestBody"]["content"]
-            .as_object()
-            .and_then(|content| content.iter().next());
-        let body = content.map(|(media_type, content)| {
-            headers.push(("content-type", media_type.as_str()));
-            text_of(&content["example"])
-        });
-        let response = member
-            .client
-            .call(method.clone(), &path, &headers, body.unwrap_or_default())
-            .await;
-        if spec["operationId"] == "confirmRecovery" {
-            assert_eq!(response.status, 404, "this cluster was never recovered");
-        } else if response.status >= 400 {
-            refused.push(format!("{method} {path}: {response:?}"));
-        }
-        if !response.header("etag").is_empty() {
-            response.header("etag").clone_into(&mut token);
-        }
-        let document: Value = serde_json::from_slice(&response.body).unwrap_or_default();
-        if let Some(claim) = document["claim"].as_str() {
-            claim.clone_into(&mut delivery);
+#[test]
+fn only_varying_values_may_differ() {
+    let claim = |fields: Value| json!({"createLockClaim": {"202": fields}});
+    let real = claim(json!({"state": "queued", "revision": 7}));
+    for (example, count) in [
+        (json!({"state": "queued", "revision": 18}), 0),
+        (json!({"state": "held", "revision": 7}), 1),
+        (json!({"state": "queued", "token": 7}), 1),
+    ] {
+        assert_eq!(differences(&claim(example), &real).len(), count);
+    }
+}
+
+/// Describes each operation whose recorded responses differ from the real ones.
+fn differences(recorded: &Value, real: &Value) -> Vec<String> {
+    let varying = Regex::new(&VARYING.join("|")).expect("a pattern");
+    let stable = |all: &Value, id: &str| {
+        let text = all[id].to_string();
+        varying.replace_all(&text, "${2}${3}…").into_owned()
+    };
+    let ids: BTreeSet<_> = [recorded, real]
+        .into_iter()
+        .flat_map(|all| all.as_object().expect("an object").keys())
+        .collect();
+    ids.into_iter()
+        .map(|id| (id, stable(recorded, id), stable(real, id)))
+        .filter(|(_, example, real)| example != real)
+        .map(|(id, example, real)| format!("{id}\n  example: {example}\n  real:    {real}"))
+        .collect()
+}
+
+impl Tour {
+    async fn begin(client: Client) -> Self {
+        let billing = r#"{"name":"billing","namespace":"payments",
+            "scopes":["default","config:admin","sync:admin"]}"#;
+        let service = client.post("/v1/tokens", billing).await.expect(201);
+        let auth = async |call: &str, body: &'static str| {
+            let path = format!("/v3/auth/{call}");
+            let headers = [("content-type", "application/json")];
+            let response = client.send_request(Method::POST, &path, &headers, body);
+            response.await.expect(200)
+        };
+        let login = r#"{"name":"root","password":"secret"}"#;
+        auth("user/add", login).await;
+        auth("user/grant", r#"{"user":"root","role":"root"}"#).await;
+        auth("enable", "{}").await;
+        let root = auth("authenticate", login).await;
+        Self {
+            client,
+            operations: operations::all(client).await,
+            service: format!("Bearer {}", text_of(&service["token"])),
+            root: format!("Bearer {}", text_of(&root["token"])),
         }
     }
-    assert!(refused.is_empty(), "{}", refused.join("\n"));
-    member.stop().await;
+
+    /// Sends all requests, and returns their responses in the form of the recording.
+    async fn record(&self) -> Value {
+        let reference = Regex::new(r"\$([A-Za-z0-9_/]+)").expect("a pattern");
+        let credential = Regex::new(r"(eyJ|ticket=)[A-Za-z0-9_.-]+").expect("a pattern");
+        let requests = std::fs::read_to_string(REQUESTS).expect("a readable file");
+        let mut recording = json!({});
+        for line in requests
+            .lines()
+            .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        {
+            let line = reference.replace_all(line, |found: &Captures<'_>| {
+                text_of(recording.pointer(&format!("/{}", &found[1])).expect(line))
+            });
+            let (head, body) = line.split_at(line.find('{').unwrap_or(line.len()));
+            let words: Vec<_> = head.split_whitespace().collect();
+            let (status, id) = (words[0], words[1]);
+            let (real_status, text) = self.send(self.request(id, &words[2..], body)).await;
+            assert_eq!(real_status.to_string(), status, "{line}: {text}");
+
+            let text = credential.replace_all(&text, "${1}…");
+            let mut example: Value = serde_json::from_str(&text).unwrap_or_else(|_| json!(text));
+            if let Some(Value::Array(items)) = example.get_mut("items") {
+                items.truncate(ITEMS_MAX);
+            }
+            if example["request_id"].is_string() {
+                let code = text_of(&example["code"]);
+                recording["problems"][code] = example;
+            } else if !text.is_empty() {
+                recording[id][status] = example;
+            }
+        }
+        recording
+    }
+
+    /// The request that the page fills in, with `arguments` and a `body` that the reader enters.
+    fn request(&self, id: &str, arguments: &[&str], body: &str) -> Request {
+        let mut operations = self.operations.iter();
+        let Operation { method, path, spec } = operations
+            .find(|operation| operation.spec["operationId"] == id)
+            .expect(id);
+        let mut url = format!("{path}?");
+        let mut headers = Vec::new();
+        let mut authorization = &self.root;
+        for parameter in spec["parameters"].as_array().into_iter().flatten() {
+            let name = text_of(&parameter["name"]);
+            if name == "Quorate-Namespace" {
+                authorization = &self.service;
+            }
+            let entered = arguments
+                .iter()
+                .find_map(|one| one.strip_prefix(&name)?.strip_prefix('='));
+            let example = parameter.get("example").map(text_of);
+            let Some(value) = entered.map(str::to_owned).or(example) else {
+                continue;
+            };
+            let escaped = utf8_percent_encode(&value, NON_ALPHANUMERIC).to_string();
+            match parameter["in"].as_str() {
+                Some("path") => url = url.replace(&format!("{{{name}}}"), &escaped),
+                Some("query") => url += &format!("{name}={escaped}&"),
+                _ => headers.push((name, value)),
+            }
+        }
+        headers.push(("authorization".to_owned(), authorization.clone()));
+        let mut body = body.to_owned();
+        let contents = spec["requestBody"]["content"].as_object();
+        if let Some((media_type, content)) = contents.into_iter().flatten().next() {
+            headers.push(("content-type".to_owned(), media_type.clone()));
+            if body.is_empty() {
+                body = text_of(&content["example"]);
+            }
+        }
+        Request {
+            method: method.clone(),
+            url,
+            headers,
+            body,
+            is_stream: spec["responses"]["200"]["x-events"].is_object(),
+        }
+    }
+
+    /// Returns the status and the body; of a stream, the text of the first event.
+    async fn send(&self, request: Request) -> (u16, String) {
+        let headers = request.headers.iter();
+        let headers: Vec<_> = headers
+            .map(|(name, value)| (name.as_str(), value.as_str()))
+            .collect();
+        if request.is_stream {
+            let mut events = self
+                .client
+                .events(request.method, &request.url, &headers)
+                .await;
+            let event = events.block("\n\n").await.expect("an event");
+            // A slow member sends heartbeats first.
+            return (200, event.replace("\n:", "") + "\n\n");
+        }
+        let response = self
+            .client
+            .send_request(request.method, &request.url, &headers, request.body)
+            .await;
+        (
+            response.status,
+            String::from_utf8_lossy(&response.body).into_owned(),
+        )
+    }
 }

@@ -199,12 +199,10 @@ async fn the_served_document_is_the_golden_file() {
     let member = RestMember::start().await;
     let served = member.client.get("/openapi.json").await;
     assert_eq!(served.header("content-type"), "application/json");
-    let kept = std::fs::read(concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../openapi/openapi.json"
-    ))
-    .unwrap();
-    assert!(served.body == kept, "run `make openapi`");
+    assert!(
+        served.body == *crate::support::OPENAPI,
+        "run `make openapi`"
+    );
     member.stop().await;
 }
 

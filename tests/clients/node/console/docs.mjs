@@ -11,14 +11,18 @@ async function showSidebar(page) {
   if (await menu.isVisible()) await menu.click();
 }
 
-async function search(page, title) {
+async function enterQuery(page, query) {
   await showSidebar(page);
   await page.getByRole("button", { name: /Search/ }).click();
-  await page.getByRole("combobox", { name: "Enter search query" }).fill(title);
+  await page.getByRole("combobox", { name: "Enter search query" }).fill(query);
+}
+
+async function search(page, title) {
+  await enterQuery(page, title);
   await page.getByRole("option", { name: `Operation: ${title} ,` }).click();
 }
 
-// Opens the request that takes the lock `backup`, in the namespace `space`.
+// Opens the request that takes the lock `nightly`, in the namespace `space`.
 export async function fillInClaim(page, space) {
   await search(page, "Acquire a lock");
   await page
@@ -32,7 +36,7 @@ export async function fillInClaim(page, space) {
 // Sends the claim. Returns the status, once the page shows it.
 export async function execute(page) {
   const [response] = await Promise.all([
-    page.waitForResponse("**/v1/locks/backup/claims"),
+    page.waitForResponse("**/v1/locks/nightly/claims"),
     client(page).getByRole("button", { name: "Send post request" }).click(),
   ]);
   await client(page)
@@ -56,17 +60,52 @@ export const checks = {
     const sidebar = page.locator(".t-doc__sidebar:visible");
     assert.match(
       await sidebar.innerText(),
-      /Introduction\s+Locks.*Acquire a lock.*\nElections.*\nConfiguration.*\nSessions/is,
+      /Authentication.*Five rules.*Errors.*Retries.*Rate limits.*Pagination.*\nLocks.*Acquire a lock.*\nElections.*\nConfiguration.*\nSessions/is,
     );
 
     await search(page, "Follow a lock");
     await page.getByText("LockHeld").first().waitFor();
   },
 
+  "/docs finds its chapters": async (page) => {
+    await page.goto(`${member}/docs`);
+    await enterQuery(page, "");
+    const query = page.getByRole("combobox", { name: "Enter search query" });
+    const topics = [
+      "Authentication",
+      "JWT",
+      "Five rules",
+      "Errors",
+      "Retries",
+      "Rate limits",
+      "Pagination",
+    ];
+    for (const topic of topics) {
+      await query.fill(topic);
+      await page.getByRole("option", { name: `Heading: ${topic}` }).waitFor();
+    }
+  },
+
+  "/docs shows the fields of a body above the headers": async (page) => {
+    await page.goto(`${member}/docs`);
+    await search(page, "Acquire a lock");
+    const operation = page.getByRole("region", {
+      name: "Acquire a lock",
+      exact: true,
+    });
+    const headers = operation.getByRole("list", { name: "Headers" }).first();
+    // Both are measured at one moment, because the page may still scroll.
+    const isBelowBody = (list) => {
+      const body = list.closest("section").querySelector(".request-body");
+      return body.getBoundingClientRect().y < list.getBoundingClientRect().y;
+    };
+    assert(await headers.evaluate(isBelowBody));
+  },
+
   "/docs finds and takes a lock without a token": async (page, space) => {
     await page.goto(`${member}/docs`);
     await fillInClaim(page, space);
     assert.equal(await execute(page), 201);
-    assert.equal((await space.send("GET", "/locks/backup")).state, "held");
+    assert.equal((await space.send("GET", "/locks/nightly")).state, "held");
   },
 };

@@ -41,6 +41,7 @@ pub(crate) struct EventStream {
 /// An address on this server.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
+#[schema(as = StreamEndpoint)]
 pub(crate) struct Endpoint {
     /// Path and query. If the request had a token, the query has a stream ticket.
     request_uri: String,

@@ -62,15 +62,6 @@ pub(crate) struct EvaluationRequest {
 /// The result of evaluating all flags.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-#[schema(example = json!({
-    "flags": [{"key": "new-checkout", "value": true, "variant": "on", "reason": "STATIC"}],
-    "eventStreams": [{
-        "type": "sse",
-        "endpoint": {
-            "requestUri": "/v1/configs/shop/prod/ofrep/v1/events?cursor=cdf818194e3a8c32.18423"
-        }
-    }]
-}))]
 pub(crate) struct BulkEvaluation {
     /// All flags, by key.
     pub(crate) flags: Vec<EvaluatedFlag>,
@@ -90,12 +81,6 @@ pub(crate) enum EvaluatedFlag {
 
 /// The value of an evaluated flag (OpenFeature Remote Evaluation Protocol).
 #[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
-#[schema(example = json!({
-    "key": "new-checkout",
-    "value": true,
-    "variant": "on",
-    "reason": "STATIC"
-}))]
 pub(crate) struct Evaluated {
     /// The flag.
     pub(crate) key: String,
@@ -119,11 +104,6 @@ pub(crate) struct Evaluated {
 /// The error of a flag that could not be evaluated (OpenFeature Remote Evaluation Protocol).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-#[schema(example = json!({
-    "key": "new-checkout",
-    "errorCode": "FLAG_NOT_FOUND",
-    "errorDetails": "there is no such flag"
-}))]
 pub(crate) struct NotEvaluated {
     /// The flag.
     pub(crate) key: String,
@@ -136,9 +116,6 @@ pub(crate) struct NotEvaluated {
 /// The error of a bulk evaluation as a whole (OpenFeature Remote Evaluation Protocol).
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-#[schema(example = json!({
-    "errorCode": "INVALID_CONTEXT", "errorDetails": "targetingKey must be a string"
-}))]
 pub(crate) struct BulkEvaluationFailure {
     /// `INVALID_CONTEXT`.
     pub(crate) error_code: &'static str,

@@ -32,12 +32,6 @@ pub(crate) struct LabelRequest {
 
 /// A label.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({
-    "name": "live",
-    "resource": "/v1/configs/shop/prod/labels/live",
-    "version": 42,
-    "mod_revision": 18423
-}))]
 pub(crate) struct LabelDocument {
     /// Its name.
     pub(crate) name: String,

@@ -50,7 +50,7 @@ pub(crate) struct ReleasedDocument {
     /// For a rollback: the secrets that it sets to earlier values, adds or removes. An earlier
     /// password may be revoked, or known to others.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(examples(json!(["db.password"])))]
+    #[schema(examples("db.password"))]
     pub(crate) changed_secrets: Vec<String>,
     /// A warning to show to the publisher. It is present if this release takes the configuration's
     /// event beyond about 64 KiB, at which some SSE libraries stop.

@@ -114,7 +114,7 @@ pub(crate) struct ReleaseCheck {
     /// For a rollback: the secrets that it sets to earlier values, adds or removes. An earlier
     /// password may be revoked, or known to others.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(examples(json!(["db.password"])))]
+    #[schema(examples("db.password"))]
     pub(crate) changed_secrets: Vec<String>,
 }
 

@@ -40,7 +40,7 @@ const DEFAULT_TIMEOUT_MS: u32 = 600_000;
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({
     "steps": [{"selector": {"zone": "a"}, "min_acks": 2, "bake": "10m"},
-        {"percent": 100, "min_acks": 10, "max_failures": 1}],
+        {"percent": 100, "min_acks": 10, "max_failures": "1"}],
     "on_failure": "rollback"
 }))]
 pub(crate) struct PlanRequest {
@@ -77,13 +77,16 @@ pub(crate) struct StepRequest {
     /// unless a running bake succeeds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) timeout: Option<ApiDuration>,
-    /// The most clients that may fail or be lost, over all steps. 0 is the default.
+    /// The most clients that may fail or be lost, over all steps: a number such as `"2"`, or a
+    /// whole percentage such as `"5%"` of the most clients that were selected at one time. The
+    /// default is `"0"`.
+    #[schema(value_type = Option<String>)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) max_failures: Option<FailureLimit>,
 }
 
-/// The failures that a step tolerates.
-#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
+/// The failures that a step tolerates. Responses always have text, so that the field has one type.
+#[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(
     untagged,
     expecting = "a number of clients, or a percentage such as \"5%\""
@@ -91,8 +94,8 @@ pub(crate) struct StepRequest {
 pub(crate) enum FailureLimit {
     /// A number of clients.
     Count(u32),
-    /// A whole percentage, such as `5%`, of the most clients that were selected at one time.
-    Percent(String),
+    /// A number of clients, or a percentage.
+    Text(String),
 }
 
 /// Reaction to too many failures.
@@ -108,24 +111,6 @@ pub(crate) enum FailurePolicy {
 
 /// The state of a rollout.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({
-    "version": 42,
-    "base": 41,
-    "state": "running",
-    "step": 1,
-    "baking": true,
-    "selected": 2,
-    "min_acks": 2,
-    "applied": 2,
-    "failed": 0,
-    "lost": 0,
-    "ignored_failures": 0,
-    "steps": [
-        {"selector": {"zone": "a"}, "min_acks": 2, "bake": "10m", "max_failures": 0},
-        {"percent": 100, "min_acks": 10, "max_failures": 1}
-    ],
-    "on_failure": "rollback"
-}))]
 pub(crate) struct RolloutDocument {
     /// The release.
     pub(crate) version: u64,
@@ -295,8 +280,8 @@ impl StepRequest {
             bake: Some(Duration::from_millis(step.bake_ms.into()).into()),
             timeout: Some(Duration::from_millis(step.timeout_ms.into()).into()),
             max_failures: Some(match step.max_failures {
-                MaxFailures::Count(count) => FailureLimit::Count(count),
-                MaxFailures::Percent(percent) => FailureLimit::Percent(format!("{percent}%")),
+                MaxFailures::Count(count) => FailureLimit::Text(count.to_string()),
+                MaxFailures::Percent(percent) => FailureLimit::Text(format!("{percent}%")),
             }),
         }
     }
@@ -305,11 +290,12 @@ impl StepRequest {
         match &self.max_failures {
             None => Ok(MaxFailures::Count(0)),
             Some(FailureLimit::Count(count)) => Ok(MaxFailures::Count(*count)),
-            Some(FailureLimit::Percent(text)) => text
+            Some(FailureLimit::Text(text)) => text
                 .strip_suffix('%')
                 .and_then(|percent| percent.parse().ok())
                 .filter(|percent| *percent <= 100)
                 .map(MaxFailures::Percent)
+                .or_else(|| text.parse().ok().map(MaxFailures::Count))
                 .ok_or_else(|| Problem::invalid("max_failures is a number, or \"0%\" to \"100%\"")),
         }
     }

@@ -14,22 +14,7 @@ use crate::state::Rest;
 
 /// A position in the queue of a lock, which holds or waits.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Claim, example = json!({
-    "id": "694d805f7877a227.3f1c9a7e5b1d4c58",
-    "lock": "nightly",
-    "state": "held",
-    "create_revision": 18420,
-    "token": 18420,
-    "session": "694d805f7877a227",
-    "ttl": "60s",
-    "keepalive_interval": "20s",
-    "keepalive_interval_ms": 20_000,
-    "client_deadline": "40s",
-    "client_deadline_ms": 40_000,
-    "etcd_key": "/default/locks/nightly/694d805f7877a227.3f1c9a7e5b1d4c58",
-    "resource": "/v1/locks/nightly",
-    "revision": 18420
-}))]
+#[schema(as = Claim)]
 pub(crate) struct ClaimDocument {
     /// Name of the lock; absent for a semaphore.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -35,13 +35,13 @@ pub(crate) struct UnlockParams {
 }
 
 /// Declares the routes of claims on one kind of lock, with their paths, operation ids and example
-/// bodies. The first example of a name is for a claim with a new session, the second one for an
-/// open session: so the examples do not exclude each other.
+/// bodies. The id of an existing claim has no example, because `/docs` would fill it in, and its
+/// release would succeed without releasing the reader's claim.
 macro_rules! claims_of {
     (
         $module:ident,
         $tag:tt,
-        [$another:tt, $example:tt],
+        $example:tt,
         [$create:tt, $claim:tt, $show:tt, $amend:tt, $release:tt],
         [$new:tt, $known:tt]
     ) => {
@@ -62,7 +62,7 @@ macro_rules! claims_of {
                         "name" = String,
                         Path,
                         description = "Its name; a slash in it is written %2F",
-                        example = $another
+                        example = $example
                     ),
                     IfLock,
                     IdempotencyKey,
@@ -160,12 +160,7 @@ macro_rules! claims_of {
                 tag = $tag,
                 params(
                     ("name" = String, Path, description = "Its name", example = $example),
-                    (
-                        "id" = String,
-                        Path,
-                        description = "The claim",
-                        example = "694d805f7877a227.3f1c9a7e5b1d4c58"
-                    ),
+                    ("id" = String, Path, description = "`id` in the response to the acquisition"),
                     WaitParams,
                     (
                         "If-None-Match" = Option<String>,
@@ -201,12 +196,7 @@ macro_rules! claims_of {
                 tag = $tag,
                 params(
                     ("name" = String, Path, description = "Its name", example = $example),
-                    (
-                        "id" = String,
-                        Path,
-                        description = "The claim",
-                        example = "694d805f7877a227.3f1c9a7e5b1d4c58"
-                    ),
+                    ("id" = String, Path, description = "`id` in the response to the acquisition"),
                     (
                         "If-Match" = Option<String>,
                         Header,
@@ -240,12 +230,7 @@ macro_rules! claims_of {
                 tag = $tag,
                 params(
                     ("name" = String, Path, description = "Its name", example = $example),
-                    (
-                        "id" = String,
-                        Path,
-                        description = "The claim",
-                        example = "694d805f7877a227.3f1c9a7e5b1d4c58"
-                    ),
+                    ("id" = String, Path, description = "`id` in the response to the acquisition"),
                     UnlockParams,
                     (
                         "If-Match" = Option<String>,
@@ -284,7 +269,7 @@ macro_rules! claims_of {
 claims_of!(
     lock_claims,
     "locks",
-    ["backup", "nightly"],
+    "nightly",
     [
         "createLockClaim",
         "claimLock",
@@ -298,7 +283,7 @@ claims_of!(
 claims_of!(
     rw_lock_claims,
     "rw-locks",
-    ["catalog", "catalog"],
+    "catalog",
     [
         "createRwLockClaim",
         "claimRwLock",
@@ -312,7 +297,7 @@ claims_of!(
 claims_of!(
     semaphore_claims,
     "semaphores",
-    ["workers", "workers"],
+    "workers",
     [
         "createPermitClaim",
         "claimPermits",
