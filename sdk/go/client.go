@@ -50,7 +50,7 @@ func New(options ...Option) (*Client, error) {
 	if value := os.Getenv(inOrderVariable); value != "" && value != "true" && value != "false" {
 		return nil, invalid("%s must be true or false", inOrderVariable)
 	}
-	observer := &observer{logger: o.logger, onState: o.onState, onError: o.onError}
+	observer := &observer{logger: o.logger, onState: o.onState, onError: o.onError, lastHook: new(sync.WaitGroup)}
 	transport, err := newTransport(o, observer)
 	if err != nil {
 		return nil, err

@@ -61,10 +61,10 @@ func TestOtherServerGrantsNoLock(t *testing.T) {
 func TestShortDeadlineLeavesASilentEndpoint(t *testing.T) {
 	silent := must(net.Listen("tcp", "127.0.0.1:0"))
 	defer silent.Close()
-	var state quorate.State
+	var state atomic.Value
 	q := must(quorate.New(
 		quorate.WithEndpoints(silent.Addr().String()),
-		quorate.WithStateHook(func(next quorate.State) { state = next }),
+		quorate.WithStateHook(func(next quorate.State) { state.Store(next) }),
 	))
 	defer q.Close()
 	for range 20 { // A stall can use up the deadline before the attempt.
@@ -72,11 +72,27 @@ func TestShortDeadlineLeavesASilentEndpoint(t *testing.T) {
 		_, err := q.Counter("x").Get(ctx)
 		cancel()
 		wantError(t, err, context.DeadlineExceeded)
-		if state == quorate.Suspended {
+		if state.Load() == quorate.Suspended {
 			return
 		}
 	}
 	t.Error("the client stays at the endpoint")
+}
+
+func TestBlockedStateHookDelaysNoSignal(t *testing.T) {
+	member := quoratetest.Start(t)
+	states := make(chan quorate.State)
+	q := member.Client(quorate.WithStateHook(func(state quorate.State) {
+		select {
+		case states <- state:
+		case <-t.Context().Done():
+		}
+	}))
+	held := must(q.Lock(t.Context(), "x"))
+	member.LoseLock("x")
+	<-held.Context().Done()
+	wantError(t, held.Release(), quorate.ErrLost)
+	<-states
 }
 
 func TestContextsOfALock(t *testing.T) {

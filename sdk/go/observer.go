@@ -24,21 +24,28 @@ const (
 	Lost      State = "lost"      // A session has ended, with all that it held.
 )
 
-// An observer passes what happens to the program's logger and hooks.
+// An observer passes what happens to the program's logger and hooks. Hooks run in goroutines of
+// their own, because their callers also bring keepalives and the news of a loss.
 type observer struct {
 	logger  *slog.Logger
 	onState func(State)
 	onError func(error)
 
-	mu    sync.Mutex
-	state State
+	mu       sync.Mutex
+	state    State
+	lastHook *sync.WaitGroup // the newest call of onState, for which the next one waits
 }
 
 func (o *observer) setState(state State) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.state != state && o.onState != nil {
-		o.onState(state)
+		previous := o.lastHook
+		o.lastHook = new(sync.WaitGroup)
+		o.lastHook.Go(func() {
+			previous.Wait()
+			o.onState(state)
+		})
 	}
 	o.state = state
 }
@@ -48,7 +55,7 @@ func (o *observer) reporter(task string) func(error) {
 	return func(err error) {
 		o.logger.Warn("quorate: background work failed", "task", task, "error", err)
 		if o.onError != nil {
-			o.onError(fmt.Errorf("%s: %w", task, err))
+			go o.onError(fmt.Errorf("%s: %w", task, err))
 		}
 	}
 }

@@ -147,14 +147,14 @@ func WithLogger(logger *slog.Logger) Option {
 	return func(o *clientOptions) { o.logger = logger }
 }
 
-// WithStateHook calls hook for each change of the [State], in order. The hook must neither block
-// nor call the client.
+// WithStateHook calls hook for each change of the [State], in order. It runs in the background,
+// so a slow hook delays only its own later calls. [Client.Close] does not wait for it.
 func WithStateHook(hook func(State)) Option {
 	return func(o *clientOptions) { o.onState = hook }
 }
 
-// WithErrorHook calls hook for each error of background work, which then retries. The hook must
-// not block, and may run concurrently.
+// WithErrorHook calls hook for each error of background work, which then retries. Each call has a
+// goroutine of its own, for which [Client.Close] does not wait.
 func WithErrorHook(hook func(error)) Option {
 	return func(o *clientOptions) { o.onError = hook }
 }

@@ -106,7 +106,7 @@ func (w *worker) Stop(ctx context.Context) error {
 func (w *worker) report(err error) {
 	w.client.observer.reporter(w.queue.String())(err)
 	if w.onError != nil {
-		w.onError(err)
+		go w.onError(err)
 	}
 }
 

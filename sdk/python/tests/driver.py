@@ -318,7 +318,8 @@ class Command:
                 raise ValueError("refused")
             if message.lost.is_set():
                 self.emit("aborted")
-                raise sdk.LockLost("aborted")
+                if mode != "stubborn":
+                    raise sdk.LockLost("aborted")
 
         made[self.id] = await result(
             start(

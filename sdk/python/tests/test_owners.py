@@ -100,6 +100,7 @@ def test_a_cell_of_jupyter_may_wait(
 def test_a_lock_that_is_not_taken_has_no_truth_value(q: Quorate) -> None:
     other = AsyncQuorate()
     locks: list[object] = [
+        other.try_lock("x"),
         other.semaphore("x", 1).acquire(),
         other.election("x").campaign("me"),
     ]

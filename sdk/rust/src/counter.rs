@@ -5,24 +5,18 @@ use serde_json::json;
 
 use crate::client::Quorate;
 use crate::error::Result;
-use crate::protocol::request::Resource;
+use crate::remote::Remote;
 
 impl Quorate {
     /// Returns the counter of this name.
     pub fn counter(&self, name: &str) -> Counter {
-        Counter {
-            client: self.clone(),
-            resource: Resource::new("counters", name),
-        }
+        Counter(Remote::new(self, "counters", name))
     }
 }
 
 /// A number that many clients change. It begins at 0.
 #[derive(Clone, Debug)]
-pub struct Counter {
-    client: Quorate,
-    resource: Resource,
-}
+pub struct Counter(Remote);
 
 impl Counter {
     /// Adds a number, and returns the new value. The client's retries count once.
@@ -30,11 +24,9 @@ impl Counter {
     /// # Errors
     /// The [errors of each request](crate::Error#request-errors).
     pub async fn add(&self, by: i64) -> Result<i64> {
-        let request = self
-            .resource
-            .request(Method::POST, "/increments")
-            .json(&json!({ "by": by }));
-        self.client.context.call(request).await?.field("value")
+        let body = json!({ "by": by });
+        let request = self.0.request(Method::POST, "/increments").json(&body);
+        self.0.client.context.call(request).await?.field("value")
     }
 
     /// Returns the value.
@@ -42,8 +34,7 @@ impl Counter {
     /// # Errors
     /// The [errors of each request](crate::Error#request-errors).
     pub async fn get(&self) -> Result<i64> {
-        let request = self.resource.request(Method::GET, "");
-        self.client.context.call(request).await?.field("value")
+        self.0.call(Method::GET).await?.field("value")
     }
 
     /// Replaces the value.
@@ -51,10 +42,8 @@ impl Counter {
     /// # Errors
     /// The [errors of each request](crate::Error#request-errors).
     pub async fn set(&self, value: i64) -> Result<()> {
-        let request = self
-            .resource
-            .request(Method::PUT, "")
-            .json(&json!({ "value": value }));
-        self.client.context.call(request).await.map(drop)
+        let body = json!({ "value": value });
+        let request = self.0.request(Method::PUT, "").json(&body);
+        self.0.client.context.call(request).await.map(drop)
     }
 }

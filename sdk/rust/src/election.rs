@@ -10,27 +10,22 @@ use crate::holder::Holder;
 use crate::lock::Acquire;
 use crate::protocol::claim::Claim;
 use crate::protocol::encoding::value_body;
-use crate::protocol::request::{Resource, parse};
+use crate::protocol::request::parse;
 use crate::protocol::stream::Updates;
 use crate::protocol::time::Backoff;
+use crate::remote::Remote;
 use crate::worker::{Handler, Signals, Worker};
 
 impl Quorate {
     /// Returns the election of this name.
     pub fn election(&self, name: &str) -> Election {
-        Election {
-            client: self.clone(),
-            resource: Resource::new("elections", name),
-        }
+        Election(Remote::new(self, "elections", name))
     }
 }
 
 /// An election has one leader, which all clients can find.
 #[derive(Clone, Debug)]
-pub struct Election {
-    client: Quorate,
-    resource: Resource,
-}
+pub struct Election(Remote);
 
 impl Election {
     /// Waits until this client leads, for one term. Others see the value, such as an address. The
@@ -39,8 +34,7 @@ impl Election {
     /// A leader's work has no end, so [`Grant::lost`] also returns when the client begins to close.
     /// The leadership then stays valid during the drain, and its release is no error.
     pub fn campaign(&self, value: impl AsRef<[u8]>) -> Acquire {
-        Acquire::new(&self.client, &self.resource, value_body(value.as_ref()))
-            .until(&self.client.context.closing)
+        Acquire::new(&self.0, value_body(value.as_ref())).until(&self.0.client.context.closing)
     }
 
     /// Campaigns in the background, and calls `lead` in each term. That function must return after
@@ -60,8 +54,8 @@ impl Election {
     where
         F: Future<Output = Result<(), BoxError>> + Send + 'static,
     {
-        self.resource.validate()?;
-        Worker::spawn(&self.client, |signals| {
+        self.0.resource.validate()?;
+        Worker::spawn(&self.0.client, |signals| {
             self.clone()
                 .run_terms(value.into(), Handler::new(lead), signals)
         })
@@ -72,7 +66,7 @@ impl Election {
         while !signals.stop.is_cancelled() {
             match self.run_term(&value, &lead, &signals).await {
                 Ok(()) | Err(Error::Closed) => backoff.reset(),
-                Err(error) => self.client.context.report(&self.resource, &error),
+                Err(error) => self.0.client.context.report(&self.0.resource, &error),
             }
             signals.stop.run_until_cancelled(backoff.wait()).await;
         }
@@ -87,7 +81,8 @@ impl Election {
             let loss = drain_ended.run_until_cancelled(state.ending.wait()).await;
             loss.unwrap_or(Error::Closed)
         };
-        let outcome = lead.call(held.grant(), &self.resource, session, end).await;
+        let resource = &self.0.resource;
+        let outcome = lead.call(held.grant(), resource, session, end).await;
         // The client has logged a loss, which needs no backoff.
         let _ = held.release().await;
         outcome
@@ -98,26 +93,21 @@ impl Election {
     /// # Errors
     /// The [errors of each request](crate::Error#request-errors).
     pub async fn leader(&self) -> Result<Option<Holder>> {
-        self.client
-            .context
-            .call(self.resource.request(Method::GET, ""))
-            .await?
-            .field("leader")
+        self.0.call(Method::GET).await?.field("leader")
     }
 
     /// Yields the leader, now and after each change.
     pub fn observe(&self) -> Updates<Option<Holder>> {
-        self.client
-            .context
-            .follow(self.resource.request(Method::GET, "/events"), |events| {
-                events
-                    .iter()
-                    .filter_map(|event| match event.name.as_str() {
-                        "no-leader" => Some(Ok(None)),
-                        "leader" | "proclaimed" => Some(parse(&event.data)),
-                        _ => None,
-                    })
-                    .collect()
-            })
+        let request = self.0.request(Method::GET, "/events");
+        self.0.client.context.follow(request, |events| {
+            events
+                .iter()
+                .filter_map(|event| match event.name.as_str() {
+                    "no-leader" => Some(Ok(None)),
+                    "leader" | "proclaimed" => Some(parse(&event.data)),
+                    _ => None,
+                })
+                .collect()
+        })
     }
 }

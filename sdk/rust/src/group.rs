@@ -9,27 +9,22 @@ use crate::client::Quorate;
 use crate::error::Result;
 use crate::holder::Holder;
 use crate::protocol::encoding::value_body;
-use crate::protocol::request::{Resource, parse};
+use crate::protocol::request::parse;
 use crate::protocol::session::SessionUse;
 use crate::protocol::stream::Updates;
 use crate::protocol::time::Backoff;
+use crate::remote::Remote;
 
 impl Quorate {
     /// Returns the group of this name.
     pub fn group(&self, name: &str) -> Group {
-        Group {
-            client: self.clone(),
-            resource: Resource::new("groups", name),
-        }
+        Group(Remote::new(self, "groups", name))
     }
 }
 
 /// A list of the clients that are running.
 #[derive(Clone, Debug)]
-pub struct Group {
-    client: Quorate,
-    resource: Resource,
-}
+pub struct Group(Remote);
 
 /// Keeps a client in a [`Group`].
 #[derive(Debug)]
@@ -56,7 +51,7 @@ impl Group {
     pub async fn join(&self, value: impl AsRef<[u8]>) -> Result<Membership> {
         let body = value_body(value.as_ref());
         let session = self.register(&body).await?;
-        let stop = self.client.context.closing.child_token();
+        let stop = self.0.client.context.closing.child_token();
         let task = tokio::spawn(self.clone().stay(session, body, stop.clone()));
         Ok(Membership {
             stop: stop.drop_guard(),
@@ -69,34 +64,27 @@ impl Group {
     /// # Errors
     /// The [errors of each request](crate::Error#request-errors).
     pub async fn members(&self) -> Result<Vec<Holder>> {
-        self.client
-            .context
-            .call(self.resource.request(Method::GET, ""))
-            .await?
-            .field("members")
+        self.0.call(Method::GET).await?.field("members")
     }
 
     /// Yields all members, now and after each change.
     pub fn observe(&self) -> Updates<Vec<Holder>> {
-        self.client
-            .context
-            .follow(self.resource.request(Method::GET, "/events"), |events| {
-                events
-                    .iter()
-                    .filter(|event| event.name == "members")
-                    .map(|event| parse(&event.data["members"]))
-                    .collect()
-            })
+        let request = self.0.request(Method::GET, "/events");
+        self.0.client.context.follow(request, |events| {
+            events
+                .iter()
+                .filter(|event| event.name == "members")
+                .map(|event| parse(&event.data["members"]))
+                .collect()
+        })
     }
 
     async fn register(&self, body: &Value) -> Result<SessionUse> {
-        let context = &self.client.context;
+        let context = &self.0.client.context;
         context.check_open()?;
         let session = context.dedicated_session();
-        let request = self
-            .resource
-            .request(Method::PUT, &format!("/members/{}", session.id))
-            .json(body);
+        let suffix = format!("/members/{}", session.id);
+        let request = self.0.request(Method::PUT, &suffix).json(body);
         context
             .within(context.options().timeout, Box::pin(session.send(request)))
             .await?;
@@ -108,14 +96,14 @@ impl Group {
         let rejoin = async {
             loop {
                 session.ending.wait().await;
-                let transport = &self.client.context.transport;
+                let transport = &self.0.client.context.transport;
                 tokio::join!(backoff.wait(), transport.wait_to_reopen());
                 match self.register(&body).await {
                     Ok(next) => {
                         session = next;
                         backoff.reset();
                     }
-                    Err(error) => self.client.context.report(&self.resource, &error),
+                    Err(error) => self.0.client.context.report(&self.0.resource, &error),
                 }
             }
         };

@@ -16,6 +16,7 @@ mod lock;
 mod protocol;
 mod queue;
 mod raw;
+mod remote;
 mod schedule;
 pub mod testing;
 mod wait;

@@ -14,6 +14,7 @@ use crate::held::{Held, HeldLocks};
 use crate::protocol::claim::{Granted, Target, acquire};
 use crate::protocol::request::Resource;
 use crate::protocol::time::Limit;
+use crate::remote::Remote;
 
 impl Quorate {
     /// Waits for a lock. Clients get it in the order of their requests, and callers of one client
@@ -21,7 +22,7 @@ impl Quorate {
     ///
     /// Like tokio's mutex, it is not reentrant: pass `&Held` to code that needs the lock.
     pub fn lock(&self, name: &str) -> Acquire {
-        Acquire::new(self, &Resource::new("locks", name), json!({}))
+        Acquire::new(&Remote::new(self, "locks", name), json!({}))
     }
 
     /// Takes a lock only if it is free.
@@ -51,17 +52,13 @@ impl Quorate {
 
     /// Returns the read-write lock of this name.
     pub fn rw_lock(&self, name: &str) -> RwLock {
-        RwLock {
-            client: self.clone(),
-            resource: Resource::new("rw-locks", name),
-        }
+        RwLock(Remote::new(self, "rw-locks", name))
     }
 
     /// Returns the semaphore of this name. `limit` applies only if it does not exist yet.
     pub fn semaphore(&self, name: &str, limit: u32) -> Semaphore {
         Semaphore {
-            client: self.clone(),
-            resource: Resource::new("semaphores", name),
+            remote: Remote::new(self, "semaphores", name),
             limit,
         }
     }
@@ -83,9 +80,9 @@ pub struct Acquire<T = Held> {
 }
 
 impl Acquire {
-    pub(crate) fn new(client: &Quorate, resource: &Resource, body: Value) -> Self {
-        let resource = resource.clone();
-        Self::all(client, vec![Target { resource, body }], |mut all| {
+    pub(crate) fn new(remote: &Remote, body: Value) -> Self {
+        let Remote { client, resource } = remote.clone();
+        Self::all(&client, vec![Target { resource, body }], |mut all| {
             all.remove(0)
         })
     }
@@ -187,10 +184,7 @@ impl<T: Send + 'static> IntoFuture for Acquire<T> {
 
 /// A lock for many readers or one writer.
 #[derive(Clone, Debug)]
-pub struct RwLock {
-    client: Quorate,
-    resource: Resource,
-}
+pub struct RwLock(Remote);
 
 impl RwLock {
     /// Waits for the lock, and shares it with other readers.
@@ -198,20 +192,19 @@ impl RwLock {
     /// As with tokio's `RwLock`, a second call waits behind a writer that waits for the first
     /// guard. So pass `&Held` to code that needs the lock.
     pub fn read(&self) -> Acquire {
-        Acquire::new(&self.client, &self.resource, json!({ "mode": "shared" }))
+        Acquire::new(&self.0, json!({ "mode": "shared" }))
     }
 
     /// Waits for the lock, and excludes readers and writers.
     pub fn write(&self) -> Acquire {
-        Acquire::new(&self.client, &self.resource, json!({ "mode": "exclusive" }))
+        Acquire::new(&self.0, json!({ "mode": "exclusive" }))
     }
 }
 
 /// A limited number of permits.
 #[derive(Clone, Debug)]
 pub struct Semaphore {
-    client: Quorate,
-    resource: Resource,
+    remote: Remote,
     limit: u32,
 }
 
@@ -221,17 +214,17 @@ impl Semaphore {
         let body = json!({ "permits": permits });
         Acquire {
             semaphore: Some(self.clone()),
-            ..Acquire::new(&self.client, &self.resource, body)
+            ..Acquire::new(&self.remote, body)
         }
     }
 
     async fn create(&self) -> Result<()> {
         let request = self
-            .resource
+            .remote
             .request(Method::PUT, "")
             .header("if-none-match", "*")
             .json(&json!({ "limit": self.limit }));
-        match self.client.context.transport.send(request).await {
+        match self.remote.send(request).await {
             Err(error) if error.code() == Some("version-conflict") => Ok(()),
             result => result.map(drop),
         }

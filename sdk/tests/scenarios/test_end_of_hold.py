@@ -206,6 +206,8 @@ def test_hold_at_most_leaves_time_to_stop(each_sdk, rival, stops):
 
 @columns
 def test_timeout_of_a_handler_leaves_time_to_stop(each_sdk, rival, stops):
+    """The handler returns without an error, but the rival must get its message."""
+
     def scenario(client, proxy):
         holder = Handler(client, rival, timeout=LIMIT)
         # Otherwise this worker could get the message again.

@@ -306,7 +306,7 @@ class Command {
           await gate;
         }
         if (signal.aborted) this.emit("aborted");
-        signal.throwIfAborted();
+        if (mode === "gate") signal.throwIfAborted();
       } else if (mode === "fail" || (mode === "fail-first" && attempt === 1)) {
         throw new Error("refused");
       }

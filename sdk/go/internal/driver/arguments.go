@@ -116,6 +116,8 @@ func (c *call) handle(ctx context.Context, message quorate.Message) error {
 	case <-ctx.Done():
 		if c.Mode == "stubborn" {
 			c.workOn()
+			c.emit("aborted", nil)
+			return nil
 		}
 		c.emit("aborted", nil)
 		return ctx.Err()

@@ -17,11 +17,10 @@ from .base_client import BaseClient
 from .config import Settings, _Follower, _publish
 from .counter import AsyncCounter
 from .election import AsyncElection
-from .errors import LockHeld
 from .group import AsyncGroup
 from .handle import AsyncHeld, AsyncHeldLocks
 from .kv import AsyncKV
-from .lock import AsyncLock, AsyncReadWriteLock, AsyncSemaphore
+from .lock import AsyncLock, AsyncReadWriteLock, AsyncSemaphore, AsyncTryLock
 from .queue import AsyncHandler, AsyncQueue
 from .raw import Response, StreamEvent
 from .worker import AsyncWorker
@@ -55,21 +54,21 @@ class AsyncQuorate(BaseClient):
         plan = self._context.plan([lock_target(name, meta)], wait, hold_at_most)
         return AsyncLock(plan, AsyncHeld)
 
-    async def try_lock(
+    def try_lock(
         self,
         name: str,
         *,
         hold_at_most: float | None = None,
         meta: Mapping[str, Any] | None = None,
-    ) -> AsyncHeld | None:
-        """Takes a lock if it is free, and returns None at once if it is taken.
+    ) -> AsyncTryLock:
+        """Takes a lock if it is free.
 
-        `Quorate.lock` has the arguments.
+        Await it for an `AsyncHeld`, or for None if the lock is taken. `Quorate.lock`
+        has the arguments.
         """
-        try:
-            return await self.lock(name, wait=0, hold_at_most=hold_at_most, meta=meta)
-        except LockHeld:
-            return None
+        return AsyncTryLock(
+            self.lock(name, wait=0, hold_at_most=hold_at_most, meta=meta)
+        )
 
     def locks(
         self,

@@ -10,6 +10,7 @@ from ._core.sessions.use import Use
 from ._core.transport.channel import Channel
 from ._core.transport.transport import Request
 from .errors import Problem, WaitTimeout
+from .raw import Response
 
 
 class Barrier(Blocking["AsyncBarrier"]):
@@ -163,18 +164,10 @@ class AsyncDoubleBarrier:
         if not party.session:
             raise RuntimeError("this party has not entered")
         path = f"{party.key}/parties/{party.session.lease.id}"
+        path = with_query(path, generation=self._generation)
         limits = Wait.of(self._channel.runtime, wait)
         try:
-            while True:
-                poll = limits.next_poll()
-                query = with_query(
-                    path, generation=self._generation, wait=format_duration(poll)
-                )
-                response = await self._channel.send(
-                    Request("DELETE", query, poll=poll), limits.deadline
-                )
-                if response.status == 204:
-                    return
+            while (await _poll(self._channel, "DELETE", path, limits)).status != 204:
                 _check_time(party.key, limits)
         finally:
             party.detach()
@@ -234,14 +227,14 @@ class AsyncCyclicBarrier:
 
 
 async def _wait_while(channel: Channel, path: str, field: str, wait: Wait) -> None:
-    while True:
-        poll = wait.next_poll()
-        request = Request(
-            "GET", with_query(path, wait=format_duration(poll)), poll=poll
-        )
-        if not (await channel.send(request, wait.deadline)).json()[field]:
-            return
+    while (await _poll(channel, "GET", path, wait)).json()[field]:
         _check_time(path, wait)
+
+
+async def _poll(channel: Channel, method: str, path: str, wait: Wait) -> Response:
+    poll = wait.next_poll()
+    path = with_query(path, wait=format_duration(poll))
+    return await channel.send(Request(method, path, poll=poll), wait.deadline)
 
 
 async def _arrive(party: Use, body: dict[str, int], wait: Wait) -> int:

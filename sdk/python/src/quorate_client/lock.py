@@ -11,6 +11,7 @@ from ._core.base.values import check_counts
 from ._core.claims.claim import Target
 from ._core.claims.hold import Hold, Plan
 from ._core.recipes.context import Context
+from .errors import LockHeld
 from .handle import AsyncHandle, AsyncHeld, Handle, Held
 
 B = TypeVar("B", bound=Handle)
@@ -19,13 +20,14 @@ A = TypeVar("A", bound=AsyncHandle)
 # `__exit__` is not told which `with` block ends, and a wrong guess would release the
 # lock of another block. So a lock object allows only one block at a time.
 _IN_USE = "a block still runs in this object of {}; ask the client for one for each"
+_NOT_TAKEN = "this holds nothing yet: use a block, or try_lock (with await in asyncio)"
 
 
 class _NotTaken:
     """Has no truth value, because `if q.lock(…):` would run without the lock."""
 
     def __bool__(self) -> bool:
-        raise TypeError("this holds nothing yet: take it in a block, or use try_lock")
+        raise TypeError(_NOT_TAKEN)
 
 
 class Lock(_NotTaken, Generic[B]):
@@ -134,6 +136,22 @@ class AsyncLock(_NotTaken, Generic[A]):
         held = self._kind(Hold(self._plan))
         await held._hold.acquire()
         return held
+
+
+class AsyncTryLock(_NotTaken):
+    """Await it for an `AsyncHeld`, or for None if the lock is taken.
+
+    It is no coroutine, because that would be true in an `if` without `await`.
+    """
+
+    def __init__(self, lock: AsyncLock[AsyncHeld]) -> None:
+        self._lock = lock
+
+    def __await__(self) -> Generator[Any, None, AsyncHeld | None]:
+        try:
+            return (yield from self._lock.__await__())
+        except LockHeld:
+            return None
 
 
 class ReadWriteLock(_NotTaken, Blocking["AsyncReadWriteLock"]):

@@ -63,18 +63,19 @@ pub(crate) async fn handle(
     match (c.text("mode"), attempt) {
         ("fail", _) | ("fail-first", 1) => return Err("refused".into()),
         ("gate", _) => {
-            if gate.run_until_cancelled(message.lost()).await.is_none() {
-                return Ok(());
+            if gate.run_until_cancelled(message.lost()).await.is_some() {
+                c.say("aborted");
+                return Err("aborted".into());
             }
         }
         ("stubborn", _) => {
             message.lost().await;
             ignore_signal(&c, &gate).await;
+            c.say("aborted");
         }
-        _ => return Ok(()),
+        _ => {}
     }
-    c.say("aborted");
-    Err("aborted".into())
+    Ok(())
 }
 
 async fn ignore_signal(c: &Command, gate: &CancellationToken) {

@@ -5,15 +5,15 @@ use serde_json::{Value, json};
 
 use crate::client::Quorate;
 use crate::error::Result;
-use crate::protocol::request::{Request, Resource};
+use crate::protocol::request::Request;
+use crate::remote::Remote;
 use crate::wait::Wait;
 
 impl Quorate {
     /// Returns the latch of this name. All clients must name the same count, from 1 to 65536.
     pub fn latch(&self, name: &str, count: u32) -> Latch {
         Latch {
-            client: self.clone(),
-            resource: Resource::new("latches", name),
+            remote: Remote::new(self, "latches", name),
             count,
         }
     }
@@ -22,8 +22,7 @@ impl Quorate {
 /// A latch opens when a number of things are done, and then stays open.
 #[derive(Clone, Debug)]
 pub struct Latch {
-    client: Quorate,
-    resource: Resource,
+    remote: Remote,
     count: u32,
 }
 
@@ -47,15 +46,12 @@ impl Latch {
     /// Waits until the count is zero.
     pub fn wait(&self) -> Wait {
         let latch = self.clone();
-        Wait::new(&self.client, move |limit| async move {
-            let transport = &latch.client.context.transport;
-            transport.send(latch.creation()).await?;
+        Wait::new(&self.remote.client, move |limit| async move {
+            let remote = &latch.remote;
+            remote.send(latch.creation()).await?;
             loop {
-                let request = latch
-                    .resource
-                    .request(Method::GET, "")
-                    .waiting(limit.next_poll());
-                if transport.send(request).await?.field::<u32>("remaining")? == 0 {
+                let request = remote.request(Method::GET, "").waiting(limit.next_poll());
+                if remote.send(request).await?.field::<u32>("remaining")? == 0 {
                     return Ok(());
                 }
                 limit.check()?;
@@ -68,22 +64,18 @@ impl Latch {
     /// # Errors
     /// The [errors of each request](crate::Error#request-errors).
     pub async fn delete(&self) -> Result<()> {
-        self.client
-            .context
-            .call(self.resource.request(Method::DELETE, ""))
-            .await
-            .map(drop)
+        self.remote.call(Method::DELETE).await.map(drop)
     }
 
     async fn lower(&self, body: Value) -> Result<()> {
-        let context = &self.client.context;
+        let context = &self.remote.client.context;
         let request = self
-            .resource
+            .remote
             .request(Method::POST, "/count-downs")
             .json(&body);
         let steps = async {
-            context.transport.send(self.creation()).await?;
-            context.transport.send(request).await.map(drop)
+            self.remote.send(self.creation()).await?;
+            self.remote.send(request).await.map(drop)
         };
         context
             .within(context.options().timeout, Box::pin(steps))
@@ -91,7 +83,7 @@ impl Latch {
     }
 
     fn creation(&self) -> Request {
-        self.resource
+        self.remote
             .request(Method::PUT, "")
             .json(&json!({ "count": self.count }))
     }

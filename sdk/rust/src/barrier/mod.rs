@@ -9,25 +9,22 @@ use tokio::time::timeout;
 use crate::client::Quorate;
 use crate::error::{Error, Result};
 use crate::protocol::encoding::millis;
-use crate::protocol::request::{Request, Resource};
+use crate::protocol::request::Request;
 use crate::protocol::session::SessionUse;
 use crate::protocol::time::Limit;
+use crate::remote::Remote;
 use crate::wait::Wait;
 
 impl Quorate {
     /// Returns the barrier of this name. A new barrier is open.
     pub fn barrier(&self, name: &str) -> Barrier {
-        Barrier {
-            client: self.clone(),
-            resource: Resource::new("barriers", name),
-        }
+        Barrier(Remote::new(self, "barriers", name))
     }
 
     /// Returns the double barrier of this name. All parties must name the same number.
     pub fn double_barrier(&self, name: &str, parties: u32) -> DoubleBarrier {
         DoubleBarrier(Meeting {
-            client: self.clone(),
-            resource: Resource::new("double-barriers", name),
+            remote: Remote::new(self, "double-barriers", name),
             parties,
         })
     }
@@ -35,8 +32,7 @@ impl Quorate {
     /// Returns the cyclic barrier of this name. All parties must name the same number.
     pub fn cyclic_barrier(&self, name: &str, parties: u32) -> CyclicBarrier {
         CyclicBarrier(Meeting {
-            client: self.clone(),
-            resource: Resource::new("cyclic-barriers", name),
+            remote: Remote::new(self, "cyclic-barriers", name),
             parties,
         })
     }
@@ -44,10 +40,7 @@ impl Quorate {
 
 /// A barrier blocks its waiters while it is held.
 #[derive(Clone, Debug)]
-pub struct Barrier {
-    client: Quorate,
-    resource: Resource,
-}
+pub struct Barrier(Remote);
 
 impl Barrier {
     /// Closes the barrier until any client releases it, even if this one dies.
@@ -55,11 +48,7 @@ impl Barrier {
     /// # Errors
     /// The [errors of each request](crate::Error#request-errors).
     pub async fn hold(&self) -> Result<()> {
-        self.client
-            .context
-            .call(self.resource.request(Method::PUT, ""))
-            .await
-            .map(drop)
+        self.0.call(Method::PUT).await.map(drop)
     }
 
     /// Opens the barrier.
@@ -67,21 +56,17 @@ impl Barrier {
     /// # Errors
     /// The [errors of each request](crate::Error#request-errors).
     pub async fn release(&self) -> Result<()> {
-        self.client
-            .context
-            .call(self.resource.request(Method::DELETE, ""))
-            .await
-            .map(drop)
+        self.0.call(Method::DELETE).await.map(drop)
     }
 
     /// Waits until the barrier is open.
     pub fn wait(&self) -> Wait {
-        let Self { client, resource } = self.clone();
-        Wait::new(&self.client, move |limit| async move {
+        let remote = self.0.clone();
+        Wait::new(&self.0.client, move |limit| async move {
             let mut held_since = None;
             loop {
-                let request = resource.request(Method::GET, "").waiting(limit.next_poll());
-                let state = client.context.transport.send(request).await?;
+                let request = remote.request(Method::GET, "").waiting(limit.next_poll());
+                let state = remote.send(request).await?;
                 let since: Option<u64> = state.field("create_revision")?;
                 let was_open_between_polls = *held_since.get_or_insert(since) != since;
                 if !state.field::<bool>("held")? || was_open_between_polls {
@@ -101,7 +86,9 @@ impl DoubleBarrier {
     /// Waits until all parties have entered. After an error, this party has withdrawn.
     pub fn enter(&self) -> Wait<Party> {
         let meeting = self.0.clone();
-        Wait::new(&self.0.client, |limit| meeting.arrive(limit, json!({})))
+        Wait::new(&self.0.remote.client, |limit| {
+            meeting.arrive(limit, json!({}))
+        })
     }
 }
 
@@ -114,16 +101,10 @@ impl CyclicBarrier {
     /// withdrawn.
     pub fn wait(&self) -> Wait {
         let meeting = self.0.clone();
-        Wait::new(&self.0.client, move |limit| async move {
+        Wait::new(&self.0.remote.client, move |limit| async move {
             // With the generation, a retry cannot count as an arrival in the next round.
-            let request = meeting.resource.request(Method::GET, "");
-            let generation: u64 = meeting
-                .client
-                .context
-                .transport
-                .send(request)
-                .await?
-                .field("generation")?;
+            let request = meeting.remote.request(Method::GET, "");
+            let generation: u64 = meeting.remote.send(request).await?.field("generation")?;
             meeting
                 .arrive(limit, json!({ "generation": generation }))
                 .await
@@ -135,16 +116,15 @@ impl CyclicBarrier {
 /// A barrier that counts parties.
 #[derive(Clone, Debug)]
 struct Meeting {
-    client: Quorate,
-    resource: Resource,
+    remote: Remote,
     parties: u32,
 }
 
 impl Meeting {
     async fn arrive(self, limit: Limit, mut body: Value) -> Result<Party> {
-        let session = self.client.context.dedicated_session();
+        let session = self.remote.client.context.dedicated_session();
         // Otherwise a caller that tries again could meet its own abandoned party.
-        self.client.context.finish_withdrawals().await;
+        self.remote.client.context.finish_withdrawals().await;
         body["parties"] = self.parties.into();
         loop {
             let wait = limit.next_poll();
@@ -171,7 +151,7 @@ impl Meeting {
     }
 
     fn request(&self, method: Method, session: &SessionUse) -> Request {
-        self.resource
+        self.remote
             .request(method, &format!("/parties/{}", session.id))
     }
 }
@@ -196,7 +176,7 @@ impl Party {
         let request = meeting
             .request(Method::DELETE, &session)
             .query("generation", &generation.to_string());
-        Wait::new(&meeting.client, move |limit| async move {
+        Wait::new(&meeting.remote.client, move |limit| async move {
             loop {
                 let response = session
                     .send(request.clone().waiting(limit.next_poll()))

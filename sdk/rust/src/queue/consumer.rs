@@ -45,8 +45,8 @@ impl Message {
     }
 
     /// Waits until the work must stop: after a loss, the handler's timeout, the end of a drain, or
-    /// the handler's return. Return an error if the work is unfinished, because `Ok` removes the
-    /// message.
+    /// the handler's return. A handler that returns after this signal may have stopped early, so
+    /// its message goes back to the queue, also after `Ok`.
     pub async fn lost(&self) {
         self.ended.cancelled().await;
     }
@@ -102,8 +102,8 @@ impl Work {
         self
     }
 
-    /// Tells a handler to stop after this time, through [`Message::lost`]. If it does not, it
-    /// [is dropped](Worker#functions-that-do-not-stop), and the attempt counts as failed.
+    /// Tells a handler to stop after this time, through [`Message::lost`]. The attempt then counts
+    /// as failed. A handler that continues [is dropped](Worker#functions-that-do-not-stop).
     pub fn timeout(mut self, limit: Duration) -> Self {
         self.timeout = limit;
         self
@@ -212,17 +212,20 @@ impl Work {
         let delay = Duration::from_secs(2_u64.saturating_pow(message.attempt.saturating_sub(1)))
             .min(REDELIVERY_DELAY_MAX);
         let ended = message.ended.clone();
+        let mut unsignalled: Result<()> = Ok(());
         let end = async {
             // The guard tells the handler at this block's end, and its tasks if it returns before.
             let _signal = ended.drop_guard();
-            tokio::select! {
+            let cause = tokio::select! {
                 cause = session.ending.wait() => cause,
                 () = signals.drain_ended.cancelled() => Error::lost("the worker was stopped"),
                 () = sleep(self.timeout) => Error::lost("the handler's timeout is over"),
-            }
+            };
+            unsignalled = Err(cause.clone());
+            cause
         };
         let outcome = self.handler.call(message, &self.queue, &session, end).await;
-        let request = match &outcome {
+        let request = match &outcome.and(unsignalled) {
             Ok(()) => delivery.ack(),
             Err(error) => {
                 self.report(error);

@@ -11,36 +11,28 @@ use http::Method;
 use crate::client::Quorate;
 use crate::error::Result;
 use crate::protocol::encoding::millis;
-use crate::protocol::request::{Request, Resource};
+use crate::protocol::request::Request;
 use crate::queue::consumer::{Message, Work};
+use crate::remote::Remote;
 use crate::worker::Handler;
 
 impl Quorate {
     /// Returns the queue of this name.
     pub fn queue(&self, name: &str) -> Queue {
-        Queue {
-            client: self.clone(),
-            resource: Resource::new("queues", name),
-        }
+        Queue(Remote::new(self, "queues", name))
     }
 }
 
 /// A queue gives each message to one worker at a time, until a worker has handled it.
 #[derive(Clone, Debug)]
-pub struct Queue {
-    client: Quorate,
-    resource: Resource,
-}
+pub struct Queue(Remote);
 
 impl Queue {
     /// Adds a message, and returns its id. The client's retries add it once.
     pub fn send(&self, value: impl Into<Vec<u8>>) -> Enqueue {
         Enqueue {
-            client: self.client.clone(),
-            request: self
-                .resource
-                .request(Method::POST, "/messages")
-                .body(value.into()),
+            client: self.0.client.clone(),
+            request: self.0.request(Method::POST, "/messages").body(value.into()),
         }
     }
 
@@ -55,11 +47,8 @@ impl Queue {
     where
         F: Future<Output = Result<(), BoxError>> + Send + 'static,
     {
-        Work::new(
-            self.client.clone(),
-            self.resource.clone(),
-            Handler::new(handler),
-        )
+        let Remote { client, resource } = self.0.clone();
+        Work::new(client, resource, Handler::new(handler))
     }
 }
 

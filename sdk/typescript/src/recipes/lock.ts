@@ -271,16 +271,12 @@ export async function holdAll(
 /** @internal */
 export function rwLock(claims: Claims, name: string): ReadWriteLock {
     const path = `rw-locks/${segment(name)}`;
-    return {
-        async read(options) {
-            checkOptionNames(options, ACQUIRE_OPTIONS);
-            return hold(claims, path, { mode: "shared" }, options);
-        },
-        async write(options) {
-            checkOptionNames(options, ACQUIRE_OPTIONS);
-            return hold(claims, path, { mode: "exclusive" }, options);
-        },
+    type Mode = Target["body"]["mode"];
+    const acquireAs = (mode: Mode) => async (options?: AcquireOptions) => {
+        checkOptionNames(options, ACQUIRE_OPTIONS);
+        return hold(claims, path, { mode }, options);
     };
+    return { read: acquireAs("shared"), write: acquireAs("exclusive") };
 }
 
 /** @internal */

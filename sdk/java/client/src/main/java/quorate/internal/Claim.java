@@ -181,9 +181,7 @@ final class Claim extends Hold {
       mayExist = true;
       return response.map(Exchange::document);
     } catch (ProblemException e) {
-      if (!e.code().equals("claim-lost")) {
-        throw e;
-      }
+      Transport.rethrowUnless(e, "claim-lost");
       mayExist = true;
       return Optional.empty();
     } finally {

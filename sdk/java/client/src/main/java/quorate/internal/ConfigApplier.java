@@ -2,10 +2,8 @@ package quorate.internal;
 
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
-import java.util.function.Consumer;
 import java.util.function.Function;
 import quorate.ConfigException;
-import quorate.ConfigOptions;
 import quorate.Handler;
 
 /**
@@ -17,13 +15,10 @@ import quorate.Handler;
 final class ConfigApplier<T> {
   record Versioned<T>(long version, T values) {}
 
-  private final Core core;
+  private final ConfigContext context;
   private final Function<Release, T> binder;
   private final Handler<T> apply;
-  private final ConfigOptions options;
   private final Optional<ConfigCache> cache;
-  private final ConfigReports reports;
-  private final Consumer<Throwable> reporter;
   private final Signal stop;
   private volatile Versioned<T> current;
   private volatile Release newest = Release.absent(0);
@@ -36,21 +31,15 @@ final class ConfigApplier<T> {
   private boolean isRefused;
 
   ConfigApplier(
-      Core core,
+      ConfigContext context,
       Function<Release, T> binder,
       Handler<T> apply,
-      ConfigOptions options,
       Optional<ConfigCache> cache,
-      ConfigReports reports,
-      Consumer<Throwable> reporter,
       Signal stop) {
-    this.core = core;
+    this.context = context;
     this.binder = binder;
     this.apply = apply;
-    this.options = options;
     this.cache = cache;
-    this.reports = reports;
-    this.reporter = reporter;
     this.stop = stop;
   }
 
@@ -70,7 +59,7 @@ final class ConfigApplier<T> {
    * holds a release that is in a rollout.
    */
   void startFromCache(Release cached) {
-    long deadline = Clock.after(options.applyTimeout());
+    long deadline = Clock.after(context.options().applyTimeout());
     call(cached, deadline);
     // If the program has refused a member's release, that report must stay for its rollout.
     if (!isRefused) {
@@ -102,7 +91,7 @@ final class ConfigApplier<T> {
       try {
         applyIfNew(release);
       } catch (ConfigException e) {
-        reporter.accept(e);
+        context.reporter().accept(e);
       }
     } else if (hasReported) {
       // The announced release was withdrawn. If the last one has come back, it must be applied and
@@ -125,7 +114,8 @@ final class ConfigApplier<T> {
   }
 
   private boolean announce(Release release) {
-    return !release.isStale() && reports.announce(release.version(), release.isInRollout());
+    return !release.isStale()
+        && context.reports().announce(release.version(), release.isInRollout());
   }
 
   private void applyIfNew(Release release) {
@@ -147,12 +137,12 @@ final class ConfigApplier<T> {
 
   private void applyAndReport(Release release) {
     stopChecks();
-    long deadline = Clock.after(options.applyTimeout());
+    long deadline = Clock.after(context.options().applyTimeout());
     isRefused = true;
     try {
       call(release, deadline);
     } catch (ConfigException e) {
-      reports.failed(release.version(), "", e.getMessage());
+      context.reports().failed(release.version(), "", e.getMessage());
       throw e;
     }
     isRefused = false;
@@ -162,7 +152,7 @@ final class ConfigApplier<T> {
   private void call(Release release, long deadline) {
     Call.until(stop).check();
     T values = binder.apply(release);
-    Alarm alarm = Alarm.at(deadline, core.background, () -> onTimeout(release));
+    Alarm alarm = Alarm.at(deadline, context.core().background, () -> onTimeout(release));
     try {
       apply.handle(values);
     } catch (InterruptedException e) {
@@ -177,21 +167,21 @@ final class ConfigApplier<T> {
   }
 
   private void onTimeout(Release release) {
-    String message = "apply did not return within " + Clock.format(options.applyTimeout());
-    reports.failed(release.version(), message, "");
-    reporter.accept(new ConfigException(message, null));
+    String message =
+        "apply did not return within " + Clock.format(context.options().applyTimeout());
+    context.reports().failed(release.version(), message, "");
+    context.reporter().accept(new ConfigException(message, null));
   }
 
   /** Reports a release as applied: at once, or when its health check has passed. */
   private void reportWhenHealthy(Release release, long deadline) {
-    if (options.health() == null) {
-      reports.applied(release.version());
+    if (context.options().health() == null) {
+      context.reports().applied(release.version());
       return;
     }
     // A service that shuts down is not unhealthy.
-    Signal end = stop.or(core.closing);
-    var next =
-        new HealthChecks(core.background, options, reports, reporter, release.version(), end);
+    Signal end = stop.or(context.core().closing);
+    var next = new HealthChecks(context, release.version(), end);
     checks = Optional.of(next);
     next.start(deadline);
   }

@@ -196,9 +196,7 @@ final class ConfigReports implements Runnable {
       session.send(configuration.report(client, body), call);
       return true;
     } catch (ProblemException e) {
-      if (!e.code().equals("client-conflict")) {
-        throw e;
-      }
+      Transport.rethrowUnless(e, "client-conflict");
       if (!hasConflict) {
         LOG.warn(
             "Another session reports under the name {}. Unless this is a restart, give each process"

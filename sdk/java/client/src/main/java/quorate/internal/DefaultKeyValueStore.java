@@ -32,9 +32,7 @@ record DefaultKeyValueStore(Core core) implements KeyValueStore {
     try {
       return Optional.of(entryOf(core.send(request)));
     } catch (ProblemException e) {
-      if (!e.code().equals("key-not-found")) {
-        throw e;
-      }
+      Transport.rethrowUnless(e, "key-not-found");
       return Optional.empty();
     }
   }

@@ -21,9 +21,7 @@ record DefaultSemaphore(Core core, Resource resource, int limit) implements Sema
       try {
         return core.locks.acquire(target, options, call);
       } catch (ProblemException e) {
-        if (!e.code().equals("semaphore-not-found")) {
-          throw e;
-        }
+        Transport.rethrowUnless(e, "semaphore-not-found");
       }
       create(call);
     }
@@ -34,9 +32,7 @@ record DefaultSemaphore(Core core, Resource resource, int limit) implements Sema
     try {
       core.transport.send(request.header("If-None-Match", "*"), call);
     } catch (ProblemException e) {
-      if (!e.code().equals("version-conflict")) {
-        throw e;
-      }
+      Transport.rethrowUnless(e, "version-conflict");
     }
   }
 }

@@ -55,7 +55,8 @@ final class DefaultSettings<T> implements Settings<T> {
     // Work that drains still needs its settings, and above all a rollback.
     stop = core.drained.child();
     reports = new ConfigReports(core, configuration, options, stop);
-    applier = new ConfigApplier<>(core, binder, apply, options, cache, reports, reporter, stop);
+    var context = new ConfigContext(core, options, reports, reporter);
+    applier = new ConfigApplier<>(context, binder, apply, cache, stop);
   }
 
   /** Applies the first release, and then follows in the background. */
@@ -168,8 +169,7 @@ final class DefaultSettings<T> implements Settings<T> {
     Call call = Call.until(stop);
     long retryAfterMs = 0;
     String name = reports.name();
-    Request request =
-        request("/events").header("Accept", Exchange.STREAM_TYPE).kind(Request.Kind.WAITING);
+    Request request = request("/events").stream();
     request.detour = streamDetour;
     try {
       readStream(request, name, call);

@@ -8,22 +8,25 @@ import quorate.LockLostException;
 import quorate.Message;
 
 /** A delivery of a message. The first of its outcomes counts: an acknowledgement or a return. */
-final class Delivery extends Hold implements Message {
+final class Delivery extends Hold {
   private static final long RETRY_DELAY_MAX_SECONDS = 300;
 
   /** Completes when a member has confirmed the outcome, or the session has ended. */
   final CompletableFuture<Void> settled = new CompletableFuture<>();
 
+  final Message message;
+
   private final Consumer<Throwable> reporter;
   private final String path;
-  private final Json document;
   private final AtomicBoolean hasOutcome = new AtomicBoolean();
 
   Delivery(
       Core core, Session session, Resource queue, Json document, Consumer<Throwable> reporter) {
     super(core, session, queue);
     this.reporter = reporter;
-    this.document = document;
+    int attempt = Math.toIntExact(document.number("attempt"));
+    long token = document.number("token");
+    message = new DefaultMessage(this, document.text("message"), document.value(), attempt, token);
     path = path(queue, document);
     session.holdings.deliveries.add(path);
   }
@@ -48,7 +51,7 @@ final class Delivery extends Hold implements Message {
   /** Returns the message as failed. */
   @Override
   void release() {
-    long seconds = (long) Math.min(Math.pow(2, attempt() - 1), RETRY_DELAY_MAX_SECONDS);
+    long seconds = (long) Math.min(Math.pow(2, message.attempt() - 1), RETRY_DELAY_MAX_SECONDS);
     settle(new Request("POST", path + "/nack").body(Map.of("delay", seconds)));
   }
 
@@ -58,28 +61,8 @@ final class Delivery extends Hold implements Message {
   }
 
   @Override
-  public String id() {
-    return document.text("message");
-  }
-
-  @Override
-  public byte[] value() {
-    return document.value();
-  }
-
-  @Override
-  public int attempt() {
-    return Math.toIntExact(document.number("attempt"));
-  }
-
-  @Override
-  public long token() {
-    return document.number("token");
-  }
-
-  @Override
   public String toString() {
-    return "message " + id() + " of " + resource;
+    return "message " + message.id() + " of " + resource;
   }
 
   private void settle(Request request) {

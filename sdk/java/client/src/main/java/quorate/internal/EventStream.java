@@ -37,7 +37,7 @@ final class EventStream<T> implements Subscription<T>, Iterator<T> {
    */
   EventStream(Core core, Request request, Function<List<Json>, List<T>> decoder) {
     this.transport = core.transport;
-    this.request = request.header("Accept", Exchange.STREAM_TYPE).kind(Request.Kind.WAITING);
+    this.request = request.stream();
     this.call = Call.until(core.waitingCall(null).stop().child());
     this.reporter = core.background.reporter("The stream " + request.path);
     this.decoder = decoder;

@@ -1,9 +1,7 @@
 package quorate.internal;
 
 import java.util.concurrent.FutureTask;
-import java.util.function.Consumer;
 import quorate.ConfigException;
-import quorate.ConfigOptions;
 
 /** Calls the program's health check for one release, and reports each change of its result. */
 final class HealthChecks {
@@ -23,10 +21,7 @@ final class HealthChecks {
 
   volatile boolean isInRollout;
 
-  private final Background background;
-  private final ConfigOptions options;
-  private final ConfigReports reports;
-  private final Consumer<Throwable> reporter;
+  private final ConfigContext context;
   private final long version;
   private final Signal stop;
   private Status status = Status.UNREPORTED;
@@ -34,17 +29,8 @@ final class HealthChecks {
   /** The last error since the last pass, or null. */
   private Throwable error;
 
-  HealthChecks(
-      Background background,
-      ConfigOptions options,
-      ConfigReports reports,
-      Consumer<Throwable> reporter,
-      long version,
-      Signal stop) {
-    this.background = background;
-    this.options = options;
-    this.reports = reports;
-    this.reporter = reporter;
+  HealthChecks(ConfigContext context, long version, Signal stop) {
+    this.context = context;
     this.version = version;
     this.stop = stop;
   }
@@ -53,7 +39,7 @@ final class HealthChecks {
   void start(long deadline) {
     var task = new FutureTask<Void>(() -> run(deadline), null);
     stop.listen(() -> task.cancel(true));
-    background.execute(task);
+    context.core().background.execute(task);
   }
 
   /** Ends the checks. They report nothing after this has returned. */
@@ -63,9 +49,9 @@ final class HealthChecks {
 
   private void run(long firstDeadline) {
     Call call = Call.until(stop);
-    long toleranceMs = Math.min(TOLERANCE_MS, options.applyTimeout().toMillis());
+    long toleranceMs = Math.min(TOLERANCE_MS, context.options().applyTimeout().toMillis());
     for (long deadline = firstDeadline; ; deadline = Clock.now() + toleranceMs) {
-      Alarm alarm = Alarm.at(deadline, background, this::onTimeout);
+      Alarm alarm = Alarm.at(deadline, context.core().background, this::onTimeout);
       try {
         while (!passes()) {
           call.sleep(INTERVAL_MS);
@@ -82,7 +68,7 @@ final class HealthChecks {
 
   private boolean passes() {
     try {
-      options.health().check();
+      context.options().health().check();
       return true;
     } catch (Exception | Error e) {
       onError(e);
@@ -96,22 +82,22 @@ final class HealthChecks {
   private synchronized void onPass() {
     error = null;
     if (changeTo(Status.APPLIED)) {
-      reports.applied(version);
+      context.reports().applied(version);
     }
   }
 
   private synchronized void onError(Throwable cause) {
     error = cause;
     if (status == Status.UNREPORTED && changeTo(Status.APPLYING)) {
-      reports.applying(version);
+      context.reports().applying(version);
     }
   }
 
   private synchronized void onTimeout() {
     if (changeTo(Status.FAILED)) {
       String reason = error == null ? "it did not return" : ConfigReports.describe(error);
-      reports.failed(version, FAILURE, reason);
-      reporter.accept(new ConfigException(FAILURE + reason, error));
+      context.reports().failed(version, FAILURE, reason);
+      context.reporter().accept(new ConfigException(FAILURE + reason, error));
     }
   }
 

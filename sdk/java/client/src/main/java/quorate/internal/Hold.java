@@ -14,7 +14,7 @@ import quorate.LockLostException;
  * the holder, waits until it has stopped, and then releases.
  *
  * <p>The holder is a handle, or a function in {@link #run}. Its callbacks run in other threads, so
- * they cannot delay a signal.
+ * they cannot delay a signal. The program never gets this object, whose monitor a signal needs.
  */
 abstract class Hold {
   private static final Logger LOG = LoggerFactory.getLogger(Hold.class);
@@ -55,7 +55,7 @@ abstract class Hold {
   abstract void reportLoss(LockLostException loss);
 
   /** Throws after the signal or the release. */
-  public void check() {
+  void check() {
     checkNotLost();
     if (ended.isFired()) {
       throw lossException(signalled.getNow("it was released"));
@@ -63,7 +63,7 @@ abstract class Hold {
   }
 
   /** Each caller's stage completes in a thread of its own, so that no callback delays another. */
-  public synchronized CompletionStage<String> lost() {
+  synchronized CompletionStage<String> lost() {
     var own = signalled.isDone() ? signalled : announced.thenApplyAsync(it -> it, core.background);
     return own.minimalCompletionStage();
   }

@@ -97,7 +97,7 @@ final class QueueWorker {
     if (options.timeout() != null) {
       delivery.limit(options.timeout(), "the handler has exceeded its timeout");
     }
-    Optional<Throwable> failure = worker.call(delivery, handler, delivery);
+    Optional<Throwable> failure = worker.call(delivery, handler, delivery.message);
     if (delivery.isLost()) {
       // A handler that returns at its signal may have left its work unfinished.
       delivery.release();

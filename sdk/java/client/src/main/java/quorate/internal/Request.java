@@ -100,6 +100,11 @@ final class Request {
     return this;
   }
 
+  /** Makes this the request for an event stream. */
+  Request stream() {
+    return header("Accept", Exchange.STREAM_TYPE).kind(Kind.WAITING);
+  }
+
   boolean isStream() {
     return Exchange.STREAM_TYPE.equals(headers.get("Accept"));
   }

@@ -29,10 +29,7 @@ final class SessionStream {
     this.core = core;
     this.session = session;
     call = Call.until(session.ended);
-    request =
-        new Request("GET", session.path + "/events")
-            .header("Accept", Exchange.STREAM_TYPE)
-            .kind(Request.Kind.WAITING);
+    request = new Request("GET", session.path + "/events").stream();
   }
 
   /** Follows the stream until the session ends. A second call does nothing. */

@@ -61,6 +61,13 @@ final class Transport {
     reconnects = connections.reconnects;
   }
 
+  /** Throws a refusal again, unless it has the code that the caller handles. */
+  static void rethrowUnless(ProblemException refusal, String code) {
+    if (!refusal.code().equals(code)) {
+      throw refusal;
+    }
+  }
+
   /** Repeats a request until it succeeds, it is refused, or the call ends. */
   Exchange send(Request request, Call call) {
     return Tracing.trace(request, () -> retry(request, call));

@@ -377,7 +377,6 @@ public final class Driver {
       command.emit("told");
       gate.join();
       command.emit("aborted");
-      throw new IOException("aborted");
     }
     if (mode.equals("gate")) {
       try {

@@ -14,6 +14,8 @@ import quorate.Election;
 import quorate.Handler;
 import quorate.Held;
 import quorate.LockLostException;
+import quorate.Message;
+import quorate.WorkOptions;
 import quorate.Worker;
 import quorate.WriteOptions;
 
@@ -44,6 +46,23 @@ class SignalTest extends MemberFixture {
     between.get();
     assertTrue(terms.take().token() > first.token());
     mayReturn.complete(null);
+  }
+
+  @Test
+  void aLockedMessageDelaysNoSignal() throws Exception {
+    var received = new CompletableFuture<Message>();
+    Handler<Message> handler =
+        message -> {
+          received.complete(message);
+          Thread.sleep(Long.MAX_VALUE);
+        };
+    client.queue("q").send("job");
+    Worker worker = client.queue("q").work(handler, WorkOptions.DEFAULT);
+    Message message = received.get();
+    synchronized (message) {
+      new Thread(() -> worker.stop(Duration.ZERO)).start();
+      message.lost().toCompletableFuture().get();
+    }
   }
 
   @Test

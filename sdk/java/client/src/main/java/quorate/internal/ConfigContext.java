@@ -1,0 +1,13 @@
+package quorate.internal;
+
+import java.util.function.Consumer;
+import quorate.ConfigOptions;
+
+/**
+ * What the applier and the health checks of one configuration share.
+ *
+ * @param reports tells the cluster what became of a release
+ * @param reporter tells the program of an error
+ */
+record ConfigContext(
+    Core core, ConfigOptions options, ConfigReports reports, Consumer<Throwable> reporter) {}
