@@ -221,7 +221,7 @@ fn a_secret_stays_and_is_revealed_on_request() {
     assert!(!site.config("clients").succeeds().contains("swordfish"));
 
     site.apply("db/password: clear")
-        .fails_with("db/password is a secret");
+        .fails_with("\"config set --secret\" and the same --ns");
     site.config("set db/password=null").succeeds();
     site.config("publish").succeeds();
     site.apply("db/password: clear")
@@ -529,5 +529,24 @@ fn one_command_gives_all_sets_a_new_key_and_names_the_rest() {
     for set in sets {
         let value = config(&server, &format!("get {set} pin --secrets")).succeeds();
         assert_eq!(value, "swordfish\n");
+    }
+}
+
+#[test]
+fn a_search_without_a_result_names_its_namespace() {
+    let site = Site::start();
+    for (command, words, hint) in [
+        ("list", "locks", "in namespace pay"),
+        ("history", "lock a", "in namespace pay"),
+        ("unlock", "a", "DELETE /v1/ns/pay/"),
+    ] {
+        let output = quorate(site.folder.path(), command)
+            .args(words.split(' '))
+            .args(["--ns", "pay"])
+            .env("QUORATE", &site.server.url)
+            .output()
+            .expect("the program runs");
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert!(text.contains(hint), "{text}");
     }
 }

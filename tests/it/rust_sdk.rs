@@ -103,6 +103,35 @@ async fn a_term_stays_valid_after_the_signal_of_a_drain() {
 }
 
 #[tokio::test]
+async fn a_dropped_leader_keeps_its_locks_for_the_time_to_stop() {
+    with_member(async |member| {
+        let ttl = Duration::from_secs(18);
+        let q = Builder::default()
+            .endpoints([member.url()])
+            .ttl(ttl)
+            .build()?;
+        let (sender, mut holding) = mpsc::unbounded_channel();
+        let client = q.clone();
+        let worker = q.election("db").run("me", move |_term| {
+            let (client, sender) = (client.clone(), sender.clone());
+            async move {
+                let _held = client.lock("job").await?;
+                sender.send(())?;
+                std::future::pending::<Result<(), BoxError>>().await
+            }
+        })?;
+        holding.recv().await;
+        let stopped = std::time::Instant::now();
+        worker.stop_within(Duration::ZERO).await;
+        let rival = member.client();
+        let _next = rival.lock("job").await?;
+        assert!(stopped.elapsed() >= ttl / 3);
+        Ok(())
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_blocking_hook_delays_no_signal() {
     with_member(async |member| {
         // The hook blocks until the test ends and drops the receiver.

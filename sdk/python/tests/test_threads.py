@@ -1,6 +1,7 @@
 """What is special about the client for threads. sdk/tests has the shared behaviour."""
 
 import pickle
+from logging import LogRecord
 from queue import SimpleQueue
 from typing import Any
 from unittest.mock import create_autospec
@@ -102,3 +103,18 @@ def test_users_can_build_and_mock_the_public_types() -> None:
     assert Message(b"[1]").json() == [1]
     assert Settings({"pool.size": 5})["pool.size"] == 5
     assert {"token", "lost", "release"} <= set(dir(create_autospec(Held)))
+
+
+def test_all_signals_come_before_the_first_log(
+    q: Quorate, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    handles = [q.lock(name).acquire() for name in "abc"]
+    seen = []
+
+    def emit(record: LogRecord) -> None:
+        if "is lost" in record.getMessage():
+            seen.append(all(held.lost.is_set() for held in handles))
+
+    monkeypatch.setattr(caplog.handler, "emit", emit)
+    q.close(drain=0)
+    assert seen == [True] * len(handles)

@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::client::{DRAIN, Quorate};
 use crate::error::{Error, Result};
+use crate::protocol::claim::CANCELLING;
 use crate::protocol::context::IN_HANDLER;
 use crate::protocol::diagnostics::warn_still_running;
 use crate::protocol::request::Resource;
@@ -27,7 +28,8 @@ const RETURN_WAIT: Duration = Duration::from_millis(500);
 ///
 /// After a loss, a handler's timeout or the end of a drain, a function has half a second to return.
 /// Then the client logs it, and drops its future. A thread or a task that it has started may still
-/// work, so the client keeps its leadership or its message for another third of the TTL.
+/// work, so the client keeps its leadership or its message, and each lock whose guard the future
+/// owned, for another third of the TTL.
 #[derive(Debug)]
 pub struct Worker {
     signals: Signals,
@@ -97,18 +99,19 @@ impl<T> Handler<T> {
         session: &Session,
         end: impl Future<Output = Error>,
     ) -> Result<()> {
-        let call = IN_HANDLER.scope((), async { (self.0)(input).await });
+        let mut call = Box::pin(IN_HANDLER.scope((), async { (self.0)(input).await }));
         // Even with the shortest TTL, the drop must come before the session can expire.
         let wait = RETURN_WAIT.min(session.time_to_stop() / 2);
         let cause = tokio::select! {
             biased;
             cause = end.then(|cause| sleep(wait).map(|()| cause)) => cause,
             // A panic becomes an error, or one bad message would end each replica's worker.
-            outcome = AssertUnwindSafe(call).catch_unwind() => {
+            outcome = AssertUnwindSafe(&mut call).catch_unwind() => {
                 let outcome = outcome.unwrap_or_else(|_| Err("it panicked".into()));
                 return outcome.map_err(|error| Error::Handler(error.to_string()));
             }
         };
+        CANCELLING.sync_scope((), || drop(call));
         warn_still_running(resource);
         sleep(session.time_to_stop()).await;
         Err(cause)

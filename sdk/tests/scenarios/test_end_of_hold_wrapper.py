@@ -140,7 +140,28 @@ def test_command_keeps_trying_for_its_whole_wait(start, command):
     assert "refused" in output
 
 
-def test_job_outlives_its_access_token(start, tmp_path):
+@pytest.mark.parametrize("command", [LOCK, ELECT])
+@pytest.mark.parametrize("report", ["no member confirmed", "was interrupted"])
+def test_failed_release_is_reported(start, proxy, command, report):
+    holder = start(f"{command} --ttl {LONG_TTL}", via=proxy)
+    await_line(holder)
+    proxy.outage(Action.FAIL)
+    holder.terminate()
+    if report == "was interrupted":
+        holder.send_signal(signal.SIGINT)
+    assert report in expect_exit(holder, 0)
+
+
+def test_waiter_tries_its_token_file_for_its_whole_wait(start, proxy, tmp_path):
+    file = tmp_path / "token"
+    file.write_text("expired")
+    proxy.outage(Action.FAIL, status=401, code="refused", retryable=False)
+    began = time.monotonic()
+    expect_exit(start(f"{LOCK} --token-file {file} --wait 3s", "true", via=proxy), LOST)
+    assert time.monotonic() - began > 3
+
+
+def test_job_outlives_its_access_token(start, tmp_path, monkeypatch):
     password, file = tmp_path / "password", tmp_path / "token"
     password.touch(0o600)
     password.write_text("secret")
@@ -157,6 +178,7 @@ def test_job_outlives_its_access_token(start, tmp_path):
             return created["id"]
 
         first = renew_token()
+        monkeypatch.setenv("QUORATE_USER", "overridden:by-the-flags")
         job = "sh", "-c", f"echo started; read line; sleep {SHORT_TTL}"
         holders = [
             start(f"{command} --ttl {SHORT_TTL} --token-file {file}", *job, via=cluster)

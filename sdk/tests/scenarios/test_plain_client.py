@@ -17,7 +17,7 @@ PAGE = Path(__file__).parents[3] / "docs/client-rules.md"
 
 def load_client(monkeypatch, urls):
     monkeypatch.setenv("QUORATE", ",".join(urls))
-    source = re.search(r"```python\n(.*?)\nwith Claim", PAGE.read_text(), re.DOTALL)[1]
+    source = re.search(r"```python\n(.*?)\nsignal\.", PAGE.read_text(), re.DOTALL)[1]
     client = ModuleType("client")
     exec(source, vars(client))  # noqa: S102
     return client
@@ -52,6 +52,12 @@ def test_release_is_retried(lock, proxy, api):
     with lock:
         assert api.get("locks/x")["holder"]["token"] == lock.token
     assert_free(api)
+
+
+def test_namespace_is_that_of_the_sdks(monkeypatch, cluster, api):
+    monkeypatch.setenv("QUORATE_NAMESPACE", api.namespace)
+    with load_client(monkeypatch, cluster.urls).Claim("/v1/locks/x/claims") as lock:
+        assert api.get("locks/x")["holder"]["token"] == lock.token
 
 
 def test_grant_after_a_long_outage_is_confirmed_first(client, lock, proxy):

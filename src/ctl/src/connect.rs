@@ -95,6 +95,17 @@ pub(crate) fn config(global: &Global, command: &Command) -> Result<Config, Exit>
     })
 }
 
+/// Whether there is a token file, and a user only in the environment. The token then wins, as
+/// `QUORATE_TOKEN` does.
+pub(crate) fn token_file_overrides_user(matches: &ArgMatches) -> bool {
+    let mut command = matches;
+    while let Some((_, subcommand)) = command.subcommand() {
+        command = subcommand;
+    }
+    command.ids().any(|id| id.as_str() == "token_file")
+        && matches.value_source("user") == Some(ValueSource::EnvVariable)
+}
+
 /// Applies `--token-file`. A client reads the file again when a member refuses the last token.
 pub(crate) fn with_token_file(mut config: Config, file: Option<&Path>) -> Result<Config, Exit> {
     let Some(file) = file.map(Path::to_owned) else {

@@ -107,8 +107,8 @@ impl Exit {
             .map(|errors| format!(": {errors}"))
             .unwrap_or_default();
         let hint = if problem.code.as_deref() == Some("rollout-active") {
-            "; \"config rollout\" shows it, its action \"promote\" gives that release to all \
-             clients, and --abort-rollout withdraws it with its changes"
+            "; \"config rollout\" with the same --ns shows it, its action \"promote\" gives that \
+             release to all clients, and --abort-rollout withdraws it with its changes"
         } else {
             ""
         };

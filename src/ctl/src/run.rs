@@ -86,7 +86,11 @@ fn parse(name: &str, arguments: Vec<OsString>) -> Result<Ctl, Exit> {
     )
     .map_err(refused)?;
     connect::check_tls_flags(&matches)?;
-    Ctl::from_matches(&matches).map_err(|error| Exit::failed(error.to_string()))
+    let mut ctl = Ctl::from_matches(&matches).map_err(|error| Exit::failed(error.to_string()))?;
+    if connect::token_file_overrides_user(&matches) {
+        ctl.global.user = None;
+    }
+    Ok(ctl)
 }
 
 /// Returns the text for an error in the arguments: etcdctl's text if it has one, else clap's.

@@ -264,8 +264,12 @@ class Scene:
     def run_program(self, shell, language, text):
         """Runs a program together with the earlier ones of the page. It may run until it is stopped."""
         name, command, prelude = PROGRAMS[language]
-        self.programs[language] = self.programs.get(language, prelude) + "\n" + text
-        (Path(shell.folder.name) / name).write_text(self.programs[language])
+        if "SIGTERM" in text:
+            # A whole service runs alone, because it would use up the signal that stops the later programs.
+            program = prelude + "\n" + text
+        else:
+            program = self.programs[language] = self.programs.get(language, prelude) + "\n" + text
+        (Path(shell.folder.name) / name).write_text(program)
         before = shell.sessions()
         shown = re.search(r"\n(?:#|//) Prints (.+)\Z", text)
         output, status = shell.run(f"{command} {name}" if shown else f"timeout 5 {command} {name}")

@@ -65,7 +65,7 @@ class Holders:
     def __init__(self, site):
         self.site = site
         page = (ROOT / "docs/client-rules.md").read_text()
-        source = re.search(r"```python\n(.*?)\nwith Claim", page, re.DOTALL)[1]
+        source = re.search(r"```python\n(.*?)\nsignal\.", page, re.DOTALL)[1]
         self.locks = {}
         for proxy, port in site.proxies.items():
             client = {}

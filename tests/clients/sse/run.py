@@ -3,9 +3,11 @@
 import json
 import os
 import re
+import socket
 import subprocess
 import sys
-from contextlib import ExitStack, closing
+import threading
+from contextlib import ExitStack, closing, suppress
 from http.client import HTTPSConnection
 from pathlib import Path
 from uuid import uuid4
@@ -62,6 +64,41 @@ class Site(Deployment):
         env = os.environ | self.cluster.environment(self.token) | trust | variables
         self.spawn(name, *command, env=env | {"no_proxy": "*"}, stdin=stdin)
         return self.processes[-1]
+
+
+class Relay:
+    """Forwards connections to a port, until they are silenced."""
+
+    def __init__(self, port):
+        self._listener = socket.create_server(("127.0.0.1", 0))
+        self._working = set()
+        self.url = f"https://127.0.0.1:{self._listener.getsockname()[1]}"
+        threading.Thread(target=self._accept, args=[port], daemon=True).start()
+
+    def silence(self):
+        """The present connections stay open, and lose all bytes. New ones work."""
+        self._working.clear()
+
+    def _accept(self, port):
+        while True:
+            client, _ = self._listener.accept()
+            try:
+                member = socket.create_connection(("127.0.0.1", port))
+            except OSError:
+                client.close()
+                continue
+            self._working |= {client, member}
+            for ends in ((client, member), (member, client)):
+                threading.Thread(target=self._copy, args=ends, daemon=True).start()
+
+    def _copy(self, source, target):
+        with suppress(OSError):
+            while data := source.recv(65536):
+                if source in self._working:
+                    target.sendall(data)
+        if source in self._working:
+            with suppress(OSError):
+                target.shutdown(socket.SHUT_RDWR)
 
 
 def libraries_deliver_only_the_events(site):
@@ -152,7 +189,8 @@ def proxies_without_a_member_cause_no_spurious_event(site):
 
 def followers_get_each_release(site):
     site.cluster.start()
-    followers = start_followers(site)
+    relay = Relay(site.member.port)
+    followers = start_followers(site, relay.url)
     scope = "--scope=config:admin"
     site.token = site.cluster.create_token("editor", "--namespace=payments", scope)
     releases = []
@@ -186,10 +224,15 @@ def followers_get_each_release(site):
     site.member.kill()
     site.cluster.start()
     publish(f"{TEXT} after a crash")
+    relay.silence()
+    publish(f"{TEXT} after a silent connection")
 
 
-def start_followers(site):
-    """Starts the programs of the guide, exactly as it shows them."""
+def start_followers(site, url):
+    """Starts the programs of the guide, exactly as it shows them.
+
+    They connect to `url`, except the browser, which cannot notice a silent connection.
+    """
     page = (ROOT / "docs/recipes/config/follow.md").read_text()
     for language in ("js", "python", "go", "java"):
         [source] = re.findall(rf"```{language}\n(.*?)```", page, re.DOTALL)
@@ -207,9 +250,11 @@ def start_followers(site):
     browser = ["node", ROOT / "tests/clients/node/page_script.mjs"]
     return [
         site.start_client("browser", [*browser, "Follower.js"], subprocess.PIPE),
-        site.start_client("python", [sys.executable, "Follower.python"]),
-        site.start_client("go", ["./follower"]),
-        site.start_client("java", [*java, "Follower.java"], LC_ALL="C.UTF-8"),
+        site.start_client("python", [sys.executable, "Follower.python"], QUORATE=url),
+        site.start_client("go", ["./follower"], QUORATE=url),
+        site.start_client(
+            "java", [*java, "Follower.java"], LC_ALL="C.UTF-8", QUORATE=url
+        ),
     ]
 
 

@@ -159,7 +159,8 @@ class AsyncHandle(BaseHandle):
     """`Handle` for asyncio. A loss cancels its block, which then raises `LockLost`.
 
     A thread of a cancelled block may still run, so the release then comes a third of
-    the TTL later.
+    the TTL later, whoever has cancelled it. If you know that the work has stopped, call
+    `release` in the block.
     """
 
     def __init__(self, hold: Hold) -> None:
@@ -199,8 +200,13 @@ class AsyncHandle(BaseHandle):
         is_own = self._hold.was_cancelled
         if sys.version_info >= (3, 11) and is_own and self._hold.task:
             is_own = self._hold.task.uncancel() <= self._earlier_cancellations
-        is_loss = is_own and isinstance(error, asyncio.CancelledError)
-        await self._hold.check_and_release(None if is_loss else error)
+        if isinstance(error, asyncio.CancelledError):
+            if is_own:
+                error = None
+            else:
+                # A thread of the block may still run, whoever has cancelled it.
+                self._hold.wind_down()
+        await self._hold.check_and_release(error)
 
 
 class Held(Handle, Fence):

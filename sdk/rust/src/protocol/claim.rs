@@ -11,7 +11,7 @@ use http::Method;
 use opentelemetry::trace::FutureExt;
 use serde::Deserialize;
 use serde_json::Value;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::context::Context;
@@ -24,6 +24,11 @@ use crate::error::{Error, Result};
 use crate::holder::Holder;
 
 const RELEASED: &str = "it was released";
+
+tokio::task_local! {
+    /// Set while the client drops a function of the program that has not returned.
+    pub(crate) static CANCELLING: ();
+}
 
 /// What a caller asks for.
 #[derive(Debug)]
@@ -71,7 +76,17 @@ impl ClaimGuard {
 
 impl Drop for ClaimGuard {
     fn drop(&mut self) {
-        self.0.state.give_up(Error::lost(RELEASED));
+        let state = self.0.state.clone();
+        if CANCELLING.try_with(|()| ()).is_err() || state.held_since().is_none() {
+            return state.give_up(Error::lost(RELEASED));
+        }
+        // A thread of the cancelled function may still work under this claim.
+        state.ending.end(Error::lost("its holder was cancelled"));
+        let time_to_stop = self.0.session.time_to_stop();
+        tokio::spawn(async move {
+            sleep(time_to_stop).await;
+            state.unused.cancel();
+        });
     }
 }
 

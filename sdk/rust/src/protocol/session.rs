@@ -174,7 +174,15 @@ impl Session {
     pub(super) async fn close(&self) {
         self.ending.end(Error::Closed);
         if timeout(RELEASE_WAIT, self.holders.wait()).await.is_ok() {
-            let _ = timeout(CLEANUP_MAX, self.closed.cancelled()).await;
+            let has_failed = timeout(CLEANUP_MAX, self.closed.cancelled()).await.is_err()
+                || !self.transport.overdue_deletions.lock().is_empty();
+            // A loss has been reported already.
+            if has_failed && matches!(self.ending.check(), Err(Error::Closed)) {
+                tracing::warn!(
+                    target: "quorate::unreleased",
+                    "no member confirmed the release; claims may stay until the session expires"
+                );
+            }
         }
         self.ledger.lock().held().for_each(warn_still_running);
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::{Leadership, block_in_place};
-use model::{Change, ClaimChange, LeaseId, Revision};
+use model::{Change, ClaimChange, LeaseEnd, LeaseId, Revision};
 use node::privileged::{ApplyEvent, ApplyEventReceiver};
 use node::{Handle, Node};
 use parking_lot::Mutex;
@@ -16,9 +16,10 @@ use tokio::sync::watch;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::history::hold::End;
+use crate::history::hold::{Cause, End};
 use crate::history::tracker::Tracker;
 use crate::history::warnings::Warnings;
+use crate::session::ended_sessions::EndedSessions;
 
 /// Time in which batches collect in the inbox. Waking the task costs more than following a batch.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -139,16 +140,26 @@ impl Recorder {
 
     async fn follow(&mut self, claims: &ClaimChange) {
         let events = &claims.change.events;
-        let end = End {
+        let stated = End {
             at_ms: claims.at_ms,
             cause: (&claims.cause).into(),
         };
+        let with_session = End {
+            at_ms: claims.at_ms,
+            cause: Cause::WithSession(LeaseEnd::Closed),
+        };
+        let mut sessions = EndedSessions::default();
         for event in events.iter() {
+            let end = if sessions.follow(event, &claims.cause) {
+                &with_session
+            } else {
+                &stated
+            };
             let abnormal = self
                 .recorded
                 .tracker
                 .lock()
-                .record_end(event, &end, &claims.owners);
+                .record_end(event, end, &claims.owners);
             if let Some(hold) = abnormal
                 && let Some(end) = &hold.end
                 && matches!(*self.leadership.borrow(), Leadership::Leader { .. })

@@ -380,7 +380,9 @@ impl Events {
             if let Some(loss) = known
                 .keys
                 .iter()
-                .find_map(|key| change.loss_of(key, created))
+                .filter_map(|key| change.loss_of(key, created))
+                // A claim's metadata is deleted before the end of its session shows.
+                .max_by_key(|loss| **loss == Loss::SessionEnded)
             {
                 known.loss.get_or_insert_with(|| loss.clone());
             }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use model::{AppliedBatch, Change, ClaimEnd, EventKind, KeyValue, LeaseChange, LeaseId, Revision};
 use tokio::sync::mpsc;
 
+use crate::session::ended_sessions::EndedSessions;
 use crate::session::notice::Notice;
 
 /// Maximum number of events in one feed that its reader has not taken.
@@ -67,6 +68,8 @@ pub(crate) struct SessionChange {
     bytes: usize,
     /// Why claims end in this revision, if the state machine says so.
     loss: Option<Loss>,
+    /// The position in `keys` from which they went with the session instead.
+    ended_from: Option<usize>,
 }
 
 impl SessionChange {
@@ -80,8 +83,11 @@ impl SessionChange {
     /// Why the claim with this key and create revision has ended, if this change shows that.
     pub(crate) fn loss_of(&self, key: &Bytes, created: Revision) -> Option<&Loss> {
         let mut keys = self.keys.iter();
-        let has_left = keys.any(|(changed, left)| *left == Some(created) && changed == key);
-        self.loss.as_ref().filter(|_| has_left)
+        let position = keys.position(|(changed, left)| *left == Some(created) && changed == key)?;
+        if self.ended_from.is_some_and(|first| first <= position) {
+            return Some(&Loss::SessionEnded);
+        }
+        self.loss.as_ref()
     }
 
     fn add(&mut self, key: &[u8], left: Option<&KeyValue>) {
@@ -134,7 +140,9 @@ impl SessionFeeds {
 
     fn follow_change(&mut self, change: &Change, cause: Option<&ClaimEnd>) {
         let mut by_lease = BTreeMap::<LeaseId, SessionChange>::new();
+        let mut ended = EndedSessions::default();
         for event in change.events.iter() {
+            let is_with_session = cause.is_some_and(|cause| ended.follow(event, cause));
             let before = event.previous.as_ref().map(|previous| previous.lease);
             let now = (event.kind == EventKind::Put && before != Some(event.kv.lease))
                 .then_some(event.kv.lease);
@@ -145,7 +153,11 @@ impl SessionFeeds {
             {
                 let has_left = event.kind == EventKind::Delete || event.kv.lease != lease;
                 let left = event.previous.as_ref().filter(|_| has_left);
-                by_lease.entry(lease).or_default().add(&event.kv.key, left);
+                let changed = by_lease.entry(lease).or_default();
+                if is_with_session {
+                    changed.ended_from.get_or_insert(changed.keys.len());
+                }
+                changed.add(&event.kv.key, left);
             }
         }
         for (lease, mut change) in by_lease {

@@ -2,6 +2,7 @@
 
 mod claims;
 mod deliveries;
+pub(crate) mod ended_sessions;
 mod events;
 pub(crate) mod feed;
 mod holdings;

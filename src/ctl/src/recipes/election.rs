@@ -1,7 +1,5 @@
 //! The command `elect` in a namespace. `keys/lock.rs` has that of etcdctl and `--raw`.
 
-use std::time::Duration;
-
 use futures::TryStreamExt;
 
 use crate::child_process::Leftovers;
@@ -36,7 +34,7 @@ pub(crate) async fn campaign(
             result => break result,
         }
     };
-    clean_up(&result, &flags.exec, client.close_within(Duration::ZERO)).await;
+    clean_up(&result, &flags.exec, hold.close(&client)).await;
     result.map_err(|exit| hold.with_history_hint(exit, "election", name))
 }
 

@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::printable;
-use crate::recipes::rest::{escaped, plain};
+use crate::recipes::rest::{escaped, explain_empty, list_item, plain};
 use crate::show::{Show, Style, Table};
 
 const COLUMNS: [&str; 9] = [
@@ -58,7 +58,11 @@ pub(crate) async fn run(
     if let Some((_, error)) = fatal {
         return Err(error.into());
     }
-    context.out.show(&merge(histories))
+    let history = merge(histories);
+    if history.holds.is_empty() {
+        explain_empty(context).await;
+    }
+    context.out.show(&history)
 }
 
 async fn read(context: &Context, endpoint: &str, path: &str) -> Result<History, client::Error> {
@@ -123,7 +127,7 @@ impl Show for History {
 fn line(hold: &Hold) -> String {
     let mut parts: Vec<_> = COLUMNS
         .into_iter()
-        .filter_map(|name| Some(format!("{name} {}", field(hold, name)?)))
+        .filter_map(|name| Some(format!("{name} {}", list_item(hold.get(name)?))))
         .collect();
     if !hold.contains_key("until") {
         parts.push("holds now".to_owned());
@@ -140,6 +144,14 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_name_cannot_imitate_an_owner() {
+        let hold = json!({"name": "b, owner root"});
+        let quoted = r#"name "b, owner root""#;
+        assert!(line(hold.as_object().unwrap()).starts_with(quoted));
+        assert_eq!(crate::recipes::rest::summary(&hold), quoted);
+    }
 
     #[test]
     fn members_fill_each_others_gaps() {

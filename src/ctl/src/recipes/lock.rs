@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use client::{Acquire, Error, Held, Method, Quorate};
 use etcd_client::pb::{KeyValue, RangeResponse};
 use rustix::process::Signal;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::child_process::{ChildProcess, Expiry, Leftovers};
 use crate::context::Context;
@@ -24,6 +24,12 @@ use crate::watchdog_link::Program;
 /// Longest delay of the exit that reports a loss. At the client's deadline, a session has a third of
 /// its TTL left, and the shortest TTL is a second.
 const CLEANUP_AFTER_LOSS_MAX: Duration = Duration::from_millis(200);
+
+/// Lets a healthy member confirm the release, because some supervisors send each signal twice.
+const CLEANUP_AFTER_SIGNAL_MAX: Duration = Duration::from_millis(500);
+
+/// How often a waiter tries its token file after a member has refused the token.
+const TOKEN_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Holds a lock while a command runs. Without a command, holds it until a signal comes.
 pub(crate) async fn lock(
@@ -41,7 +47,7 @@ pub(crate) async fn lock(
         Probe::default(),
     )?;
     let result = hold.once(|| client.lock(name), b"").await;
-    clean_up(&result, command, client.close_within(Duration::ZERO)).await;
+    clean_up(&result, command, hold.close(&client)).await;
     result.map_err(|exit| hold.with_history_hint(exit, "lock", name))
 }
 
@@ -65,9 +71,10 @@ pub(super) async fn connect(context: &Context, ttl_secs: i64) -> Result<Quorate,
     let ttl @ 1.. = u64::try_from(ttl_secs).unwrap_or(0) else {
         return Err(Exit::bad_args("--ttl is at least 1"));
     };
-    // Otherwise a wait for a used-up rate would look like a wait for the holder.
+    // Otherwise a wait for a used-up rate would look like a wait for the holder, and a failed
+    // release like a success.
     let _ = tracing_subscriber::fmt()
-        .with_env_filter("quorate::throttled=warn")
+        .with_env_filter("quorate::throttled=warn,quorate::unreleased=warn")
         .with_target(false)
         .with_ansi(false)
         .with_writer(stderr)
@@ -154,6 +161,20 @@ impl<'a> Hold<'a> {
         result
     }
 
+    /// Ends the session. A signal, also one that came during the release, cuts that short.
+    pub(super) async fn close(&mut self, client: &Quorate) {
+        let interrupted = async {
+            self.interrupts.next().await;
+            sleep(CLEANUP_AFTER_SIGNAL_MAX).await;
+        };
+        tokio::select! {
+            () = client.close_within(Duration::ZERO) => {}
+            () = interrupted => {
+                eprintln!("the release was interrupted; claims may stay until the session expires");
+            }
+        }
+    }
+
     /// Adds to a loss the command that shows its cause.
     pub(super) fn with_history_hint(&self, mut exit: Exit, kind: &str, name: &str) -> Exit {
         if exit.is_loss {
@@ -227,17 +248,26 @@ fn ended_by(signal: Signal) -> Result<(), Exit> {
 async fn wait(context: &Context, acquire: impl Fn() -> Acquire) -> Result<Held, Error> {
     let began = Instant::now();
     let limit = context.claim_flags.wait.unwrap_or(Duration::MAX);
+    let awaits_token = |status: u16| {
+        let flags = &context.claim_flags;
+        let has_time = flags.wait.is_some_and(|wait| began.elapsed() < wait);
+        status == 401 && flags.token_file.is_some() && has_time
+    };
     // Only a refusal names the holder. Without that line, a person would take the wait for a hang.
     if stderr().is_terminal() && !limit.is_zero() {
         match acquire().wait(Duration::ZERO).await {
             Err(Error::LockHeld(holder)) => eprintln!("waiting: {}", held_by(holder.as_deref())),
             Err(Error::Unavailable { .. }) => {}
+            Err(Error::Problem(problem)) if awaits_token(problem.status) => {}
             result => return result,
         }
     }
     loop {
         match acquire().wait(limit.saturating_sub(began.elapsed())).await {
             Err(Error::Unavailable { .. }) if began.elapsed() < context.config.request_timeout => {}
+            Err(Error::Problem(problem)) if awaits_token(problem.status) => {
+                sleep(TOKEN_RETRY_INTERVAL).await;
+            }
             result => return result,
         }
     }

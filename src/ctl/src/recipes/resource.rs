@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::recipes::rest::{self, Document, call, escaped, plain, request, summary};
+use crate::recipes::rest::{self, Document, call, escaped, list_item, plain, request, summary};
 
 pub(crate) async fn list(context: &Context, kinds: &[String]) -> Result<(), Exit> {
     let query = if kinds.is_empty() {
@@ -14,6 +14,9 @@ pub(crate) async fn list(context: &Context, kinds: &[String]) -> Result<(), Exit
         format!("?kind={}", escaped(&kinds.join(",")))
     };
     let json = rest::list(context, &format!("resources{query}")).await?;
+    if json.as_array().is_some_and(Vec::is_empty) {
+        rest::explain_empty(context).await;
+    }
     context.out.show(&Document { json, lines })
 }
 
@@ -26,10 +29,12 @@ pub(crate) async fn unlock(
     let lock = format!("locks/{}", escaped(name));
     let holder = call(context, Method::GET, &lock, None).await?["holder"].take();
     if holder.is_null() {
+        let namespace = rest::effective_namespace(context).await?;
         return Err(Exit::absent(format!(
             "the lock {name:?} is free; if it is in another namespace, name that with --ns. \
              To break a claim on a read-write lock or a semaphore, send DELETE \
-             …/claims/ID?force=true"
+             /v1/ns/{}/KIND/NAME/claims/ID?force=true",
+            namespace.name()
         )));
     }
     let reason = reason
@@ -54,7 +59,11 @@ pub(crate) async fn unlock(
 pub(crate) fn lines(resources: &Value) -> String {
     let line = |resource: &Value| {
         let state = summary(&resource["state"]);
-        let parts = [plain(&resource["kind"]), plain(&resource["name"]), state];
+        let parts = [
+            plain(&resource["kind"]),
+            list_item(&resource["name"]),
+            state,
+        ];
         parts
             .into_iter()
             .filter(|part| !part.is_empty())

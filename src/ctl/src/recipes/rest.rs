@@ -107,7 +107,7 @@ pub(crate) fn summary(value: &Value) -> String {
     let is_empty = |value: &Value| value.is_null() || value.as_object().is_some_and(Map::is_empty);
     let field = |(name, value): (&String, &Value)| match value {
         Value::Object(_) => format!("{name} ({})", summary(value)),
-        value => format!("{name} {}", plain(value)),
+        value => format!("{name} {}", list_item(value)),
     };
     match value {
         Value::Null => String::new(),
@@ -126,6 +126,15 @@ pub(crate) fn plain(value: &Value) -> String {
     value
         .as_str()
         .map_or_else(|| value.to_string(), str::to_owned)
+}
+
+/// As [`plain`], for one of several fields on a line. A string that could pass for further fields,
+/// such as the name `b, owner root`, keeps its quotes.
+pub(crate) fn list_item(value: &Value) -> String {
+    match value.as_str() {
+        Some(text) if !text.contains([',', '"', '(', ')']) => text.to_owned(),
+        _ => value.to_string(),
+    }
 }
 
 /// Escapes a name, so that it is one segment of a path.
@@ -198,6 +207,17 @@ pub(crate) async fn effective_namespace(context: &Context) -> Result<Namespace, 
         name = me["namespace"].as_str();
     }
     Namespace::parse(name.unwrap_or("default")).map_err(Exit::failed)
+}
+
+/// Says on stderr where a search without a result has looked. The search has succeeded, so a
+/// failure to learn its namespace only leaves out the hint.
+pub(crate) async fn explain_empty(context: &Context) {
+    if let Ok(namespace) = effective_namespace(context).await {
+        eprintln!(
+            "nothing found in namespace {}; to search another, name it with --ns",
+            namespace.name()
+        );
+    }
 }
 
 /// Makes a request for a path in the namespace.

@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Session;
-use crate::recipes::rest::{Document, call, list, plain};
+use crate::recipes::rest::{Document, call, list, list_item};
 
 pub(crate) async fn run(context: &Context, task: &Session) -> Result<(), Exit> {
     match task {
@@ -28,9 +28,9 @@ pub(crate) async fn run(context: &Context, task: &Session) -> Result<(), Exit> {
 fn lines(sessions: &Value) -> String {
     let sessions = sessions.as_array().into_iter().flatten();
     let line = |session: &Value| {
-        let text = |field| session.get(field).map(plain).unwrap_or_default();
+        let text = |field| session.get(field).map(list_item).unwrap_or_default();
         let mut fields = vec![text("id"), text("ttl"), text("name")];
-        fields.extend(session.get("owner").map(plain));
+        fields.extend(session.get("owner").map(list_item));
         fields.join(", ") + "\n"
     };
     sessions.map(line).collect()

@@ -5,17 +5,23 @@ use std::sync::Arc;
 
 use axum::extract::Request;
 use axum::http::header::WWW_AUTHENTICATE;
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::{HeaderValue, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use jwt::issuers::Refusal;
+use model::Identity;
 use node::Unavailable;
+use recipes::names::SessionId;
 use server::{Callers, Credentials};
 
-use crate::operation::{Operation, Target, home_of};
+use crate::operation::{Operation, Target, home_of, namespace_in};
 use crate::problem::documents::RequiredScope;
 use crate::problem::{Kind, Problem};
 use crate::request::body::until_expiry;
 use crate::state::Rest;
+
+const FOREIGN_SESSION: &str = "the session belongs to another client; use the credentials that \
+    opened it, or open a session of your own. A token with another name is another client. An \
+    operator can break a claim with DELETE and ?force=true";
 
 /// Verifies the access token of a request, if it has one, and adds the result to the request.
 /// Completes responses of kind [`Kind::PermissionDenied`] with the missing permission.
@@ -63,8 +69,9 @@ where
         return response;
     };
     let missing = problem.extensions_mut().missing.take();
-    let is_for_key = missing.is_none()
-        && operation.is_some_and(|operation| operation.facts.target == Target::Keys);
+    // The operation explains the refusal only if its handler has not named what is missing.
+    let operation = operation.filter(|_| missing.is_none());
+    let target = operation.map(|operation| operation.facts.target);
     let required = match missing {
         // The path does not name what the caller may not read: a lock of `If-Lock`, or secrets.
         Some(missing) => Some((Callers::Readers, missing)),
@@ -77,13 +84,62 @@ where
     let Some((callers, required)) = required else {
         return response;
     };
+    if let Some(session) = operation.and_then(|operation| used_session(operation, &uri)) {
+        let caller = match &token_grant {
+            Some(token_grant) => Some(token_grant.identity.clone()),
+            // On the heap, so that the future of each request stays small.
+            None => Box::pin(credentials.identify(rest.handle())).await.ok(),
+        };
+        if caller.is_some_and(|caller| lacks_only_ownership(rest, &caller, &required, session)) {
+            return Problem::denied_because(FOREIGN_SESSION).into_response();
+        }
+    }
     let Some(token_grant) = token_grant else {
-        return required.role_problem(callers).into_response();
+        let problem = required.role_problem(callers);
+        if !target.is_some_and(Target::is_in_namespace) || namespace_in(&uri, None).is_some() {
+            return problem.into_response();
+        }
+        let detail = format!(
+            "{}; the request names no namespace, so it went to \"default\": choose another with \
+             /v1/ns/NAMESPACE/… or --ns",
+            problem.detail()
+        );
+        return Problem::new(Kind::PermissionDenied, detail).into_response();
     };
-    match &token_grant.identity.grant {
-        Some(grant) if is_for_key => required.key_refusal(grant.rights(), callers),
+    match (&token_grant.identity.grant, target) {
+        (Some(grant), Some(Target::Resource(_))) => required.resource_refusal(grant.rights()),
+        (Some(grant), Some(Target::Keys)) => required.key_refusal(grant.rights(), callers),
         _ => required.into_response(),
     }
+}
+
+/// The session in the path, if the request uses it as its own. The id of a claim begins with it.
+fn used_session(operation: &Operation, uri: &Uri) -> Option<SessionId> {
+    if operation.facts_for(uri).scope_verb != Some("acquire") {
+        return None;
+    }
+    ["{id}", "{session}"].into_iter().find_map(|segment| {
+        let id = operation.segment(segment, uri);
+        SessionId::parse(id.split('.').next()?).ok()
+    })
+}
+
+/// Whether the caller has the `required` rights, but the session is another client's. A caller
+/// without these rights must not learn that the session exists.
+fn lacks_only_ownership(
+    rest: &Rest,
+    caller: &Identity,
+    required: &RequiredScope,
+    session: SessionId,
+) -> bool {
+    let lease = rest.handle().leases().info(session.lease());
+    lease.is_some_and(|lease| !caller.owns(&lease.owner))
+        && rest
+            .handle()
+            .auth()
+            .current()
+            .present_rights(caller)
+            .is_ok_and(|rights| required.allows_own_session(rights))
 }
 
 /// The response to an invalid token, with its reason (RFC 6750). A token that only this member

@@ -1,6 +1,8 @@
 //! The missing permission in a refusal: the scope that the access token lacks, or the keys that a
 //! role of the user has to grant. Other code decides whether a request is allowed.
 
+use std::collections::BTreeSet;
+
 use axum::http::header::WWW_AUTHENTICATE;
 use axum::http::{HeaderValue, Uri};
 use axum::response::{IntoResponse, Response};
@@ -105,6 +107,44 @@ impl RequiredScope {
         self.refusal(detail)
     }
 
+    /// Whether these rights suffice to take part in the resource with a session of one's own.
+    pub(crate) fn allows_own_session(&self, rights: &Rights) -> bool {
+        let inside = format!("{}/", self.keys.trim_end_matches('/'));
+        let sessions = self.further_keys.last().unwrap_or(&self.keys);
+        rights.may_participate(inside.as_bytes()).is_ok()
+            && rights.may_participate(sessions.as_bytes()).is_ok()
+    }
+
+    /// The refusal of a resource for an access token, which may have the scope in other namespaces.
+    pub(crate) fn resource_refusal(self, rights: &Rights) -> Response {
+        let right = match self.scope.rsplit(':').next() {
+            Some("read") => Right::Read,
+            Some("acquire") => Right::Participate,
+            _ => Right::Write,
+        };
+        let path = self.keys.splitn(3, '/').nth(2).unwrap_or_default();
+        let covers = |keys: &str| {
+            rights
+                .may_with_key(right, format!("{keys}/").as_bytes())
+                .is_ok()
+        };
+        let namespaces: BTreeSet<String> = rights
+            .granted(right)
+            .filter_map(namespace_of_range)
+            .filter(|name| covers(&format!("/{name}/{path}")))
+            .collect();
+        if namespaces.is_empty() || covers(&self.keys) {
+            return self.into_response();
+        }
+        let listed: Vec<_> = namespaces.into_iter().take(PREFIXES_MAX).collect();
+        let detail = format!(
+            "{}; it has that scope only for the namespace {}",
+            self.needed(),
+            listed.join(" or ")
+        );
+        self.refusal(detail)
+    }
+
     /// The refusal for a user of the cluster, whose roles grant keys instead of scopes: the keys of
     /// the resource, its metadata, and the sessions that hold it.
     pub(crate) fn role_problem(self, callers: Callers) -> Problem {
@@ -172,6 +212,11 @@ impl RequiredScope {
         }
         response
     }
+}
+
+fn namespace_of_range(range: KeyRange) -> Option<String> {
+    let (KeyRange::Single(start) | KeyRange::From(start) | KeyRange::Span { start, .. }) = range;
+    Some(String::from_utf8_lossy(namespace_of(&start)?.0).into_owned())
 }
 
 /// The prefix of a range that a token's scope grants, unless recipes keep their records there.

@@ -8,16 +8,17 @@ use std::task::{Context, Poll, ready};
 use axum::body::{Body, HttpBody};
 use axum::extract::{FromRequest, Request};
 use axum::http::header::CONTENT_TYPE;
-use axum::http::{HeaderMap, HeaderValue};
+use axum::http::{HeaderMap, HeaderValue, Method};
 use bytes::Bytes;
 use coordination::wait_for_clients;
 use http_body::{Frame, SizeHint};
 use http_body_util::LengthLimitError;
 use model::Rejection;
 use serde::de::DeserializeOwned;
-use server::{ARRIVAL_DEADLINE, Allowance, RequestMemoryExceeded, whole_body};
+use server::{ARRIVAL_DEADLINE, Allowance, Callers, RequestMemoryExceeded, whole_body};
 use tokio::time::Instant;
 
+use crate::operation::{Operation, Target};
 use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller::identify;
 use crate::request::removed::advice_for_field;
@@ -32,15 +33,30 @@ pub(crate) const LARGE_JSON_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// A JSON body with known fields only. A missing body is the default of `T`.
 pub(crate) struct Json<T>(pub(crate) T);
 
-/// As [`Json`], for a body with stored values. The encoding limiter parses it.
+/// As [`Json`], for a body with stored values, but never `null`. The encoding limiter parses it.
 pub(crate) struct LargeJson<T>(pub(crate) T);
 
 impl<T: DeserializeOwned + Default, S: Sync> FromRequest<S> for Json<T> {
     type Rejection = Problem;
 
     async fn from_request(request: Request, _: &S) -> Result<Self, Problem> {
-        parse(&read_json(request, JSON_BYTES_MAX).await?).map(Self)
+        let accepts_null = !replaces_settings(&request);
+        let text = read_json(request, JSON_BYTES_MAX).await?;
+        // Generated clients for Go and Rust write an optional body that is not set as `null`.
+        if accepts_null && text.trim_ascii() == b"null" {
+            return Ok(Self(T::default()));
+        }
+        parse(&text).map(Self)
     }
+}
+
+/// Whether a request is a `PUT` of something other than the caller's own session or claim. A `null`
+/// from a failed script must not reset what other clients rely on.
+fn replaces_settings(request: &Request) -> bool {
+    request.method() == Method::PUT
+        && Operation::from_extensions(request.extensions()).is_none_or(|operation| {
+            operation.facts.callers != Callers::Owners && operation.facts.target != Target::Sessions
+        })
 }
 
 impl<T: DeserializeOwned + Default + Send> FromRequest<Rest> for LargeJson<T> {
@@ -200,8 +216,7 @@ pub(crate) fn essence(headers: &HeaderMap) -> String {
 
 /// Parses a JSON body.
 pub(crate) fn parse<T: DeserializeOwned + Default>(bytes: &[u8]) -> Result<T, Problem> {
-    // Generated clients for Go and Rust write an optional body that is not set as `null`.
-    if bytes.is_empty() || bytes.trim_ascii() == b"null" {
+    if bytes.is_empty() {
         return Ok(T::default());
     }
     // Serde would accept an array of the fields in their order, which is not a part of the API.

@@ -565,3 +565,25 @@ async fn a_body_in_chunks_is_bounded_too() {
     assert_eq!(&response, b"HTTP/1.1 413");
     member.stop().await;
 }
+
+#[tokio::test]
+async fn a_body_of_null_neither_publishes_nor_resets_settings() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    for path in ["/v1/queues/a", "/v1/namespaces/a/quota"] {
+        client
+            .put(path, "null")
+            .await
+            .problem(400, "invalid-request");
+    }
+    client
+        .post("/v1/configs/a/b/releases", "null")
+        .await
+        .problem(400, "invalid-request");
+    let session = client.session().await;
+    let claim = format!("/v1/locks/a/claims/{session}.0123456789abcdef");
+    client.put(&claim, "null").await.expect(201);
+    let keepalive = format!("/v1/sessions/{session}/keepalive");
+    client.post(&keepalive, "null").await.expect(200);
+    member.stop().await;
+}

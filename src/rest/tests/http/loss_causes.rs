@@ -52,6 +52,33 @@ async fn a_break_is_the_cause_although_it_also_ends_the_session() {
     member.stop().await;
 }
 
+#[tokio::test]
+async fn a_second_claim_ends_with_the_session_of_the_first() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    for (query, cause) in [("", "released"), ("?force=true", "broken")] {
+        let held = client
+            .post("/v1/locks/z/claims", r#"{"ttl":"10m"}"#)
+            .await
+            .expect(201);
+        let session = held["session"].as_str().unwrap();
+        let second = format!("/v1/locks/b/claims/{session}.{SUFFIX}");
+        client.put(&second, "").await.expect(201);
+        let mut events = follow(client, session).await;
+        let first = format!("/v1/locks/z/claims/{session}{query}");
+        client.delete(&first).await.expect(204);
+        for _ in 0..2 {
+            let lost = events.expect("lost").await.data;
+            let is_first = lost["resource"] == "/v1/locks/z";
+            let expected = if is_first { cause } else { "session-ended" };
+            assert_eq!(lost["reason"], expected, "{lost}");
+        }
+        let history = client.get("/v1/locks/b/history").await.expect(200);
+        assert_eq!(history["holds"][0]["cause"], "closed");
+    }
+    member.stop().await;
+}
+
 async fn follow(client: Client, session: &str) -> Events {
     let path = format!("/v1/sessions/{session}/events");
     let mut events = client.events(Method::GET, &path, &[]).await;

@@ -106,3 +106,75 @@ async fn the_history_keeps_the_owner_and_strangers_do_not_see_it() {
     }
     member.stop().await;
 }
+
+#[tokio::test]
+async fn a_refusal_names_the_foreign_session_or_the_wrong_namespace() {
+    let issuer = Issuer::limited_to("pay");
+    let member = secured(issuer.access_tokens()).await;
+    let [owner, other] = ["a", "b"].map(|name| issuer.token(name, "locks:acquire"));
+    let made = send(&member, &owner, Method::POST, "/v1/locks/a/claims", TTL).await;
+    let id = text_of(&made["session"]);
+    let refusal = async |bearer: &str, method: Method, path: &str, hint: &str| {
+        let response = call(member.client, bearer, method, path, "").await;
+        let problem = response.problem(403, "permission-denied");
+        assert!(text_of(&problem["detail"]).contains(hint), "{problem}");
+        problem
+    };
+    for (method, path) in [
+        (Method::DELETE, format!("/v1/locks/a/claims/{id}")),
+        (Method::DELETE, format!("/v1/sessions/{id}")),
+        (Method::POST, format!("/v1/sessions/{id}/keepalive")),
+        (
+            Method::PUT,
+            format!("/v1/locks/b/claims/{id}.0123456789abcdef"),
+        ),
+    ] {
+        let problem = refusal(&other, method, &path, "belongs to another client").await;
+        assert_eq!(problem["missing"], Value::Null);
+    }
+    refusal(
+        &other,
+        Method::GET,
+        "/v1/ns/shop/locks/a",
+        "only for the namespace pay",
+    )
+    .await;
+    let alice = log_in(&member, "alice").await;
+    refusal(&alice, Method::GET, "/v1/locks/a", "went to \"default\"").await;
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_break_in_the_wrong_namespace_fails_but_a_retry_succeeds() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let made = client
+        .post("/v1/ns/pay/locks/a/claims", TTL)
+        .await
+        .expect(201);
+    let force = format!("locks/a/claims/{}?force=true", text_of(&made["id"]));
+    let problem = client
+        .delete(&format!("/v1/{force}"))
+        .await
+        .problem(400, "invalid-request");
+    assert!(text_of(&problem["detail"]).contains("/v1/ns/pay/"));
+    for _ in 0..2 {
+        client
+            .delete(&format!("/v1/ns/pay/{force}"))
+            .await
+            .expect(204);
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_break_reveals_no_claim_of_another_tenant() {
+    let member = secured(None).await;
+    let svc = log_in(&member, "svc").await;
+    let alice = log_in(&member, "alice").await;
+    let made = send(&member, &svc, Method::POST, "/v1/locks/a/claims", TTL).await;
+    let id = text_of(&made["id"]);
+    let path = format!("/v1/ns/alice/locks/a/claims/{id}?force=true");
+    send(&member, &alice, Method::DELETE, &path, "").await;
+    member.stop().await;
+}

@@ -45,7 +45,8 @@ pub(crate) async fn run(context: &Context, flags: &Apply) -> Result<(), Exit> {
     let current = Current::read(context, &flags.set).await?;
     if let Some(key) = current.secret_keys.iter().find(|key| desired.has(key)) {
         return Err(Exit::invalid_input(format!(
-            "{key} is a secret; remove it from the files, and write it with \"config set --secret\""
+            "{key} is a secret; remove it from the files, and write it with \
+             \"config set --secret\" and the same --ns"
         )));
     }
     check_flat_schema(&desired, &current, flags)?;

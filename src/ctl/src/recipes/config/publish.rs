@@ -103,8 +103,8 @@ impl<'a> Publication<'a> {
         if self.flags.abort_rollout && is_of_draft && planned["schema_change"].is_null() {
             return Err(Exit::conflict(
                 "the draft has no other changes than those of the rollout; use \"config rollout\" \
-                 with the action \"promote\" to give them to all clients, or with \"abort\" to \
-                 withdraw them",
+                 with the same --ns and the action \"promote\" to give them to all clients, or \
+                 \"abort\" to withdraw them",
             ));
         }
         Ok(())

@@ -5,7 +5,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use coordination::lock::{self, Claim};
 use coordination::session::Notice;
-use model::{KeyRange, RangeRequest, Revision};
+use model::{KeyRange, RangeRequest, Revision, Right, namespace_of};
 use recipes::lock::{
     Amend, AmendOutcome, ClaimId, Unlock, Withdraw, WithdrawExtent, WithdrawOutcome, readers,
     writers,
@@ -91,6 +91,26 @@ async fn find(
         .ok_or_else(|| not_found(resource, id))
 }
 
+/// Another namespace in which the session of `id` claims a resource of the same name, if the caller
+/// may read that claim. This tells a break in the wrong namespace from a retry, which must succeed.
+fn namespace_elsewhere(
+    rest: &Rest,
+    caller: &Caller,
+    resource: &Resource,
+    id: ClaimId,
+) -> Option<String> {
+    let prefix = resource.prefix();
+    let (requested, path) = namespace_of(&prefix)?;
+    let keys = rest.handle().leases().keys(id.lease());
+    let auth = rest.handle().auth().current();
+    let rights = auth.present_rights(caller).ok()?;
+    keys.iter()
+        .filter(|key| rights.may_with_key(Right::Read, key).is_ok())
+        .filter_map(|key| namespace_of(key))
+        .find(|(namespace, below)| *namespace != requested && below.starts_with(path))
+        .map(|(namespace, _)| String::from_utf8_lossy(namespace).into_owned())
+}
+
 /// Breaks a claim, and notifies its session if the notice can be attached to it. The session's
 /// other claims stay.
 pub(crate) async fn force(
@@ -122,6 +142,12 @@ pub(crate) async fn force(
             };
             let released = release(rest.clone(), caller.clone(), of, headers).await?;
             Box::pin(break_unlisted(&rest, &caller, &resource, id, seen, meant)).await?;
+            if let Some(other) = namespace_elsewhere(&rest, &caller, &resource, id) {
+                return Err(Problem::invalid(format!(
+                    "the claim {id} is in the namespace {other}, so it was not broken; begin the \
+                     path with /v1/ns/{other}/"
+                )));
+            }
             return Ok(released);
         }
         Err(problem) => return Err(problem),

@@ -69,8 +69,7 @@ class Service(ABC):
         if await self.drain(clock() + drain):
             return True
         if handler_owner.get() is not self:
-            for holder in self.holders:
-                holder.lose("the drain is over")
+            Holder.lose_all(self.holders, "the drain is over")
             await self.drain(clock() + GRACE_SECONDS)
             for holder in self.holders:
                 holder.log_if_running()

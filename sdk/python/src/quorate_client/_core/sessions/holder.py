@@ -8,7 +8,7 @@ time limit, the client therefore waits for the time to stop, a third of the TTL.
 
 import asyncio
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from math import inf
 
 from ..base.diagnostics import log
@@ -64,13 +64,27 @@ class Holder(ABC):
             self.signal()
 
     def lose(self, reason: str) -> None:
-        """Signals, and cancels a task that does not return. It releases nothing."""
-        if self.is_running and not self.loss:
-            self.loss = reason
-            self.signal()
-            self._report_loss(reason)
-            if task := self.task:
-                task.get_loop().call_later(CANCEL_AFTER_SECONDS, self._cancel, task)
+        self.lose_all([self], reason)
+
+    @staticmethod
+    def lose_all(holders: Iterable["Holder"], reason: str) -> None:
+        """Signals, and cancels each task that does not return. It releases nothing."""
+        affected = [each for each in holders if each.is_running and not each.loss]
+        for holder in affected:
+            holder.loss = reason
+            holder.signal()
+            if task := holder.task:
+                task.get_loop().call_later(CANCEL_AFTER_SECONDS, holder._cancel, task)
+        # A log handler of the program can be slow, so all signals come first.
+        for holder in affected:
+            holder._report_loss(reason)
+
+    def wind_down(self) -> None:
+        """Notes a cancellation, which delays the release by the time to stop."""
+        if self.is_running and not self.is_winding_down:
+            self.is_winding_down = True
+            time_to_stop = self.lease.deadline.time_to_stop
+            asyncio.get_running_loop().call_later(time_to_stop, self._end_wind_down)
 
     async def release(self) -> None:
         """Notes that the holder's code has ended, and releases if that is a proof."""
@@ -105,10 +119,9 @@ class Holder(ABC):
         self.channel.changed.notify()
 
     def _cancel(self, task: asyncio.Task[object]) -> None:
-        if self.is_running:
-            self.was_cancelled = self.is_winding_down = task.cancel()
-            time_to_stop = self.lease.deadline.time_to_stop
-            task.get_loop().call_later(time_to_stop, self._end_wind_down)
+        if self.is_running and task.cancel():
+            self.was_cancelled = True
+            self.wind_down()
 
     def _end_wind_down(self) -> None:
         self.is_winding_down = False

@@ -128,8 +128,7 @@ class Session:
             self.stream.close()
             for listener in list(self.ledger.entries.values()):
                 listener.on_session_end()
-            for holder in list(self.holders):
-                holder.lose(f"its session ended: {reason}")
+            Holder.lose_all(self.holders, f"its session ended: {reason}")
 
     def _on_keepalive(self, state: Mapping[str, Any]) -> None:
         self._channel.transport.end_detour()

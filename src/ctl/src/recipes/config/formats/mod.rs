@@ -64,7 +64,8 @@ pub(crate) fn read_values(paths: &[impl AsRef<Path>], profiles: &[String]) -> Re
     if let Some((key, (_, origin))) = items.iter().find(|(_, (value, _))| has_cipher(value)) {
         return Err(origin.error(format!(
             "{key} has a {{cipher}} value, which only Spring Cloud Config can decrypt; remove it \
-             from the files, and write its plain text with \"config set --secret\""
+             from the files, and write its plain text with \"config set --secret\" and the same \
+             --ns"
         )));
     }
     expand_variables(items)

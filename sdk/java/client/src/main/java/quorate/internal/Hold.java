@@ -117,7 +117,8 @@ abstract class Hold {
     if (!isFinished && lossReason == null) {
       lossReason = reason;
       signal(reason);
-      reportLoss(lossException(reason));
+      // A slow log appender must not delay the signal of the next holder.
+      core.background.execute(() -> reportLoss(lossException(reason)));
     }
   }
 

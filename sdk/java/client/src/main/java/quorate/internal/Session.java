@@ -299,9 +299,9 @@ final class Session {
       // Nothing is lost. Serverless platforms freeze a process between its calls.
       end(reason);
     } else if (endReason.compareAndSet(null, reason)) {
-      LOG.warn("Session {} is lost: {}", id, reason);
       core.background.setState(ConnectionState.LOST);
       signalEnd();
+      LOG.warn("Session {} is lost: {}", id, reason);
     }
   }
 
