@@ -102,7 +102,12 @@ func (c *claim) accept() (isHeld bool, err error) {
 	}
 	c.hasHolder = true
 	longHeld := time.AfterFunc(longHold, func() { notify(s.streamWanted) })
-	context.AfterFunc(c.valid, func() { longHeld.Stop() })
+	context.AfterFunc(c.valid, func() {
+		longHeld.Stop()
+		if context.Cause(c.valid) != errReleased && c.check() != nil {
+			s.client.observer.logger.Warn("quorate: lock lost", "resource", c.resource.String(), "reason", lossOf(c.valid))
+		}
+	})
 	s.holds.Add(1)
 	s.client.work.begin()
 	return true, nil

@@ -130,12 +130,7 @@ func newHandle(caller context.Context, holdAtMost time.Duration, all ...*claim) 
 	// The loss of one claim is that of the whole handle.
 	holder.limit(holdAtMost, first.lose, h.claims.dismissHolder)
 	for _, claim := range all {
-		holder.when(claim.valid, func(cause error) {
-			holder.signal(cause)
-			if claim.check() != nil {
-				holder.client.observer.logger.Warn("quorate: lock lost", "resource", claim.resource.String(), "reason", cause)
-			}
-		})
+		holder.when(claim.valid, holder.signal)
 	}
 	return h
 }

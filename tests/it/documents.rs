@@ -63,6 +63,11 @@ const OF_OTHERS: &[&str] = &[
     // openapi-typescript, openapi-python-client
     "--output",
     "--output-path",
+    // protoc
+    "--grpc_python_out",
+    "--python_out",
+    // etcdctl 3.7
+    "--stream",
     // bench
     "--scenario",
     // kubectl

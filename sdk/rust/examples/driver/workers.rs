@@ -62,11 +62,9 @@ pub(crate) async fn handle(
     );
     match (c.text("mode"), attempt) {
         ("fail", _) | ("fail-first", 1) => return Err("refused".into()),
-        ("gate", _) => {
-            if gate.run_until_cancelled(message.lost()).await.is_some() {
-                c.say("aborted");
-                return Err("aborted".into());
-            }
+        ("gate", _) if gate.run_until_cancelled(message.lost()).await.is_some() => {
+            c.say("aborted");
+            return Err("aborted".into());
         }
         ("stubborn", _) => {
             message.lost().await;
