@@ -110,13 +110,13 @@ async fn a_dropped_leader_keeps_its_locks_for_the_time_to_stop() {
             .endpoints([member.url()])
             .ttl(ttl)
             .build()?;
-        let (sender, mut holding) = mpsc::unbounded_channel();
+        let (sender, mut holding) = mpsc::channel(1);
         let client = q.clone();
         let worker = q.election("db").run("me", move |_term| {
             let (client, sender) = (client.clone(), sender.clone());
             async move {
                 let _held = client.lock("job").await?;
-                sender.send(())?;
+                sender.try_send(())?;
                 std::future::pending::<Result<(), BoxError>>().await
             }
         })?;
