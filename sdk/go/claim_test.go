@@ -3,13 +3,15 @@ package quorate
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"testing"
 	"time"
 )
 
 // newTestClaim returns a claim in a session that has no member.
 func newTestClaim(t *testing.T) *claim {
-	s := &session{client: &Client{}, claims: map[string]*claim{}}
+	client := &Client{observer: &observer{logger: slog.New(slog.DiscardHandler)}}
+	s := &session{client: client, claims: map[string]*claim{}}
 	s.ctx, s.end = context.WithCancelCause(t.Context())
 	s.lease = lease{span: time.Hour, sent: uptime()}
 	return s.addClaim(t.Context(), lockSpec("x"))

@@ -175,7 +175,9 @@ def test_loss_leaves_time_to_stop(each_sdk, rival, kind, stops):
         outage.end()
         holder.expect_next(unproved=holder.call.began + TTL)
         is_cancelled = holder.call.unread("dropped")
-        if holder.stopped and not is_cancelled:
+        # After a stall, the session has expired before the holder could release it.
+        is_in_time = holder.stopped and holder.stopped < holder.call.began + TTL - 1.5
+        if is_in_time and not is_cancelled:
             eventually(lambda: proxy.matching("^DELETE "), "the release")
         if kind is Leader:
             holder.next.do("stop").expect("stopped")
