@@ -16,8 +16,8 @@ import java.util.Map;
  * @param clientLabels labels by which rollouts select this client. Default: none
  * @param health must pass before the client reports a release as applied. It runs in the background
  *     each second: until it passes, and then while the release is in a rollout. If it then fails or
- *     hangs for 10 s, the client reports a failure, and keeps the values. Default: null, so a
- *     rollout does not see a service that hangs
+ *     hangs for 10 s in all, the client reports a failure, and keeps the values. Each pass restores
+ *     0.1 s of that time. Default: null, so a rollout does not see a service that hangs
  * @param applyTimeout the time for {@code apply} and the first pass of {@code health} together.
  *     Then the client reports a failure. It does not interrupt {@code apply}, and the next release
  *     waits for it. Default: 60 s

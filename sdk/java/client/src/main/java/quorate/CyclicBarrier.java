@@ -3,25 +3,28 @@ package quorate;
 import java.time.Duration;
 
 /**
- * A barrier at which parties meet in each round.
+ * One party of a barrier at which all parties meet in each round. An arrival outlasts its process,
+ * so a restarted party continues under its name.
  *
  * <pre>{@code
- * long round = quorate.cyclicBarrier("round", 8).await();
+ * var barrier = quorate.cyclicBarrier("run-42", 8, "worker-3");
+ * barrier.arrive(1, Duration.ofMinutes(10));
  * }</pre>
  */
 public interface CyclicBarrier {
-  /** Arrives, waits without a limit for all parties, and returns the number of the round. */
-  default long await() {
-    return await(null);
-  }
-
   /**
-   * Arrives, and waits for all parties.
+   * Arrives in a round, and waits for all parties. Repeating this party's latest round only waits.
    *
-   * @param maxWait null for no limit
-   * @return the number of the round, from 1
-   * @throws WaitTimeoutException if some are missing after {@code maxWait}. This party has
-   *     withdrawn
+   * @param round from 1
+   * @param maxWait not null, because only a timeout shows that another party has died
+   * @throws WaitTimeoutException if some are missing after {@code maxWait}. The arrival still
+   *     counts, so wait again, or {@link #abort}
+   * @throws ProblemException with the code {@code barrier-broken} after an abort, {@code
+   *     barrier-full} for a surplus party, {@code barrier-mismatch} for another count or round, or
+   *     {@code barrier-not-found} if the barrier expires or is deleted during the wait
    */
-  long await(Duration maxWait);
+  void arrive(long round, Duration maxWait);
+
+  /** Breaks the barrier for good. All parties of an unfinished round fail with this reason. */
+  void abort(String reason);
 }

@@ -3,44 +3,26 @@ package quorate;
 import java.time.Duration;
 
 /**
- * A barrier at which parties begin together and end together.
+ * One party of a barrier at which all parties begin together and end together. These are rounds 1
+ * and 2 of a {@link CyclicBarrier}, so both calls fail as {@link CyclicBarrier#arrive} does.
  *
  * <pre>{@code
- * try (var party = quorate.doubleBarrier("step", 8).enter()) {
- *   compute();
- * }
+ * var barrier = quorate.doubleBarrier("run-42", 8, "worker-3");
+ * barrier.enter(Duration.ofMinutes(10));
+ * compute();
+ * barrier.leave(Duration.ofMinutes(10));
  * }</pre>
  */
 public interface DoubleBarrier {
-  /** Enters, and waits without a limit for all parties. */
-  default Party enter() {
-    return enter(null);
-  }
+  /** Enters, and waits until all parties have entered. A restarted party can enter again. */
+  void enter(Duration maxWait);
 
   /**
-   * Enters, and waits for all parties.
-   *
-   * @param maxWait null for no limit
-   * @throws WaitTimeoutException if some are missing after {@code maxWait}. This party has
-   *     withdrawn
+   * Leaves, and waits until all parties have left. That tells the others that this party's work is
+   * done, so do not call it in a {@code finally} block.
    */
-  Party enter(Duration maxWait);
+  void leave(Duration maxWait);
 
-  /** A party that has entered. */
-  interface Party extends AutoCloseable {
-    /**
-     * Leaves, and waits until all parties have left. A second call does nothing.
-     *
-     * @param maxWait null for no limit
-     * @throws WaitTimeoutException if some remain after {@code maxWait}
-     * @throws LockLostException if this party's session was lost, so the others did not wait for it
-     */
-    void leave(Duration maxWait);
-
-    /** Leaves, and waits without a limit. */
-    @Override
-    default void close() {
-      leave(null);
-    }
-  }
+  /** Breaks the barrier for good. The other parties fail with this reason. */
+  void abort(String reason);
 }

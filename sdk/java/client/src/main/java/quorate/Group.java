@@ -12,7 +12,10 @@ import java.util.List;
  * }</pre>
  */
 public interface Group {
-  /** Joins with a value that others can read. After a lost session, the client joins again. */
+  /**
+   * Joins with a value that others can read. After a lost session or a removal by an operator, the
+   * client joins again.
+   */
   Membership join(String value);
 
   /** Returns the members. */

@@ -27,8 +27,10 @@ public interface KeyValueStore {
    *
    * @throws ProblemException with the code {@code version-conflict} or {@code fencing-token-stale}.
    *     Nothing was written
-   * @throws UnavailableException also if a condition failed after an attempt that may have
-   *     succeeded. Read the key
+   * @throws UnavailableException with an {@linkplain UnavailableException#isOutcomeUnknown unknown
+   *     outcome} if the response is lost. The client does not resend the write, because that could
+   *     undo a later one. It may still commit, so read the key, and retry with {@link
+   *     WriteOptions#ifRevision()}
    */
   long put(String key, byte[] value, WriteOptions options);
 

@@ -25,7 +25,8 @@ import quorate.internal.DefaultBuilder;
  *
  * <p>A call retries at all endpoints until its deadline: the client's {@linkplain Builder#timeout
  * timeout}, or one second after the call's own maximum wait (3 s at least). A call that waits
- * without a limit also waits through an outage.
+ * without a limit also waits through an outage. A {@linkplain KeyValueStore write of a key} is
+ * retried only while it cannot have had an effect.
  *
  * <p>Each call that needs the cluster can throw:
  *
@@ -121,14 +122,33 @@ public interface Quorate extends AutoCloseable {
   /** Returns a handle for a barrier. */
   Barrier barrier(String name);
 
-  /** Returns a handle for a double barrier. All parties must name the same number. */
-  DoubleBarrier doubleBarrier(String name, int parties);
+  /** Returns a party of a double barrier without a TTL. */
+  default DoubleBarrier doubleBarrier(String name, int count, String party) {
+    return doubleBarrier(name, count, party, null);
+  }
 
-  /** Returns a handle for a cyclic barrier. All parties must name the same number, up to 4,000. */
-  CyclicBarrier cyclicBarrier(String name, int parties);
+  /**
+   * Returns a party of a double barrier. See {@link #cyclicBarrier(String, int, String, Duration)}.
+   */
+  DoubleBarrier doubleBarrier(String name, int count, String party, Duration ttl);
 
-  /** Returns a handle for a latch. Its first use creates the latch with a count of 1 to 65,536. */
-  Latch latch(String name, int count);
+  /** Returns a party of a cyclic barrier without a TTL. */
+  default CyclicBarrier cyclicBarrier(String name, int count, String party) {
+    return cyclicBarrier(name, count, party, null);
+  }
+
+  /**
+   * Returns a party of a cyclic barrier. The first arrival creates the barrier.
+   *
+   * @param name a new one for each run, because a barrier remembers its parties and rounds
+   * @param count the number of parties, from 1 to 4,000. All must name the same
+   * @param party a name that no other party has, and that stays the same after a restart
+   * @param ttl the time from the barrier's creation to its deletion, or null to keep it
+   */
+  CyclicBarrier cyclicBarrier(String name, int count, String party, Duration ttl);
+
+  /** Returns a handle for a latch. */
+  Latch latch(String name);
 
   /** Returns a handle for a counter. */
   Counter counter(String name);
@@ -158,7 +178,7 @@ public interface Quorate extends AutoCloseable {
    * @param cron the five fields of crontab, six with seconds first, or a name such as
    *     {@code @daily}
    * @param handler gets a message whose text is the time at which the job was due
-   * @param options a tick gets 3 attempts unless they name another number
+   * @param options a tick gets 20 attempts, over about an hour, unless they name another number
    * @throws ProblemException if the expression or the zone is invalid
    */
   Worker every(
@@ -235,8 +255,12 @@ public interface Quorate extends AutoCloseable {
   }
 
   /**
-   * Sends any request of the REST API. All attempts of a POST have one idempotency key. To wait for
-   * a change, use {@link #events}: the client takes a long poll for a member that hangs.
+   * Sends any request of the REST API. To wait for a change, use {@link #events}: the client takes
+   * a long poll for a member that hangs.
+   *
+   * <p>After an unknown outcome, the client retries only reads, and writes to {@code /v1} that have
+   * an {@code Idempotency-Key}. It adds that header to each POST in a namespace. Other writes throw
+   * an {@link UnavailableException} then.
    *
    * <pre>{@code
    * Object waiting = quorate.request("GET", "locks/nightly", null).json().get("waiting");
@@ -268,7 +292,8 @@ public interface Quorate extends AutoCloseable {
    * Shuts the client down. First it stops workers, campaigns and subscriptions, and {@linkplain
    * Ownership#lost signals} the leaders. Calls that wait or acquire then fail, except in handlers.
    * Next it waits for running handlers, and for each {@link Held} that is not closed, also those of
-   * this thread. At last it deletes its sessions.
+   * this thread. At last it {@linkplain Settings#close closes its settings}, and deletes its
+   * sessions.
    *
    * <p>If work outlasts the drain, the client signals its loss, stops renewing the session, and
    * waits one more second. Its locks stay taken until it stops or the session expires, so that it

@@ -9,20 +9,13 @@ import java.util.Map;
  * promote the release.
  *
  * @param steps 1 to 64 steps
- * @param onFailure what happens after too many failures
+ * @param allowRestarts lets a step pass although most of its clients were replaced during the bake.
+ *     Use it for workers that recycle. It hides a release that makes a probe restart them
  */
-public record Rollout(List<Step> steps, OnFailure onFailure) {
-  /** Returns a rollout that rolls back after too many failures. */
+public record Rollout(List<Step> steps, boolean allowRestarts) {
+  /** Returns a rollout whose clients must run for the whole bake. */
   public static Rollout of(Step... steps) {
-    return new Rollout(List.of(steps), OnFailure.ROLLBACK);
-  }
-
-  /** The reaction to too many failures. */
-  public enum OnFailure {
-    /** No further client gets the release. */
-    HALT,
-    /** All clients return to the previous release. */
-    ROLLBACK
+    return new Rollout(List.of(steps), false);
   }
 
   /**
@@ -31,10 +24,11 @@ public record Rollout(List<Step> steps, OnFailure onFailure) {
    * @param percent a share of the clients from 1 to 100, or null
    * @param selector labels that a client must have, or null
    * @param minAcks how many clients must have applied the release; null for nine in ten
-   * @param maxFailures how many clients may fail
+   * @param maxFailures how many clients may fail. One more rolls the release back
    * @param maxFailurePercent replaces {@code maxFailures} unless it is null
    * @param bake how long those clients must live before the next step; null for 30 s
-   * @param timeout the time beyond the bake after which the step fails; null for 10 minutes
+   * @param timeout the time beyond two bakes after which the release is rolled back; null for 10
+   *     minutes
    */
   public record Step(
       Integer percent,

@@ -18,7 +18,11 @@ public interface Settings<T> extends AutoCloseable {
    */
   void reportFailure(Throwable error);
 
-  /** Stops following releases. The values stay. */
+  /**
+   * Stops following releases. The values stay. A release that is being applied gets up to 3 s, and
+   * so does the last report, because a rollout counts a client that leaves without a result as
+   * failed.
+   */
   @Override
   void close();
 }

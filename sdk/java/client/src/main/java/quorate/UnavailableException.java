@@ -1,6 +1,9 @@
 package quorate;
 
-/** No member has executed a request before its deadline, as far as the client knows. */
+/**
+ * No member has confirmed a request: its deadline has passed, or it is a write that is unsafe to
+ * resend.
+ */
 public class UnavailableException extends QuorateException {
   private static final long serialVersionUID = 1;
 

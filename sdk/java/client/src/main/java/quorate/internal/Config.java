@@ -1,7 +1,6 @@
 package quorate.internal;
 
 import java.util.LinkedHashMap;
-import java.util.Locale;
 import java.util.Map;
 import java.util.stream.Collectors;
 import quorate.ConfigOptions;
@@ -38,7 +37,7 @@ record Config(String path) {
       body.put(
           "rollout",
           new Json()
-              .put("on_failure", rollout.onFailure().name().toLowerCase(Locale.ROOT))
+              .put("allow_restarts", rollout.allowRestarts())
               .put("steps", rollout.steps().stream().map(Config::fieldsOf).toList()));
     }
     return new Request("POST", path + "/releases").body(body);

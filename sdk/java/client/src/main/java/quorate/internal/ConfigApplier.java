@@ -23,12 +23,16 @@ final class ConfigApplier<T> {
   private volatile Versioned<T> current;
   private volatile Release newest = Release.absent(0);
   private volatile CompletableFuture<Void> changed = new CompletableFuture<>();
+  private volatile CompletableFuture<Void> idle = CompletableFuture.completedFuture(null);
   private volatile Optional<HealthChecks> checks = Optional.empty();
 
   /** The last release that the program has got, also if it has refused it. */
   private Release last = Release.absent(0);
 
   private boolean isRefused;
+
+  /** Reports the result of the last release again. */
+  private Runnable repeatReport;
 
   ConfigApplier(
       ConfigContext context,
@@ -50,8 +54,16 @@ final class ConfigApplier<T> {
   /** Starts the program with a member's release. */
   void start(Release release) {
     newest = release;
-    announce(release);
-    applyIfNew(release);
+    idle = new CompletableFuture<>();
+    try {
+      Call.until(context.closing()).check();
+      if (release.isInRollout()) {
+        context.reports().announce(release);
+      }
+      applyIfNew(release);
+    } finally {
+      idle.complete(null);
+    }
   }
 
   /**
@@ -83,22 +95,24 @@ final class ConfigApplier<T> {
   /** Applies the newest release, and waits for another. */
   void applyNewestAndWait() {
     changed = new CompletableFuture<>();
-    Release announced = newest;
-    boolean hasReported = isNew(announced) && announce(announced);
-    // The announcement has waited, and the release may have been withdrawn meanwhile.
-    Release release = newest;
-    if (release.hasContentOf(announced)) {
-      try {
+    idle = new CompletableFuture<>();
+    try {
+      Release release = newest;
+      if (!release.isInRollout() || !isNew(release) || tryTake(release)) {
         applyIfNew(release);
-      } catch (ConfigException e) {
-        context.reporter().accept(e);
       }
-    } else if (hasReported) {
-      // The announced release was withdrawn. If the last one has come back, it must be applied and
-      // reported again, or the client would stay listed as "applying".
-      last = Release.absent(0);
+    } catch (ConfigException e) {
+      context.reporter().accept(e);
+    } finally {
+      idle.complete(null);
     }
     Call.until(stop).await(changed, Clock.NEVER);
+  }
+
+  /** Waits during a close until a release that is under way has its result. */
+  void awaitResult(long end) {
+    Call.awaitQuietly(idle, end);
+    checks.ifPresent(running -> Call.awaitQuietly(running.ended, end));
   }
 
   void stopChecks() {
@@ -113,9 +127,24 @@ final class ConfigApplier<T> {
     return release.version() != 0 && !release.hasContentOf(last);
   }
 
-  private boolean announce(Release release) {
-    return !release.isStale()
-        && context.reports().announce(release.version(), release.isInRollout());
+  /**
+   * Announces the release of a rollout, and returns whether to apply it. A client that closes takes
+   * none, because it could not show that the release works.
+   */
+  private boolean tryTake(Release release) {
+    if (context.closing().isFired()) {
+      return false;
+    }
+    // Their reports would replace the announcement.
+    stopChecks();
+    context.reports().announce(release);
+    // The announcement has waited, and the release may have been withdrawn meanwhile.
+    // A close no longer stops it, because its rollout now waits for a result.
+    boolean isTaken = release.hasContentOf(newest);
+    if (!isTaken) {
+      repeatReport.run();
+    }
+    return isTaken;
   }
 
   private void applyIfNew(Release release) {
@@ -142,7 +171,8 @@ final class ConfigApplier<T> {
     try {
       call(release, deadline);
     } catch (ConfigException e) {
-      context.reports().failed(release.version(), "", e.getMessage());
+      repeatReport = () -> context.reports().failed(release.version(), "", e);
+      repeatReport.run();
       throw e;
     }
     isRefused = false;
@@ -157,6 +187,8 @@ final class ConfigApplier<T> {
       apply.handle(values);
     } catch (InterruptedException e) {
       throw Call.interrupted();
+    } catch (RedactedException e) {
+      throw e;
     } catch (Exception | Error e) {
       String reason = ConfigReports.describe(e);
       throw new ConfigException("cannot apply release " + release.version() + ": " + reason, e);
@@ -169,19 +201,18 @@ final class ConfigApplier<T> {
   private void onTimeout(Release release) {
     String message =
         "apply did not return within " + Clock.format(context.options().applyTimeout());
-    context.reports().failed(release.version(), message, "");
+    context.reports().failed(release.version(), message, null);
     context.reporter().accept(new ConfigException(message, null));
   }
 
   /** Reports a release as applied: at once, or when its health check has passed. */
   private void reportWhenHealthy(Release release, long deadline) {
+    repeatReport = () -> reportWhenHealthy(release, Clock.after(context.options().applyTimeout()));
     if (context.options().health() == null) {
       context.reports().applied(release.version());
       return;
     }
-    // A service that shuts down is not unhealthy.
-    Signal end = stop.or(context.core().closing);
-    var next = new HealthChecks(context, release.version(), end);
+    var next = new HealthChecks(context, release.version(), stop.child());
     checks = Optional.of(next);
     next.start(deadline);
   }

@@ -8,6 +8,11 @@ import quorate.ConfigOptions;
  *
  * @param reports tells the cluster what became of a release
  * @param reporter tells the program of an error
+ * @param closing fires when the settings or their client begin to close
  */
 record ConfigContext(
-    Core core, ConfigOptions options, ConfigReports reports, Consumer<Throwable> reporter) {}
+    Core core,
+    ConfigOptions options,
+    ConfigReports reports,
+    Consumer<Throwable> reporter,
+    Signal closing) {}

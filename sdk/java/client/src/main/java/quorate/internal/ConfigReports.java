@@ -7,6 +7,7 @@ import java.util.function.Consumer;
 import java.util.stream.Stream;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
+import quorate.ConfigException;
 import quorate.ConfigOptions;
 import quorate.ProblemException;
 
@@ -45,9 +46,13 @@ final class ConfigReports implements Runnable {
   private final ConfigOptions options;
   private final Signal stop;
   private final AtomicReference<Report> newest = new AtomicReference<>();
+
+  /** A recovery must not replace it, because a rollout counts each failure. */
+  private final AtomicReference<Report> unsentFailure = new AtomicReference<>();
+
   private volatile CompletableFuture<Void> changed = new CompletableFuture<>();
   private volatile String name;
-  private volatile boolean hasConflict;
+  private boolean hasConflict;
   private Session session;
   private Runnable removeListener = () -> {};
 
@@ -61,6 +66,9 @@ final class ConfigReports implements Runnable {
 
   /** Returns an error with its root cause, because a framework's wrapper often says nothing. */
   static String describe(Throwable error) {
+    if (error instanceof ConfigException) {
+      return error.getMessage();
+    }
     Throwable root =
         Stream.iterate(error, Objects::nonNull, Throwable::getCause)
             .limit(CAUSES_MAX)
@@ -82,29 +90,29 @@ final class ConfigReports implements Runnable {
   }
 
   /**
-   * Reports a failure with the client's own text, followed by that of the program or the binding.
-   * The latter could quote a secret, and all readers of the configuration see reports.
+   * Reports a failure with the client's own text, followed by an error unless that is null. The
+   * error could quote a secret, and all readers of the configuration see reports.
    */
-  void failed(long version, String ownText, String programText) {
-    String text = options.secrets() && !programText.isEmpty() ? HIDDEN : programText;
-    set(new Report(version, "failed", "%.1000s".formatted(ownText + text), true));
+  void failed(long version, String ownText, Throwable error) {
+    String text = ownText;
+    if (error != null) {
+      text += options.secrets() && !(error instanceof RedactedException) ? HIDDEN : describe(error);
+    }
+    Report failure = new Report(version, "failed", "%.1000s".formatted(text), true);
+    unsentFailure.set(failure);
+    set(failure);
   }
 
-  /**
-   * Gets the client listed before it applies a release, so that a rollout sees it die. Returns
-   * whether it has reported {@code applying} for that.
-   */
-  boolean announce(long version, boolean isInRollout) {
-    flush();
-    boolean isFirst = newest.get() == null;
-    boolean isNeeded = isInRollout && (isFirst || hasConflict);
-    if (isNeeded) {
-      // An urgent report takes a numbered name after a conflict. A start must not, or a rollout
-      // would count each restart in a crash loop as another failed client.
-      set(new Report(version, "applying", null, !isFirst));
+  /** Says that the client takes the release of a rollout, so that the rollout sees it die. */
+  void announce(Release release) {
+    // An urgent report takes a numbered name after a conflict. A start must not, or a rollout
+    // would count each restart in a crash loop as another failed client.
+    boolean isUrgent = newest.get() != null;
+    set(new Report(release.version(), "applying", null, isUrgent));
+    // A stale release shows that there is no quorum, which a report needs.
+    if (!release.isStale()) {
       flush();
     }
-    return isNeeded;
   }
 
   @Override
@@ -161,11 +169,15 @@ final class ConfigReports implements Runnable {
     int number = 1;
     while (true) {
       changed = new CompletableFuture<>();
-      Report report = newest.get();
+      Report report = next();
       hasConflict = !trySend(report, candidate, call);
       if (!hasConflict) {
         name = candidate;
+        unsentFailure.compareAndSet(report, null);
         report.settled.complete(null);
+        if (report != newest.get()) {
+          changed.complete(null);
+        }
         return;
       }
       if (report.isUrgent || number > 1 || Clock.now() >= limit) {
@@ -176,6 +188,12 @@ final class ConfigReports implements Runnable {
         call.await(changed, Clock.now() + NAME_RETRY_MS);
       }
     }
+  }
+
+  private Report next() {
+    Report report = newest.get();
+    Report failure = unsentFailure.get();
+    return failure != null && failure.version == report.version ? failure : report;
   }
 
   private void onSessionEnd() {

@@ -1,8 +1,10 @@
 package quorate.internal;
 
+import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import javax.net.ssl.SSLContext;
+import org.apache.hc.client5.http.config.ConnectionConfig;
 import org.apache.hc.client5.http.impl.classic.CloseableHttpClient;
 import org.apache.hc.client5.http.impl.classic.HttpClients;
 import org.apache.hc.client5.http.impl.io.PoolingHttpClientConnectionManager;
@@ -23,18 +25,30 @@ import org.apache.hc.core5.util.TimeValue;
 final class Connections {
   private static final TimeValue IDLE_MAX = TimeValue.ofSeconds(50);
 
-  final CloseableHttpClient http;
-
-  /** A stream must not take the idle connection of keepalives. */
-  final CloseableHttpClient streams;
+  /**
+   * Checks before a reuse whether the peer has closed the connection. That takes a millisecond, so
+   * it is only for requests that cannot be retried.
+   */
+  private static final ConnectionConfig CHECKED =
+      ConnectionConfig.custom().setValidateAfterInactivity(TimeValue.ZERO_MILLISECONDS).build();
 
   final Set<Exchange> exchanges = ConcurrentHashMap.newKeySet();
   final Reconnects reconnects = new Reconnects(Clock::now);
 
   private final PoolingHttpClientConnectionManager pool;
+  private final CloseableHttpClient http;
+
+  /** A stream must not take the idle connection of keepalives. */
+  private final CloseableHttpClient streams;
+
+  /** The pool reads its settings in a request's thread, but does not see the request. */
+  private final ThreadLocal<ConnectionConfig> settings = new ThreadLocal<>();
 
   Connections(SSLContext tls, Background background, Signal disconnected) {
     pool = newPool(tls, background, disconnected);
+    pool.setConnectionConfigResolver(
+        route -> Objects.requireNonNullElse(settings.get(), ConnectionConfig.DEFAULT));
+    // Unlike the default client, a minimal one never repeats a request by itself.
     http = HttpClients.createMinimal(pool);
     streams = HttpClients.createMinimal(newPool(tls, background, disconnected));
     background.eachTick(disconnected, () -> exchanges.forEach(Exchange::abortIfDue));
@@ -44,6 +58,12 @@ final class Connections {
           http.close(CloseMode.IMMEDIATE);
           streams.close(CloseMode.IMMEDIATE);
         });
+  }
+
+  /** Returns the client for the request that this thread sends next. */
+  CloseableHttpClient clientFor(Request request) {
+    settings.set(request.isAtMostOnce ? CHECKED : null);
+    return request.isStream() ? streams : http;
   }
 
   /** Makes the next request use a new connection. */

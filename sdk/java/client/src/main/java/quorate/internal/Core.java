@@ -38,6 +38,7 @@ final class Core {
   final Transport transport;
   final Sessions sessions = new Sessions(this);
   final Locks locks = new Locks(this);
+  final Set<DefaultSettings<?>> settings = ConcurrentHashMap.newKeySet();
 
   /** The worker whose handler runs in this thread. */
   final ThreadLocal<DefaultWorker> currentWorker = new ThreadLocal<>();
@@ -128,10 +129,16 @@ final class Core {
       // Spring closes twice, and holders that have outlasted one drain get no second one.
       return;
     }
+    long closingSince = Clock.now();
     closing.fire();
     forEachWork(work -> work.drain(drainEnd));
     // An interrupt cuts the drain short. Other clients should still not wait for the TTL.
     boolean wasInterrupted = Thread.interrupted();
+    // In parallel, because each waits in vain during an outage.
+    settings.stream()
+        .map(each -> background.start(() -> each.close(closingSince)))
+        .toList()
+        .forEach(CompletableFuture::join);
     drained.fire();
     sessions.close();
     List<Hold> left = awaitReleases(Clock.now() + Call.RELEASE_WAIT_MS);

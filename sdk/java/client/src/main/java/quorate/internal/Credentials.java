@@ -70,7 +70,12 @@ final class Credentials {
       return tokenOfHedge(login.request(), transport, request, call, timeoutMs);
     }
     if (isStale) {
-      fetch(transport, call);
+      try {
+        fetch(transport, call);
+      } catch (UnavailableException e) {
+        // The caller needs the outcome of its request, and not that of the login.
+        throw new UnavailableException(e.getMessage(), request.mayHaveWritten(), e);
+      }
     }
     return token;
   }

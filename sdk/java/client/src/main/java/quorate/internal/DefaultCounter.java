@@ -18,6 +18,6 @@ record DefaultCounter(Core core, Resource resource) implements Counter {
 
   @Override
   public void set(long value) {
-    core.send(new Request("PUT", resource.path()).body(Map.of("value", value)));
+    core.send(new Request("PUT", resource.path()).idempotent().body(Map.of("value", value)));
   }
 }

@@ -9,11 +9,14 @@ import java.util.concurrent.CompletableFuture;
 import quorate.Group;
 import quorate.Subscription;
 
-/** A group. Each member has a private session, whose end removes it. */
+/**
+ * A group. Each member has a private session, whose end removes it. An operator's removal ends that
+ * session too, so the client notices it and joins again.
+ */
 record DefaultGroup(Core core, Resource resource) implements Group {
   @Override
   public Membership join(String value) {
-    Map<String, String> body = Map.of("value", value);
+    Map<String, ?> body = Map.of("value", value, "ends_session", true);
     Signal leaving = core.newStopSignal();
     Session first;
     try {
@@ -47,7 +50,7 @@ record DefaultGroup(Core core, Resource resource) implements Group {
     return EventStream.of(core, resource, Set.of("members"), DefaultGroup::membersOf);
   }
 
-  private Session enter(Map<String, String> body, Call call) {
+  private Session enter(Map<String, ?> body, Call call) {
     while (true) {
       Session session = core.sessions.openPrivate(call);
       Request request = new Request("PUT", resource.path() + "/members/" + session.id).body(body);

@@ -9,7 +9,6 @@ import java.util.Optional;
 import quorate.KeyValueStore;
 import quorate.ProblemException;
 import quorate.Subscription;
-import quorate.UnavailableException;
 import quorate.WriteOptions;
 
 /** The keys of the store. */
@@ -81,15 +80,8 @@ record DefaultKeyValueStore(Core core) implements KeyValueStore {
     if (options.fence() != null) {
       request.header("If-Lock", options.fence().fence());
     }
-    try {
-      return core.send(request);
-    } catch (ProblemException e) {
-      if (e.status() == 412 && request.isOutcomeUnknown) {
-        throw new UnavailableException(
-            "an earlier attempt of " + request + " may have succeeded", true, e);
-      }
-      throw e;
-    }
+    request.isAtMostOnce = true;
+    return core.send(request);
   }
 
   private static Request request(String method, String key) {

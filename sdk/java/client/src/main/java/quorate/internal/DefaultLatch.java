@@ -1,63 +1,22 @@
 package quorate.internal;
 
 import java.time.Duration;
-import java.util.Map;
 import quorate.Latch;
-import quorate.WaitTimeoutException;
 
-/** A latch, which is created before its first use. */
-final class DefaultLatch implements Latch {
-  private final Core core;
-  private final Resource resource;
-  private final int count;
-  private volatile boolean isCreated;
-
-  DefaultLatch(Core core, Resource resource, int count) {
-    Arguments.require(count > 0, "count must be positive");
-    this.core = core;
-    this.resource = resource;
-    this.count = count;
-  }
-
+/** A latch. */
+record DefaultLatch(Core core, Resource resource) implements Latch {
   @Override
-  public long countDown() {
-    return countDown(null);
-  }
-
-  @Override
-  public long countDown(String party) {
-    Call call = core.call();
-    create(call);
-    return remaining(
-        new Request("POST", resource.path() + "/count-downs").body(new Json().put("by", party)),
-        call);
+  public void countDown(int count, String party, Duration ttl) {
+    core.send(Barriers.arrival(resource, count, party, null, ttl));
   }
 
   @Override
   public void await(Duration maxWait) {
-    Call call = core.waitingCall(maxWait);
-    create(call);
-    while (remaining(new Request("GET", resource.path()).longPoll(call), call) > 0) {
-      if (!call.mayWait()) {
-        throw new WaitTimeoutException(resource + " is still shut");
-      }
-    }
+    Barriers.await(core, () -> new Request("GET", resource.path()), maxWait);
   }
 
   @Override
-  public void delete() {
-    isCreated = false;
-    core.send(new Request("DELETE", resource.path()));
-  }
-
-  private void create(Call call) {
-    if (!isCreated) {
-      core.transport.send(new Request("PUT", resource.path()).body(Map.of("count", count)), call);
-      isCreated = true;
-    }
-  }
-
-  private long remaining(Request request, Call call) {
-    return core.transport.send(request, call).document().number("remaining");
+  public void abort(String reason, Duration ttl) {
+    core.send(Barriers.abort(resource, reason, ttl));
   }
 }

@@ -15,7 +15,7 @@ record DefaultQueue(Core core, Resource resource) implements Queue {
     Request request =
         new Request("POST", resource.path() + "/messages")
             .query("delay", Clock.format(options.delay()))
-            .header("Idempotency-Key", options.idempotencyKey())
+            .header(Request.IDEMPOTENCY_KEY, options.idempotencyKey())
             .body(Objects.requireNonNull(value));
     return core.send(request).text("message");
   }

@@ -66,18 +66,18 @@ record DefaultQuorate(Core core) implements Quorate {
   }
 
   @Override
-  public DoubleBarrier doubleBarrier(String name, int parties) {
-    return new PartyBarrier(core, new Resource("double-barriers", name), parties);
+  public DoubleBarrier doubleBarrier(String name, int count, String party, Duration ttl) {
+    return new PartyBarrier(core, new Resource("cyclic-barriers", name), count, party, ttl);
   }
 
   @Override
-  public CyclicBarrier cyclicBarrier(String name, int parties) {
-    return new PartyBarrier(core, new Resource("cyclic-barriers", name), parties);
+  public CyclicBarrier cyclicBarrier(String name, int count, String party, Duration ttl) {
+    return new PartyBarrier(core, new Resource("cyclic-barriers", name), count, party, ttl);
   }
 
   @Override
-  public Latch latch(String name, int count) {
-    return new DefaultLatch(core, new Resource("latches", name), count);
+  public Latch latch(String name) {
+    return new DefaultLatch(core, new Resource("latches", name));
   }
 
   @Override
@@ -130,7 +130,16 @@ record DefaultQuorate(Core core) implements Quorate {
   @Override
   public Response request(String method, String path, Object body, Map<String, String> headers) {
     Request request = new Request(method.toUpperCase(Locale.ROOT), path).body(body);
+    String resolved = core.transport.endpoints.resolve(path);
+    if (!Endpoints.isInNamespace(resolved)) {
+      // Only in a namespace does each POST accept a key.
+      request.headers.remove(Request.IDEMPOTENCY_KEY);
+    }
     headers.forEach(request::header);
+    // The REST API refuses the key of a write that is unsafe to repeat. Other APIs ignore keys.
+    boolean hasKey =
+        resolved.startsWith("/v1/") && request.headers.containsKey(Request.IDEMPOTENCY_KEY);
+    request.isAtMostOnce = request.isWrite() && !hasKey;
     return core.transport.send(request, core.call());
   }
 

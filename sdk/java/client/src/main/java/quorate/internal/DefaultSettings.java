@@ -22,12 +22,16 @@ import quorate.UnavailableException;
  * that was away never gets a release that has been rolled back meanwhile.
  */
 final class DefaultSettings<T> implements Settings<T> {
+  /** How long a close waits for a running apply and its health check. */
+  private static final long RESULT_WAIT_MS = 3000;
+
   private static final Logger LOG = LoggerFactory.getLogger(DefaultSettings.class);
 
   private final Core core;
   private final Config configuration;
   private final ConfigOptions options;
   private final Optional<ConfigCache> cache;
+  private final Signal closing;
   private final Signal stop;
   private final ConfigReports reports;
   private final Consumer<Throwable> reporter;
@@ -51,22 +55,21 @@ final class DefaultSettings<T> implements Settings<T> {
     cache =
         Optional.ofNullable(options.cache())
             .map(file -> ConfigCache.of(file, core.transport, configuration));
-    core.requireOpen();
+    closing = core.newStopSignal();
     // Work that drains still needs its settings, and above all a rollback.
     stop = core.drained.child();
     reports = new ConfigReports(core, configuration, options, stop);
-    var context = new ConfigContext(core, options, reports, reporter);
+    var context = new ConfigContext(core, options, reports, reporter, closing);
     applier = new ConfigApplier<>(context, binder, apply, cache, stop);
   }
 
   /** Applies the first release, and then follows in the background. */
   Settings<T> start() {
+    core.settings.add(this);
     core.background.execute(reports);
     try {
       load();
     } catch (RuntimeException e) {
-      // A rollout must learn that its release keeps a service from starting.
-      reports.flush();
       close();
       throw e;
     }
@@ -94,13 +97,24 @@ final class DefaultSettings<T> implements Settings<T> {
   @Override
   public void reportFailure(Throwable error) {
     applier.stopChecks();
-    reports.failed(version(), "", ConfigReports.describe(error));
+    reports.failed(version(), "", error);
     reports.flush();
   }
 
   @Override
   public void close() {
+    close(Clock.now());
+  }
+
+  /** Sends the last result first, because a rollout counts a close while applying as a failure. */
+  void close(long closingSince) {
+    closing.fire();
+    if (!stop.isFired()) {
+      applier.awaitResult(closingSince + RESULT_WAIT_MS);
+      reports.flush();
+    }
     stop.fire();
+    core.settings.remove(this);
   }
 
   /** Applies the current release, or else the newest copy of a member or of the cache. */

@@ -9,8 +9,6 @@ import quorate.Message;
 
 /** A delivery of a message. The first of its outcomes counts: an acknowledgement or a return. */
 final class Delivery extends Hold {
-  private static final long RETRY_DELAY_MAX_SECONDS = 300;
-
   /** Completes when a member has confirmed the outcome, or the session has ended. */
   final CompletableFuture<Void> settled = new CompletableFuture<>();
 
@@ -40,19 +38,14 @@ final class Delivery extends Hold {
     return new Request("POST", path + "/nack").body(Map.of("unhandled", true));
   }
 
-  void returnUnhandled() {
-    settle(returnUnhandled(path));
-  }
-
   void acknowledge() {
     settle(new Request("DELETE", path));
   }
 
-  /** Returns the message as failed. */
+  /** Returns the message. If a handler has got it, the member delays the next attempt. */
   @Override
   void release() {
-    long seconds = (long) Math.min(Math.pow(2, message.attempt() - 1), RETRY_DELAY_MAX_SECONDS);
-    settle(new Request("POST", path + "/nack").body(Map.of("delay", seconds)));
+    settle(wasCalled ? new Request("POST", path + "/nack") : returnUnhandled(path));
   }
 
   @Override

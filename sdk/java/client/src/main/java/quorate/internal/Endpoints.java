@@ -168,6 +168,10 @@ final class Endpoints {
     return GLOBAL.matcher(path).lookingAt() ? path : base + path.substring("/v1/".length());
   }
 
+  static boolean isInNamespace(String resolvedPath) {
+    return resolvedPath.startsWith("/v1/ns/") || !GLOBAL.matcher(resolvedPath).lookingAt();
+  }
+
   private static List<Endpoint> endpointsOf(List<Name> names) {
     List<Endpoint> all = new ArrayList<>();
     names.forEach(name -> all.addAll(name.endpoints()));

@@ -40,6 +40,7 @@ final class Exchange implements Response, AutoCloseable {
   private final HttpClientContext context = HttpClientContext.create();
   private volatile Thread reader = Thread.currentThread();
   private volatile long deadline;
+  private volatile Setup setup;
   private volatile boolean isMoved;
   private boolean wasClosedWhileIdle;
   private ClassicHttpResponse response;
@@ -68,8 +69,9 @@ final class Exchange implements Response, AutoCloseable {
     long sentAt = Clock.now();
     deadline = Math.min(sentAt + timeoutMs, call.deadline());
     // This limits each read, and so the silence of a stream.
+    long readMs = request.isAtMostOnce ? Math.max(timeoutMs, call.remainingMs()) : timeoutMs;
     message.setConfig(
-        RequestConfig.custom().setResponseTimeout(timeoutMs, TimeUnit.MILLISECONDS).build());
+        RequestConfig.custom().setResponseTimeout(readMs, TimeUnit.MILLISECONDS).build());
     awaitAddress();
     connections.exchanges.add(this);
     try {
@@ -86,8 +88,9 @@ final class Exchange implements Response, AutoCloseable {
       // The library throws the latter if an abort comes between two of its steps.
       wasClosedWhileIdle = response == null && !message.isCancelled() && isReused() && isClose(e);
       close();
-      if (Clock.now() >= deadline) {
-        throw new SocketTimeoutException("no response within " + (deadline - sentAt) + " ms");
+      if (Clock.now() >= currentDeadline()) {
+        throw new SocketTimeoutException(
+            "no response within " + (currentDeadline() - sentAt) + " ms");
       }
       throw e instanceof IOException failure ? failure : new IOException(e);
     }
@@ -100,7 +103,7 @@ final class Exchange implements Response, AutoCloseable {
   }
 
   void abortIfDue() {
-    if (Clock.now() >= deadline || call.stop().isFired() || reader.isInterrupted()) {
+    if (Clock.now() >= currentDeadline() || call.stop().isFired() || reader.isInterrupted()) {
       close();
     }
   }
@@ -114,6 +117,11 @@ final class Exchange implements Response, AutoCloseable {
   /** Returns whether a member has accepted this as a stream. */
   boolean isOpenStream() {
     return lines != null;
+  }
+
+  /** Returns false if the attempt has had no connection, and so cannot have an effect. */
+  boolean mayBeSent() {
+    return setup != null && !setup.isUnfinished();
   }
 
   boolean isMoved() {
@@ -157,6 +165,11 @@ final class Exchange implements Response, AutoCloseable {
     message.cancel();
   }
 
+  /** A write that gets no second attempt waits for a slow member as long as its call allows. */
+  private long currentDeadline() {
+    return request.isAtMostOnce && mayBeSent() ? call.deadline() : deadline;
+  }
+
   /** Only a name that has never been resolved waits for a lookup. */
   private void awaitAddress() throws IOException {
     Endpoint endpoint = route.endpoint();
@@ -169,12 +182,12 @@ final class Exchange implements Response, AutoCloseable {
   }
 
   private ClassicHttpResponse open() throws IOException {
-    var http = request.isStream() ? connections.streams : connections.http;
+    var http = connections.clientFor(request);
     Endpoint endpoint = route.endpoint();
     Iterator<InetAddress> addresses = endpoint.addressesToTry().iterator();
     while (true) {
       InetAddress address = addresses.next();
-      var setup = new Setup(connections.reconnects, message::isCancelled);
+      setup = new Setup(connections.reconnects, message::isCancelled);
       context.setAttribute(Dialer.SETUP, setup);
       try {
         ClassicHttpResponse opened = http.executeOpen(endpoint.name.at(address), message, context);

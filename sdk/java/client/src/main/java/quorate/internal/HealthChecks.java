@@ -1,6 +1,8 @@
 package quorate.internal;
 
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.FutureTask;
+import quorate.ClosedException;
 import quorate.ConfigException;
 
 /** Calls the program's health check for one release, and reports each change of its result. */
@@ -17,8 +19,12 @@ final class HealthChecks {
   /** How long checks may fail after a pass. One lost request must not roll a release back. */
   private static final long TOLERANCE_MS = 10_000;
 
+  /** What a pass restores of the tolerance. It is little, so that frequent failures add up. */
+  private static final long RESTORED_MS = 100;
+
   private static final String FAILURE = "the health check did not pass: ";
 
+  final CompletableFuture<Void> ended = new CompletableFuture<>();
   volatile boolean isInRollout;
 
   private final ConfigContext context;
@@ -39,6 +45,7 @@ final class HealthChecks {
   void start(long deadline) {
     var task = new FutureTask<Void>(() -> run(deadline), null);
     stop.listen(() -> task.cancel(true));
+    stop.listen(() -> ended.complete(null));
     context.core().background.execute(task);
   }
 
@@ -48,22 +55,50 @@ final class HealthChecks {
   }
 
   private void run(long firstDeadline) {
-    Call call = Call.until(stop);
-    long toleranceMs = Math.min(TOLERANCE_MS, context.options().applyTimeout().toMillis());
-    for (long deadline = firstDeadline; ; deadline = Clock.now() + toleranceMs) {
-      Alarm alarm = Alarm.at(deadline, context.core().background, this::onTimeout);
-      try {
-        while (!passes()) {
-          call.sleep(INTERVAL_MS);
-        }
-      } finally {
-        alarm.cancel();
-      }
-      onPass();
+    awaitPass(firstDeadline);
+    onPass();
+    // A service that shuts down is not unhealthy.
+    stop.listen(context.closing().listen(this::stop));
+    long fullMs = Math.min(TOLERANCE_MS, context.options().applyTimeout().toMillis());
+    long toleranceMs = fullMs;
+    while (true) {
       do {
-        call.sleep(INTERVAL_MS);
+        pause();
       } while (!isInRollout);
+      long deadline = Clock.now() + toleranceMs;
+      long leftMs = deadline - awaitPass(deadline);
+      toleranceMs = status == Status.FAILED ? fullMs : Math.min(fullMs, leftMs + RESTORED_MS);
+      onPass();
     }
+  }
+
+  /** Returns when the passing call began. Reports a failure if it has not ended by the deadline. */
+  private long awaitPass(long deadline) {
+    Alarm alarm = Alarm.at(deadline, context.core().background, this::onTimeout);
+    try {
+      while (true) {
+        boolean isLast = context.closing().isFired();
+        long beganAt = Clock.now();
+        if (passes()) {
+          return beganAt;
+        }
+        if (isLast) {
+          stop();
+        }
+        pause();
+      }
+    } finally {
+      alarm.cancel();
+    }
+  }
+
+  private void pause() {
+    try {
+      Call.until(context.closing()).sleep(INTERVAL_MS);
+    } catch (ClosedException e) {
+      // A short program may have become ready only just now, so it gets a last call at once.
+    }
+    Call.until(stop).check();
   }
 
   private boolean passes() {
@@ -95,9 +130,10 @@ final class HealthChecks {
 
   private synchronized void onTimeout() {
     if (changeTo(Status.FAILED)) {
-      String reason = error == null ? "it did not return" : ConfigReports.describe(error);
-      context.reports().failed(version, FAILURE, reason);
-      context.reporter().accept(new ConfigException(FAILURE + reason, error));
+      String text = error == null ? FAILURE + "it did not return" : FAILURE;
+      context.reports().failed(version, text, error);
+      String reason = error == null ? "" : ConfigReports.describe(error);
+      context.reporter().accept(new ConfigException(text + reason, error));
     }
   }
 

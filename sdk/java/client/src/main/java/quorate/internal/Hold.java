@@ -34,6 +34,9 @@ abstract class Hold {
 
   volatile boolean isInFunction;
 
+  /** Stays false if the signal comes before the function begins. */
+  volatile boolean wasCalled;
+
   private final CompletableFuture<String> signalled = new CompletableFuture<>();
 
   /** Follows the signal in another thread, because the program can attach any number of stages. */
@@ -89,6 +92,7 @@ abstract class Hold {
       // Before the check, so that a signal either fails the check or interrupts.
       isInFunction = true;
       check();
+      wasCalled = true;
       function.handle(value);
       return Optional.empty();
     } catch (Throwable e) {

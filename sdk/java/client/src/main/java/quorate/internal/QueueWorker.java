@@ -89,7 +89,7 @@ final class QueueWorker {
 
   private void handle(Delivery delivery) {
     if (worker.stopping.isFired()) {
-      delivery.returnUnhandled();
+      delivery.release();
       return;
     }
     delivery.session.add(delivery);

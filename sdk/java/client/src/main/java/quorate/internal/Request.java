@@ -23,6 +23,8 @@ final class Request {
   /** Short, because a load balancer can hide a paused member. */
   static final long POLL_MAX_MS = 5000;
 
+  static final String IDEMPOTENCY_KEY = "Idempotency-Key";
+
   final String method;
   final Map<String, String> headers = new TreeMap<>(String.CASE_INSENSITIVE_ORDER);
   String path;
@@ -41,6 +43,12 @@ final class Request {
   boolean isRelease;
   boolean isKeepalive;
 
+  /** A duplicate could undo another client's write, so no attempt follows an unknown outcome. */
+  boolean isAtMostOnce;
+
+  /** Whether the problem {@code wait-timeout} is an ordinary response. */
+  boolean acceptsWaitTimeout;
+
   /** For the opening of a session: gives a future that ends the next delay of a retry early. */
   Supplier<CompletableFuture<Void>> skipBackoff;
 
@@ -57,8 +65,13 @@ final class Request {
     this.method = method;
     this.path = path;
     if (method.equals("POST")) {
-      header("Idempotency-Key", UUID.randomUUID().toString());
+      idempotent();
     }
+  }
+
+  /** Gives all attempts one key, so that the members apply only the first. */
+  Request idempotent() {
+    return header(IDEMPOTENCY_KEY, UUID.randomUUID().toString());
   }
 
   /** Sets a header, unless the value is null. */
@@ -103,6 +116,18 @@ final class Request {
   /** Makes this the request for an event stream. */
   Request stream() {
     return header("Accept", Exchange.STREAM_TYPE).kind(Kind.WAITING);
+  }
+
+  boolean isWrite() {
+    return !method.equals("GET") && !method.equals("HEAD");
+  }
+
+  boolean mayHaveWritten() {
+    return isWrite() && isOutcomeUnknown;
+  }
+
+  boolean mayRetry() {
+    return !(isAtMostOnce && isOutcomeUnknown);
   }
 
   boolean isStream() {

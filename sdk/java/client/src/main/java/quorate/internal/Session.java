@@ -211,12 +211,6 @@ final class Session {
     }
   }
 
-  /** Ends the session, and waits briefly for its deletion. */
-  void close() {
-    end("the session was closed");
-    Call.awaitQuietly(deleted, Clock.now() + Call.RELEASE_WAIT_MS);
-  }
-
   /** Sends a keepalive, unless one is on its way. */
   private void renew() {
     if (isRenewing.compareAndSet(false, true)) {

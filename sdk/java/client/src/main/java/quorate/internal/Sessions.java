@@ -10,9 +10,7 @@ import java.util.function.Supplier;
 import java.util.stream.Stream;
 import quorate.ClosedException;
 
-/**
- * The session of a client's claims, deliveries and reports, and those of its members and parties.
- */
+/** The session of a client's claims, deliveries and reports, and those of its group members. */
 final class Sessions {
   /** The deletions of sessions that no member has confirmed in time. */
   final Queue<Request> overdueDeletions = new ConcurrentLinkedQueue<>();
@@ -31,8 +29,8 @@ final class Sessions {
   }
 
   /**
-   * Opens a session for one group member or party, which must close it. They have no ids of their
-   * own, and keepalives do not list them. So only the session's end makes a late request harmless.
+   * Opens a session for one group member, which must end it. Members have no ids of their own, and
+   * keepalives do not list them. So only the session's end makes a late request harmless.
    */
   Session openPrivate(Call call) {
     return awaitOpen(this::create, session -> session.end("the session did not open"), call);

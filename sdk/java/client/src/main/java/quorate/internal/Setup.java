@@ -33,7 +33,7 @@ final class Setup {
 
   private final Reconnects reconnects;
   private final BooleanSupplier isAborted;
-  private Phase phase = Phase.NONE;
+  private volatile Phase phase = Phase.NONE;
   private long beganAt;
 
   Setup(Reconnects reconnects, BooleanSupplier isAborted) {
@@ -55,6 +55,10 @@ final class Setup {
     if (!isAborted.getAsBoolean()) {
       reconnects.onSetup(Clock.now() - beganAt);
     }
+  }
+
+  boolean isUnfinished() {
+    return phase != Phase.NONE;
   }
 
   /** Returns whether an error means that the address refuses connections, or has no route. */

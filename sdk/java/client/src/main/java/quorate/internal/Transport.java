@@ -3,9 +3,7 @@ package quorate.internal;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.io.IOException;
-import java.net.ConnectException;
 import java.net.SocketTimeoutException;
-import java.net.UnknownHostException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
@@ -118,11 +116,12 @@ final class Transport {
   }
 
   private Exchange requireSuccess(Exchange exchange) throws AttemptException {
-    if (isSuccess(exchange)) {
+    Json problem = !isSuccess(exchange) && isProblem(exchange) ? exchange.document() : new Json();
+    if (isSuccess(exchange)
+        || exchange.request.acceptsWaitTimeout && problem.text("code").equals("wait-timeout")) {
       onMemberResponse();
       return exchange;
     }
-    Json problem = isProblem(exchange) ? exchange.document() : new Json();
     throw problem.has("code") ? memberFailure(exchange, problem) : proxyFailure(exchange);
   }
 
@@ -173,13 +172,17 @@ final class Transport {
       try {
         return attempt(request, call, request.pollMs + timeoutMs);
       } catch (AttemptException e) {
+        if (!request.mayRetry()) {
+          throw new UnavailableException(
+              "the outcome of " + request + " is unknown: " + e.getMessage(), true, e);
+        }
         if (e.getCause() instanceof SocketTimeoutException) {
           timeoutMs = Math.min(2 * timeoutMs, ATTEMPT_MAX_MS);
         }
         awaitRetry(request, call, Math.max(e.retryAfterMs, backoff.nextMs()));
       }
     }
-    throw unavailable(request, request.isOutcomeUnknown && !request.method.equals("GET"));
+    throw unavailable(request, request.mayHaveWritten());
   }
 
   /** Waits longer than the backoff in an overload, because a retry may need a new connection. */
@@ -220,7 +223,7 @@ final class Transport {
       throws AttemptException {
     try {
       if (!permits.tryAcquire(call.remainingMs(), TimeUnit.MILLISECONDS)) {
-        throw unavailable(request, request.isOutcomeUnknown);
+        throw unavailable(request, request.mayHaveWritten());
       }
     } catch (InterruptedException e) {
       throw Call.interrupted();
@@ -257,12 +260,9 @@ final class Transport {
                 + e.getMessage(),
             e);
       }
-      request.isOutcomeUnknown |=
-          !(e instanceof ConnectException
-              || e instanceof UnknownHostException
-              || e instanceof Setup.ShedException);
+      request.isOutcomeUnknown |= exchange.mayBeSent();
       call.check();
-      if (exchange.wasClosedWhileIdle() && !isRepeat) {
+      if (exchange.wasClosedWhileIdle() && !isRepeat && request.mayRetry()) {
         // A proxy has closed the connection as idle, which is no reason for a failover. The pool's
         // other connections are at least as old, so the retry takes a new one.
         connections.closeIdle();
@@ -280,7 +280,7 @@ final class Transport {
             ? new LockHeldException(detail, problem.object("holder").text("name"))
             : new ProblemException(exchange.status(), problem.text("code"), detail);
     exchange.request.isOutcomeUnknown |= problem.has("outcome");
-    if (!problem.isTrue("retryable")) {
+    if (!problem.isTrue("retryable") && exchange.request.mayRetry()) {
       onMemberResponse();
       throw refusal;
     }

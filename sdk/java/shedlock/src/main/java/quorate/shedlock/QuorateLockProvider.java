@@ -21,6 +21,7 @@ import net.javacrumbs.shedlock.support.Utils;
 import quorate.LockHeldException;
 import quorate.ProblemException;
 import quorate.Quorate;
+import quorate.Response;
 import quorate.UnavailableException;
 
 /**
@@ -60,8 +61,8 @@ public final class QuorateLockProvider implements ExtensibleLockProvider {
     client.includeInDrain(finished);
     try {
       var body = Map.of("ttl", ttl(job.getLockAtMostFor()), "name", Utils.getHostname());
-      client.request("PUT", sessionPath, body);
-      long token = (Long) client.request("PUT", claimPath, Map.of()).json().get("token");
+      send("PUT", sessionPath, body);
+      long token = (Long) send("PUT", claimPath, Map.of()).json().get("token");
       return Optional.of(new Lock(job, sessionPath, token, finished));
     } catch (RuntimeException e) {
       startDaemon(() -> withdraw(sessionPath, job.getLockAtMostFor(), finished));
@@ -81,7 +82,7 @@ public final class QuorateLockProvider implements ExtensibleLockProvider {
     finished.completeOnTimeout(null, ttl.toMillis(), MILLISECONDS);
     do {
       try {
-        client.request("DELETE", sessionPath, null);
+        send("DELETE", sessionPath, null);
         finished.complete(null);
       } catch (UnavailableException e) {
         // The client has backed off already.
@@ -90,6 +91,12 @@ public final class QuorateLockProvider implements ExtensibleLockProvider {
         finished.complete(null);
       }
     } while (!finished.isDone());
+  }
+
+  /** All requests of the provider are harmless to repeat. The key lets the client retry them. */
+  private Response send(String method, String path, Object body) {
+    return client.request(
+        method, path, body, Map.of("Idempotency-Key", UUID.randomUUID().toString()));
   }
 
   /** A shutdown often interrupts a job, which must still release its lock. */
@@ -172,7 +179,8 @@ public final class QuorateLockProvider implements ExtensibleLockProvider {
     private void release() {
       if (rest().toMillis() <= 0) {
         delete();
-      } else if (keepFor(rest())) {
+      } else {
+        send("DELETE", sessionPath + "?after=" + ttl(rest()), null);
         // If this fails, or the process ends before, the new TTL frees the lock a little later.
         CompletableFuture.runAsync(
             this::delete,
@@ -186,14 +194,17 @@ public final class QuorateLockProvider implements ExtensibleLockProvider {
     }
 
     private void delete() {
-      client.request("DELETE", sessionPath, null);
+      send("DELETE", sessionPath, null);
     }
 
-    /** Lets the lock end so long from now. Returns false if it has ended already. */
+    /**
+     * Keeps the lock for at least so long from now. Returns false if it has ended already. It never
+     * lowers the TTL, because a late duplicate could then cut the next extension short.
+     */
     private boolean keepFor(Duration duration) {
       try {
         Map<String, Object> session =
-            client.request("POST", sessionPath + "/keepalive", Map.of("ttl", ttl(duration))).json();
+            send("POST", sessionPath + "/keepalive", Map.of("ttl", ttl(duration))).json();
         // The session outlives a lock that was broken. A member that is behind lists no claim yet.
         boolean isCurrent =
             (Boolean) session.get("complete") && (Long) session.get("revision") >= token;

@@ -82,12 +82,9 @@ final class QuorateConfigData
 
   /** Serves a context without a {@code SpringApplication}, whose end nobody would tell us. */
   private static MapPropertySource readOnce(Source source) {
-    var imports = new QuorateImports();
-    try {
-      return imports.follow(source);
-    } finally {
-      imports.close();
-    }
+    var imported = new QuorateImport(source, () -> {}, new Object());
+    imported.close();
+    return imported.propertySource();
   }
 
   /** A configuration to import. */

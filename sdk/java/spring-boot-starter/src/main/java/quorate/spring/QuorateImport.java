@@ -1,16 +1,17 @@
 package quorate.spring;
 
-import java.util.HashSet;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
+import java.util.TreeSet;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.core.env.MapPropertySource;
 import quorate.HealthCheck;
 import quorate.Quorate;
 import quorate.Settings;
+import quorate.internal.RedactedException;
 
 /** One imported configuration. It has a client of its own, because it begins before any bean. */
 final class QuorateImport {
@@ -25,7 +26,11 @@ final class QuorateImport {
   /** The properties that the environment has. */
   private volatile Map<String, Object> active;
 
+  private Map<String, Object> atStart;
   private Map<String, Object> newest;
+
+  /** Null unless the newest release needs a restart. */
+  private volatile RedactedException restartFailure;
 
   /** Null during the start, so that all beans are created from one release. */
   private ConfigurableApplicationContext context;
@@ -36,7 +41,8 @@ final class QuorateImport {
     this.lock = lock;
     client = source.properties.toBuilder().build();
     try {
-      settings = client.config(source.name, this::apply, source.options().withHealth(health));
+      settings =
+          client.config(source.name, this::apply, source.options().withHealth(() -> check(health)));
     } catch (RuntimeException e) {
       client.close();
       throw e;
@@ -44,23 +50,42 @@ final class QuorateImport {
   }
 
   MapPropertySource propertySource() {
-    return new MapPropertySource(source.toString(), active);
+    return propertySource(active);
   }
 
   /** Lets releases reach the application, first one that has arrived during its start. */
   void onStarted(ConfigurableApplicationContext started) {
     synchronized (lock) {
       context = started;
-      activate(newest);
+      if (!newest.equals(atStart)) {
+        activateNewest();
+      }
+      if (restartFailure != null) {
+        reportFailure(restartFailure);
+      }
     }
   }
 
   void reportFailure(Throwable error) {
-    settings.reportFailure(error);
+    settings.reportFailure(Failures.redact(error, Set.of()));
   }
 
   void close() {
     client.close();
+  }
+
+  private MapPropertySource propertySource(Map<String, Object> properties) {
+    return new MapPropertySource(source.toString(), properties);
+  }
+
+  private void check(HealthCheck health) {
+    try {
+      health.check();
+    } catch (Exception | Error e) {
+      throw Failures.redact(e, Set.of());
+    }
+    // A release from the last moment of the start can begin its checks after onStarted's report.
+    requireNoRestart();
   }
 
   private void apply(Map<String, Object> values) {
@@ -70,9 +95,41 @@ final class QuorateImport {
       newest = properties;
       if (active == null) {
         active = properties;
+        atStart = properties;
       } else if (context != null) {
-        activateOrRestore(properties);
+        activateNewest();
+        requireNoRestart();
       }
+    }
+  }
+
+  private void requireNoRestart() {
+    RedactedException failure = restartFailure;
+    if (failure != null) {
+      throw failure;
+    }
+  }
+
+  /** Keys that need a restart keep their values, so that the environment agrees with the beans. */
+  private void activateNewest() {
+    try {
+      var restartKeys = new RestartKeys(context, source.properties.config().live());
+      Set<String> waiting =
+          changedKeys(
+              restartKeys.valuesWith(propertySource(atStart)),
+              restartKeys.valuesWith(propertySource(newest)));
+      Map<String, Object> properties = new LinkedHashMap<>(newest);
+      properties.keySet().removeIf(restartKeys::contains);
+      atStart.keySet().stream()
+          .filter(restartKeys::contains)
+          .forEach(key -> properties.put(key, atStart.get(key)));
+      activateOrRestore(properties);
+      restartFailure =
+          waiting.isEmpty()
+              ? null
+              : new RedactedException("needs a restart: " + String.join(", ", waiting), null);
+    } catch (RuntimeException | Error e) {
+      throw Failures.redact(e, changedKeys(active, newest));
     }
   }
 
@@ -95,14 +152,19 @@ final class QuorateImport {
   }
 
   private void activate(Map<String, Object> properties) {
-    Set<String> keys = new HashSet<>(active.keySet());
-    keys.addAll(properties.keySet());
-    keys.removeIf(key -> Objects.equals(active.get(key), properties.get(key)));
+    Set<String> keys = changedKeys(active, properties);
     if (!keys.isEmpty()) {
       active = properties;
       context.getEnvironment().getPropertySources().replace(source.toString(), propertySource());
       context.publishEvent(new ConfigChangeEvent(source.name, Set.copyOf(keys)));
     }
+  }
+
+  private static Set<String> changedKeys(Map<String, ?> before, Map<String, ?> after) {
+    Set<String> keys = new TreeSet<>(before.keySet());
+    keys.addAll(after.keySet());
+    keys.removeIf(key -> Objects.equals(before.get(key), after.get(key)));
+    return keys;
   }
 
   /** Gives the names and values that Spring's loader gives for the same YAML. */

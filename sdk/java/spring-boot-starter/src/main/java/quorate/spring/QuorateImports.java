@@ -17,7 +17,7 @@ import org.springframework.context.ApplicationEvent;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.event.ContextClosedEvent;
 import org.springframework.core.env.MapPropertySource;
-import org.springframework.util.Assert;
+import quorate.internal.RedactedException;
 
 /** Ties the imported configurations to the life of an application, so that rollouts see it. */
 final class QuorateImports implements SpringApplicationRunListener {
@@ -31,10 +31,6 @@ final class QuorateImports implements SpringApplicationRunListener {
     return imports
         .computeIfAbsent(source, it -> new QuorateImport(it, this::checkHealth, refreshLock))
         .propertySource();
-  }
-
-  void close() {
-    imports.values().forEach(QuorateImport::close);
   }
 
   @Override
@@ -60,6 +56,10 @@ final class QuorateImports implements SpringApplicationRunListener {
     close();
   }
 
+  private void close() {
+    imports.values().forEach(QuorateImport::close);
+  }
+
   private void onEvent(ApplicationEvent event) {
     if (event instanceof AvailabilityChangeEvent<?> change
         && change.getState() instanceof ReadinessState state) {
@@ -71,7 +71,9 @@ final class QuorateImports implements SpringApplicationRunListener {
   }
 
   private void checkHealth() {
-    Assert.state(isReady, "the application is not ready");
+    if (!isReady) {
+      throw new RedactedException("the application is not ready", null);
+    }
     if (context.containsBean("healthEndpoint")) {
       Actuator.checkReadiness(context);
     }
@@ -83,8 +85,10 @@ final class QuorateImports implements SpringApplicationRunListener {
     static void checkReadiness(ConfigurableApplicationContext context) {
       HealthDescriptor group = context.getBean(HealthEndpoint.class).healthForPath("readiness");
       Status status = group == null ? Status.UNKNOWN : group.getStatus();
-      Assert.state(
-          !isFailure(status), () -> "the health group readiness is " + status + causes(group));
+      if (isFailure(status)) {
+        throw new RedactedException(
+            "the health group readiness is " + status + causes(group), null);
+      }
     }
 
     /** Names only: the details of an indicator could quote a secret. */

@@ -56,12 +56,14 @@ public record QuorateProperties(
    * @param cacheDirectory a folder for the cache files
    * @param clientLabels labels by which rollouts select this service
    * @param applyTimeout how long the start, or a refresh, may take until the service is ready
+   * @param live keys or prefixes that the service follows, although they usually need a restart
    */
   public record Config(
       boolean secrets,
       Path cacheDirectory,
       Map<String, String> clientLabels,
-      Duration applyTimeout) {}
+      Duration applyTimeout,
+      @DefaultValue List<String> live) {}
 
   /** Returns a builder with these properties, for a program that defines its own client bean. */
   public Quorate.Builder toBuilder() {

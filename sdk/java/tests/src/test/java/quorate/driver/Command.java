@@ -14,6 +14,7 @@ import java.util.Optional;
 import quorate.LockHeldException;
 import quorate.ProblemException;
 import quorate.Quorate;
+import quorate.UnavailableException;
 
 /** A line of the driver's input, and the events that respond to it. */
 record Command(Map<String, Object> fields) {
@@ -104,6 +105,18 @@ record Command(Map<String, Object> fields) {
         };
     String code = error instanceof ProblemException problem ? problem.code() : null;
     String holder = error instanceof LockHeldException held ? held.holder() : null;
-    emit("error", "error", kind, "message", error.toString(), "code", code, "holder", holder);
+    Boolean isUnknown = error instanceof UnavailableException e ? e.isOutcomeUnknown() : null;
+    emit(
+        "error",
+        "error",
+        kind,
+        "message",
+        error.toString(),
+        "code",
+        code,
+        "holder",
+        holder,
+        "outcome_unknown",
+        isUnknown);
   }
 }

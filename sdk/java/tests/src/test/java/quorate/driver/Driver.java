@@ -26,7 +26,6 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Consumer;
 import quorate.ConfigOptions;
-import quorate.DoubleBarrier;
 import quorate.Election;
 import quorate.Group;
 import quorate.Handler;
@@ -176,7 +175,8 @@ public final class Driver {
 
   private void runBarriers(Command command, String verb) {
     String name = command.name();
-    int parties = command.integer("parties").orElse(0);
+    String party = command.get("party");
+    Duration ttl = command.duration("ttl").orElse(null);
     int count = command.integer("count").orElse(0);
     switch (verb) {
       case "barrier_hold" -> {
@@ -192,24 +192,38 @@ public final class Driver {
         command.emit("passed");
       }
       case "enter" -> {
-        keep(command, client.doubleBarrier(name, parties).enter(command.maxWait()));
+        client.doubleBarrier(name, count, party, ttl).enter(command.maxWait());
         command.emit("entered");
       }
       case "leave" -> {
-        ((DoubleBarrier.Party) result(command.id())).close();
+        client.doubleBarrier(name, count, party, ttl).leave(command.maxWait());
         command.emit("left");
       }
       case "arrive" -> {
-        client.cyclicBarrier(name, parties).await(command.maxWait());
+        client
+            .cyclicBarrier(name, count, party, ttl)
+            .arrive(command.get("round"), command.maxWait());
         command.emit("passed");
       }
+      case "barrier_abort" -> {
+        client.cyclicBarrier(name, count, party, ttl).abort(command.get("reason"));
+        command.emit("done");
+      }
       case "count_down" -> {
-        client.latch(name, count).countDown();
+        client.latch(name).countDown(count, party, ttl);
         command.emit("done");
       }
       case "latch_wait" -> {
-        client.latch(name, count).await(command.maxWait());
+        client.latch(name).await(command.maxWait());
         command.emit("passed");
+      }
+      case "latch_abort" -> {
+        client.latch(name).abort(command.get("reason"), ttl);
+        command.emit("done");
+      }
+      case "counter_set" -> {
+        client.counter(name).set(command.get("value"));
+        command.emit("done");
       }
       case "counter_add" ->
           command.emit("counter", "value", client.counter(name).add(command.get("by")));

@@ -131,19 +131,26 @@ final class Guides {
     barrier.release(); // after it
     barrier.await(); // in each service
 
-    var latch = q.latch("shards", 2);
-    latch.countDown("shard-1");
-    latch.countDown("shard-2");
+    var latch = q.latch("shards");
+    latch.countDown(2, "shard-1");
+    latch.countDown(2, "shard-2");
     latch.await();
 
-    var party = q.doubleBarrier("step", 2).enter();
-    try (party) { // leaves at the end
-      compute();
-    }
+    var maxWait = Duration.ofMinutes(10);
+    var step = q.doubleBarrier("step", 2, "worker-1");
+    step.enter(maxWait);
+    compute();
+    step.leave(maxWait); // only after a success
 
-    for (int round = 0; round < 3; round++) {
-      compute();
-      q.cyclicBarrier("round", 2).await();
+    var rounds = q.cyclicBarrier("round", 2, "worker-1");
+    try {
+      for (int round = 1; round <= 3; round++) {
+        compute();
+        rounds.arrive(round, maxWait);
+      }
+    } catch (RuntimeException e) {
+      rounds.abort("worker-1 gave up"); // fails the others at once
+      throw e;
     }
     // end
 

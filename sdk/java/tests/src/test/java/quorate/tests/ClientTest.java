@@ -23,7 +23,6 @@ import org.junit.jupiter.api.Test;
 import quorate.Group;
 import quorate.Held;
 import quorate.HeldLocks;
-import quorate.Latch;
 import quorate.LockLostException;
 import quorate.Message;
 import quorate.Quorate;
@@ -179,12 +178,9 @@ class ClientTest extends MemberFixture {
   }
 
   @Test
-  void aNamedPartyCountsOnceUntilTheLatchIsDeleted() {
-    Latch latch = client.latch("shards", 3);
-    latch.countDown("a");
-    assertEquals(2, latch.countDown("a"));
-    latch.delete();
-    assertEquals(2, latch.countDown("b"));
+  void aPartyNeedsAMaximumWait() {
+    var barrier = client.doubleBarrier("step", 1, "a");
+    assertThrows(IllegalArgumentException.class, () -> barrier.enter(null));
   }
 
   @Test

@@ -13,9 +13,11 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.Test;
 import quorate.ConfigException;
 import quorate.ConfigOptions;
+import quorate.HealthCheck;
 import quorate.Rollout;
 
 /** Records as models, and rollouts. */
@@ -81,6 +83,19 @@ class ConfigTest extends MemberFixture {
       var error = assertThrows(ConfigException.class, () -> client.config("shop/prod", Shop.class));
       assertTrue(error.getMessage().startsWith("Shop.pools[].poolSize"), error.getMessage());
     }
+  }
+
+  @Test
+  void settingsThatCloseAsSoonAsTheyAreHealthyReportThat() throws Exception {
+    client.publish("shop/prod", Map.of("pool.size", 40));
+    var isReady = new AtomicBoolean();
+    HealthCheck health = () -> assertTrue(isReady.get());
+    var settings =
+        client.config("shop/prod", values -> {}, ConfigOptions.DEFAULT.withHealth(health));
+    eventually(() -> !read("configs/shop/prod/clients?status=applying", "items").equals(List.of()));
+    isReady.set(true);
+    settings.close();
+    eventually(() -> !read("configs/shop/prod/clients?status=applied", "items").equals(List.of()));
   }
 
   @Test

@@ -55,11 +55,29 @@ class ShedLockTest extends MemberFixture {
   }
 
   @Test
-  void anExtensionSetsANewLifetime() {
+  void anUnlockShortensALockThatOutlivesItsClient() throws Exception {
+    try (Quorate other = newClient()) {
+      var job = new LockConfiguration(ClockProvider.now(), "a job", LONG, SHORT);
+      new QuorateLockProvider(other).lock(job).orElseThrow().unlock();
+    }
+    eventually(this::isFree);
+  }
+
+  @Test
+  void aLockWithoutItsSessionCanBeUnlocked() {
+    SimpleLock lock = lock(LONG, LONG).orElseThrow();
+    Map<?, ?> holder = (Map<?, ?>) read("locks/a%20job", "holder");
+    client.request("DELETE", "sessions/" + holder.get("session"), null);
+    lock.unlock();
+    assertTrue(isFree());
+  }
+
+  @Test
+  void anExtensionOnlyRaisesTheLifetime() {
     SimpleLock extended =
         lock(LONG, Duration.ZERO)
-            .orElseThrow()
-            .extend(Duration.ofHours(1), Duration.ZERO)
+            .flatMap(lock -> lock.extend(Duration.ofHours(1), Duration.ZERO))
+            .flatMap(lock -> lock.extend(LONG, Duration.ZERO))
             .orElseThrow();
     Map<?, ?> holder = (Map<?, ?>) read("locks/a%20job", "holder");
     assertEquals("3600s", read("sessions/" + holder.get("session"), "ttl"));

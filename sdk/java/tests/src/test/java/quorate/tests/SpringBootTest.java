@@ -35,13 +35,14 @@ class SpringBootTest extends MemberFixture {
   @EnableAutoConfiguration
   @EnableScheduling
   static class Application {
-    /** Counts its start and awaits its report, for a test that needs a process of its own. */
+    /** Counts its start and follows one release, for a test that needs a process of its own. */
     public static void main(String[] arguments) throws InterruptedException {
       try (var context = new SpringApplicationBuilder(Application.class).run(arguments)) {
         String counter = context.getEnvironment().getRequiredProperty("counter");
         Quorate client = context.getBean(Quorate.class);
         client.counter(counter).add(1);
-        String applied = "configs/shop/prod/clients?status=applied";
+        long version = client.publish("shop/prod", Map.of("pool.size", 2));
+        String applied = "configs/shop/prod/clients?status=applied&version=" + version;
         while (client.request("GET", applied, null).json().get("items").equals(List.of())) {
           Thread.sleep(50);
         }

@@ -3,7 +3,6 @@ package quorate.tests;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
-import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.util.Arrays;
 import java.util.Collections;
@@ -17,6 +16,8 @@ import java.util.function.IntSupplier;
 import java.util.logging.Level;
 import java.util.logging.Logger;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.beans.BeansException;
 import org.springframework.beans.factory.annotation.Value;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
@@ -37,6 +38,7 @@ import quorate.spring.ConfigChangeEvent;
 /** An application follows its import, and takes part in rollouts. */
 class SpringConfigTest extends MemberFixture {
   private static final String SHOP = "shop/prod";
+  private static final String NO_NUMBER = "java.lang.NumberFormatException for ";
 
   @ConfigurationProperties("shop")
   static class Shop {
@@ -51,8 +53,25 @@ class SpringConfigTest extends MemberFixture {
     }
   }
 
+  @ConfigurationProperties("rate-limit")
+  record RateLimit(int burst) {}
+
+  @RefreshScope
+  @ConfigurationProperties("cart")
+  static class Cart {
+    private int size;
+
+    public int getSize() {
+      return size;
+    }
+
+    public void setSize(int size) {
+      this.size = size;
+    }
+  }
+
   @EnableAutoConfiguration
-  @EnableConfigurationProperties(Shop.class)
+  @EnableConfigurationProperties({Shop.class, RateLimit.class, Cart.class})
   static class Application {
     final BlockingQueue<ConfigChangeEvent> changes = new LinkedBlockingQueue<>();
 
@@ -95,7 +114,8 @@ class SpringConfigTest extends MemberFixture {
       assertNull(logger.getLevel());
 
       client.publish(SHOP, Map.of("pool.size", "ten", "shop.greeting", "c"));
-      assertTrue(awaitReport(4, "failed").contains("\"ten\""));
+      // When Spring recreates a bean, its error does not name the parameter.
+      assertEquals(NO_NUMBER + "pool.size, shop.greeting", awaitReport(4, "failed"));
       assertValues(context, 2, "b");
 
       client.publish(SHOP, Map.of("pool.size", 0));
@@ -111,8 +131,76 @@ class SpringConfigTest extends MemberFixture {
     client.publish(SHOP, Map.of("pool.size", "ten"), "a typo", Rollout.of(canary));
     var application = application().properties("quorate.config.client-labels.tier=canary");
     assertThrows(BeansException.class, application::run);
-    eventually(() -> read("configs/shop/prod/rollout", "state").equals("rolled-back"));
-    assertTrue(read("configs/shop/prod/rollout", "failures").toString().contains("\"ten\""));
+    assertEquals(NO_NUMBER + "pool.size", awaitRollback());
+  }
+
+  @Test
+  void aReportQuotesNoValueOfTheEnvironment() {
+    client.publish(SHOP, Map.of("pool.size", 1));
+    try (var context = application().properties("DB_PASSWORD=hunter2").run()) {
+      client.publish(SHOP, Map.of("cart.size", 2));
+      awaitReport(2, "applied");
+      client.publish(SHOP, Map.of("cart.size", "${DB_PASSWORD}", "shop.greeting", "b"));
+      assertEquals(NO_NUMBER + "cart.size", awaitReport(3, "failed"));
+      assertEquals(2, context.getBean(Cart.class).getSize());
+    }
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"spring.datasource.password", "rateLimit.burst"})
+  void aValueThatNeedsARestartRollsItsReleaseBack(String key) throws Exception {
+    client.publish(SHOP, Map.of("pool.size", 1));
+    try (var context = application().properties("quorate.config.secrets=true").run()) {
+      awaitReport(1, "applied");
+      client.publish(SHOP, Map.of(key, "ten"), "", Rollout.of(Rollout.Step.ofPercent(100)));
+      assertEquals("needs a restart: " + key, awaitRollback());
+      awaitReport(1, "applied");
+      assertEquals(List.of(), List.copyOf(context.getBean(Application.class).changes));
+    }
+  }
+
+  @Test
+  void liveKeysFollowWhileOthersAwaitARestart() {
+    client.publish(SHOP, Map.of("pool.size", 1, "server.port", 1));
+    var application =
+        application()
+            .properties(
+                "quorate.config.live=spring.mail",
+                "spring.datasource.url=${db:none}",
+                "server.server-header=${random.uuid}");
+    try (var context = application.run()) {
+      Environment environment = context.getEnvironment();
+      client.publish(SHOP, Collections.singletonMap("server.port", null));
+      awaitReport(2, "failed");
+      client.publish(SHOP, Map.of("pool.size", 2, "shop.greeting", "b", "spring.mail.host", "m"));
+      assertEquals("needs a restart: server.port", awaitReport(3, "failed"));
+      assertValues(context, 2, "b");
+      assertEquals("m", environment.getProperty("spring.mail.host"));
+      assertEquals("1", environment.getProperty("server.port"));
+
+      client.publish(SHOP, Map.of("server.port", "1"));
+      awaitReport(4, "applied");
+
+      client.publish(SHOP, Map.of("db", "other"));
+      assertEquals("needs a restart: spring.datasource.url", awaitReport(5, "failed"));
+    }
+  }
+
+  @Test
+  void aBeanThatIsNeverReboundNeedsARestartForAReleaseDuringTheStart() {
+    client.publish(SHOP, Map.of("pool.size", 1, "shop.greeting", "a"));
+    var application =
+        application()
+            .properties("spring.cloud.refresh.never-refreshable=" + Shop.class.getName())
+            .initializers(
+                context -> {
+                  client.publish(SHOP, Map.of("pool.size", 2, "shop.greeting", "b"));
+                  awaitReport(2, "applying");
+                });
+    try (var context = application.run()) {
+      assertEquals("needs a restart: shop.greeting", awaitReport(2, "failed"));
+      assertValues(context, 2, "a");
+    }
   }
 
   @Test
@@ -156,6 +244,13 @@ class SpringConfigTest extends MemberFixture {
     assertEquals(size, context.getEnvironment().getProperty("pool.size", Integer.class));
     assertEquals(size, context.getBean("poolSize", IntSupplier.class).getAsInt());
     assertEquals(text, context.getBean(Shop.class).getGreeting());
+  }
+
+  /** Returns the error of the first failure. */
+  private Object awaitRollback() throws InterruptedException {
+    String path = "configs/shop/prod/rollout";
+    eventually(() -> read(path, "state").equals("rolled-back"));
+    return ((Map<?, ?>) ((List<?>) read(path, "failures")).get(0)).get("error");
   }
 
   /** Returns the report's error. */

@@ -1,0 +1,50 @@
+package quorate.spring;
+
+import java.util.Collection;
+import java.util.List;
+import java.util.Objects;
+import java.util.regex.Pattern;
+import java.util.stream.Stream;
+import org.springframework.beans.factory.UnsatisfiedDependencyException;
+import org.springframework.beans.factory.annotation.Value;
+import org.springframework.boot.context.properties.bind.BindException;
+import quorate.internal.RedactedException;
+
+/**
+ * Describes an error by its property and its class. Spring's messages quote resolved values, so a
+ * release with a placeholder could otherwise read the service's environment from a report.
+ */
+final class Failures {
+  /** Causes can form a cycle. */
+  private static final int CAUSES_MAX = 32;
+
+  private static final Pattern PLACEHOLDER = Pattern.compile("\\$\\{([^:}]+)");
+
+  private Failures() {}
+
+  /** Names the changed keys if the error names no property. */
+  static RedactedException redact(Throwable error, Collection<String> changedKeys) {
+    if (error instanceof RedactedException redacted) {
+      return redacted;
+    }
+    List<Throwable> causes =
+        Stream.iterate(error, Objects::nonNull, Throwable::getCause).limit(CAUSES_MAX).toList();
+    List<String> named = causes.stream().flatMap(Failures::propertiesOf).distinct().toList();
+    String keys = String.join(", ", named.isEmpty() ? changedKeys : named);
+    String type = causes.get(causes.size() - 1).getClass().getName();
+    return new RedactedException(keys.isEmpty() ? type : type + " for " + keys, error);
+  }
+
+  private static Stream<String> propertiesOf(Throwable error) {
+    if (error instanceof BindException binding) {
+      return Stream.of(binding.getName().toString());
+    }
+    if (error instanceof UnsatisfiedDependencyException injection) {
+      return Stream.ofNullable(injection.getInjectionPoint())
+          .flatMap(point -> Stream.ofNullable(point.getAnnotation(Value.class)))
+          .flatMap(annotation -> PLACEHOLDER.matcher(annotation.value()).results())
+          .map(placeholder -> placeholder.group(1));
+    }
+    return Stream.empty();
+  }
+}
