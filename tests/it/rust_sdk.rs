@@ -6,7 +6,7 @@ use std::time::Duration;
 use client::testing::Member;
 use client::{BoxError, Builder, Error, Method, Quorate, State};
 use futures::future::try_join_all;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::StreamExt;
@@ -183,6 +183,29 @@ async fn a_tick_comes_again_after_a_panic() {
 }
 
 #[tokio::test]
+async fn a_close_finishes_the_first_health_check_of_dropped_settings() {
+    with_member(async |member| {
+        let (q, operator) = (member.client(), member.client());
+        operator.publish("shop/prod", json!({ "a": 1 })).await?;
+        let plan = json!({ "steps": [{ "percent": 100, "min_acks": 1, "bake": "1h" }] });
+        let release = operator.publish("shop/prod", json!({ "a": 2 }));
+        release.rollout(plan).await?;
+        let client = q.clone();
+        let settings = q.config::<Value>("shop/prod").health(move || {
+            // The check passes when the close has begun, because that ends this wait.
+            let wait = client.latch("never").wait();
+            async move { wait.await.or(Ok(())) }
+        });
+        assert_eq!(settings.await?.version(), 2);
+        q.close_within(Duration::ZERO).await;
+        let rollout = get(&operator, "configs/shop/prod/rollout").await?;
+        assert_eq!(rollout["state"], "running", "{rollout}");
+        Ok(())
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn calls_without_a_scenario_work() {
     with_member(async |member| {
         let q = member.client();
@@ -196,11 +219,6 @@ async fn calls_without_a_scenario_work() {
 
         q.counter("hits").set(7).await?;
         assert_eq!(q.counter("hits").get().await?, 7);
-
-        let latch = q.latch("shards", 1);
-        latch.count_down_as("one").await?;
-        latch.wait().await?;
-        latch.delete().await?;
 
         let membership = q.group("api").join("one").await?;
         let mut members = q.group("api").observe();

@@ -112,18 +112,24 @@ async fn coordination(q: &Quorate) -> Result<()> {
     barrier.release().await?; // after it
     barrier.wait().await?; // in each service
 
-    let latch = q.latch("shards", 2);
-    latch.count_down_as("shard-1").await?;
-    latch.count_down_as("shard-2").await?;
+    let latch = q.latch("shards");
+    latch.count_down(2, "shard-1").await?;
+    latch.count_down(2, "shard-2").await?;
     latch.wait().await?;
 
-    let party = q.double_barrier("step", 2).enter().await?;
+    let wait = Duration::from_secs(600);
+    let step = q.double_barrier("step", 2, "worker-1");
+    step.enter(wait).await?;
     compute();
-    party.leave().await?;
+    step.leave(wait).await?; // only after a success
 
-    for _ in 0..3 {
+    let rounds = q.cyclic_barrier("round", 2, "worker-1");
+    for round in 1..=3 {
         compute();
-        q.cyclic_barrier("round", 2).wait().await?;
+        if let Err(error) = rounds.arrive(round, wait).await {
+            rounds.abort("worker-1 gave up").await?; // its arrival still counts
+            return Err(error);
+        }
     }
     // end
 

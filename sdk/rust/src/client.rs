@@ -49,6 +49,9 @@ impl Quorate {
     /// stopped. After the last one, the call deletes the session, which takes up to 10 more seconds
     /// in an outage.
     ///
+    /// Configurations take no further release of a rollout. One that is being applied gets up to
+    /// 3 seconds, and so does the last report, because a rollout counts an unfinished one as failed.
+    ///
     /// A holder that has not stopped is logged. It keeps its claim until its guard is dropped or the
     /// session expires. See also [functions that do not stop](crate::Worker#functions-that-do-not-stop).
     pub async fn close_within(&self, drain: Duration) {

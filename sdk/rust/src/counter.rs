@@ -34,16 +34,16 @@ impl Counter {
     /// # Errors
     /// The [errors of each request](crate::Error#request-errors).
     pub async fn get(&self) -> Result<i64> {
-        self.0.call(Method::GET).await?.field("value")
+        self.0.get().await?.field("value")
     }
 
-    /// Replaces the value.
+    /// Replaces the value. The client's retries count once.
     ///
     /// # Errors
     /// The [errors of each request](crate::Error#request-errors).
     pub async fn set(&self, value: i64) -> Result<()> {
         let body = json!({ "value": value });
         let request = self.0.request(Method::PUT, "").json(&body);
-        self.0.client.context.call(request).await.map(drop)
+        self.0.write(request).await
     }
 }

@@ -93,7 +93,7 @@ impl Election {
     /// # Errors
     /// The [errors of each request](crate::Error#request-errors).
     pub async fn leader(&self) -> Result<Option<Holder>> {
-        self.0.call(Method::GET).await?.field("leader")
+        self.0.get().await?.field("leader")
     }
 
     /// Yields the leader, now and after each change.

@@ -2,6 +2,9 @@
 
 use crate::holder::Holder;
 
+/// The code of a member's response to a wait that has not finished.
+pub(crate) const WAIT_TIMEOUT: &str = "wait-timeout";
+
 /// The result of a call.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -24,10 +27,11 @@ pub enum Error {
     /// Another client may have the lock or the message. Stop the work.
     #[error("lost: {0}")]
     LockLost(String),
-    /// A barrier or a latch did not open in time.
-    #[error("the wait is over")]
-    WaitTimeout,
-    /// No member served the call in time.
+    /// A barrier or a latch did not open in time. The text says who has arrived, and who is known
+    /// to be missing.
+    #[error("the wait is over: {0}")]
+    WaitTimeout(String),
+    /// No member served the call in time, or the response to a [`Write`](crate::Write) was lost.
     #[error("no member served the call: {reason}")]
     Unavailable {
         /// The last retryable problem that a member sent during the call, such as a used-up rate,

@@ -44,12 +44,14 @@ impl Membership {
 
 impl Group {
     /// Adds this client with a value, such as its address, until it leaves or its shutdown begins.
-    /// It joins again after a lost session.
+    /// It joins again after a lost session, and after its removal by another client.
     ///
     /// # Errors
     /// The [errors of each request](crate::Error#request-errors).
     pub async fn join(&self, value: impl AsRef<[u8]>) -> Result<Membership> {
-        let body = value_body(value.as_ref());
+        let mut body = value_body(value.as_ref());
+        // The end of the session is how this client learns of its removal.
+        body["ends_session"] = true.into();
         let session = self.register(&body).await?;
         let stop = self.0.client.context.closing.child_token();
         let task = tokio::spawn(self.clone().stay(session, body, stop.clone()));
@@ -64,7 +66,7 @@ impl Group {
     /// # Errors
     /// The [errors of each request](crate::Error#request-errors).
     pub async fn members(&self) -> Result<Vec<Holder>> {
-        self.0.call(Method::GET).await?.field("members")
+        self.0.get().await?.field("members")
     }
 
     /// Yields all members, now and after each change.

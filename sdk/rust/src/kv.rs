@@ -117,6 +117,10 @@ impl Kv {
 }
 
 /// A call of [`Kv::put`] or [`Kv::delete`].
+///
+/// If its response is lost, it fails with [`Error::Unavailable`] and `outcome_unknown`, because a
+/// retry could undo another client's later write. It may still take effect afterwards. With
+/// [`Self::if_revision`], you can repeat it safely.
 #[derive(Debug)]
 #[must_use = "a call does nothing until you await it"]
 pub struct Write<T> {
@@ -127,8 +131,7 @@ pub struct Write<T> {
 
 impl<T> Write<T> {
     /// Writes only if the key's last change has this revision. For a put, 0 means that the key must
-    /// not exist. Otherwise the code is `version-conflict`. After a lost response, the call's own
-    /// first attempt can cause that: read the key to find out.
+    /// not exist. Otherwise the code is `version-conflict`.
     pub fn if_revision(mut self, revision: u64) -> Self {
         self.request = match revision {
             0 => self.request.header("if-none-match", "*"),
@@ -165,7 +168,8 @@ impl<T: 'static> IntoFuture for Write<T> {
     type IntoFuture = BoxFuture<'static, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move { (self.output)(&self.client.context.call(self.request).await?) })
+        let request = self.request.at_most_once();
+        Box::pin(async move { (self.output)(&self.client.context.call(request).await?) })
     }
 }
 

@@ -23,7 +23,7 @@ mod wait;
 mod worker;
 
 pub use barrier::latch::Latch;
-pub use barrier::{Barrier, CyclicBarrier, DoubleBarrier, Party};
+pub use barrier::{Barrier, CyclicBarrier, DoubleBarrier};
 pub use client::{Builder, Quorate};
 pub use config::{Follow, Item, Publish, Release, Settings};
 pub use counter::Counter;

@@ -224,7 +224,7 @@ impl Semaphore {
             .request(Method::PUT, "")
             .header("if-none-match", "*")
             .json(&json!({ "limit": self.limit }));
-        match self.remote.send(request).await {
+        match self.remote.client.context.transport.send(request).await {
             Err(error) if error.code() == Some("version-conflict") => Ok(()),
             result => result.map(drop),
         }

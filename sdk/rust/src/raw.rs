@@ -13,7 +13,11 @@ use crate::protocol::stream::{Event, Updates};
 
 impl Quorate {
     /// Sends any request. A path such as `counters/hits` or `/v1/counters/hits` is in the client's
-    /// namespace. A `POST` takes effect once, also if the client retries it.
+    /// namespace.
+    ///
+    /// A write takes effect at most once. A `POST` in a namespace gets an `Idempotency-Key`, so the
+    /// client can retry it, like a write to `/v1` with a key of your own. Any other write fails after
+    /// a lost response, as a [`Write`](crate::Write) does.
     pub fn request(&self, method: Method, path: &str) -> RawRequest {
         RawRequest {
             client: self.clone(),
@@ -73,6 +77,6 @@ impl IntoFuture for RawRequest {
     type IntoFuture = BoxFuture<'static, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move { self.client.context.call(self.request).await })
+        Box::pin(async move { self.client.context.call(self.request.at_most_once()).await })
     }
 }

@@ -25,13 +25,17 @@ impl Remote {
         self.resource.request(method, suffix)
     }
 
-    /// Sends a request without a body to the resource itself, within the client's timeout.
-    pub(crate) async fn call(&self, method: Method) -> Result<Response> {
-        self.client.context.call(self.request(method, "")).await
+    /// Reads the resource itself.
+    pub(crate) async fn get(&self) -> Result<Response> {
+        self.client
+            .context
+            .call(self.request(Method::GET, ""))
+            .await
     }
 
-    /// Sends one step of a call that has its own deadline.
-    pub(crate) async fn send(&self, request: Request) -> Result<Response> {
-        self.client.context.transport.send(request).await
+    /// Sends a write whose retries count once.
+    pub(crate) async fn write(&self, request: Request) -> Result<()> {
+        let request = request.with_idempotency_key();
+        self.client.context.call(request).await.map(drop)
     }
 }

@@ -31,7 +31,7 @@ impl Quorate {
         F: Future<Output = Result<(), BoxError>> + Send + 'static,
     {
         Schedule {
-            work: self.queue(name).work(handler).max_attempts(3),
+            work: self.queue(name).work(handler).max_attempts(20),
             body: json!({ "cron": cron }),
         }
     }
@@ -51,7 +51,8 @@ impl Schedule {
         self
     }
 
-    /// Moves a tick to the dead-letter queue after so many attempts. The default is 3.
+    /// Moves a tick to the dead-letter queue after so many attempts. The default is 20, which
+    /// takes about an hour.
     pub fn max_attempts(mut self, count: u32) -> Self {
         self.work = self.work.max_attempts(count);
         self
@@ -78,6 +79,7 @@ impl IntoFuture for Schedule {
         let Self { mut work, body } = self;
         let request = Resource::new("schedules", &work.queue.name)
             .request(Method::PUT, "")
+            .with_idempotency_key()
             .json(&body);
         Box::pin(async move {
             let context = &work.client.context;

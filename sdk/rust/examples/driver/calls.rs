@@ -72,17 +72,6 @@ impl Call {
                 membership.leave().await;
                 c.say("released");
             }
-            "enter" => {
-                let party = q
-                    .double_barrier(name, c.count("parties"))
-                    .enter()
-                    .at_most(c.duration("wait"))
-                    .await?;
-                c.say("entered");
-                self.follow_ups.recv().await;
-                party.leave().await?;
-                c.say("left");
-            }
             "work" | "every" => self.work(q, c).await?,
             "config" if c.0["model"] == true => self.config::<Model>(q, c).await?,
             "config" if c.0["model"] == "table" => self.config::<Table>(q, c).await?,
@@ -289,9 +278,7 @@ fn with_options<T>(c: &Command, mut call: Acquire<T>) -> Acquire<T> {
 /// Runs a command that has one event.
 async fn single(q: &Quorate, c: &Command) -> Result<()> {
     let name = c.text("name");
-    let wait = c.duration("wait");
     let done = |()| c.say("done");
-    let passed = |()| c.say("passed");
     let counter = |value| c.emit("counter", json!({ "value": value }));
     match c.verb() {
         "close" => {
@@ -319,26 +306,11 @@ async fn single(q: &Quorate, c: &Command) -> Result<()> {
             let values: Vec<_> = q.group(name).members().await?.iter().map(value).collect();
             c.emit("members", json!({ "values": values }));
         }
-        "barrier_hold" => q.barrier(name).hold().await.map(done)?,
-        "barrier_release" => q.barrier(name).release().await.map(done)?,
-        "barrier_wait" => q.barrier(name).wait().at_most(wait).await.map(passed)?,
-        "arrive" => q
-            .cyclic_barrier(name, c.count("parties"))
-            .wait()
-            .at_most(wait)
-            .await
-            .map(passed)?,
-        "count_down" => q
-            .latch(name, c.count("count"))
-            .count_down()
+        "counter_set" => q
+            .counter(name)
+            .set(c.get("value").expect("value"))
             .await
             .map(done)?,
-        "latch_wait" => q
-            .latch(name, c.count("count"))
-            .wait()
-            .at_most(wait)
-            .await
-            .map(passed)?,
         "counter_add" => counter(q.counter(name).add(c.get("by").expect("by")).await?),
         "counter_get" => counter(q.counter(name).get().await?),
         "send" => {
@@ -365,9 +337,34 @@ async fn single(q: &Quorate, c: &Command) -> Result<()> {
             None => c.emit("entry", json!({ "data": null })),
         },
         "kv_delete" => q.kv().delete(c.text("key")).await.map(done)?,
-        verb => return Err(Error::Invalid(format!("unknown command {verb}"))),
+        _ => barrier(q, c).await?,
     }
     Ok(())
+}
+
+async fn barrier(q: &Quorate, c: &Command) -> Result<()> {
+    let (name, count, party) = (c.text("name"), c.count("count"), c.text("party"));
+    let wait = c.duration("wait");
+    let mut cyclic = q.cyclic_barrier(name, count, party);
+    let mut double = q.double_barrier(name, count, party);
+    let mut latch = q.latch(name);
+    if let Some(ttl) = c.get("ttl").map(Duration::from_secs_f64) {
+        (cyclic, double, latch) = (cyclic.ttl(ttl), double.ttl(ttl), latch.ttl(ttl));
+    }
+    let (result, event) = match c.verb() {
+        "barrier_hold" => (q.barrier(name).hold().await, "done"),
+        "barrier_release" => (q.barrier(name).release().await, "done"),
+        "barrier_wait" => (q.barrier(name).wait().at_most(wait).await, "passed"),
+        "enter" => (double.enter(wait).await, "entered"),
+        "leave" => (double.leave(wait).await, "left"),
+        "arrive" => (cyclic.arrive(c.count("round").into(), wait).await, "passed"),
+        "barrier_abort" => (cyclic.abort(c.text("reason")).await, "done"),
+        "count_down" => (latch.count_down(count, party).await, "done"),
+        "latch_wait" => (latch.wait().at_most(wait).await, "passed"),
+        "latch_abort" => (latch.abort(c.text("reason")).await, "done"),
+        verb => return Err(Error::Invalid(format!("unknown command {verb}"))),
+    };
+    result.map(|()| c.say(event))
 }
 
 async fn follow<T>(

@@ -64,7 +64,7 @@ impl Command {
         let kind = match error {
             Error::LockHeld(_) => "LockHeld",
             Error::LockLost(_) => "LockLost",
-            Error::WaitTimeout => "Timeout",
+            Error::WaitTimeout(_) => "Timeout",
             Error::Unavailable { .. } => "Unavailable",
             Error::Problem(_) => "Problem",
             Error::Closed => "Closed",
@@ -74,6 +74,12 @@ impl Command {
             json!({ "error": kind, "message": error.to_string(), "code": error.code() });
         if let Error::LockHeld(Some(holder)) = error {
             fields["holder"] = json!(holder.name);
+        }
+        if let Error::Unavailable {
+            outcome_unknown, ..
+        } = error
+        {
+            fields["outcome_unknown"] = json!(outcome_unknown);
         }
         self.emit("error", fields);
     }

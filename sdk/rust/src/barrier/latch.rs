@@ -1,90 +1,56 @@
 //! Countdown latches.
 
-use http::Method;
-use serde_json::{Value, json};
+use std::time::Duration;
 
+use http::Method;
+use serde_json::json;
+
+use super::Parties;
 use crate::client::Quorate;
 use crate::error::Result;
-use crate::protocol::request::Request;
-use crate::remote::Remote;
 use crate::wait::Wait;
 
 impl Quorate {
-    /// Returns the latch of this name. All clients must name the same count, from 1 to 65536.
-    pub fn latch(&self, name: &str, count: u32) -> Latch {
-        Latch {
-            remote: Remote::new(self, "latches", name),
-            count,
-        }
+    /// Returns the latch of this name. Give each run its own name, because a latch stays open.
+    pub fn latch(&self, name: &str) -> Latch {
+        Latch(Parties::new(self, "latches", name))
     }
 }
 
-/// A latch opens when a number of things are done, and then stays open.
+/// A latch opens when a number of parties are done, and then stays open.
 #[derive(Clone, Debug)]
-pub struct Latch {
-    remote: Remote,
-    count: u32,
-}
+pub struct Latch(Parties);
 
 impl Latch {
-    /// Lowers the count by one.
-    ///
-    /// # Errors
-    /// The [errors of each request](crate::Error#request-errors).
-    pub async fn count_down(&self) -> Result<()> {
-        self.lower(json!({})).await
+    /// Lets the members delete the latch this long after the count-down or the abort that creates it.
+    #[must_use]
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.0.ttl = Some(ttl);
+        self
     }
 
-    /// Lowers the count by one, unless this name has done so before.
+    /// Records that `party` is done, and does not wait. Each name counts once. The latch opens at
+    /// `count` names, from 1 to 4,000.
     ///
     /// # Errors
-    /// The [errors of each request](crate::Error#request-errors).
-    pub async fn count_down_as(&self, name: &str) -> Result<()> {
-        self.lower(json!({ "by": name })).await
+    /// The code `barrier-mismatch` if the latch has another count, `barrier-broken` after an abort,
+    /// and the [errors of each request](crate::Error#request-errors).
+    pub async fn count_down(&self, count: u32, party: &str) -> Result<()> {
+        let request = self.0.arrival(party, json!({ "count": count }));
+        self.0.remote.write(request).await
     }
 
-    /// Waits until the count is zero.
+    /// Waits until the latch is open. One that does not exist yet is closed.
     pub fn wait(&self) -> Wait {
-        let latch = self.clone();
-        Wait::new(&self.remote.client, move |limit| async move {
-            let remote = &latch.remote;
-            remote.send(latch.creation()).await?;
-            loop {
-                let request = remote.request(Method::GET, "").waiting(limit.next_poll());
-                if remote.send(request).await?.field::<u32>("remaining")? == 0 {
-                    return Ok(());
-                }
-                limit.check()?;
-            }
-        })
+        let remote = &self.0.remote;
+        Wait::new(&remote.client, remote.request(Method::GET, ""))
     }
 
-    /// Removes the latch. Its next use begins with the full count.
+    /// Breaks the latch for good, unless it is open. Each wait then fails with the reason.
     ///
     /// # Errors
     /// The [errors of each request](crate::Error#request-errors).
-    pub async fn delete(&self) -> Result<()> {
-        self.remote.call(Method::DELETE).await.map(drop)
-    }
-
-    async fn lower(&self, body: Value) -> Result<()> {
-        let context = &self.remote.client.context;
-        let request = self
-            .remote
-            .request(Method::POST, "/count-downs")
-            .json(&body);
-        let steps = async {
-            self.remote.send(self.creation()).await?;
-            self.remote.send(request).await.map(drop)
-        };
-        context
-            .within(context.options().timeout, Box::pin(steps))
-            .await
-    }
-
-    fn creation(&self) -> Request {
-        self.remote
-            .request(Method::PUT, "")
-            .json(&json!({ "count": self.count }))
+    pub async fn abort(&self, reason: &str) -> Result<()> {
+        self.0.abort(reason).await
     }
 }

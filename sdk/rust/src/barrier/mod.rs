@@ -2,16 +2,15 @@
 
 pub(crate) mod latch;
 
-use http::{Method, StatusCode};
+use std::time::Duration;
+
+use http::Method;
 use serde_json::{Value, json};
-use tokio::time::timeout;
 
 use crate::client::Quorate;
 use crate::error::{Error, Result};
-use crate::protocol::encoding::millis;
+use crate::protocol::encoding::{escape, millis};
 use crate::protocol::request::Request;
-use crate::protocol::session::SessionUse;
-use crate::protocol::time::Limit;
 use crate::remote::Remote;
 use crate::wait::Wait;
 
@@ -21,20 +20,21 @@ impl Quorate {
         Barrier(Remote::new(self, "barriers", name))
     }
 
-    /// Returns the double barrier of this name. All parties must name the same number.
-    pub fn double_barrier(&self, name: &str, parties: u32) -> DoubleBarrier {
-        DoubleBarrier(Meeting {
-            remote: Remote::new(self, "double-barriers", name),
-            parties,
-        })
+    /// Returns a party's view of a double barrier. The arguments are as for
+    /// [`Self::cyclic_barrier`].
+    pub fn double_barrier(&self, name: &str, count: u32, party: &str) -> DoubleBarrier {
+        DoubleBarrier(self.cyclic_barrier(name, count, party))
     }
 
-    /// Returns the cyclic barrier of this name. All parties must name the same number.
-    pub fn cyclic_barrier(&self, name: &str, parties: u32) -> CyclicBarrier {
-        CyclicBarrier(Meeting {
-            remote: Remote::new(self, "cyclic-barriers", name),
-            parties,
-        })
+    /// Returns a party's view of a cyclic barrier. Give each run its own `name`. All parties pass
+    /// the same `count`, from 1 to 4,000. `party` must differ between them and stay the same after a
+    /// restart, so that each counts once.
+    pub fn cyclic_barrier(&self, name: &str, count: u32, party: &str) -> CyclicBarrier {
+        CyclicBarrier {
+            parties: Parties::new(self, "cyclic-barriers", name),
+            count,
+            party: party.to_owned(),
+        }
     }
 }
 
@@ -48,7 +48,7 @@ impl Barrier {
     /// # Errors
     /// The [errors of each request](crate::Error#request-errors).
     pub async fn hold(&self) -> Result<()> {
-        self.0.call(Method::PUT).await.map(drop)
+        self.0.write(self.0.request(Method::PUT, "")).await
     }
 
     /// Opens the barrier.
@@ -56,136 +56,113 @@ impl Barrier {
     /// # Errors
     /// The [errors of each request](crate::Error#request-errors).
     pub async fn release(&self) -> Result<()> {
-        self.0.call(Method::DELETE).await.map(drop)
+        self.0.write(self.0.request(Method::DELETE, "")).await
     }
 
     /// Waits until the barrier is open.
     pub fn wait(&self) -> Wait {
-        let remote = self.0.clone();
-        Wait::new(&self.0.client, move |limit| async move {
-            let mut held_since = None;
-            loop {
-                let request = remote.request(Method::GET, "").waiting(limit.next_poll());
-                let state = remote.send(request).await?;
-                let since: Option<u64> = state.field("create_revision")?;
-                let was_open_between_polls = *held_since.get_or_insert(since) != since;
-                if !state.field::<bool>("held")? || was_open_between_polls {
-                    return Ok(());
-                }
-                limit.check()?;
-            }
-        })
+        Wait::new(&self.0.client, self.0.request(Method::GET, ""))
     }
 }
 
-/// A double barrier lets a number of parties begin together and end together.
+/// A double barrier lets parties begin together and end together. It is rounds 1 and 2 of a
+/// [`CyclicBarrier`], and has its errors.
 #[derive(Clone, Debug)]
-pub struct DoubleBarrier(Meeting);
+pub struct DoubleBarrier(CyclicBarrier);
 
 impl DoubleBarrier {
-    /// Waits until all parties have entered. After an error, this party has withdrawn.
-    pub fn enter(&self) -> Wait<Party> {
-        let meeting = self.0.clone();
-        Wait::new(&self.0.remote.client, |limit| {
-            meeting.arrive(limit, json!({}))
-        })
+    /// Lets the members delete the barrier this long after its creation.
+    #[must_use]
+    pub fn ttl(self, ttl: Duration) -> Self {
+        Self(self.0.ttl(ttl))
+    }
+
+    /// Enters, and waits up to `wait` until all parties have entered.
+    pub fn enter(&self, wait: Duration) -> Wait {
+        self.0.arrive(1, wait)
+    }
+
+    /// Leaves, and waits up to `wait` until all parties have left. The others take that for a
+    /// success, so do not call it after your work has failed.
+    pub fn leave(&self, wait: Duration) -> Wait {
+        self.0.arrive(2, wait)
+    }
+
+    /// Breaks the barrier, as [`CyclicBarrier::abort`] does.
+    ///
+    /// # Errors
+    /// The [errors of each request](crate::Error#request-errors).
+    pub async fn abort(&self, reason: &str) -> Result<()> {
+        self.0.abort(reason).await
     }
 }
 
 /// A cyclic barrier lets a number of parties meet in each round.
 #[derive(Clone, Debug)]
-pub struct CyclicBarrier(Meeting);
+pub struct CyclicBarrier {
+    parties: Parties,
+    count: u32,
+    party: String,
+}
 
 impl CyclicBarrier {
-    /// Waits until all parties of this round have arrived. After an error, this party has
-    /// withdrawn.
-    pub fn wait(&self) -> Wait {
-        let meeting = self.0.clone();
-        Wait::new(&self.0.remote.client, move |limit| async move {
-            // With the generation, a retry cannot count as an arrival in the next round.
-            let request = meeting.remote.request(Method::GET, "");
-            let generation: u64 = meeting.remote.send(request).await?.field("generation")?;
-            meeting
-                .arrive(limit, json!({ "generation": generation }))
-                .await
-                .map(drop)
-        })
+    /// Lets the members delete the barrier this long after its creation.
+    #[must_use]
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.parties.ttl = Some(ttl);
+        self
+    }
+
+    /// Arrives in a round, from 1, and waits up to `wait` for all other parties. The arrival still
+    /// counts after a timeout or a crash, so a party can repeat it, or else [abort](Self::abort).
+    ///
+    /// A surplus party fails with the [code](Error::code) `barrier-full`. Another count, or a round
+    /// that is neither the current one nor this party's latest, gives `barrier-mismatch`.
+    pub fn arrive(&self, round: u64, wait: Duration) -> Wait {
+        let body = json!({ "count": self.count, "round": round });
+        let request = self.parties.arrival(&self.party, body);
+        Wait::new(&self.parties.remote.client, request).at_most(wait)
+    }
+
+    /// Breaks the barrier for good. Each wait for an unfinished round fails with the reason.
+    ///
+    /// # Errors
+    /// The [errors of each request](crate::Error#request-errors).
+    pub async fn abort(&self, reason: &str) -> Result<()> {
+        self.parties.abort(reason).await
     }
 }
 
-/// A barrier that counts parties.
+/// What cyclic barriers and latches share.
 #[derive(Clone, Debug)]
-struct Meeting {
+struct Parties {
     remote: Remote,
-    parties: u32,
+    ttl: Option<Duration>,
 }
 
-impl Meeting {
-    async fn arrive(self, limit: Limit, mut body: Value) -> Result<Party> {
-        let session = self.remote.client.context.dedicated_session();
-        // Otherwise a caller that tries again could meet its own abandoned party.
-        self.remote.client.context.finish_withdrawals().await;
-        body["parties"] = self.parties.into();
-        loop {
-            let wait = limit.next_poll();
-            body["wait"] = millis(wait).into();
-            let response = session
-                .send(
-                    self.request(Method::PUT, &session)
-                        .json(&body)
-                        .polling(wait),
-                )
-                .await?;
-            if response.status != StatusCode::ACCEPTED {
-                return Ok(Party {
-                    meeting: self,
-                    session,
-                    generation: response.field("generation")?,
-                });
-            }
-            if limit.is_over() {
-                let _ = timeout(limit.cleanup_time(), session.discard()).await;
-                return Err(Error::WaitTimeout);
-            }
+impl Parties {
+    fn new(client: &Quorate, kind: &str, name: &str) -> Self {
+        let remote = Remote::new(client, kind, name);
+        Self { remote, ttl: None }
+    }
+
+    fn arrival(&self, party: &str, body: Value) -> Request {
+        let mut request = self.request(Method::PUT, &format!("/parties/{}", escape(party)), body);
+        if party.is_empty() {
+            request.validity = Err(Error::invalid("the party's name is empty"));
         }
+        request
     }
 
-    fn request(&self, method: Method, session: &SessionUse) -> Request {
-        self.remote
-            .request(method, &format!("/parties/{}", session.id))
+    async fn abort(&self, reason: &str) -> Result<()> {
+        let request = self.request(Method::POST, "/abort", json!({ "reason": reason }));
+        self.remote.write(request).await
     }
-}
 
-/// A party that has entered a [`DoubleBarrier`].
-#[must_use = "a drop leaves the barrier without waiting"]
-pub struct Party {
-    meeting: Meeting,
-    session: SessionUse,
-    generation: u64,
-}
-
-impl Party {
-    /// Leaves, and waits until all parties have left. [`Error::LockLost`] means that the others did
-    /// not wait for this one.
-    pub fn leave(self) -> Wait {
-        let Self {
-            meeting,
-            session,
-            generation,
-        } = self;
-        let request = meeting
-            .request(Method::DELETE, &session)
-            .query("generation", &generation.to_string());
-        Wait::new(&meeting.remote.client, move |limit| async move {
-            loop {
-                let response = session
-                    .send(request.clone().waiting(limit.next_poll()))
-                    .await?;
-                if response.status != StatusCode::ACCEPTED {
-                    return Ok(());
-                }
-                limit.check()?;
-            }
-        })
+    fn request(&self, method: Method, suffix: &str, mut body: Value) -> Request {
+        if let Some(ttl) = self.ttl {
+            body["ttl"] = millis(ttl).into();
+        }
+        self.remote.request(method, suffix).json(&body)
     }
 }

@@ -3,16 +3,19 @@
 //! Two calls of the program's function never overlap, because a late one could undo a rollback. So
 //! a call that exceeds its timeout is reported, but not abandoned.
 
+use std::future::pending;
 use std::mem::replace;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures::future::join;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::TaskTracker;
 
 use super::cache::Cache;
 use super::health::{Checks, Health};
@@ -20,7 +23,7 @@ use super::release::Release;
 use super::status::{Outcome, Reporter};
 use crate::error::{Error, Result};
 use crate::protocol::context::Context;
-use crate::protocol::time::Limit;
+use crate::protocol::time::{CALL_TIME_MIN, Limit};
 
 pub(super) const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
@@ -46,11 +49,18 @@ pub(super) struct Applier {
     /// The last release that the program has got, also if it has refused it.
     last: Arc<Release>,
     is_refused: bool,
+    /// Until then, a refusal at the start is retried, and is no failure yet. A sidecar often starts
+    /// before the service that it reloads.
+    start_limit: Option<Limit>,
     in_rollout: watch::Sender<bool>,
     is_healthy: Arc<AtomicBool>,
     /// Ends the health checks of the last release.
     checks: Option<DropGuard>,
-    /// Ends all health checks. A service that shuts down is not unhealthy.
+    /// Cancelled when the client begins to close, or the program drops its settings.
+    pub(super) leaving: CancellationToken,
+    /// Has a token from the announcement of a release until its first health check has ended.
+    under_way: TaskTracker,
+    /// Ends all health checks after a crash.
     pub(super) end_of_checks: CancellationToken,
     /// Cancelled when the program has accepted a release.
     pub(super) started: CancellationToken,
@@ -66,7 +76,9 @@ impl Applier {
         cache: Option<Cache>,
     ) -> Self {
         Self {
-            end_of_checks: context.closing.child_token(),
+            leaving: context.closing.child_token(),
+            under_way: TaskTracker::new(),
+            end_of_checks: CancellationToken::new(),
             context,
             name,
             options,
@@ -75,11 +87,26 @@ impl Applier {
             cache,
             last: Arc::default(),
             is_refused: false,
+            start_limit: None,
             in_rollout: watch::Sender::new(false),
             is_healthy: Arc::default(),
             checks: None,
             started: CancellationToken::new(),
         }
+    }
+
+    /// Returns a future that sends the last report when the program leaves. The client's close waits
+    /// for it, because a rollout counts a client that closes while `applying` as failed.
+    pub(super) fn last_report(&self) -> impl Future<Output = ()> + use<> {
+        let (leaving, under_way) = (self.leaving.clone(), self.under_way.clone());
+        let reporter = self.reporter.clone();
+        self.context.last_reports.track_future(async move {
+            let Some(reporter) = reporter else { return };
+            leaving.cancelled().await;
+            under_way.close();
+            let _ = timeout(CALL_TIME_MIN, under_way.wait()).await;
+            reporter.flush().await;
+        })
     }
 
     pub(super) async fn load_cache(&self) -> Option<Release> {
@@ -104,16 +131,21 @@ impl Applier {
     pub(super) async fn run(mut self, mut newest: watch::Receiver<Arc<Release>>) {
         let mut retry_delay = RETRY_DELAY_MIN;
         loop {
+            // One retry comes at the limit of a start, so that its failure is reported in time.
+            let limit = self.start_limit.filter(|limit| !limit.is_over());
+            let delay = retry_delay.min(limit.map_or(Duration::MAX, Limit::remaining));
             let is_retry = tokio::select! {
                 changed = newest.changed() => match changed {
                     Ok(()) => false,
-                    Err(_) => return,
+                    // A return would end the health check that the last report waits for.
+                    Err(_) => pending().await,
                 },
-                () = sleep(retry_delay), if self.options.retries && self.is_refused => true,
+                () = sleep(delay), if self.options.retries && self.is_refused => true,
             };
             let is_new = self.is_new(&newest.borrow());
             if is_new {
                 retry_delay = RETRY_DELAY_MIN;
+                self.start_limit = None;
                 // The random delay keeps the processes of a service from all pausing at once. An
                 // unhealthy one serves nobody, so it takes the release without a delay.
                 if self.is_healthy.load(Ordering::Relaxed) {
@@ -123,44 +155,37 @@ impl Applier {
                 retry_delay = RETRY_DELAY_MAX.min(retry_delay * 2);
                 self.last = Arc::default();
             }
-            let release = self.announce_newest(&mut newest).await;
-            if let Err(error) = self.offer(release).await {
-                self.context.report(&self.name, &error);
+            match self.take_newest(&mut newest).await {
+                Ok(()) | Err(Error::Closed) => {}
+                Err(error) => self.context.report(&self.name, &error),
             }
         }
     }
 
-    /// Announces the newest release. Returns one that is still the newest after that wait.
-    async fn announce_newest(
+    /// Offers the newest release. One of a rollout is announced first, and must still be the newest
+    /// after that wait. A program that is leaving announces no more, but finishes what it has
+    /// announced, because the rollout already counts it.
+    pub(super) async fn take_newest(
         &mut self,
         newest: &mut watch::Receiver<Arc<Release>>,
-    ) -> Arc<Release> {
-        loop {
-            let release = Arc::clone(&newest.borrow_and_update());
-            if !self.is_new(&release) {
-                return release;
+    ) -> Result<()> {
+        let _under_way = self.under_way.token();
+        let mut release = Arc::clone(&newest.borrow_and_update());
+        while release.in_rollout && self.is_new(&release) {
+            if self.leaving.is_cancelled() {
+                return Err(Error::Closed);
             }
-            let has_reported = self.announce(&release).await;
-            let current = Arc::clone(&newest.borrow_and_update());
-            if current.has_content_of(&release) {
-                return current;
+            let Some(reporter) = self.reporter.as_ref().filter(|_| !release.stale) else {
+                break;
+            };
+            reporter.announce(release.version).await;
+            let announced = replace(&mut release, Arc::clone(&newest.borrow_and_update()));
+            if release.has_content_of(&announced) {
+                break;
             }
-            if has_reported {
-                // The announced release was withdrawn. If the last one has come back, it must be
-                // applied and reported again, or the client would stay listed as `applying`.
-                self.last = Arc::default();
-            }
+            reporter.withdraw();
         }
-    }
-
-    /// Returns whether it has reported `applying`.
-    pub(super) async fn announce(&self, release: &Release) -> bool {
-        match &self.reporter {
-            Some(reporter) if !release.stale => {
-                reporter.announce(release.version, release.in_rollout).await
-            }
-            _ => false,
-        }
+        self.offer(release).await
     }
 
     /// Whether the program has not got this release yet. Version 0 means that the configuration has
@@ -170,7 +195,7 @@ impl Applier {
     }
 
     /// Passes a release to the program, if it is new, and caches it once it is accepted and live.
-    pub(super) async fn offer(&mut self, release: Arc<Release>) -> Result<()> {
+    async fn offer(&mut self, release: Arc<Release>) -> Result<()> {
         let is_new = self.is_new(&release);
         let before = replace(&mut self.last, release.clone());
         self.in_rollout.send_replace(release.in_rollout);
@@ -200,11 +225,19 @@ impl Applier {
             tracing::warn!(name = self.name, "no quorum: the release may be stale");
         }
         drop(self.checks.take());
+        if let Some(reporter) = &self.reporter {
+            reporter.confirm();
+        }
         let limit = Limit::after(self.options.timeout);
         let result = self.call(release).await;
         self.is_refused = result.is_err();
+        let is_starting = self.options.retries && !self.started.is_cancelled();
+        let start_limit = is_starting.then(|| *self.start_limit.get_or_insert(limit));
         match &result {
             Ok(()) => self.report_when_healthy(limit),
+            Err(_) if start_limit.is_some_and(|limit| !limit.is_over()) => {
+                self.report(release.version, Outcome::Applying);
+            }
             Err(error) => self.report(release.version, Outcome::Refused(error)),
         }
         result
@@ -247,9 +280,19 @@ impl Applier {
             apply_timeout: self.options.timeout,
             is_healthy: self.is_healthy.clone(),
             stop: stop.clone(),
+            reported: CancellationToken::new(),
         };
-        let run = checks.run(limit, self.in_rollout.subscribe());
-        tokio::spawn(stop.clone().run_until_cancelled_owned(run));
+        // A service that shuts down is not unhealthy, so only its first check may still finish.
+        let first_check = checks.reported.clone().cancelled_owned();
+        let first_check = self.under_way.track_future(first_check);
+        let (leaving, in_rollout) = (self.leaving.clone(), self.in_rollout.subscribe());
+        tokio::spawn(stop.clone().run_until_cancelled_owned(async move {
+            tokio::select! {
+                biased;
+                _ = join(first_check, leaving.cancelled()) => {}
+                () = checks.run(limit, in_rollout) => {}
+            }
+        }));
         self.checks = Some(stop.drop_guard());
     }
 

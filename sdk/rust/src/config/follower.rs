@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures::FutureExt;
+use futures::future::join;
 use http::Method;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -42,6 +44,7 @@ pub(super) struct Following {
     pub(super) is_stale: Arc<AtomicBool>,
     pub(super) reporter: Option<Arc<Reporter>>,
     pub(super) end_of_checks: CancellationToken,
+    _leaving: DropGuard,
     _stop: DropGuard,
 }
 
@@ -83,15 +86,21 @@ impl Follower {
             is_stale: follower.is_stale.clone(),
             reporter: follower.reporter.clone(),
             end_of_checks: applier.end_of_checks.clone(),
+            _leaving: applier.leaving.clone().drop_guard(),
             _stop: stop.clone().drop_guard(),
         };
+        // The applier and the reporter outlast the stream until the last report is sent.
+        let finished = CancellationToken::new();
+        let finish = finished.clone().drop_guard();
+        let end = join(applier.last_report(), stop.clone().cancelled_owned());
+        tokio::spawn(end.map(|_| drop(finish)));
         if let Some(reporter) = follower.reporter.clone() {
-            tokio::spawn(stop.clone().run_until_cancelled_owned(reporter.run()));
+            tokio::spawn(finished.clone().run_until_cancelled_owned(reporter.run()));
         }
         follower.start(&mut applier).await?;
         let started = applier.started.clone();
         let applying = applier.run(follower.newest.subscribe());
-        tokio::spawn(stop.clone().run_until_cancelled_owned(applying));
+        tokio::spawn(finished.run_until_cancelled_owned(applying));
         tokio::spawn(stop.clone().run_until_cancelled_owned(follower.follow()));
         stop.run_until_cancelled(started.cancelled())
             .await
@@ -194,10 +203,8 @@ impl Follower {
         cached: Option<Arc<Release>>,
     ) -> Result<()> {
         self.context.transport.prefer(endpoint);
-        let release = Arc::new(release);
-        self.replace_newest(release.clone());
-        applier.announce(&release).await;
-        let result = applier.offer(release).await;
+        self.replace_newest(Arc::new(release));
+        let result = applier.take_newest(&mut self.newest.subscribe()).await;
         if let (Err(error), Some(cached)) = (&result, cached)
             && applier.start_from_cache(cached).await.is_ok()
         {

@@ -10,7 +10,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::status::{Outcome, Reporter};
@@ -21,6 +21,9 @@ use crate::protocol::time::Limit;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How long checks may fail after a pass. One lost request must not roll a release back.
 const TOLERANCE: Duration = Duration::from_secs(10);
+/// How much of the tolerance a pass restores. If it restored all, a release would pass although
+/// most of its checks fail.
+const RECOVERY: Duration = Duration::from_millis(100);
 /// The reason of a failure while a call is still running.
 const NO_RETURN: &str = "it did not return";
 
@@ -36,50 +39,59 @@ pub(super) struct Checks {
     /// Whether the last report of these checks was `applied`.
     pub(super) is_healthy: Arc<AtomicBool>,
     pub(super) stop: CancellationToken,
+    /// Cancelled at the first report.
+    pub(super) reported: CancellationToken,
 }
 
 impl Checks {
     /// Checks until the first pass, which is due by `limit`, and then while the release is in a
     /// rollout.
     pub(super) async fn run(self, mut limit: Limit, mut in_rollout: watch::Receiver<bool>) {
-        let mut is_first = true;
+        let full = TOLERANCE.min(self.apply_timeout);
+        let mut tolerance = full;
         loop {
             let error = Mutex::new(NO_RETURN.to_owned());
-            let mut pass = Box::pin(self.until_pass(&error, limit, is_first));
-            let is_late = timeout(limit.remaining(), &mut pass).await.is_err();
-            if is_late {
-                let reason = error.lock().clone();
-                let outcome = Outcome::Unhealthy(&reason);
-                self.report(outcome);
-                self.context
-                    .report(&self.name, &Error::Config(outcome.error(false)));
-                pass.await;
+            let mut pass = Box::pin(self.until_pass(&error));
+            match timeout(limit.remaining(), &mut pass).await {
+                Ok(failing) if self.is_healthy.load(Ordering::Relaxed) => {
+                    tolerance = full.min(tolerance.saturating_sub(failing) + RECOVERY);
+                }
+                Ok(_) => {}
+                Err(_) => {
+                    let reason = error.lock().clone();
+                    let outcome = Outcome::Unhealthy(&reason);
+                    self.report(outcome);
+                    self.context
+                        .report(&self.name, &Error::Config(outcome.error(false)));
+                    pass.await;
+                    tolerance = full;
+                }
             }
-            if is_first || is_late {
-                self.report(Outcome::Applied);
-            }
-            is_first = false;
+            self.report(Outcome::Applied);
             sleep(INTERVAL).await;
             if in_rollout.wait_for(|is_in| *is_in).await.is_err() {
                 return;
             }
-            limit = Limit::after(TOLERANCE.min(self.apply_timeout));
+            limit = Limit::after(tolerance);
         }
     }
 
-    async fn until_pass(&self, error: &Mutex<String>, limit: Limit, mut is_first: bool) {
+    /// Returns the time until the start of the call that has passed.
+    async fn until_pass(&self, error: &Mutex<String>) -> Duration {
+        let began = Instant::now();
+        let mut failing = Duration::ZERO;
         while let Err(reason) = self.check().await {
             // The earlier error stays, because the next call may only just have begun at the limit.
             let while_running = format!("{NO_RETURN}; the call before it failed: {reason}");
             *error.lock() = reason;
-            // After the limit, the report is `failed`, and must stay.
-            if is_first && !limit.is_over() {
+            if !self.reported.is_cancelled() {
                 self.report(Outcome::Applying);
             }
-            is_first = false;
             sleep(INTERVAL).await;
             *error.lock() = while_running;
+            failing = began.elapsed();
         }
+        failing
     }
 
     async fn check(&self) -> Result<(), String> {
@@ -96,5 +108,50 @@ impl Checks {
         if let Some(reporter) = &self.reporter {
             reporter.set_unless(&self.stop, self.version, outcome);
         }
+        self.reported.cancel();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use super::*;
+    use crate::protocol::options::Options;
+
+    /// Whether a release fails in two minutes, if its checks pass (`+`) and fail in this cycle.
+    async fn fails_with(cycle: &'static str) -> bool {
+        let results = Mutex::new(cycle.chars().cycle());
+        let check = move || match results.lock().next() {
+            Some('+') => Ok(()),
+            _ => Err(BoxError::from("sick")),
+        };
+        let is_healthy = Arc::new(AtomicBool::new(false));
+        let checks = Checks {
+            context: Arc::new(Context::new(Options::new(|_| None)).unwrap()),
+            reporter: None,
+            name: String::new(),
+            version: 2,
+            health: Arc::new(move || ready(check()).boxed()),
+            apply_timeout: Duration::MAX,
+            is_healthy: is_healthy.clone(),
+            stop: CancellationToken::new(),
+            reported: CancellationToken::new(),
+        };
+        let in_rollout = watch::Sender::new(true);
+        tokio::spawn(checks.run(Limit::after(Duration::MAX), in_rollout.subscribe()));
+        let mut has_failed = false;
+        for _ in 0..1200 {
+            sleep(INTERVAL / 10).await;
+            has_failed |= !is_healthy.load(Ordering::Relaxed);
+        }
+        has_failed
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn frequent_failures_use_up_the_tolerance_and_rare_ones_do_not() {
+        assert!(fails_with("+----").await);
+        assert!(fails_with("++-").await);
+        assert!(!fails_with("++++++++++-").await);
     }
 }

@@ -97,7 +97,8 @@ impl<T> Follow<T> {
     /// background each second: until its first pass, and then while the release is in a rollout.
     ///
     /// The release has failed without a pass within [`Self::apply_timeout`], or if later checks fail
-    /// or hang for 10 seconds. The settings keep its values, and a later pass counts.
+    /// or hang for 10 seconds in all, of which each pass restores 0.1 seconds. The settings keep its
+    /// values. A later pass is reported, but a rollout keeps the failure.
     pub fn health<F>(mut self, check: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<(), BoxError>> + Send + 'static,
@@ -120,10 +121,12 @@ impl<T> Follow<T> {
         self
     }
 
-    /// Passes a refused release to `apply` again, with a backoff from 1 to 60 seconds.
+    /// Passes a refused release to `apply` again, with a backoff from 1 to 60 seconds. Until the
+    /// program has accepted its first release, a refusal is a failure only after
+    /// [`Self::apply_timeout`]. This implies [`Self::wait_for_release`].
     pub fn retry(mut self) -> Self {
         self.apply_options.retries = true;
-        self
+        self.wait_for_release()
     }
 
     /// Sets whether the client takes part in rollouts. The default is true. Otherwise it opens no

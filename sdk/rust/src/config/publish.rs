@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::release::path_of;
 use crate::client::Quorate;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::protocol::request::Request;
 
 impl Quorate {
@@ -38,6 +38,7 @@ impl Publish {
     }
 
     /// Publishes in steps, with a plan such as `{"steps": [{"percent": 10}, {"percent": 100}]}`.
+    /// Add `"allow_restarts": true` if processes are replaced faster than a step bakes.
     pub fn rollout(mut self, plan: Value) -> Self {
         self.body["rollout"] = plan;
         self
@@ -50,10 +51,6 @@ impl IntoFuture for Publish {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            // Without changes, the members would publish the draft.
-            if !self.body["changes"].is_object() {
-                return Err(Error::invalid("the changes are not a JSON object"));
-            }
             let request =
                 Request::new(Method::POST, path_of(&self.name)? + "/releases").json(&self.body);
             self.client.context.call(request).await?.field("version")

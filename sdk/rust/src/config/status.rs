@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::mem::replace;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use http::Method;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -51,11 +51,30 @@ impl Outcome<'_> {
     }
 }
 
-#[derive(Clone, Default, PartialEq)]
+#[derive(Clone, PartialEq)]
 struct Status {
     body: Value,
     /// A rollout must get it, even under another name.
     is_urgent: bool,
+}
+
+#[derive(Default)]
+struct Reports {
+    /// A failure that no member has yet. A rollout must see it, even if a success has followed.
+    failure: Option<Status>,
+    /// The `applying` of a release that the program has not got yet.
+    announced: Option<Status>,
+    /// What has become of the last release that the program has got.
+    result: Option<Status>,
+    /// No member has stored or refused [`Self::next`] in the present session.
+    is_pending: bool,
+}
+
+impl Reports {
+    fn next(&self) -> Option<Status> {
+        let by_priority = [&self.failure, &self.announced, &self.result];
+        by_priority.into_iter().find_map(Option::clone)
+    }
 }
 
 pub(super) struct Reporter {
@@ -63,11 +82,7 @@ pub(super) struct Reporter {
     path: String,
     labels: BTreeMap<String, String>,
     has_secrets: bool,
-    status: Mutex<Status>,
-    changed: Notify,
-    /// The last status that a member has stored or refused in the present session.
-    settled: watch::Sender<Status>,
-    has_conflict: AtomicBool,
+    reports: watch::Sender<Reports>,
     listed_name: Mutex<String>,
 }
 
@@ -84,10 +99,7 @@ impl Reporter {
             path: format!("{path}/clients"),
             labels,
             has_secrets,
-            status: Mutex::default(),
-            changed: Notify::new(),
-            settled: watch::Sender::default(),
-            has_conflict: AtomicBool::new(false),
+            reports: watch::Sender::default(),
         }
     }
 
@@ -108,16 +120,21 @@ impl Reporter {
     }
 
     pub(super) fn set(&self, version: u64, outcome: Outcome<'_>) {
-        self.replace(self.status_of(version, outcome));
+        self.set_unless(&CancellationToken::new(), version, outcome);
     }
 
     /// Never overwrites a status that was set after the cancellation of `stop`.
     pub(super) fn set_unless(&self, stop: &CancellationToken, version: u64, outcome: Outcome<'_>) {
-        let mut status = self.status.lock();
-        if !stop.is_cancelled() {
-            *status = self.status_of(version, outcome);
-            self.changed.notify_one();
-        }
+        let status = self.status_of(version, outcome);
+        self.update(|reports| {
+            if stop.is_cancelled() {
+                return;
+            }
+            if status.body["status"] == "failed" {
+                reports.failure = Some(status.clone());
+            }
+            reports.result = Some(status);
+        });
     }
 
     fn status_of(&self, version: u64, outcome: Outcome<'_>) -> Status {
@@ -134,48 +151,72 @@ impl Reporter {
         Status { body, is_urgent }
     }
 
-    /// Gets the client listed before it applies a release, so that a rollout sees it die. Returns
-    /// whether it has reported `applying` for that.
-    pub(super) async fn announce(&self, version: u64, in_rollout: bool) -> bool {
+    /// Reports `applying` before the program gets a release, so that a rollout sees it die.
+    /// [`Self::confirm`] or [`Self::withdraw`] must follow.
+    pub(super) async fn announce(&self, version: u64) {
+        self.update(|reports| {
+            let result = reports.result.as_ref();
+            if result.is_none_or(|result| result.body["version"] != version) {
+                reports.announced = Some(Status {
+                    // An urgent report takes a numbered name after a conflict. A start must not, or
+                    // a rollout would count each restart in a crash loop as another failed client.
+                    is_urgent: result.is_some(),
+                    ..self.status_of(version, Outcome::Applying)
+                });
+            }
+        });
         self.flush().await;
-        let is_first = self.status.lock().body.is_null();
-        let has_conflict = self.has_conflict.load(Ordering::Relaxed);
-        let is_needed = in_rollout && (is_first || has_conflict);
-        if is_needed {
-            self.replace(Status {
-                // An urgent report takes a numbered name after a conflict. A start must not, or a
-                // rollout would count each restart in a crash loop as another failed client.
-                is_urgent: !is_first,
-                ..self.status_of(version, Outcome::Applying)
-            });
-            self.flush().await;
-        }
-        is_needed
     }
 
-    fn replace(&self, status: Status) {
-        *self.status.lock() = status;
-        self.changed.notify_one();
+    /// Notes that the program gets the announced release, if there is one.
+    pub(super) fn confirm(&self) {
+        self.update(|reports| reports.result = reports.announced.take().or(reports.result.take()));
+    }
+
+    /// Returns to the report from before the announcement.
+    pub(super) fn withdraw(&self) {
+        self.update(|reports| reports.announced = None);
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Reports)) {
+        self.reports.send_modify(|reports| {
+            let before = reports.next();
+            change(reports);
+            reports.is_pending |= reports.failure.is_some() || reports.next() != before;
+        });
+    }
+
+    /// Notes that a member has stored or refused a status.
+    fn settle(&self, status: Option<Status>) {
+        self.reports.send_modify(|reports| {
+            if reports.failure == status {
+                reports.failure = None;
+            }
+            reports.is_pending = reports.next() != status;
+        });
     }
 
     /// Waits briefly until a member has responded to the newest status.
     pub(super) async fn flush(&self) {
-        let mut settled = self.settled.subscribe();
-        let is_newest = |status: &Status| *status == *self.status.lock();
-        let _ = timeout(CALL_TIME_MIN, settled.wait_for(is_newest)).await;
+        let mut reports = self.reports.subscribe();
+        let _ = timeout(CALL_TIME_MIN, reports.wait_for(|it| !it.is_pending)).await;
+    }
+
+    async fn until_pending(&self) {
+        let _ = self.reports.subscribe().wait_for(|it| it.is_pending).await;
     }
 
     pub(super) async fn run(self: Arc<Self>) {
-        self.changed.notified().await;
+        self.until_pending().await;
         let mut backoff = Backoff::background();
         loop {
             let Err(error) = self.run_in_session(&mut backoff).await;
-            let settled = match error {
+            match error {
                 Error::Closed => return,
-                Error::Problem(_) => self.status.lock().clone(),
-                _ => Status::default(),
-            };
-            self.settled.send_replace(settled);
+                Error::Problem(_) => {}
+                // The report has ended with its session.
+                _ => self.settle(None),
+            }
             self.context.report(&self.path, &error);
             backoff.wait().await;
         }
@@ -188,28 +229,39 @@ impl Reporter {
             self.deliver(&session).await?;
             backoff.reset();
             tokio::select! {
-                () = self.changed.notified() => {}
+                () = self.until_pending() => {}
                 cause = session.ending.wait() => return Err(cause),
             }
         }
     }
 
-    /// Stores the newest status under a name that no other session has.
+    /// Stores the next status under a name that no other session has.
     async fn deliver(&self, session: &Session) -> Result<()> {
         let options = self.context.options();
         let limit = Limit::after(options.ttl.saturating_mul(2));
         let mut name = self.listed_name();
         let mut number = 1;
+        let mut has_warned = false;
         loop {
-            let status = self.status.lock().clone();
-            let is_stored = self.send(session, &name, status.body.clone()).await?;
-            let had_conflict = self.has_conflict.swap(!is_stored, Ordering::Relaxed);
-            if is_stored {
-                *self.listed_name.lock() = name;
-                self.settled.send_replace(status);
+            let next = self.reports.borrow().next();
+            let Some(status) = &next else {
+                self.settle(next);
                 return Ok(());
+            };
+            match self.send(session, &name, status.body.clone()).await {
+                Ok(()) => {
+                    *self.listed_name.lock() = name;
+                    self.settle(next);
+                    return Ok(());
+                }
+                Err(error) if error.code() == Some("client-conflict") => {}
+                Err(refusal @ Error::Problem(_)) => {
+                    self.settle(next);
+                    return Err(refusal);
+                }
+                Err(error) => return Err(error),
             }
-            if !had_conflict {
+            if !replace(&mut has_warned, true) {
                 tracing::warn!(
                     name = name.as_str(),
                     "another session reports under this name; unless this is a restart, give \
@@ -220,21 +272,61 @@ impl Reporter {
                 number += 1;
                 name = format!("{}-{number}", options.name);
             } else {
-                self.settled.send_replace(status);
-                let _ = timeout(NAME_RETRY, self.changed.notified()).await;
+                self.settle(next);
+                let _ = timeout(NAME_RETRY, self.until_pending()).await;
             }
         }
     }
 
-    /// Returns false if another session has the name.
-    async fn send(&self, session: &Session, name: &str, mut body: Value) -> Result<bool> {
+    async fn send(&self, session: &Session, name: &str, mut body: Value) -> Result<()> {
         body["session"] = session.id.as_str().into();
         body["labels"] = json!(self.labels);
         let request = Request::new(Method::PUT, format!("{}/{}", self.path, escape(name)));
-        match session.send(request.json(&body)).await {
-            Ok(_) => Ok(true),
-            Err(error) if error.code() == Some("client-conflict") => Ok(false),
-            Err(error) => Err(error),
+        session.send(request.json(&body)).await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::options::Options;
+
+    fn reporter() -> Reporter {
+        let context = Context::new(Options::new(|_| None)).unwrap();
+        Reporter::new(Arc::new(context), "", BTreeMap::new(), false)
+    }
+
+    /// Plays a member that stores all pending reports.
+    fn stored(reporter: &Reporter) -> Vec<String> {
+        let mut stored = Vec::new();
+        while reporter.reports.borrow().is_pending {
+            let next = reporter.reports.borrow().next();
+            let body = &next.as_ref().unwrap().body;
+            stored.push(format!(
+                "{} {}",
+                body["version"],
+                body["status"].as_str().unwrap()
+            ));
+            reporter.settle(next);
         }
+        stored
+    }
+
+    #[test]
+    fn a_later_success_hides_no_failure() {
+        let reporter = reporter();
+        reporter.set(2, Outcome::Unhealthy("sick"));
+        reporter.set(2, Outcome::Applied);
+        assert_eq!(stored(&reporter), ["2 failed", "2 applied"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_announcement_hides_the_release_before_until_it_is_withdrawn() {
+        let reporter = reporter();
+        reporter.announce(2).await;
+        reporter.set(1, Outcome::Applied);
+        assert_eq!(stored(&reporter), ["2 applying"]);
+        reporter.withdraw();
+        assert_eq!(stored(&reporter), ["1 applied"]);
     }
 }

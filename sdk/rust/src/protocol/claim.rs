@@ -216,7 +216,7 @@ impl Claim {
             body["keep_position"] = (!is_last_try).into();
         }
         let mut request = resource.claim_request(Method::PUT, &self.id).json(&body);
-        request.effects = Some(Arc::clone(&self.effects));
+        request.effects = Arc::clone(&self.effects);
         match self.session.send(request).await {
             Ok(response) => response.json(),
             Err(error) if error.code() == Some("claim-lost") => Err(Error::lost(error)),

@@ -2,12 +2,12 @@
 
 use std::fmt::{self, Debug, Display};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use futures::stream::{iter, try_unfold};
 use futures::{StreamExt, TryStreamExt};
-use http::Method;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -36,6 +36,8 @@ pub(crate) struct Context {
     /// The task of each worker, and that of each claim, which ends after its release. The drain
     /// waits for them.
     pub(crate) tasks: TaskTracker,
+    /// Has a token for each configuration until its last report is sent.
+    pub(crate) last_reports: TaskTracker,
     pub(super) gates: Gates,
     /// The session of all claims, deliveries and configuration reports.
     shared_session: Mutex<Option<Arc<Session>>>,
@@ -51,6 +53,7 @@ impl Context {
             closing,
             drain_ended: CancellationToken::new(),
             tasks: TaskTracker::new(),
+            last_reports: TaskTracker::new(),
             gates: Gates::default(),
             shared_session: Mutex::default(),
             sessions: Mutex::default(),
@@ -75,14 +78,15 @@ impl Context {
 
     /// Sends a request within the client's timeout.
     pub(crate) async fn call(&self, request: Request) -> Result<Response> {
-        let is_write = request.method != Method::GET;
+        let is_write = !request.method.is_safe();
+        let effects = request.effects.clone();
         let time = self.options().timeout.saturating_add(request.poll);
         let mut result = self.within(time, self.transport.send(request)).await;
         if let Err(Error::Unavailable {
             outcome_unknown, ..
         }) = &mut result
         {
-            *outcome_unknown = is_write;
+            *outcome_unknown = is_write && effects.load(Ordering::SeqCst) > 0;
         }
         result
     }
@@ -105,10 +109,7 @@ impl Context {
         // The deadline counts as a timeout of the endpoint. Otherwise calls that end before their
         // first attempt times out would never leave a paused member.
         self.transport.time_out(&route, NO_RESPONSE);
-        Err(Error::Unavailable {
-            reason: self.transport.failure_since(began),
-            outcome_unknown: true,
-        })
+        Err(self.transport.unavailable(began))
     }
 
     /// Runs a call that waits for other clients.
@@ -178,22 +179,12 @@ impl Context {
         session
     }
 
-    /// Returns a session for one barrier party or group member. Deleting the session withdraws that
-    /// user for good, because a late request cannot register it again without its session.
+    /// Returns a session for one group member. Deleting the session removes that member for good,
+    /// because a late request cannot register it again without its session.
     pub(crate) fn dedicated_session(&self) -> SessionUse {
         let mut session = Session::new(self.transport.clone());
         session.is_dedicated = true;
         self.open(session)
-    }
-
-    /// Waits until the dedicated sessions that have ended are deleted.
-    pub(crate) async fn finish_withdrawals(&self) {
-        let sessions = self.sessions.lock().clone();
-        for session in sessions {
-            if session.is_dedicated && session.ending.check().is_err() {
-                session.closed.cancelled().await;
-            }
-        }
     }
 
     fn open(&self, session: Session) -> SessionUse {
@@ -210,6 +201,8 @@ impl Context {
         self.closing.cancel();
         self.tasks.close();
         let _ = timeout(drain, self.tasks.wait()).await;
+        self.last_reports.close();
+        self.last_reports.wait().await;
         self.drain_ended.cancel();
         let sessions = self.sessions.lock().clone();
         join_all(sessions.iter().map(|session| session.close())).await;

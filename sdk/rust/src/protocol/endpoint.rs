@@ -11,12 +11,15 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use dial::{Dial, Pipe};
 use http_body_util::Full;
+use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use tokio::task::yield_now;
 
 use super::name::{Address, Name};
 use super::reconnects::Reconnects;
+use super::request::Request;
 
 pub(super) const SHORT_REQUESTS_MAX: usize = 64;
 /// Firewalls silently drop connections that are idle for long.
@@ -30,6 +33,29 @@ pub(super) struct Connection {
     pub(super) sender: http1::SendRequest<Full<Bytes>>,
     /// It comes from the pool, so a proxy may have closed it for being idle.
     pub(super) is_reused: bool,
+}
+
+impl Connection {
+    /// Sends one attempt of `request`, and counts it unless nothing was written.
+    pub(super) async fn send(
+        &mut self,
+        attempt: http::Request<Full<Bytes>>,
+        request: &Request,
+    ) -> hyper::Result<http::Response<Incoming>> {
+        if !request.is_repeatable {
+            // The runtime then polls its sockets, so hyper learns in time if the peer has closed
+            // this one. A runtime that only runs during calls would not know that yet.
+            yield_now().await;
+        }
+        request.count_effects(1);
+        let result = self.sender.try_send_request(attempt).await;
+        result.map_err(|error| {
+            if error.message().is_some() {
+                request.count_effects(-1);
+            }
+            error.into_error()
+        })
+    }
 }
 
 pub(crate) struct Endpoint {

@@ -14,11 +14,13 @@ use serde_json::Value;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::encoding::{escape, millis, random_id};
+use super::encoding::{escape, random_id};
 use crate::error::{Error, Result};
 
 /// The time for the first attempt of a request while the members respond quickly.
 pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+
+const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
 /// The paths below `/v1` that belong to no namespace.
 const GLOBAL: [&str; 9] = [
@@ -134,7 +136,9 @@ pub(crate) struct Request {
     /// The member checks the password alone, so that this read needs no quorum.
     pub(crate) logs_in_locally: bool,
     /// Counts the attempts that may have taken effect: those that were sent, and not refused.
-    pub(crate) effects: Option<Arc<AtomicI32>>,
+    pub(crate) effects: Arc<AtomicI32>,
+    /// False if a duplicate could undo another client's write.
+    pub(crate) is_repeatable: bool,
 }
 
 impl Request {
@@ -152,13 +156,35 @@ impl Request {
             is_keepalive: false,
             pacing: Pacing::Call,
             logs_in_locally: false,
-            effects: None,
+            effects: Arc::default(),
+            is_repeatable: true,
         };
-        if request.method == Method::POST {
-            request.header("idempotency-key", &random_id())
+        if request.method == Method::POST && request.is_below("/v1/ns/") {
+            request.with_idempotency_key()
         } else {
             request
         }
+    }
+
+    pub(crate) fn with_idempotency_key(self) -> Self {
+        self.header(IDEMPOTENCY_KEY, &random_id())
+    }
+
+    /// Forbids a retry after an unknown outcome, unless the request reads or has an idempotency key.
+    /// In `/v1`, an operation that needs a key but cannot honour it refuses the request.
+    pub(crate) fn at_most_once(mut self) -> Self {
+        let has_key = self.headers.contains_key(IDEMPOTENCY_KEY) && self.is_below("/v1/");
+        self.is_repeatable = self.method.is_safe() || has_key;
+        self
+    }
+
+    /// Whether an attempt may have taken effect, and no other may follow it.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        !self.is_repeatable && self.effects.load(Ordering::SeqCst) > 0
+    }
+
+    fn is_below(&self, prefix: &str) -> bool {
+        self.absolute_path(Some("any")).starts_with(prefix)
     }
 
     pub(crate) fn header(mut self, name: &str, value: &str) -> Self {
@@ -175,9 +201,7 @@ impl Request {
     }
 
     pub(super) fn count_effects(&self, change: i32) {
-        if let Some(effects) = &self.effects {
-            effects.fetch_add(change, Ordering::SeqCst);
-        }
+        self.effects.fetch_add(change, Ordering::SeqCst);
     }
 
     pub(crate) fn if_match(self, number: u64) -> Self {
@@ -203,11 +227,6 @@ impl Request {
     pub(crate) fn polling(mut self, wait: Duration) -> Self {
         self.poll = wait;
         self
-    }
-
-    /// Makes a long poll whose wait is in the query.
-    pub(crate) fn waiting(self, wait: Duration) -> Self {
-        self.query("wait", &millis(wait)).polling(wait)
     }
 
     /// Puts the path into the namespace, unless it belongs to none.

@@ -1,9 +1,10 @@
 //! Limits of waits, backoff, and the signal for an end.
 
+use std::future::pending;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, Result};
@@ -46,23 +47,11 @@ impl Limit {
         self.remaining().is_zero()
     }
 
-    pub(crate) fn check(self) -> Result<()> {
-        if self.is_over() {
-            Err(Error::WaitTimeout)
-        } else {
-            Ok(())
+    pub(super) async fn wait(self) {
+        match self.0 {
+            Some(end) => sleep_until(end).await,
+            None => pending().await,
         }
-    }
-
-    pub(crate) fn next_poll(self) -> Duration {
-        self.remaining().min(POLL_MAX)
-    }
-
-    /// Returns how long a caller whose wait is over may wait for its withdrawal. That ends before
-    /// the call's deadline, which would replace the call's own error with `Unavailable`.
-    pub(crate) fn cleanup_time(self) -> Duration {
-        let overdue = self.0.map_or(Duration::ZERO, |end| end.elapsed());
-        (WAIT_MARGIN / 2).saturating_sub(overdue)
     }
 
     /// Returns the time for all steps of the call.

@@ -1,4 +1,5 @@
-//! Sends requests, and retries them at all endpoints until the caller drops the future.
+//! Sends requests, and retries them at all endpoints until the caller drops the future. A write
+//! that is not repeatable is retried only while it provably has had no effect.
 
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, Once};
@@ -26,7 +27,7 @@ use super::failback;
 use super::options::Options;
 use super::request::{Pacing, Request, Response, parse, unexpected};
 use super::time::{Backoff, Limit};
-use crate::error::{Error, Problem, Result};
+use crate::error::{Error, Problem, Result, WAIT_TIMEOUT};
 
 pub(super) const NO_RESPONSE: &str = "the endpoint did not respond in time";
 const LOCAL_LOGIN: &str = "grpc-metadata-quorate-local-login";
@@ -89,7 +90,9 @@ impl Transport {
             request.validity.clone()?;
             let (request, trace) = start_span(request);
             let result = self.retry(request).await;
-            if let (Some(trace), Err(error)) = (trace, &result) {
+            if let (Some(trace), Err(error)) = (trace, &result)
+                && error.code() != Some(WAIT_TIMEOUT)
+            {
                 trace.span().set_status(Status::error(error.to_string()));
             }
             result
@@ -100,9 +103,11 @@ impl Transport {
         let mut backoff = Backoff::up_to(BACKOFF_MAX);
         let mut has_new_token = false;
         let mut detour = None;
+        let began = Instant::now();
         loop {
             match self.attempt(&mut request, detour.take()).await {
                 Ok(response) => return Ok(response),
+                Err(_) if request.is_in_doubt() => return Err(self.unavailable(began)),
                 Err(Failure::Transient(retry_after)) => {
                     tokio::join!(backoff.wait(), sleep(retry_after), self.pace(&request));
                 }
@@ -162,14 +167,21 @@ impl Transport {
             .get_or_insert_with(|| self.endpoints.reconnects.first_timeout());
         let limit = time.saturating_add(request.poll);
         request.measured_from = (!is_poll).then(Instant::now);
-        let result = tokio::select! {
-            result = timeout(limit, self.exchange(route, request)) => result,
-            () = route.failed.cancelled(), if is_poll => Ok(Err(Failure::Transient(Duration::ZERO))),
+        let expiry = async {
+            sleep(limit).await;
+            // No retry can follow, so a slow member gets all the time that the call has.
+            if request.is_in_doubt() {
+                Limit::of_call().wait().await;
+            }
         };
-        result.unwrap_or_else(|_elapsed| {
-            request.attempt_timeout = Some((time * 2).min(ATTEMPT_TIMEOUT_MAX));
-            Err(self.time_out(route, NO_RESPONSE))
-        })
+        tokio::select! {
+            biased;
+            result = self.exchange(route, request) => return result,
+            () = route.failed.cancelled(), if is_poll => return Err(Failure::Transient(Duration::ZERO)),
+            () = expiry => {}
+        }
+        request.attempt_timeout = Some((time * 2).min(ATTEMPT_TIMEOUT_MAX));
+        Err(self.time_out(route, NO_RESPONSE))
     }
 
     /// Sends a request once, without a timeout.
@@ -274,15 +286,15 @@ impl Transport {
             headers.insert(AUTHORIZATION, bearer.map_err(Error::invalid)?);
         }
         let again = connection.is_reused.then(|| outgoing.clone());
-        request.count_effects(1);
-        let mut result = connection.sender.send_request(outgoing).await;
+        let mut result = connection.send(outgoing, request).await;
         // A proxy may have closed the pooled connection as idle. That says nothing about the
         // member, so the request gets a new connection to it instead of a failover.
-        if let (Err(_), Some(again)) = (&result, again) {
+        if let (Err(_), Some(again)) = (&result, again)
+            && !request.is_in_doubt()
+        {
             let dialed = self.endpoints.dial(&route.endpoint).await;
             *connection = dialed.map_err(|error| self.fail_to_connect(route, request, &error))?;
-            request.count_effects(1);
-            result = connection.sender.send_request(again).await;
+            result = connection.send(again, request).await;
         }
         let response = result.map_err(|error| self.fail(route, error))?;
         if response.status().is_success() || response.status() == StatusCode::NOT_MODIFIED {
@@ -339,7 +351,11 @@ impl Transport {
             detail,
             document: document.clone(),
         };
-        if document["retryable"] == true {
+        let is_unknown = document["outcome"] == "unknown";
+        if document["retryable"] == true || is_unknown {
+            if !request.is_repeatable && !is_unknown {
+                request.count_effects(-1);
+            }
             self.note_problem(route, &problem);
             // After a 5xx, the client leaves this member. The retry needs no route of its own,
             // because it goes wherever new requests go.
@@ -366,6 +382,13 @@ impl Transport {
         let is_new = last.is_none_or(|(at, last)| last != text || at.elapsed() > THROTTLE_LOG_GAP);
         if is_new && problem.status == 429 {
             tracing::warn!(target: "quorate::throttled", "{text}; retrying");
+        }
+    }
+
+    pub(super) fn unavailable(&self, began: Instant) -> Error {
+        Error::Unavailable {
+            reason: self.failure_since(began),
+            outcome_unknown: true,
         }
     }
 
@@ -486,44 +509,4 @@ fn login_request(user: &Credentials) -> Request {
 }
 
 #[cfg(test)]
-mod tests {
-    use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-    use tokio::net::{TcpListener, TcpStream};
-
-    use super::*;
-
-    async fn read_request(stream: &mut TcpStream) {
-        let mut lines = BufReader::new(stream).lines();
-        while !lines.next_line().await.unwrap().unwrap().is_empty() {}
-    }
-
-    async fn respond(listener: &TcpListener) -> TcpStream {
-        let (mut stream, _) = listener.accept().await.unwrap();
-        read_request(&mut stream).await;
-        stream
-            .write_all(b"HTTP/1.1 204 No Content\r\n\r\n")
-            .await
-            .unwrap();
-        stream
-    }
-
-    #[tokio::test]
-    async fn a_closed_idle_connection_causes_no_failover() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut options = Options::new(|_| None);
-        options.endpoints = vec![listener.local_addr().unwrap().to_string()];
-        let transport = Transport::new(options, CancellationToken::new()).unwrap();
-        tokio::spawn(async move {
-            let mut idle = respond(&listener).await;
-            read_request(&mut idle).await;
-            drop(idle);
-            respond(&listener).await
-        });
-        let route = transport.endpoints.current();
-        for _ in 0..2 {
-            let request = Request::new(Method::GET, "me");
-            assert!(transport.exchange(&route, &request).await.is_ok());
-        }
-        assert!(!route.failed.is_cancelled());
-    }
-}
+mod tests;

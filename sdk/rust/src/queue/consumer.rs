@@ -22,8 +22,6 @@ use crate::protocol::session::SessionUse;
 use crate::protocol::time::{Backoff, POLL_MAX};
 use crate::worker::{Handler, Signals, Worker};
 
-const REDELIVERY_DELAY_MAX: Duration = Duration::from_secs(300);
-
 /// A message of a queue, or a tick of a schedule. It can come twice, if a worker dies.
 #[derive(Clone, Debug, Default)]
 pub struct Message {
@@ -209,8 +207,6 @@ impl Work {
         message: Message,
         signals: Signals,
     ) {
-        let delay = Duration::from_secs(2_u64.saturating_pow(message.attempt.saturating_sub(1)))
-            .min(REDELIVERY_DELAY_MAX);
         let ended = message.ended.clone();
         let mut unsignalled: Result<()> = Ok(());
         let end = async {
@@ -229,7 +225,7 @@ impl Work {
             Ok(()) => delivery.ack(),
             Err(error) => {
                 self.report(error);
-                delivery.nack(&json!({ "delay": millis(delay) }))
+                delivery.nack(&json!({}))
             }
         };
         // If the session is lost first, the delivery stays in the ledger. Otherwise the session's

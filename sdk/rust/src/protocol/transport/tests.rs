@@ -1,0 +1,120 @@
+//! Which requests are sent again, with a fake member that follows a script.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::{TcpListener, TcpStream};
+use std::thread;
+use std::time::Duration;
+
+use http::Method;
+
+use crate::{Builder, Error, Quorate};
+
+const SUCCESS: &str = "HTTP/1.1 204 No Content\r\n\r\n";
+/// The connection closes without a response.
+const LOST: &str = "";
+
+fn start() -> (TcpListener, Quorate) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let builder = Builder::default().endpoints([listener.local_addr().unwrap().to_string()]);
+    (listener, builder.build().unwrap())
+}
+
+/// Accepts a connection, and gives one response to each of its requests.
+fn serve(listener: &TcpListener, responses: &[&str]) -> TcpStream {
+    let (mut stream, _) = listener.accept().unwrap();
+    for response in responses {
+        let mut lines = BufReader::new(&stream).lines();
+        while !lines.next().unwrap().unwrap().is_empty() {}
+        stream.write_all(response.as_bytes()).unwrap();
+    }
+    stream
+}
+
+/// Returns a client with a pooled connection that gives this response. A retry would succeed.
+async fn client_that_gets(response: String) -> Quorate {
+    let (listener, q) = start();
+    thread::spawn(move || {
+        serve(&listener, &[SUCCESS, &response]);
+        serve(&listener, &[SUCCESS]);
+    });
+    q.request(Method::GET, "me").await.unwrap();
+    q
+}
+
+fn has_unknown_outcome<T>(result: Result<T, Error>) -> bool {
+    match result {
+        Ok(_) => false,
+        Err(Error::Unavailable {
+            outcome_unknown: true,
+            ..
+        }) => true,
+        Err(error) => panic!("{error:?}"),
+    }
+}
+
+#[tokio::test]
+async fn a_closed_idle_connection_causes_no_failover() {
+    let q = client_that_gets(LOST.into()).await;
+    let moved = q.context.transport.next_move();
+    q.request(Method::GET, "me").await.unwrap();
+    assert!(!moved.is_cancelled());
+}
+
+#[tokio::test]
+async fn a_key_is_written_again_only_after_a_refusal() {
+    let problem = |fields: &str| {
+        let head = "HTTP/1.1 503 Unavailable\r\ncontent-type: application/problem+json";
+        format!("{head}\r\n\r\n{{\"code\":\"unavailable\",{fields}}}")
+    };
+    for (response, is_unknown) in [
+        (LOST.into(), true),
+        ("HTTP/1.1 502 Bad Gateway\r\n\r\n".into(), true),
+        (problem(r#""retryable":true,"outcome":"unknown""#), true),
+        (problem(r#""retryable":false,"outcome":"unknown""#), true),
+        (problem(r#""retryable":true"#), false),
+        ("HTTP/1.1 401 Unauthorized\r\n\r\n".into(), false),
+    ] {
+        let q = client_that_gets(response.clone()).await;
+        let result = q.kv().delete("a").await;
+        assert_eq!(has_unknown_outcome(result), is_unknown, "{response}");
+    }
+}
+
+#[tokio::test]
+async fn a_raw_write_is_resent_only_with_an_idempotency_key_that_counts() {
+    for (method, path, header, is_unknown) in [
+        (Method::POST, "counters/a/increments", "other", false),
+        (Method::PUT, "counters/a", "idempotency-key", false),
+        (Method::PUT, "counters/a", "other", true),
+        (Method::POST, "/v1/tokens", "other", true),
+        (Method::POST, "/v3/kv/put", "idempotency-key", true),
+    ] {
+        let q = client_that_gets(LOST.into()).await;
+        let result = q.request(method, path).header(header, "1").await;
+        assert_eq!(has_unknown_outcome(result), is_unknown, "{path} {header}");
+    }
+}
+
+#[tokio::test]
+async fn a_write_notices_a_connection_that_closed_while_the_runtime_stood_still() {
+    let (listener, q) = start();
+    let member = thread::spawn(move || (serve(&listener, &[SUCCESS]), listener));
+    q.kv().delete("a").await.unwrap();
+    let (idle, listener) = member.join().unwrap();
+    drop(idle);
+    thread::spawn(move || serve(&listener, &[SUCCESS]));
+    q.kv().delete("a").await.unwrap();
+}
+
+#[tokio::test]
+async fn a_write_that_was_sent_waits_for_a_slow_member() {
+    let (listener, q) = start();
+    let write = tokio::spawn(q.kv().delete("a").into_future());
+    let reading = tokio::task::spawn_blocking(move || serve(&listener, &[""]));
+    let mut stream = reading.await.unwrap();
+    tokio::time::pause();
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    tokio::time::resume();
+    stream.write_all(SUCCESS.as_bytes()).unwrap();
+    write.await.unwrap().unwrap();
+}
