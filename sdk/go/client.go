@@ -24,9 +24,8 @@ type Client struct {
 
 	work         activity // what the drain waits for
 	openSessions activity // their background tasks and deletions
-	withdrawals  activity // the discarded sessions, until their deletion
 	running      sync.Map // Its keys are the holders that are neither stopped nor logged, with their workers.
-	followers    sync.Map // Its values are the ReportFailure methods of the open settings.
+	appliers     sync.Map // Its keys are those of the open settings.
 
 	mu       sync.Mutex // also guards the mutable fields of sessions and claims
 	session  *session   // carries all claims, deliveries and reports; nil before the first one
@@ -82,13 +81,22 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	return err
 }
 
-// Close is [Client.Shutdown] without the drain. If it is deferred and the program panics, it
-// reports the releases of all configurations as failed. The panic continues.
+// Close is [Client.Shutdown] without the drain, so it does not let handlers finish. Like
+// [Settings.Close], it first waits briefly for a release that is being applied.
+//
+// If it is deferred and the program panics, it reports the releases of all configurations as
+// failed. The panic continues.
 func (c *Client) Close() {
 	if value := recover(); value != nil {
 		defer panic(value)
 		c.reportPanic(value)
 	}
+	c.stopIntake(ErrClosed)
+	var closing sync.WaitGroup
+	for a := range c.appliers.Range {
+		closing.Go(a.(*applier).close)
+	}
+	closing.Wait()
 	c.endLifetime(ErrClosed)
 	c.finishDrain(&c.work, nil)
 	if !c.openSessions.waitAtMost(closeTimeout) {

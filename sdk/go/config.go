@@ -22,7 +22,9 @@ type Settings[T any] interface {
 	// deferred Close of the settings or of the client does so itself. The health checks of the
 	// release end. A nil error reports nothing.
 	ReportFailure(err error)
-	// Close stops following the configuration. The values stay.
+	// Close stops following the configuration. The values stay. A release that is being applied gets
+	// up to 3 s, and so does the last report, because a rollout counts a client that leaves without
+	// a result as failed.
 	Close()
 }
 
@@ -57,10 +59,11 @@ func ClientLabels(labels map[string]string) ConfigOption {
 //
 // The client calls check in the background after each accepted release, and again a second after
 // each call: until a pass, and then while the release is in a rollout. [Config] does not wait for it.
-// The release counts as failed if no call passes within the [ApplyTimeout], or if later calls fail or
-// hang for 10 s (at most that timeout). The values stay, and another pass reports them as applied.
+// The release counts as failed if no call passes within the [ApplyTimeout], or if later failures add
+// up to 10 s (at most that timeout). Each pass takes 0.1 s off that sum. The values stay.
 //
-// The context of check ends at the next release, and when the shutdown begins.
+// The context of check ends at the next release, and when the shutdown begins. Only the first call
+// for a release may finish during a shutdown.
 func Health(check func(context.Context) error) ConfigOption {
 	return func(o *configOptions) { o.health = check }
 }
@@ -100,20 +103,17 @@ func Config[T any](ctx context.Context, c *Client, name string, apply func(T) er
 	if o.cacheFile != "" && c.options.token != nil && c.options.namespace == "" {
 		return nil, invalid("with a token, a cache needs the namespace: set the option or QUORATE_NAMESPACE")
 	}
-	// Handlers still get releases during a drain.
-	following, stop := context.WithCancel(c.lifetime)
-	s := &settings[T]{apply: apply, wantsSecrets: o.hasSecrets, stop: stop}
-	s.follower = newFollower(following, c, path, o, s.accept)
-	go s.follower.reporter.run(following)
-	if err := s.follower.start(ctx); err != nil {
+	s := &settings[T]{program: apply}
+	s.follower = newFollower(c, path, o, s.accept)
+	c.appliers.Store(s.applier, nil)
+	go s.reporter.run(s.following)
+	if err := s.start(ctx); err != nil {
 		// A rollout must learn that its release keeps a service from starting.
-		s.follower.reporter.flush(ctx)
-		stop()
+		s.close()
 		return nil, err
 	}
-	c.followers.Store(s.follower, s.ReportFailure)
-	go s.follower.follow(following)
-	go s.follower.applier.run()
+	go s.follow(s.following)
+	go s.applier.run()
 	return s, nil
 }
 
@@ -126,11 +126,9 @@ func configPath(name string) (string, error) {
 }
 
 type settings[T any] struct {
-	apply        func(T) error
-	wantsSecrets bool
-	current      atomic.Pointer[versioned[T]]
-	follower     *follower
-	stop         context.CancelFunc
+	*follower
+	program func(T) error // the program's apply; may be nil
+	current atomic.Pointer[versioned[T]]
 }
 
 type versioned[T any] struct {
@@ -140,40 +138,30 @@ type versioned[T any] struct {
 
 func (s *settings[T]) Values() T      { return s.current.Load().values }
 func (s *settings[T]) Version() int64 { return s.current.Load().version }
-func (s *settings[T]) IsStale() bool  { return !s.follower.isCurrent.Load() }
-
-func (s *settings[T]) ReportFailure(err error) {
-	if err == nil {
-		return
-	}
-	s.follower.endTrial()
-	s.follower.reporter.setFailed(s.follower.client.lifetime, s.Version(), "", err)
-	s.follower.reporter.flush(s.follower.client.lifetime)
-}
+func (s *settings[T]) IsStale() bool  { return !s.isCurrent.Load() }
 
 func (s *settings[T]) Close() {
 	if value := recover(); value != nil {
 		defer panic(value)
-		s.follower.client.reportPanic(value)
+		s.client.reportPanic(value)
 	}
-	s.follower.client.followers.Delete(s.follower)
-	s.stop()
+	s.close()
 }
 
 // reportPanic tells the rollouts of all followed configurations that the program has crashed.
 func (c *Client) reportPanic(value any) {
-	for _, report := range c.followers.Range {
-		report.(func(error))(fmt.Errorf("panic: %v", value))
+	for a := range c.appliers.Range {
+		a.(*applier).ReportFailure(fmt.Errorf("panic: %v", value))
 	}
 }
 
 func (s *settings[T]) accept(r release) error {
 	next := &versioned[T]{version: r.Version}
-	if err := r.bind(&next.values, s.wantsSecrets); err != nil {
+	if err := r.bind(&next.values, s.hasSecrets); err != nil {
 		return err
 	}
-	if s.apply != nil {
-		if err := recovered(func() error { return s.apply(next.values) }); err != nil {
+	if s.program != nil {
+		if err := recovered(func() error { return s.program(next.values) }); err != nil {
 			return err
 		}
 	}

@@ -16,12 +16,16 @@ const defaultApplyTimeout = time.Minute
 // call that exceeds its timeout is reported, but not abandoned.
 type applier struct {
 	configOptions
-	client    *Client
-	following context.Context // ends when the settings or the client close
-	accept    func(release) error
-	report    func(error)
-	cache     configCache
-	reporter  *statusReporter
+	client   *Client
+	accept   func(release) error
+	report   func(error)
+	cache    configCache
+	reporter *statusReporter
+
+	intake           context.Context // ends when the settings or the client begin to close
+	following        context.Context // ends when they have closed
+	stopIntake, stop context.CancelCauseFunc
+	underWay         activity // an apply, and its first health check
 
 	newest  atomic.Pointer[release] // The follower overwrites it, and never waits for the program.
 	changed chan struct{}
@@ -43,33 +47,50 @@ type trial struct {
 
 func (a *applier) run() {
 	for await(a.following, a.changed) == nil {
-		next := a.announceNewest()
-		if a.following.Err() != nil {
-			return
-		}
-		if refusal := a.offer(next); refusal != nil {
+		if refusal := a.takeNewest(a.following); refusal != nil && refusal != ErrClosed {
 			a.report(refusal)
 		}
 	}
 }
 
-// announceNewest announces the newest release. It returns one that is still the newest after that wait.
-func (a *applier) announceNewest() release {
-	for {
+// takeNewest offers the newest release. One in a rollout is announced first, so that a crash counts.
+func (a *applier) takeNewest(ctx context.Context) error {
+	// This comes before the check of intake, so that a close either prevents a release or waits for it.
+	a.underWay.begin()
+	defer a.underWay.end()
+	var announced release
+	for a.following.Err() == nil {
 		next := *a.newest.Load()
-		if !a.isNew(next) {
-			return next
+		if !next.InRollout || !a.isNew(next) || next.isSameAs(announced) {
+			return a.offer(next)
 		}
-		hasReported := a.reporter.announce(a.following, next)
-		if newest := *a.newest.Load(); newest.isSameAs(next) {
-			return newest
+		if a.intake.Err() != nil {
+			break
 		}
-		if hasReported {
-			// The announced release was withdrawn. If the last one has come back, it must be
-			// applied and reported again, or the client would stay listed as "applying".
-			a.last = release{}
-		}
+		// If next is withdrawn during this wait and the last release comes back, that must be applied
+		// and reported again, or the client would stay listed as "applying".
+		a.last, announced = release{}, next
+		a.beginTrial(next)
+		a.reporter.announce(ctx, next)
 	}
+	return ErrClosed
+}
+
+// ReportFailure blames the newest release that the program has taken, even if apply still runs.
+func (a *applier) ReportFailure(err error) {
+	if t := a.trial.Load(); t != nil && err != nil {
+		t.end()
+		a.reporter.setFailed(a.following, t.version, "", err)
+		a.reporter.flush(a.following)
+	}
+}
+
+func (a *applier) close() {
+	a.stopIntake(ErrClosed)
+	a.underWay.waitAtMost(minCallTime)
+	a.reporter.flush(a.following)
+	a.stop(ErrClosed)
+	a.client.appliers.Delete(a)
 }
 
 func (a *applier) isNew(r release) bool { return !r.isAbsent() && !r.isSameAs(a.last) }
@@ -149,6 +170,7 @@ func (a *applier) reportWhenHealthy(t *trial) {
 		a.reporter.set(t.ctx, t.version, statusApplied)
 		return
 	}
+	a.underWay.begin()
 	go (&healthChecks{applier: a, trial: t}).run()
 }
 

@@ -21,18 +21,20 @@ type follower struct {
 	isCurrent atomic.Bool
 }
 
-func newFollower(following context.Context, c *Client, path string, o configOptions, accept func(release) error) *follower {
+func newFollower(c *Client, path string, o configOptions, accept func(release) error) *follower {
 	source := strings.Join(c.transport.endpoints.urls(), ",") + " " + absolutePath(c.options.namespace, path)
 	a := &applier{
 		configOptions: o,
 		client:        c,
-		following:     following,
 		accept:        accept,
 		report:        c.observer.reporter(path),
 		cache:         configCache{o.cacheFile, source, c.observer.logger},
 		reporter:      newStatusReporter(c, path, o),
 		changed:       make(chan struct{}, 1),
 	}
+	// Handlers still get live releases during a drain.
+	a.following, a.stop = context.WithCancelCause(c.lifetime)
+	a.intake, a.stopIntake = context.WithCancelCause(c.intake)
 	return &follower{applier: a, path: path, delays: backoff{limit: maxBackgroundBackoff}}
 }
 

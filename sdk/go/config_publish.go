@@ -18,8 +18,10 @@ type releaseRequest struct {
 
 // A RolloutPlan gives a release to more and more clients, while they apply it.
 type RolloutPlan struct {
-	Steps     []RolloutStep `json:"steps"`
-	OnFailure string        `json:"on_failure,omitempty"` // "halt", the default, or "rollback"
+	Steps []RolloutStep `json:"steps"`
+	// AllowRestarts lets a step pass although its clients are replaced during the bake. Set it for
+	// workers that are recycled that often. A rollout then cannot see restarts that its release causes.
+	AllowRestarts bool `json:"allow_restarts,omitempty"`
 }
 
 // A RolloutStep adds a percentage of the clients, or those with certain [ClientLabels].
@@ -30,7 +32,7 @@ type RolloutStep struct {
 	MaxFailures       int               `json:"-"`
 	MaxFailurePercent int               `json:"-"` // replaces MaxFailures unless it is 0
 	Bake              time.Duration     `json:"-"` // how long MinAcks must hold; 0 means 60 s
-	Timeout           time.Duration     `json:"-"` // for the step, beyond Bake; 0 means 10 minutes
+	Timeout           time.Duration     `json:"-"` // for the step, beyond two bakes; 0 means 10 minutes
 }
 
 // MarshalJSON writes the form of the REST API.
@@ -63,9 +65,6 @@ func Rollout(plan RolloutPlan) PublishOption { return func(r *releaseRequest) { 
 // Publish releases the live configuration with these changes, and returns the new version. A nil
 // value deletes its item. A release that breaks the schema is a [*Problem].
 func (c *Client) Publish(ctx context.Context, name string, changes map[string]any, options ...PublishOption) (int64, error) {
-	if changes == nil {
-		return 0, invalid("a release needs changes") // The members would publish the draft.
-	}
 	path, err := configPath(name)
 	if err != nil {
 		return 0, err

@@ -65,8 +65,7 @@ func (f *follower) useMember(ctx context.Context, read *hedgedRead, served *serv
 		f.finishRead(read, served)
 	}
 	f.replaceNewest(served.release)
-	f.reporter.announce(ctx, served.release)
-	return f.offer(served.release)
+	return f.takeNewest(ctx)
 }
 
 func (f *follower) useCache(cached release, reason error) error {

@@ -1,6 +1,7 @@
 package quorate
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -25,15 +26,16 @@ const hiddenError = "see the log of this client; the error could quote a secret"
 // Another session can have the client's name. If that is this service before a restart, it ends
 // within a TTL. So the client takes NAME-2 only after two TTLs, or for an urgent report.
 type statusReporter struct {
-	client      *Client
-	path        string
-	labels      map[string]string
-	hasSecrets  bool
-	replacing   sync.Mutex // makes replace's check of its context and its write atomic
-	status      atomic.Pointer[statusReport]
-	changed     chan struct{}
-	listedName  atomic.Pointer[string]
-	hasConflict atomic.Bool
+	client        *Client
+	path          string
+	labels        map[string]string
+	hasSecrets    bool
+	replacing     sync.Mutex // makes replace's check of its context and its write atomic
+	status        atomic.Pointer[statusReport]
+	unsentFailure atomic.Pointer[statusReport] // goes out before a later status, because a rollout must count it
+	changed       chan struct{}
+	listedName    atomic.Pointer[string]
+	hasConflict   atomic.Bool
 }
 
 type statusReport struct {
@@ -76,28 +78,24 @@ func (r *statusReporter) replace(ctx context.Context, status *statusReport) {
 	if ctx.Err() != nil {
 		return
 	}
+	if status.body["status"] == statusFailed {
+		r.unsentFailure.Store(status)
+	}
 	if before := r.status.Swap(status); before != nil {
 		before.settle()
 	}
 	notify(r.changed)
 }
 
-// announce gets the client listed before it applies a release, so that a rollout sees it die. It
-// returns whether it has reported "applying" for that.
-func (r *statusReporter) announce(ctx context.Context, next release) bool {
-	if next.isStale {
-		return false
-	}
-	r.flush(ctx)
-	isFirst := r.status.Load() == nil
-	isNeeded := next.InRollout && (isFirst || r.hasConflict.Load())
-	if isNeeded {
+// announce tells a rollout that this client takes its release. Without a quorum, it cannot.
+func (r *statusReporter) announce(ctx context.Context, next release) {
+	if !next.isStale {
 		// An urgent report takes a numbered name after a conflict. A start must not, or a rollout
 		// would count each restart in a crash loop as another failed client.
-		r.replace(ctx, newStatusReport(object{"version": next.Version, "status": statusApplying}, !isFirst))
+		isUrgent := r.status.Load() != nil
+		r.replace(ctx, newStatusReport(object{"version": next.Version, "status": statusApplying}, isUrgent))
 		r.flush(ctx)
 	}
-	return isNeeded
 }
 
 // flush waits briefly until a member has responded to the newest status.
@@ -145,7 +143,8 @@ func (r *statusReporter) sendUnderFreeName(ctx context.Context, s *session) erro
 	name := *r.listedName.Load()
 	number := 1
 	for {
-		status := r.status.Load()
+		newest := r.status.Load()
+		status := cmp.Or(r.unsentFailure.Load(), newest)
 		err := r.send(ctx, s, name, status)
 		hasConflict := problemIn(err).Code == "client-conflict"
 		if hadConflict := r.hasConflict.Swap(hasConflict); hasConflict && !hadConflict {
@@ -155,7 +154,11 @@ func (r *statusReporter) sendUnderFreeName(ctx context.Context, s *session) erro
 		}
 		if !hasConflict {
 			if err == nil || problemIn(err).Status != 0 {
+				r.unsentFailure.CompareAndSwap(status, nil)
 				status.settle()
+			}
+			if status != newest {
+				notify(r.changed)
 			}
 			return err
 		}

@@ -21,9 +21,9 @@ func (c *Counter) Get(ctx context.Context) (int64, error) {
 	return c.value(ctx, c.resource.request("GET", "", nil))
 }
 
-// Set replaces the value.
+// Set replaces the value. Retries count once.
 func (c *Counter) Set(ctx context.Context, value int64) error {
-	return c.client.call(ctx, c.resource.request("PUT", "", object{"value": value}), nil)
+	return c.client.call(ctx, c.resource.request("PUT", "", object{"value": value}).withIdempotencyKey(), nil)
 }
 
 func (c *Counter) value(ctx context.Context, r request) (int64, error) {

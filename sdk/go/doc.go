@@ -21,6 +21,7 @@
 //
 // Besides the errors that it names, each call can return a [*Problem], [ErrUnavailable],
 // [ErrClosed], [ErrInvalid], or the cause of its context. Use [errors.Is] and [errors.As].
+// [ErrOutcomeUnknown] tells whether a failed write may have taken effect.
 //
 // # Logs and traces
 //

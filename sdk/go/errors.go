@@ -12,10 +12,13 @@ var (
 	ErrHeld = errors.New("quorate: held by another caller")
 	// ErrLost means that the hold of a lock or a message ends, or has ended. Stop the work.
 	ErrLost = errors.New("quorate: lost")
-	// ErrTimeout means that a barrier or a latch did not open within [Wait].
+	// ErrTimeout means that a barrier or a latch did not open in time. The text says who arrived.
 	ErrTimeout = errors.New("quorate: the wait is over")
-	// ErrUnavailable means that no member responded in time. A write may still take effect.
+	// ErrUnavailable means that no member responded in time, or that the response to a write was lost.
 	ErrUnavailable = errors.New("quorate: no member responded")
+	// ErrOutcomeUnknown accompanies another error, usually [ErrUnavailable], if a write may have
+	// taken effect, or may still do so.
+	ErrOutcomeUnknown = errors.New("the write may have taken effect")
 	// ErrClosed means that the client is shut down, or that its shutdown has ended a wait.
 	ErrClosed = errors.New("quorate: the client is closed")
 	// ErrInvalid means that an argument is wrong. A retry does not help.
@@ -30,6 +33,8 @@ type Problem struct {
 	Code   string  // stable, such as "version-conflict"; empty if a proxy refused
 	Detail string  // for people
 	Holder *Holder // with [ErrHeld], if a member named one
+
+	createRevision int64 // of a barrier that has not opened
 }
 
 // Error returns the status, the code and the detail.

@@ -113,27 +113,28 @@ func ExampleBarrier() {
 }
 
 func ExampleDoubleBarrier() {
-	party, err := q.DoubleBarrier("step", 8).Enter(ctx)
-	if err != nil {
+	step := q.DoubleBarrier("step-42", 8, "worker-3")
+	if err := step.Enter(ctx, time.Minute); err != nil {
 		log.Fatal(err)
 	}
 	log.Println("all eight work now")
-	if err := party.Leave(ctx); err != nil {
+	if err := step.Leave(ctx, time.Hour); err != nil {
 		log.Fatal(err)
 	}
 }
 
 func ExampleCyclicBarrier() {
-	for range 10 {
-		if err := q.CyclicBarrier("round", 8).Wait(ctx); err != nil {
-			log.Fatal(err)
+	rounds := q.CyclicBarrier("run-42", 8, "worker-3", quorate.BarrierTTL(24*time.Hour))
+	for round := 1; round <= 10; round++ {
+		if err := rounds.Arrive(ctx, round, time.Minute); err != nil {
+			log.Fatal(err, rounds.Abort(ctx, "worker-3 gave up"))
 		}
 	}
 }
 
 func ExampleLatch() {
-	latch := q.Latch("shards", 8)
-	if err := latch.CountDown(ctx, "shard-3"); err != nil {
+	latch := q.Latch("import-42")
+	if err := latch.CountDown(ctx, 8, "shard-3"); err != nil {
 		log.Fatal(err)
 	}
 	if err := latch.Wait(ctx); err != nil {

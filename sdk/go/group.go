@@ -59,7 +59,9 @@ func (g *Group) register(ctx context.Context, value string) (*session, error) {
 	ctx, cancel := g.client.callContext(ctx)
 	defer cancel()
 	s := g.client.newSession()
-	if _, err := s.do(ctx, g.resource.request("PUT", "/members/"+s.id, valueBody(value))); err != nil {
+	body := valueBody(value)
+	body["ends_session"] = true // So this client notices a removal by an operator.
+	if _, err := s.do(ctx, g.resource.request("PUT", "/members/"+s.id, body)); err != nil {
 		s.discard(ctx)
 		return nil, err
 	}

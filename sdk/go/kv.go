@@ -3,6 +3,7 @@ package quorate
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"iter"
 	"net/http"
 	"time"
@@ -22,14 +23,13 @@ type Entry struct {
 type WriteOption func(*request)
 
 // IfRevision writes only if the key's last change has this revision. For a put, 0 means that the
-// key must not exist. Otherwise the error is the [*Problem] "version-conflict". After a lost
-// response, the call's own first attempt can cause that: read the key to find out.
+// key must not exist. Otherwise the error is the [*Problem] "version-conflict".
 func IfRevision(revision int64) WriteOption {
 	return func(r *request) {
 		if revision == 0 {
 			r.header.Set("If-None-Match", "*")
 		} else {
-			r.header["If-Match"] = ifMatch(revision)["If-Match"]
+			r.header.Set("If-Match", fmt.Sprintf(`"%d"`, revision))
 		}
 	}
 }
@@ -68,13 +68,17 @@ func (kv *KV) Get(ctx context.Context, key string) (*Entry, error) {
 }
 
 // Put writes a key, and returns the revision of the change.
+//
+// After [ErrOutcomeUnknown], the write may have taken effect, or may still do so. The client does
+// not resend it, because a duplicate could undo another client's later write. To retry safely, use
+// [IfRevision].
 func (kv *KV) Put(ctx context.Context, key string, value []byte, options ...WriteOption) (int64, error) {
 	var document keyDocument
 	err := kv.client.call(ctx, writeRequest("PUT", key, value, options), &document)
 	return document.Revision, err
 }
 
-// Delete removes a key, if it exists.
+// Delete removes a key, if it exists. It has the errors of [KV.Put].
 func (kv *KV) Delete(ctx context.Context, key string, options ...WriteOption) error {
 	return kv.client.call(ctx, writeRequest("DELETE", key, nil, options), nil)
 }
@@ -108,6 +112,7 @@ func (kv *KV) List(ctx context.Context, prefix string) iter.Seq2[Entry, error] {
 func writeRequest(method, key string, value []byte, options []WriteOption) request {
 	r := resource{"kv", key}.request(method, "", value)
 	r.header = http.Header{}
+	r.isUnrepeatable = true
 	return applyOptions(r, options)
 }
 

@@ -75,7 +75,8 @@ func startSpan(ctx context.Context, method, target string, header http.Header) (
 		))
 	propagation.TraceContext{}.Inject(ctx, propagation.HeaderCarrier(header))
 	return func(err error) {
-		if err != nil {
+		// Each poll of a healthy wait ends with "wait-timeout".
+		if err != nil && problemIn(err).Code != "wait-timeout" {
 			span.SetStatus(codes.Error, err.Error())
 		}
 		span.End()

@@ -124,7 +124,7 @@ func WithCAFile(path string) Option {
 //
 // The transport resolves names itself, so a name is then a single endpoint: list each member. The
 // client also cannot time the setup of connections, so it does not slow its reconnects down when
-// the members are overloaded.
+// the members are overloaded. The transport must not retry, because a write could then happen twice.
 func WithTransport(transport http.RoundTripper) Option {
 	return func(o *clientOptions) { o.roundTripper = transport }
 }

@@ -4,14 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"net/http"
 	"runtime/debug"
 	"sync"
 	"time"
 )
-
-const maxRedeliveryDelay = 5 * time.Minute
 
 // A Worker handles the messages of a queue or the ticks of a schedule.
 type Worker interface {
@@ -36,7 +33,7 @@ type workOptions struct {
 func Workers(count int) WorkOption { return func(o *workOptions) { o.workers = count } }
 
 // MaxAttempts moves a message to the queue NAME.dead after so many deliveries. 0 means no limit.
-// That is the default for queues; for schedules it is 3.
+// That is the default for queues; for schedules it is 20, which takes about an hour.
 func MaxAttempts(count int) WorkOption { return func(o *workOptions) { o.maxAttempts = count } }
 
 // HandlerTimeout ends a handler's context after this time, and counts the attempt as failed. The
@@ -157,7 +154,9 @@ func (w *worker) take(ctx context.Context, s *session) (*delivery, error) {
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, maxPoll+w.client.options.timeout, ErrUnavailable)
 	defer cancel()
-	response, err := s.do(ctx, w.queue.request("POST", "/claims", body).polling(maxPoll))
+	r := w.queue.request("POST", "/claims", body)
+	r.poll = maxPoll
+	response, err := s.do(ctx, r)
 	if err != nil || response.Status == http.StatusNoContent {
 		return nil, err
 	}
@@ -201,7 +200,7 @@ func (w *worker) settle(s *session, d delivery, outcome error) {
 	r := d.id.ack()
 	if outcome != nil {
 		w.report(fmt.Errorf("message %s, attempt %d: %w", d.message.ID, d.message.Attempt, outcome))
-		r = d.id.nack(object{"delay": formatDuration(redeliveryDelay(d.message.Attempt))})
+		r = d.id.nack(object{})
 	}
 	s.release(context.Background(), r, isAbsent)
 	// If the session has ended, the delivery stays in its table. Otherwise the session's cleanup
@@ -209,11 +208,6 @@ func (w *worker) settle(s *session, d delivery, outcome error) {
 	if s.ctx.Err() == nil {
 		s.locked(func() { delete(s.deliveries, d.id) })
 	}
-}
-
-func redeliveryDelay(attempt int) time.Duration {
-	seconds := min(math.Exp2(float64(attempt-1)), maxRedeliveryDelay.Seconds())
-	return time.Duration(seconds) * time.Second
 }
 
 // recovered turns a panic of the program's callback into an error. Otherwise one bad message or

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -34,8 +35,11 @@ func (r *Response) Decode(result any) error {
 // "/v1/counters/hits" is in the client's namespace. A body of type []byte or string is sent as it
 // is, any other as JSON. The body and the header may be nil.
 //
-// A POST takes effect only once, also if the client retries it. A long poll names its wait in
-// the query, as in "barriers/schema?wait=20s". The deadline grows by that time.
+// A write is resent after an unknown outcome only if it goes to /v1 with an Idempotency-Key, which
+// a POST in a namespace gets by default. Others then return [ErrOutcomeUnknown].
+//
+// A long poll names its wait in the query, as in "barriers/schema?wait=20s". The deadline grows by
+// that time.
 func (c *Client) Request(ctx context.Context, method, path string, body any, header http.Header) (*Response, error) {
 	target, err := url.Parse(absolutePath(c.options.namespace, path))
 	if err != nil {
@@ -44,7 +48,12 @@ func (c *Client) Request(ctx context.Context, method, path string, body any, hea
 	wait, _ := time.ParseDuration(target.Query().Get("wait")) // Most requests have none.
 	ctx, cancel := bindUntil(ctx, c.lifetime, time.Now().Add(wait+c.options.timeout))
 	defer cancel()
-	return c.transport.do(ctx, request{method: method, path: path, body: body, header: header, poll: wait})
+	r := request{method: method, path: path, body: body, header: header, poll: wait}
+	// The members refuse a key that would not make a write safe.
+	hasKey := header.Get("Idempotency-Key") != "" && strings.HasPrefix(target.Path, "/v1/")
+	getsKey := method == "POST" && strings.HasPrefix(absolutePath("any", path), "/v1/ns/")
+	r.isUnrepeatable = r.isWrite() && !hasKey && !getsKey
+	return c.transport.do(ctx, r)
 }
 
 type request struct {
@@ -54,20 +63,25 @@ type request struct {
 	header http.Header
 	err    error // an invalid argument, which the transport returns
 
-	endpoint      *endpoint       // nil lets the transport choose
-	poll          time.Duration   // how long the member may wait
-	isUrgent      bool            // A burst of other requests must not delay it.
-	logsInLocally bool            // The member checks the password alone, so that a read needs no quorum.
-	isUnpaced     bool            // Its retries do not wait for the pacer, because a lock depends on them.
-	skipBackoff   <-chan struct{} // ends a wait for the pacer
+	endpoint       *endpoint       // nil lets the transport choose
+	poll           time.Duration   // how long the member may wait
+	isUnrepeatable bool            // A duplicate could undo a later write, so an unknown outcome ends the call.
+	isUrgent       bool            // A burst of other requests must not delay it.
+	logsInLocally  bool            // The member checks the password alone, so that a read needs no quorum.
+	isUnpaced      bool            // Its retries do not wait for the pacer, because a lock depends on them.
+	skipBackoff    <-chan struct{} // ends a wait for the pacer
 
 	// The transport sets the rest.
 	attemptTimeout time.Duration
 	lastFailure    error
+	mayBeSent      *atomic.Bool // of the present attempt; nil if no caller asks
 }
 
-func (r request) polling(wait time.Duration) request {
-	r.poll = wait
+func (r request) isWrite() bool { return r.method != "GET" && r.method != "HEAD" }
+
+// withIdempotencyKey makes all attempts of a request take effect only once. A POST does not need it.
+func (r request) withIdempotencyKey() request {
+	r.header = http.Header{"Idempotency-Key": {rand.Text()}}
 	return r
 }
 
@@ -100,7 +114,7 @@ func (t *transport) backOff(ctx context.Context, r *request, delays *backoff, er
 // encode returns the header and the body that all attempts share.
 func (r request) encode() (http.Header, []byte, error) {
 	header := http.Header{}
-	if r.method == "POST" {
+	if r.method == "POST" && !r.isUnrepeatable {
 		header.Set("Idempotency-Key", rand.Text())
 	}
 	var body []byte

@@ -105,7 +105,6 @@ func (s *session) endIfUnused() {
 // discard ends a session that has one user, and waits briefly for its deletion.
 func (s *session) discard(ctx context.Context) {
 	s.end(errUnused)
-	s.client.withdrawals.run(func() { <-s.closed })
 	sleep(ctx, releaseWait, s.closed)
 }
 

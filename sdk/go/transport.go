@@ -10,7 +10,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptrace"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -37,6 +40,7 @@ type transport struct {
 // A transientError is the failure of an attempt that a retry can mend.
 type transientError struct {
 	error
+	isRefusal  bool // A member has said that the attempt had no effect.
 	retryAfter time.Duration
 	detour     route // for the retry; zero without one
 }
@@ -85,14 +89,20 @@ func (t *transport) do(ctx context.Context, r request) (response *Response, err 
 
 	r.attemptTimeout = t.pacer.firstTimeout(uptime())
 	delays := backoff{limit: maxRequestBackoff}
-	hasNewToken := false
+	var hasNewToken, isUnknown bool
 	var failure *transientError
 	for ctx.Err() == nil {
+		r.mayBeSent = new(atomic.Bool)
 		response, err = t.attempt(ctx, r, body)
+		if failure, isTransient := err.(*transientError); isTransient && !failure.isRefusal && r.mayBeSent.Load() {
+			isUnknown = r.isWrite()
+		}
 		switch {
 		case err == nil:
 			return response, nil
 		case ctx.Err() != nil:
+		case isUnknown && r.isUnrepeatable:
+			return nil, fmt.Errorf("%w: %v; %w", ErrUnavailable, err, ErrOutcomeUnknown)
 		case errors.As(err, &failure):
 			t.backOff(ctx, &r, &delays, err)
 		case problemIn(err).Status == http.StatusUnauthorized && !hasNewToken:
@@ -100,6 +110,9 @@ func (t *transport) do(ctx context.Context, r request) (response *Response, err 
 		default:
 			return nil, err
 		}
+	}
+	if isUnknown {
+		return nil, fmt.Errorf("%w; %w", endOfRetries(ctx, failure), ErrOutcomeUnknown)
 	}
 	return nil, endOfRetries(ctx, failure)
 }
@@ -124,7 +137,7 @@ func (t *transport) attempt(ctx context.Context, r request, body []byte) (*Respo
 		route = t.endpoints.routeTo(r.endpoint, forEndpoint)
 	}
 	call := ctx
-	ctx, cancel := context.WithTimeoutCause(ctx, r.attemptTimeout+r.poll, errNoResponse)
+	ctx, cancel := r.attemptContext(ctx)
 	defer cancel()
 	if r.poll > 0 && route.isAtCurrent() {
 		ctx, cancel = bind(ctx, route.selection.polls)
@@ -141,6 +154,24 @@ func (t *transport) attempt(ctx context.Context, r request, body []byte) (*Respo
 		t.noteFailure(route, errNoResponse)
 	}
 	return response, err
+}
+
+// attemptContext ends with errNoResponse at the attempt's timeout. An unrepeatable request that has
+// been sent goes on, because giving up on a slow response would fail its call.
+func (r request) attemptContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	if !r.isUnrepeatable {
+		return context.WithTimeoutCause(ctx, r.attemptTimeout+r.poll, errNoResponse)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	timer := time.AfterFunc(r.attemptTimeout, func() {
+		if !r.mayBeSent.Load() {
+			cancel(errNoResponse)
+		}
+	})
+	return ctx, func() {
+		timer.Stop()
+		cancel(nil)
+	}
 }
 
 // exchange sends a request once, without a timeout of its own.
@@ -166,9 +197,15 @@ func (t *transport) open(ctx context.Context, route route, r request, body []byt
 		return nil, invalid("%v", err)
 	}
 	outgoing.Header = r.header.Clone()
-	// This header is not sent. It lets net/http repeat the request at once if a reused connection
-	// closes before the response begins, as it does when a proxy has found it idle.
-	outgoing.Header["X-Idempotency-Key"] = nil
+	if !r.isUnrepeatable {
+		// This header is not sent. It lets net/http repeat the request at once if a reused connection
+		// closes before the response begins, as it does when a proxy has found it idle.
+		outgoing.Header["X-Idempotency-Key"] = nil
+	} else if t.endpoints.dialer.custom != nil || r.header["Idempotency-Key"] != nil || r.header["X-Idempotency-Key"] != nil {
+		// net/http repeats a request with such a header, and with HTTP/2 any request after some
+		// resets. Only a body that it cannot rewind prevents that.
+		outgoing.Body, outgoing.GetBody = io.NopCloser(bytes.NewReader(body)), nil
+	}
 	var token *string
 	if r.path != loginPath && t.credentials.source != nil {
 		if token, err = t.tokenFor(ctx, route, r); ctx.Err() != nil {
@@ -182,6 +219,9 @@ func (t *transport) open(ctx context.Context, route route, r request, body []byt
 	client := &route.requests
 	if r.header.Get("Accept") == streamType {
 		client = &route.streams
+	}
+	if r.mayBeSent != nil {
+		outgoing = outgoing.WithContext(traceSending(ctx, r.mayBeSent))
 	}
 	response, err := send(client, outgoing)
 	if errors.As(err, new(*tls.CertificateVerificationError)) || errors.Is(err, http.ErrSchemeMismatch) {
@@ -201,6 +241,17 @@ func (t *transport) open(ctx context.Context, route route, r request, body []byt
 	return nil, t.refusal(ctx, route, response)
 }
 
+// traceSending keeps mayBeSent false only while a request waits for its first connection. So it
+// stays true with a custom transport that calls no hooks.
+func traceSending(ctx context.Context, mayBeSent *atomic.Bool) context.Context {
+	mayBeSent.Store(true)
+	onFirstWait := sync.OnceFunc(func() { mayBeSent.Store(false) })
+	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GetConn: func(string) { onFirstWait() },
+		GotConn: func(httptrace.GotConnInfo) { mayBeSent.Store(true) },
+	})
+}
+
 // refusal turns an error response into a Problem or a transientError.
 func (t *transport) refusal(ctx context.Context, route route, response *http.Response) error {
 	content, err := io.ReadAll(io.LimitReader(response.Body, maxProblemBytes))
@@ -209,8 +260,10 @@ func (t *transport) refusal(ctx context.Context, route route, response *http.Res
 	}
 	var document struct {
 		Problem
-		Retryable  bool
-		RetryAfter string `json:"retry_after"`
+		Retryable      bool
+		RetryAfter     string `json:"retry_after"`
+		Outcome        string
+		CreateRevision int64 `json:"create_revision"`
 	}
 	status := response.StatusCode
 	isProblem := strings.HasPrefix(response.Header.Get("Content-Type"), "application/problem+json")
@@ -221,14 +274,16 @@ func (t *transport) refusal(ctx context.Context, route route, response *http.Res
 		}
 		return problem
 	}
-	if !document.Retryable {
+	if !document.Retryable && document.Outcome != "unknown" {
 		t.observer.setState(Connected)
+		document.createRevision = document.CreateRevision
 		return &document.Problem
 	}
 	failure := &transientError{error: &document.Problem}
 	if status >= 500 {
 		failure = t.fail(ctx, route, &document.Problem)
 	}
+	failure.isRefusal = document.Outcome != "unknown"
 	failure.retryAfter, _ = time.ParseDuration(document.RetryAfter) // It is optional.
 	return failure
 }

@@ -45,15 +45,3 @@ func (c *Client) waitContext(ctx context.Context, l waitLimit) (context.Context,
 	deadline := time.Now().Add(max(l.remaining(), minCallTime-waitMargin)).Add(waitMargin)
 	return bindUntil(ctx, c.waitScope(ctx), deadline)
 }
-
-// poll repeats a long poll until it is done, or returns ErrTimeout at the limit.
-func (l waitLimit) poll(once func(wait time.Duration) (isDone bool, err error)) error {
-	for {
-		if isDone, err := once(min(l.remaining(), maxPoll)); isDone || err != nil {
-			return err
-		}
-		if l.remaining() == 0 {
-			return ErrTimeout
-		}
-	}
-}

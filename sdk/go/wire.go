@@ -3,7 +3,6 @@ package quorate
 import (
 	"encoding/base64"
 	"fmt"
-	"net/http"
 	"net/url"
 	"path"
 	"strings"
@@ -60,10 +59,6 @@ func escape(text string) string {
 // formatDuration rounds up to milliseconds.
 func formatDuration(d time.Duration) string {
 	return fmt.Sprintf("%dms", (d + time.Millisecond - 1).Milliseconds())
-}
-
-func ifMatch(number int64) http.Header {
-	return http.Header{"If-Match": {fmt.Sprintf(`"%d"`, number)}}
 }
 
 // decodeBytes reads a value that a member has put into JSON.

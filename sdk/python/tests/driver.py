@@ -139,6 +139,7 @@ class Command:
                 message=str(error),
                 code=getattr(error, "code", None),
                 holder=getattr(error, "holder", None),
+                outcome_unknown=getattr(error, "outcome_unknown", None),
             )
 
     def emit(self, kind: str, /, **fields: Any) -> None:
@@ -266,23 +267,30 @@ class Command:
     async def barrier_wait(self, name: str, wait: float | None = None) -> None:
         await self.emit_after("passed", self.q.barrier(name).wait(wait))
 
-    async def enter(self, name: str, parties: int, wait: float | None = None) -> None:
-        made[self.id] = self.q.double_barrier(name, parties)
-        await self.emit_after("entered", made[self.id].enter(wait))
+    async def enter(self, wait: float, **party: Any) -> None:
+        await self.emit_after("entered", self.q.double_barrier(**party).enter(wait))
 
-    async def leave(self) -> None:
-        await self.emit_after("left", made[self.id].leave())
+    async def leave(self, wait: float, **party: Any) -> None:
+        await self.emit_after("left", self.q.double_barrier(**party).leave(wait))
 
-    async def arrive(self, name: str, parties: int, wait: float | None = None) -> None:
-        await self.emit_after("passed", self.q.cyclic_barrier(name, parties).wait(wait))
+    async def arrive(self, round: int, wait: float, **party: Any) -> None:
+        barrier = self.q.cyclic_barrier(**party)
+        await self.emit_after("passed", barrier.arrive(round, wait))
 
-    async def count_down(self, name: str, count: int) -> None:
-        await self.emit_after("done", self.q.latch(name, count).count_down())
+    async def barrier_abort(self, reason: str, **party: Any) -> None:
+        await self.emit_after("done", self.q.cyclic_barrier(**party).abort(reason))
 
-    async def latch_wait(
-        self, name: str, count: int, wait: float | None = None
-    ) -> None:
-        await self.emit_after("passed", self.q.latch(name, count).wait(wait))
+    async def count_down(self, name: str, **options: Any) -> None:
+        await self.emit_after("done", self.q.latch(name).count_down(**options))
+
+    async def latch_wait(self, name: str, wait: float | None = None) -> None:
+        await self.emit_after("passed", self.q.latch(name).wait(wait))
+
+    async def latch_abort(self, name: str, reason: str) -> None:
+        await self.emit_after("done", self.q.latch(name).abort(reason))
+
+    async def counter_set(self, name: str, value: int) -> None:
+        await self.emit_after("done", self.q.counter(name).set(value))
 
     async def counter_add(self, name: str, by: int) -> None:
         self.emit("counter", value=await result(self.q.counter(name).add(by)))

@@ -92,17 +92,22 @@ def coordination(q: Quorate) -> None:
     barrier.release()  # after it
     barrier.wait()  # in each service
 
-    latch = q.latch("shards", count=2)
-    latch.count_down("shard-1")
-    latch.count_down("shard-2")
+    latch = q.latch("shards")
+    latch.count_down(count=2, party="shard-1")
+    latch.count_down(count=2, party="shard-2")
     latch.wait()
 
-    with q.double_barrier("step", parties=2):  # waits before and after the block
-        compute()
+    with q.double_barrier("step", count=2, party="worker-1").block(wait=600):
+        compute()  # after all have entered; the block ends when all have finished
 
-    for _ in range(3):
-        compute()
-        q.cyclic_barrier("round", parties=2).wait()
+    rounds = q.cyclic_barrier("round", count=2, party="worker-1")
+    try:
+        for number in (1, 2, 3):
+            compute()
+            rounds.arrive(number, wait=600)
+    except Exception:
+        rounds.abort("worker-1 gave up")  # the others fail at once
+        raise
     # end
 
     # guide: recipes/group

@@ -18,6 +18,7 @@ import { within } from "./base/time.js";
 import {
     type Barrier,
     barrier,
+    type BarrierOptions,
     type CyclicBarrier,
     cyclicBarrier,
     type DoubleBarrier,
@@ -55,7 +56,7 @@ import { type Queue, queue } from "./recipes/queue.js";
 import { Schedule, type ScheduleOptions } from "./recipes/schedule.js";
 import type { Handler, Worker } from "./recipes/worker.js";
 import { Context } from "./transport/context.js";
-import { Request } from "./transport/request.js";
+import { isRepeatable, Request } from "./transport/request.js";
 import { follow } from "./transport/stream.js";
 
 const TRY_LOCK_OPTIONS = ["holdAtMostMs", "meta", "signal"] as const;
@@ -159,19 +160,35 @@ export class Quorate implements AsyncDisposable {
         return barrier(this.#context, name);
     }
 
-    /** Returns the double barrier of this name. */
-    doubleBarrier(name: string, parties: number): DoubleBarrier {
-        return doubleBarrier(this.#core.sessions, name, parties);
+    /**
+     * Returns one party's handle of a cyclic barrier.
+     * @param name Use a new one for each run, because a barrier remembers its rounds.
+     * @param count The number of parties, up to 4,000. All must give the same.
+     * @param party This party's name. It must differ from the others, and stay the same
+     * after a restart, so that the party never counts twice.
+     */
+    cyclicBarrier(
+        name: string,
+        count: number,
+        party: string,
+        options?: BarrierOptions,
+    ): CyclicBarrier {
+        return cyclicBarrier(this.#context, name, count, party, options);
     }
 
-    /** Returns the cyclic barrier of this name. */
-    cyclicBarrier(name: string, parties: number): CyclicBarrier {
-        return cyclicBarrier(this.#core.sessions, name, parties);
+    /** Returns rounds 1 and 2 of the {@link cyclicBarrier} with these arguments. */
+    doubleBarrier(
+        name: string,
+        count: number,
+        party: string,
+        options?: BarrierOptions,
+    ): DoubleBarrier {
+        return doubleBarrier(this.cyclicBarrier(name, count, party, options));
     }
 
-    /** Returns the latch of this name. All clients give the same count. */
-    latch(name: string, count: number): Latch {
-        return latch(this.#context, name, count);
+    /** Returns the latch of this name. It stays open, so name it after its run. */
+    latch(name: string): Latch {
+        return latch(this.#context, name);
     }
 
     /** Returns the counter of this name. */
@@ -237,7 +254,9 @@ export class Quorate implements AsyncDisposable {
     }
 
     /**
-     * Sends any other request of the REST API, with retries and failover.
+     * Sends any other request of the REST API, with retries and failover. A write is
+     * resent after an unknown outcome only if it goes to `/v1` with an `Idempotency-Key`.
+     * Others then throw {@link Unavailable} with `outcomeUnknown`.
      * @param path `queues/x` and `/v1/queues/x` are in the client's namespace.
      */
     async request(
@@ -248,10 +267,13 @@ export class Quorate implements AsyncDisposable {
         checkOptionNames(options, ["body", "headers", "waitMs", "signal"]);
         const { body, headers, waitMs = 0, signal } = options;
         checkDurations({ waitMs });
-        const request = new Request(method.toUpperCase(), relativePath(path), {
+        method = method.toUpperCase();
+        path = relativePath(path);
+        const request = new Request(method, path, {
             body,
             headers,
             pollMs: waitMs,
+            isRepeatable: isRepeatable(method, path, headers),
         });
         const limit = within(this.#context.options.timeoutMs + waitMs, signal);
         return this.#context.send(request, limit);
@@ -275,6 +297,9 @@ export class Quorate implements AsyncDisposable {
      * After `drainMs`, it aborts the other signals, and waits for one more second.
      * What is still held then stays taken until its holder stops or the session
      * expires.
+     *
+     * A release that is being applied gets up to 3 s, and so does the last report,
+     * because a rollout counts a client that leaves without a result as failed.
      */
     async close(options: DrainOptions = {}): Promise<void> {
         await this.#core.close(drainLimit(options));

@@ -9,11 +9,12 @@ export { Quorate } from "./client.js";
 export * from "./base/errors.js";
 export type * from "./base/options.js";
 export type {
+    ArriveOptions,
     Barrier,
+    BarrierOptions,
     CyclicBarrier,
     DoubleBarrier,
     Latch,
-    Party,
 } from "./recipes/barrier.js";
 export type {
     ConfigOptions,

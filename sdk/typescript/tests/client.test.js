@@ -175,6 +175,11 @@ test("a run of node-cron leaves no abnormal end", async () => {
   expect((await read(`sessions/${id}`)).claims).toEqual([]);
 });
 
+test("a party must limit its wait", async () => {
+  const barrier = q.doubleBarrier("unlimited", 1, "me");
+  await expect(barrier.enter()).rejects.toThrow("waitMs");
+});
+
 const handler = () => {};
 
 test.each(
@@ -188,7 +193,8 @@ test.each(
     "election.run": (options) => q.election("o").run("me", handler, options),
     "election.observe": (options) => q.election("o").observe(options).next(),
     "barrier.wait": (options) => q.barrier("o").wait(options),
-    "latch.countDown": (options) => q.latch("o", 1).countDown(options),
+    "latch.countDown": (options) => q.latch("o").countDown(1, "me", options),
+    cyclicBarrier: (options) => q.cyclicBarrier("o", 1, "me", options),
     "counter.add": (options) => q.counter("o").add(1, options),
     "group.join": (options) => q.group("o").join("me", options),
     "queue.send": (options) => q.queue("o").send("a", options),

@@ -27,3 +27,41 @@ test("a closed idle connection is replaced without a failover", async () => {
   expect(keys).toEqual([undefined, expect.any(String), keys[1]]);
   expect(logger.warn).not.toHaveBeenCalled();
 });
+
+describe("a write that must not be repeated", () => {
+  let proxy, q, sockets, losesResponses;
+
+  beforeEach(async () => {
+    sockets = [];
+    losesResponses = false;
+    proxy = createServer(({ socket }, response) => {
+      sockets.push(socket);
+      if (losesResponses) socket.destroy();
+      else response.end("{}");
+    });
+    await once(proxy.listen(0, "127.0.0.1"), "listening");
+    const endpoints = `127.0.0.1:${proxy.address().port}`;
+    q = new Quorate({ endpoints, logger: { warn() {} } });
+    await q.kv.delete("x");
+  });
+
+  afterEach(async () => {
+    await q.close();
+    proxy.close();
+  });
+
+  test("is not replayed on a reused connection", async () => {
+    losesResponses = true;
+    await expect(q.kv.delete("x")).rejects.toHaveProperty(
+      "outcomeUnknown",
+      true,
+    );
+    expect(sockets.length).toBe(2);
+  });
+
+  test("avoids a connection whose close the loop has not seen", async () => {
+    sockets[0].destroy();
+    await q.kv.delete("x");
+    expect(sockets.length).toBe(2);
+  });
+});

@@ -114,9 +114,9 @@ describe("when the time jumps", () => {
     const [{ id }] = await sessions();
     sleptMs += 10_000;
     await rival.barrier("b").hold();
-    await expect(rival.barrier("b").wait({ waitMs: 500 })).rejects.toThrow(
-      "in time",
-    );
+    await expect(
+      rival.barrier("b").wait({ waitMs: 500 }),
+    ).rejects.toHaveProperty("name", "WaitTimeout");
     expect(await sessions()).toMatchObject([{ id }]);
     sleptMs += 51_000;
     while ((await sessions()).length > 0);

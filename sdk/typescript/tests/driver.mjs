@@ -73,10 +73,16 @@ class Command {
 
   fail(error) {
     if (error === this.controller.signal.reason) return;
-    const { name, message, code, holder } = error;
+    const { name, message, code, holder, outcomeUnknown } = error;
     const kind =
       error instanceof QuorateError ? (ERRORS[name] ?? name) : "Invalid";
-    this.emit("error", { error: kind, message, code, holder });
+    this.emit("error", {
+      error: kind,
+      message,
+      code,
+      holder,
+      outcome_unknown: outcomeUnknown,
+    });
   }
 
   async open(fields) {
@@ -225,29 +231,47 @@ class Command {
     this.emit("passed");
   }
 
-  async enter({ name, parties }) {
-    made.set(this.id, await q.doubleBarrier(name, parties).enter(this.options));
+  async enter({ name, count, party, ttl }) {
+    const barrier = q.doubleBarrier(name, count, party, { ttlMs: ms(ttl) });
+    await barrier.enter(this.options);
     this.emit("entered");
   }
 
-  async leave() {
-    await made.get(this.id).leave();
+  async leave({ name, count, party, ttl }) {
+    const barrier = q.doubleBarrier(name, count, party, { ttlMs: ms(ttl) });
+    await barrier.leave(this.options);
     this.emit("left");
   }
 
-  async arrive({ name, parties }) {
-    await q.cyclicBarrier(name, parties).wait(this.options);
+  async arrive({ name, count, party, round, ttl }) {
+    const barrier = q.cyclicBarrier(name, count, party, { ttlMs: ms(ttl) });
+    await barrier.arrive(round, this.options);
     this.emit("passed");
   }
 
-  async count_down({ name, count }) {
-    await q.latch(name, count).countDown();
+  async barrier_abort({ name, count, party, reason }) {
+    await q.cyclicBarrier(name, count, party).abort(reason);
     this.emit("done");
   }
 
-  async latch_wait({ name, count }) {
-    await q.latch(name, count).wait(this.options);
+  async count_down({ name, count, party, ttl }) {
+    await q.latch(name).countDown(count, party, { ttlMs: ms(ttl) });
+    this.emit("done");
+  }
+
+  async latch_wait({ name }) {
+    await q.latch(name).wait(this.options);
     this.emit("passed");
+  }
+
+  async latch_abort({ name, reason }) {
+    await q.latch(name).abort(reason);
+    this.emit("done");
+  }
+
+  async counter_set({ name, value }) {
+    await q.counter(name).set(value);
+    this.emit("done");
   }
 
   async counter_add({ name, by }) {

@@ -94,18 +94,25 @@ async function coordination(q) {
   await barrier.release(); // after it
   await barrier.wait(); // in each service
 
-  const latch = q.latch("shards", 2);
-  await latch.countDown({ by: "shard-1" });
-  await latch.countDown({ by: "shard-2" });
+  const latch = q.latch("shards");
+  await latch.countDown(2, "shard-1");
+  await latch.countDown(2, "shard-2");
   await latch.wait();
 
-  const party = await q.doubleBarrier("step", 2).enter();
+  const step = q.doubleBarrier("step", 2, "worker-1");
+  await step.enter({ waitMs: 600_000 });
   compute();
-  await party.leave();
+  await step.leave({ waitMs: 600_000 }); // only after success
 
-  for (let round = 0; round < 3; round++) {
-    compute();
-    await q.cyclicBarrier("round", 2).wait();
+  const rounds = q.cyclicBarrier("round", 2, "worker-1");
+  try {
+    for (let round = 1; round <= 3; round++) {
+      compute();
+      await rounds.arrive(round, { waitMs: 600_000 });
+    }
+  } catch (error) {
+    await rounds.abort("worker-1 gave up"); // the others fail at once
+    throw error;
   }
   // end
 

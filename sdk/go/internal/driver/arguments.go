@@ -54,6 +54,13 @@ func (c *call) waits() []quorate.Wait {
 	return []quorate.Wait{quorate.Wait(c.Wait.duration())}
 }
 
+func (c *call) ttls() []quorate.BarrierTTL {
+	if c.TTL == 0 {
+		return nil
+	}
+	return []quorate.BarrierTTL{quorate.BarrierTTL(c.TTL.duration())}
+}
+
 func (c *call) lockOptions() []quorate.LockOption {
 	options := []quorate.LockOption{quorate.Meta(c.Meta), quorate.HoldAtMost(c.HoldAtMost.duration())}
 	for _, wait := range c.waits() {

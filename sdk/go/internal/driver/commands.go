@@ -71,10 +71,10 @@ var commands = map[string]func(*call) error{
 		return c.hold(c.q.Semaphore(c.Name, c.Limit).Acquire(c.ctx, max(c.Permits, 1), c.lockOptions()...))
 	},
 	"elect": func(c *call) error {
-		return c.hold(c.q.Election(c.Name).Campaign(c.ctx, c.Value, c.waits()...))
+		return c.hold(c.q.Election(c.Name).Campaign(c.ctx, c.Value.(string), c.waits()...))
 	},
 	"run_election": func(c *call) error {
-		return c.q.Election(c.Name).Run(c.ctx, c.Value, func(ctx context.Context, term quorate.Held) error {
+		return c.q.Election(c.Name).Run(c.ctx, c.Value.(string), func(ctx context.Context, term quorate.Held) error {
 			c.emit("leading", fields{"token": term.Token()})
 			<-ctx.Done()
 			if c.Stubborn {
@@ -91,7 +91,7 @@ var commands = map[string]func(*call) error{
 		return emitEach(c, "leader", c.q.Election(c.Name).Observe(c.ctx), leaderFields)
 	},
 	"join": func(c *call) error {
-		membership, err := c.q.Group(c.Name).Join(c.ctx, c.Value)
+		membership, err := c.q.Group(c.Name).Join(c.ctx, c.Value.(string))
 		c.membership = membership
 		return c.reply(err, "joined", nil)
 	},
@@ -114,18 +114,31 @@ var commands = map[string]func(*call) error{
 		return c.reply(c.q.Barrier(c.Name).Wait(c.ctx, c.waits()...), "passed", nil)
 	},
 	"enter": func(c *call) error {
-		party, err := c.q.DoubleBarrier(c.Name, c.Parties).Enter(c.ctx, c.waits()...)
-		c.party = party
-		return c.reply(err, "entered", nil)
+		barrier := c.q.DoubleBarrier(c.Name, c.Count, c.Party, c.ttls()...)
+		return c.reply(barrier.Enter(c.ctx, c.Wait.duration()), "entered", nil)
+	},
+	"leave": func(c *call) error {
+		barrier := c.q.DoubleBarrier(c.Name, c.Count, c.Party, c.ttls()...)
+		return c.reply(barrier.Leave(c.ctx, c.Wait.duration()), "left", nil)
 	},
 	"arrive": func(c *call) error {
-		return c.reply(c.q.CyclicBarrier(c.Name, c.Parties).Wait(c.ctx, c.waits()...), "passed", nil)
+		barrier := c.q.CyclicBarrier(c.Name, c.Count, c.Party, c.ttls()...)
+		return c.reply(barrier.Arrive(c.ctx, c.Round, c.Wait.duration()), "passed", nil)
+	},
+	"barrier_abort": func(c *call) error {
+		return c.reply(c.q.CyclicBarrier(c.Name, c.Count, c.Party).Abort(c.ctx, c.Reason), "done", nil)
 	},
 	"count_down": func(c *call) error {
-		return c.reply(c.q.Latch(c.Name, c.Count).CountDown(c.ctx, ""), "done", nil)
+		return c.reply(c.q.Latch(c.Name).CountDown(c.ctx, c.Count, c.Party, c.ttls()...), "done", nil)
 	},
 	"latch_wait": func(c *call) error {
-		return c.reply(c.q.Latch(c.Name, c.Count).Wait(c.ctx, c.waits()...), "passed", nil)
+		return c.reply(c.q.Latch(c.Name).Wait(c.ctx, c.waits()...), "passed", nil)
+	},
+	"latch_abort": func(c *call) error {
+		return c.reply(c.q.Latch(c.Name).Abort(c.ctx, c.Reason), "done", nil)
+	},
+	"counter_set": func(c *call) error {
+		return c.reply(c.q.Counter(c.Name).Set(c.ctx, int64(c.Value.(float64))), "done", nil)
 	},
 	"counter_add": func(c *call) error {
 		value, err := c.q.Counter(c.Name).Add(c.ctx, c.By)

@@ -22,20 +22,20 @@ type seconds float64
 func (s seconds) duration() time.Duration { return time.Duration(float64(s) * float64(time.Second)) }
 
 type command struct {
-	ID, Do                                        string
-	Endpoints, Names                              []string
-	Namespace, CA, User, Password, Traceparent    string
-	Name, Value, Mode, Method, Path               string
-	Queue, Cron, Set, Cache, Gate                 string
-	Key, Prefix, Fence                            string
-	Limit, Permits, Parties, Count, Workers, Jobs int
-	Secrets, Health, Stubborn                     bool
-	By                                            int64
-	Body, Model                                   any
-	Data                                          []byte
-	Meta, Values                                  map[string]any
-	TTL, Timeout, Delay                           seconds
-	Wait, Drain                                   *seconds
+	ID, Do                                      string
+	Endpoints, Names                            []string
+	Namespace, CA, User, Password, Traceparent  string
+	Name, Party, Reason, Mode, Method, Path     string
+	Queue, Cron, Set, Cache, Gate               string
+	Key, Prefix, Fence                          string
+	Limit, Permits, Round, Count, Workers, Jobs int
+	Secrets, Health, Stubborn                   bool
+	By                                          int64
+	Value, Body, Model                          any
+	Data                                        []byte
+	Meta, Values                                map[string]any
+	TTL, Timeout, Delay                         seconds
+	Wait, Drain                                 *seconds
 
 	ApplyTimeout     seconds `json:"apply_timeout"`
 	EndpointsInOrder *bool   `json:"endpoints_in_order"`
@@ -60,7 +60,6 @@ type call struct {
 
 	held         atomic.Pointer[quorate.Handle]
 	membership   quorate.Membership
-	party        quorate.Party
 	worker       quorate.Worker
 	emitSettings func(kind string)
 }
@@ -124,8 +123,6 @@ func (c *call) resume(next command) error {
 		}
 		c.membership.Leave()
 		c.emit("released", nil)
-	case "leave":
-		return c.reply(c.party.Leave(c.ctx), "left", nil)
 	case "crash":
 		c.crash()
 	case "settings":
@@ -187,6 +184,7 @@ func (c *call) emitError(err error) {
 		return
 	}
 	event := fields{"error": errorName(err), "message": err.Error()}
+	event["outcome_unknown"] = errors.Is(err, quorate.ErrOutcomeUnknown)
 	var problem *quorate.Problem
 	if errors.As(err, &problem) {
 		event["code"] = problem.Code

@@ -183,9 +183,9 @@ func barriers(ctx context.Context, q *quorate.Client) error {
 		return err
 	}
 
-	latch := q.Latch("shards", 2)
+	latch := q.Latch("shards")
 	for _, shard := range []string{"shard-1", "shard-2"} {
-		if err := latch.CountDown(ctx, shard); err != nil {
+		if err := latch.CountDown(ctx, 2, shard); err != nil {
 			return err
 		}
 	}
@@ -193,19 +193,20 @@ func barriers(ctx context.Context, q *quorate.Client) error {
 		return err
 	}
 
-	party, err := q.DoubleBarrier("step", 2).Enter(ctx)
-	if err != nil {
+	step := q.DoubleBarrier("step", 2, "worker-1")
+	if err := step.Enter(ctx, 10*time.Minute); err != nil {
 		return err
 	}
 	compute()
-	if err := party.Leave(ctx); err != nil {
+	if err := step.Leave(ctx, 10*time.Minute); err != nil { // only after success
 		return err
 	}
 
-	for range 3 {
+	rounds := q.CyclicBarrier("round", 2, "worker-1")
+	for round := 1; round <= 3; round++ {
 		compute()
-		if err := q.CyclicBarrier("round", 2).Wait(ctx); err != nil {
-			return err
+		if err := rounds.Arrive(ctx, round, 10*time.Minute); err != nil {
+			return errors.Join(err, rounds.Abort(ctx, "worker-1 gave up")) // the others fail at once
 		}
 	}
 	// end

@@ -101,17 +101,24 @@ class AsyncQuorate(BaseClient):
         """Returns the barrier of this name."""
         return AsyncBarrier(self._context, name)
 
-    def double_barrier(self, name: str, parties: int) -> AsyncDoubleBarrier:
-        """Returns the double barrier of this name."""
-        return AsyncDoubleBarrier(self._context, name, parties)
+    def cyclic_barrier(
+        self, name: str, count: int, party: str, *, ttl: float | None = None
+    ) -> AsyncCyclicBarrier:
+        """Returns one party's handle of a cyclic barrier.
 
-    def cyclic_barrier(self, name: str, parties: int) -> AsyncCyclicBarrier:
-        """Returns the cyclic barrier of this name."""
-        return AsyncCyclicBarrier(self._context, name, parties)
+        `Quorate.cyclic_barrier` has the arguments.
+        """
+        return AsyncCyclicBarrier(self._context, name, count, party, ttl)
 
-    def latch(self, name: str, count: int) -> AsyncLatch:
-        """Returns the latch of this name. All clients give the same `count`."""
-        return AsyncLatch(self._context, name, count)
+    def double_barrier(
+        self, name: str, count: int, party: str, *, ttl: float | None = None
+    ) -> AsyncDoubleBarrier:
+        """Returns rounds 1 and 2 of the `cyclic_barrier` with these arguments."""
+        return AsyncDoubleBarrier(self.cyclic_barrier(name, count, party, ttl=ttl))
+
+    def latch(self, name: str) -> AsyncLatch:
+        """Returns the latch of this name. It stays open, so name it after its run."""
+        return AsyncLatch(self._context, name)
 
     def counter(self, name: str) -> AsyncCounter:
         """Returns the counter of this name."""
@@ -133,7 +140,7 @@ class AsyncQuorate(BaseClient):
         handler: AsyncHandler,
         *,
         time_zone: str = "UTC",
-        max_attempts: int | None = 3,
+        max_attempts: int | None = 20,
         timeout: float | None = None,
         on_error: OnError | None = None,
     ) -> Coroutine[Any, Any, AsyncWorker]: ...
@@ -145,7 +152,7 @@ class AsyncQuorate(BaseClient):
         cron: str,
         *,
         time_zone: str = "UTC",
-        max_attempts: int | None = 3,
+        max_attempts: int | None = 20,
         timeout: float | None = None,
         on_error: OnError | None = None,
     ) -> Callable[[AsyncHandler], AsyncHandler]: ...
@@ -157,7 +164,7 @@ class AsyncQuorate(BaseClient):
         handler: AsyncHandler | None = None,
         *,
         time_zone: str = "UTC",
-        max_attempts: int | None = 3,
+        max_attempts: int | None = 20,
         timeout: float | None = None,
         on_error: OnError | None = None,
     ) -> Coroutine[Any, Any, AsyncWorker] | Callable[[AsyncHandler], AsyncHandler]:

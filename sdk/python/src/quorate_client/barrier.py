@@ -1,16 +1,17 @@
 """Barriers and latches."""
 
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
+
 from ._core.base.endpoints import segment, with_query
-from ._core.base.retry import Backoff, Wait
-from ._core.base.runtime import clock, sleep
+from ._core.base.retry import POLL_SECONDS, Wait
+from ._core.base.runtime import clock
 from ._core.base.thread_runtime import Blocking
-from ._core.base.values import check_counts, fields, format_duration
+from ._core.base.values import fields, format_duration
 from ._core.recipes.context import Context
-from ._core.sessions.use import Use
 from ._core.transport.channel import Channel
-from ._core.transport.transport import Request
+from ._core.transport.transport import Request, new_idempotency_key
 from .errors import Problem, WaitTimeout
-from .raw import Response
 
 
 class Barrier(Blocking["AsyncBarrier"]):
@@ -43,232 +44,214 @@ class AsyncBarrier:
 
     async def hold(self) -> None:
         """Closes the barrier. It stays closed, also if this client dies."""
-        await self._channel.call("PUT", self._path)
+        await self._channel.call("PUT", self._path, headers=new_idempotency_key())
 
     async def release(self) -> None:
         """Opens the barrier. Any client may do so."""
-        await self._channel.call("DELETE", self._path)
+        await self._channel.call("DELETE", self._path, headers=new_idempotency_key())
 
     async def wait(self, wait: float | None = None) -> None:
         """Waits while it is held. Raises `WaitTimeout` after `wait` seconds."""
-        limits = Wait.of(self._channel.runtime, wait)
-        await _wait_while(self._channel, self._path, "held", limits)
+        await _wait_until_open(self._channel, "GET", self._path, wait)
 
 
 class Latch(Blocking["AsyncLatch"]):
-    """Opens permanently after `count` count-downs.
+    """Opens for good when `count` differently named parties have counted down.
 
     For example:
 
-        q.latch("shards", count=8).count_down(by="shard-3")
+        q.latch("import-42").count_down(count=8, party="shard-3")
     """
 
-    def count_down(self, by: str | None = None) -> int:
-        """Counts down, and returns the remaining count. Each `by` counts only once."""
-        return self._runtime.run(self._inner.count_down(by))
+    def count_down(self, count: int, party: str, *, ttl: float | None = None) -> None:
+        """States that `party` has finished. It does not wait for the others.
+
+        Args:
+            count: The number of parties, up to 4,000. All must give the same.
+            party: Each name counts only once, also after a restart.
+            ttl: Seconds from its creation after which the latch is deleted.
+
+        Raises:
+            Problem: `barrier-mismatch` for another count, `barrier-broken` after an
+                abort.
+        """
+        self._runtime.run(self._inner.count_down(count, party, ttl=ttl))
 
     def wait(self, wait: float | None = None) -> None:
-        """Waits until it is open. Raises `WaitTimeout` after `wait` seconds."""
+        """Waits until it is open. A latch that does not exist yet is closed.
+
+        Raises:
+            WaitTimeout: It did not open within `wait` seconds.
+            Problem: `barrier-broken` after an abort, or `barrier-not-found` if it has
+                expired or was deleted during the wait.
+        """
         self._runtime.run(self._inner.wait(wait))
 
-    def delete(self) -> None:
-        """Deletes the latch, so that its next use starts at `count` again."""
-        self._runtime.run(self._inner.delete())
+    def abort(self, reason: str, *, ttl: float | None = None) -> None:
+        """Fails all waiters for good, unless it is open. A new latch gets `ttl`."""
+        self._runtime.run(self._inner.abort(reason, ttl=ttl))
 
 
 class AsyncLatch:
-    """`Latch` for asyncio."""
+    """`Latch` for asyncio, with its arguments and errors."""
 
-    def __init__(self, context: Context, name: str, count: int) -> None:
-        check_counts(count=count)
+    def __init__(self, context: Context, name: str) -> None:
         self._channel = context.channel
         self._path = f"latches/{segment(name)}"
-        self._count = count
 
-    async def count_down(self, by: str | None = None) -> int:
-        """Counts down, and returns the remaining count. Each `by` counts only once."""
-        deadline = self._channel.deadline()
-        await self._create(deadline)
-        latch = await self._channel.call(
-            "POST", f"{self._path}/count-downs", fields(by=by), deadline=deadline
-        )
-        return int(latch["remaining"])
+    async def count_down(
+        self, count: int, party: str, *, ttl: float | None = None
+    ) -> None:
+        """States that `party` has finished. It does not wait for the others."""
+        body = fields(count=count, ttl=format_duration(ttl))
+        await self._channel.call("PUT", f"{self._path}/parties/{segment(party)}", body)
 
     async def wait(self, wait: float | None = None) -> None:
         """Waits until it is open. Raises `WaitTimeout` after `wait` seconds."""
-        limits = Wait.of(self._channel.runtime, wait)
-        await self._create(limits.deadline)
-        await _wait_while(self._channel, self._path, "remaining", limits)
+        await _wait_until_open(self._channel, "GET", self._path, wait)
 
-    async def delete(self) -> None:
-        """Deletes the latch, so that its next use starts at `count` again."""
-        await self._channel.call("DELETE", self._path)
-
-    async def _create(self, deadline: float) -> None:
-        await self._channel.call(
-            "PUT", self._path, {"count": self._count}, deadline=deadline
-        )
+    async def abort(self, reason: str, *, ttl: float | None = None) -> None:
+        """Fails all waiters for good, unless it is open. A new latch gets `ttl`."""
+        body = fields(reason=reason, ttl=format_duration(ttl))
+        await self._channel.call("POST", f"{self._path}/abort", body)
 
 
-class DoubleBarrier(Blocking["AsyncDoubleBarrier"]):
-    """One of several parties that begin together and end together.
+class CyclicBarrier(Blocking["AsyncCyclicBarrier"]):
+    """A meeting point of the same named parties, round after round.
 
-    A block that fails leaves without waiting for the others.
+    For example:
 
-        with q.double_barrier("step", parties=8):
+        q.cyclic_barrier("run-42", count=8, party="worker-3").arrive(round=1, wait=600)
+    """
+
+    def arrive(self, round: int, wait: float) -> None:
+        """States that this party has reached a round, and waits for the others.
+
+        Args:
+            round: From 1. A party may repeat its latest round, as after a restart.
+            wait: Seconds. It is required, because only a timeout reveals a dead party.
+
+        Raises:
+            WaitTimeout: The arrival still counts. So call again, or `abort`.
+            Problem: `barrier-broken` after an abort, `barrier-full` for a surplus
+                party, `barrier-mismatch` for a wrong count or round, or
+                `barrier-not-found` if it has expired or was deleted during the wait.
+        """
+        self._runtime.run(self._inner.arrive(round, wait))
+
+    def abort(self, reason: str) -> None:
+        """Breaks all unfinished rounds for good, so that the others fail at once."""
+        self._runtime.run(self._inner.abort(reason))
+
+
+class AsyncCyclicBarrier:
+    """`CyclicBarrier` for asyncio, with its arguments and errors."""
+
+    def __init__(
+        self, context: Context, name: str, count: int, party: str, ttl: float | None
+    ) -> None:
+        self._channel = context.channel
+        self._path = f"cyclic-barriers/{segment(name)}"
+        self._party_path = f"{self._path}/parties/{segment(party)}"
+        self._count = count
+        self._ttl = format_duration(ttl)
+
+    async def arrive(self, round: int, wait: float) -> None:
+        """States that this party has reached a round, and waits for the others."""
+        body = fields(count=self._count, round=round, ttl=self._ttl)
+        await _wait_until_open(self._channel, "PUT", self._party_path, wait, body)
+
+    async def abort(self, reason: str) -> None:
+        """Breaks all unfinished rounds for good, so that the others fail at once."""
+        body = fields(reason=reason, ttl=self._ttl)
+        await self._channel.call("POST", f"{self._path}/abort", body)
+
+
+class DoubleBarrier:
+    """Lets named parties begin together and end together.
+
+    Its waits raise the errors of `CyclicBarrier.arrive`.
+
+        with q.double_barrier("run-42", count=8, party="worker-3").block(wait=600):
             ...
     """
 
-    def enter(self, wait: float | None = None) -> None:
-        """Waits for all parties. After `wait` seconds, withdraws with `WaitTimeout`."""
-        self._runtime.run(self._inner.enter(wait))
+    def __init__(self, rounds: CyclicBarrier) -> None:
+        self._rounds = rounds
 
-    def leave(self, wait: float | None = None) -> None:
-        """Waits for all to leave. Raises `WaitTimeout` after `wait` seconds."""
-        self._runtime.run(self._inner.leave(wait))
+    def enter(self, wait: float) -> None:
+        """Waits up to `wait` seconds for all parties to enter."""
+        self._rounds.arrive(1, wait)
 
-    def __enter__(self) -> None:
-        self.enter()
+    def leave(self, wait: float) -> None:
+        """Waits up to `wait` seconds for all to leave. Call it only after success."""
+        self._rounds.arrive(2, wait)
 
-    def __exit__(
-        self, kind: object, error: BaseException | None, trace: object
-    ) -> None:
-        self._runtime.run(self._inner.__aexit__(kind, error, trace))
+    def abort(self, reason: str) -> None:
+        """Breaks the barrier for good, so that the others fail at once."""
+        self._rounds.abort(reason)
+
+    @contextmanager
+    def block(self, wait: float) -> Iterator[None]:
+        """Enters before a block, and leaves after it. Each waits up to `wait` seconds.
+
+        After an exception it neither leaves nor aborts, because a restart of this party
+        may still finish the work.
+        """
+        self.enter(wait)
+        yield
+        self.leave(wait)
 
 
 class AsyncDoubleBarrier:
     """`DoubleBarrier` for asyncio."""
 
-    def __init__(self, context: Context, name: str, parties: int) -> None:
-        check_counts(parties=parties)
-        self._channel = context.channel
-        self._party = Use(context.sessions, f"double-barriers/{segment(name)}")
-        self._parties = parties
-        self._generation = 0
+    def __init__(self, rounds: AsyncCyclicBarrier) -> None:
+        self._rounds = rounds
 
-    async def enter(self, wait: float | None = None) -> None:
-        """Waits for all parties. After `wait` seconds, withdraws with `WaitTimeout`."""
-        if self._party.session:
-            raise RuntimeError("this party has entered; each needs a double_barrier()")
-        limits = Wait.of(self._channel.runtime, wait)
-        body = {"parties": self._parties}
-        try:
-            self._generation = await _arrive(self._party, body, limits)
-        except BaseException:
-            self._party.detach()
-            raise
+    async def enter(self, wait: float) -> None:
+        """Waits up to `wait` seconds for all parties to enter."""
+        await self._rounds.arrive(1, wait)
 
-    async def leave(self, wait: float | None = None) -> None:
-        """Waits for all to leave. Raises `WaitTimeout` after `wait` seconds."""
-        party = self._party
-        if not party.session:
-            raise RuntimeError("this party has not entered")
-        path = f"{party.key}/parties/{party.session.lease.id}"
-        path = with_query(path, generation=self._generation)
-        limits = Wait.of(self._channel.runtime, wait)
-        try:
-            while (await _poll(self._channel, "DELETE", path, limits)).status != 204:
-                _check_time(party.key, limits)
-        finally:
-            party.detach()
+    async def leave(self, wait: float) -> None:
+        """Waits up to `wait` seconds for all to leave. Call it only after success."""
+        await self._rounds.arrive(2, wait)
 
-    async def __aenter__(self) -> None:
-        await self.enter()
+    async def abort(self, reason: str) -> None:
+        """Breaks the barrier for good, so that the others fail at once."""
+        await self._rounds.abort(reason)
 
-    async def __aexit__(
-        self, kind: object, error: BaseException | None, trace: object
-    ) -> None:
-        if error is None:
-            await self.leave()
-        else:
-            self._party.detach()
+    @asynccontextmanager
+    async def block(self, wait: float) -> AsyncIterator[None]:
+        """Enters before a block, and leaves after it. Each waits up to `wait` seconds.
+
+        After an exception it neither leaves nor aborts, because a restart of this party
+        may still finish the work.
+        """
+        await self.enter(wait)
+        yield
+        await self.leave(wait)
 
 
-class CyclicBarrier(Blocking["AsyncCyclicBarrier"]):
-    """A meeting point of exactly `parties` callers, round after round.
+async def _wait_until_open(
+    channel: Channel, method: str, path: str, seconds: float | None, body: object = None
+) -> None:
+    """Repeats a request while the member responds with `wait-timeout`.
 
-    For example:
-
-        generation = q.cyclic_barrier("round", parties=8).wait()
+    The first one does not wait, so that the client learns the `create_revision` at
+    once. With that, a member can tell what has happened between two polls.
     """
-
-    def wait(self, wait: float | None = None) -> int:
-        """Waits for all parties, and returns the number of the round, from 1.
-
-        After `wait` seconds, it withdraws and raises `WaitTimeout`.
-        """
-        return self._runtime.run(self._inner.wait(wait))
-
-
-class AsyncCyclicBarrier:
-    """`CyclicBarrier` for asyncio."""
-
-    def __init__(self, context: Context, name: str, parties: int) -> None:
-        check_counts(parties=parties)
-        self._channel = context.channel
-        self._sessions = context.sessions
-        self._path = f"cyclic-barriers/{segment(name)}"
-        self._parties = parties
-
-    async def wait(self, wait: float | None = None) -> int:
-        """Waits for all parties, and returns the number of the round, from 1.
-
-        After `wait` seconds, it withdraws and raises `WaitTimeout`.
-        """
-        limits = Wait.of(self._channel.runtime, wait)
-        # With the generation, a retry cannot count as an arrival in the next round.
-        state = await self._channel.call("GET", self._path, deadline=limits.deadline)
-        body = {"parties": self._parties, "generation": state["generation"]}
-        party = Use(self._sessions, self._path)
-        try:
-            return await _arrive(party, body, limits)
-        finally:
-            party.detach()
-
-
-async def _wait_while(channel: Channel, path: str, field: str, wait: Wait) -> None:
-    while (await _poll(channel, "GET", path, wait)).json()[field]:
-        _check_time(path, wait)
-
-
-async def _poll(channel: Channel, method: str, path: str, wait: Wait) -> Response:
-    poll = wait.next_poll()
-    path = with_query(path, wait=format_duration(poll))
-    return await channel.send(Request(method, path, poll=poll), wait.deadline)
-
-
-async def _arrive(party: Use, body: dict[str, int], wait: Wait) -> int:
-    """Waits for the other parties, and returns the generation."""
-    backoff = Backoff(longest=1.0)
+    wait = Wait.of(channel.runtime, seconds)
+    poll, revision = 0.0, None
     while True:
-        session = await party.attach(wait.deadline, dedicated=True)
-        # A caller that tries again must not meet the party of its own earlier try.
-        await party.sessions.wait_for_dedicated_deletions(wait.deadline)
-        poll = wait.next_poll()
-        request = Request(
-            "PUT",
-            f"{party.key}/parties/{session.lease.id}",
-            {**body, "wait": format_duration(poll)},
-            poll=poll,
-        )
+        target = with_query(path, wait=format_duration(poll), create_revision=revision)
         try:
-            response = await party.channel.send(request, wait.deadline)
-            if response.status == 200:
-                return int(response.json()["generation"])
+            await channel.send(Request(method, target, body, poll=poll), wait.deadline)
+            return
         except Problem as problem:
-            if problem.code == "session-not-found":
-                session.lease.mark_gone(problem.detail)
-            elif problem.code in ("barrier-full", "claim-lost"):
-                await sleep(party.channel.runtime, backoff.next())
-            else:
+            if problem.code != "wait-timeout":
                 raise
-        if clock() >= wait.until:
-            # After the timeout, other parties must not count this one.
-            party.detach()
-            await party.sessions.wait_for_deletion(session, wait.deadline)
-        _check_time(party.key, wait)
-
-
-def _check_time(path: str, wait: Wait) -> None:
-    if clock() >= wait.until:
-        raise WaitTimeout(f"{path} did not open in time")
+            poll = min(wait.until - clock(), POLL_SECONDS)
+            if poll <= 0:
+                raise WaitTimeout(problem.detail) from None
+            revision = revision or problem.document.get("create_revision")

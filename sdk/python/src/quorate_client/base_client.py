@@ -126,6 +126,16 @@ class BaseClient(ABC):
         wait: float,
     ) -> Response:
         check_seconds(wait=wait)
-        headers = dict(headers or {})
-        request = Request(method.upper(), relative_path(path), body, headers, poll=wait)
+        method, path, headers = method.upper(), relative_path(path), dict(headers or {})
+        is_safe = _is_repeatable(method, path, headers)
+        request = Request(method, path, body, headers, poll=wait, is_repeatable=is_safe)
         return await self._channel.send(request, self._channel.deadline() + wait)
+
+
+def _is_repeatable(method: str, path: str, headers: Mapping[str, str]) -> bool:
+    """A write to `/v1` with a key is safe: members refuse one that would not help."""
+    in_namespace = not path.startswith("/") or path.startswith("/v1/ns/")
+    if method in ("GET", "HEAD") or (method == "POST" and in_namespace):
+        return True
+    has_key = "idempotency-key" in map(str.lower, headers)
+    return has_key and (in_namespace or path.startswith("/v1/"))

@@ -17,7 +17,6 @@ from ._core.recipes.schedule import Schedule
 from .barrier import (
     AsyncBarrier,
     AsyncCyclicBarrier,
-    AsyncDoubleBarrier,
     AsyncLatch,
     Barrier,
     CyclicBarrier,
@@ -126,21 +125,30 @@ class Quorate(BaseClient):
         """Returns the barrier of this name."""
         return Barrier(self._runtime, AsyncBarrier(self._context, name))
 
-    def double_barrier(self, name: str, parties: int) -> DoubleBarrier:
-        """Returns the double barrier of this name."""
-        return DoubleBarrier(
-            self._runtime, AsyncDoubleBarrier(self._context, name, parties)
-        )
+    def cyclic_barrier(
+        self, name: str, count: int, party: str, *, ttl: float | None = None
+    ) -> CyclicBarrier:
+        """Returns one party's handle of a cyclic barrier.
 
-    def cyclic_barrier(self, name: str, parties: int) -> CyclicBarrier:
-        """Returns the cyclic barrier of this name."""
-        return CyclicBarrier(
-            self._runtime, AsyncCyclicBarrier(self._context, name, parties)
-        )
+        Args:
+            name: Use a new one for each run, because a barrier remembers its rounds.
+            count: The number of parties, up to 4,000. All must give the same.
+            party: This party's name. It must differ from the others, and stay the
+                same after a restart, so that the party never counts twice.
+            ttl: Seconds from its creation after which the barrier is deleted.
+        """
+        inner = AsyncCyclicBarrier(self._context, name, count, party, ttl)
+        return CyclicBarrier(self._runtime, inner)
 
-    def latch(self, name: str, count: int) -> Latch:
-        """Returns the latch of this name. All clients give the same `count`."""
-        return Latch(self._runtime, AsyncLatch(self._context, name, count))
+    def double_barrier(
+        self, name: str, count: int, party: str, *, ttl: float | None = None
+    ) -> DoubleBarrier:
+        """Returns rounds 1 and 2 of the `cyclic_barrier` with these arguments."""
+        return DoubleBarrier(self.cyclic_barrier(name, count, party, ttl=ttl))
+
+    def latch(self, name: str) -> Latch:
+        """Returns the latch of this name. It stays open, so name it after its run."""
+        return Latch(self._runtime, AsyncLatch(self._context, name))
 
     def counter(self, name: str) -> Counter:
         """Returns the counter of this name."""
@@ -162,7 +170,7 @@ class Quorate(BaseClient):
         handler: Handler,
         *,
         time_zone: str = "UTC",
-        max_attempts: int | None = 3,
+        max_attempts: int | None = 20,
         timeout: float | None = None,
         on_error: OnError | None = None,
     ) -> Worker: ...
@@ -174,7 +182,7 @@ class Quorate(BaseClient):
         cron: str,
         *,
         time_zone: str = "UTC",
-        max_attempts: int | None = 3,
+        max_attempts: int | None = 20,
         timeout: float | None = None,
         on_error: OnError | None = None,
     ) -> Callable[[Handler], Handler]: ...
@@ -186,7 +194,7 @@ class Quorate(BaseClient):
         handler: Handler | None = None,
         *,
         time_zone: str = "UTC",
-        max_attempts: int | None = 3,
+        max_attempts: int | None = 20,
         timeout: float | None = None,
         on_error: OnError | None = None,
     ) -> Worker | Callable[[Handler], Handler]:
@@ -198,7 +206,8 @@ class Quorate(BaseClient):
             def invoices(tick): ...
 
         `cron` is as in crontab(5), with optional seconds first. `time_zone` is an
-        IANA name. The other options are those of `Queue.work`.
+        IANA name. The other options are those of `Queue.work`. The default of 20
+        attempts retries a failing job for about an hour.
 
         Raises:
             Problem: A member rejected the schedule. In an outage the call succeeds,
@@ -274,11 +283,12 @@ class Quorate(BaseClient):
             health: Tells whether the service works. It fails by raising, or by
                 returning `False`. The client reports a release as applied only after
                 a pass. It calls the function in the background, each second until
-                then, and for as long as the release is in a rollout. Failures for
-                10 s after a pass fail the release. `config` does not wait for it.
+                then, and for as long as the release is in a rollout. After the first
+                pass, failures that add up to 10 s fail the release, and each pass takes
+                0.1 s off that sum. `config` does not wait for it.
             apply_timeout: The seconds for `apply` and the first pass of `health`.
                 After them, the client reports a failure, also to `on_error`. It
-                cancels nothing, and a late success still counts.
+                cancels nothing, but a rollout keeps the failure after a late success.
             secrets: Reads secrets too. Reports then omit the text of errors, which
                 could quote one.
             cache: A file for the last accepted live release, without secrets. A start
@@ -337,8 +347,11 @@ class Quorate(BaseClient):
     ) -> Response:
         """Sends any other request of the REST API, with retries and failover.
 
+        A write is resent after an unknown outcome only if it goes to `/v1` with an
+        `Idempotency-Key`. Others then raise `Unavailable` with `outcome_unknown`.
+
         Args:
-            method: The HTTP method. A POST gets an `Idempotency-Key`.
+            method: The HTTP method. A POST in a namespace gets an `Idempotency-Key`.
             path: `queues/emails` and `/v1/queues/emails` are both in the client's
                 namespace.
             body: Bytes stay as they are, text becomes UTF-8, and all else JSON.
@@ -361,6 +374,9 @@ class Quorate(BaseClient):
         It sets `lost` of leaders at once, and of other holders when the drain is over.
         All then have one more second. The lock of a holder that still works stays taken
         until its release or the end of the TTL, so that the holder has time to stop.
+
+        A release that is being applied gets up to 3 s, and so does the last report,
+        because a rollout counts a client that leaves without a result as failed.
         """
         self._runtime.run(self._context.close(drain))
 

@@ -3,6 +3,7 @@
 from ._core.base.endpoints import segment
 from ._core.base.thread_runtime import Blocking
 from ._core.recipes.context import Context
+from ._core.transport.transport import new_idempotency_key
 
 
 class Counter(Blocking["AsyncCounter"]):
@@ -22,7 +23,7 @@ class Counter(Blocking["AsyncCounter"]):
         return self._runtime.run(self._inner.get())
 
     def set(self, value: int) -> None:
-        """Replaces the value."""
+        """Replaces the value, once in spite of retries."""
         self._runtime.run(self._inner.set(value))
 
 
@@ -45,5 +46,6 @@ class AsyncCounter:
         return int((await self._channel.call("GET", self._path))["value"])
 
     async def set(self, value: int) -> None:
-        """Replaces the value."""
-        await self._channel.call("PUT", self._path, {"value": value})
+        """Replaces the value, once in spite of retries."""
+        body = {"value": value}
+        await self._channel.call("PUT", self._path, body, new_idempotency_key())

@@ -50,7 +50,7 @@ class LockLost(QuorateError):
 
 
 class Unavailable(QuorateError):
-    """No member responded before the deadline. Try again later.
+    """No member responded before the deadline, or the response to a write was lost.
 
     Attributes:
         outcome_unknown: Whether the request may have taken effect all the same.
@@ -62,7 +62,7 @@ class Unavailable(QuorateError):
 
 
 class WaitTimeout(QuorateError, TimeoutError):
-    """A barrier or a latch did not open within `wait`."""
+    """A barrier or a latch did not open within `wait`. The text says who arrived."""
 
 
 class ConfigError(QuorateError):

@@ -107,7 +107,9 @@ class _Presence(Service):
         deadline = self.channel.deadline()
         session = await self.use.attach(deadline, dedicated=True)
         path = f"{self.use.key}/members/{session.lease.id}"
-        await session.lease.send(Request("PUT", path, {"value": self._value}), deadline)
+        # A removal by an operator then ends the session, so this client notices it.
+        body = {"value": self._value, "ends_session": True}
+        await session.lease.send(Request("PUT", path, body), deadline)
         self._session = session
 
     async def step(self) -> None:

@@ -17,7 +17,7 @@ from ._core.base.values import (
 )
 from ._core.recipes.context import Context
 from ._core.transport.transport import Request
-from .errors import Problem, Unavailable
+from .errors import Problem
 from .handle import Fence
 
 
@@ -75,7 +75,9 @@ class KV(Blocking["AsyncKV"]):
         Raises:
             Problem: With `version-conflict` or `fencing-token-stale`, a condition
                 failed, and nothing was written.
-            Unavailable: With `outcome_unknown`, read the key to learn the outcome.
+            Unavailable: With `outcome_unknown`, the write may have taken effect, or may
+                still do so. The client does not resend it, because a duplicate could
+                undo another client's later write. To retry safely, use `if_revision`.
         """
         return self._runtime.run(
             self._inner.put(key, value, if_revision=if_revision, fence=fence, ttl=ttl)
@@ -132,10 +134,9 @@ class AsyncKV:
         """
         check_seconds(ttl=ttl)
         path = with_query(_path_of(key), ttl=format_duration(ttl))
-        request = Request(
-            "PUT", path, encode(value)[0], _conditions(if_revision, fence)
-        )
-        return int((await self._write(request))["mod_revision"])
+        headers = _conditions(if_revision, fence)
+        request = Request("PUT", path, encode(value)[0], headers, is_repeatable=False)
+        return int((await self._channel.send(request)).json()["mod_revision"])
 
     async def delete(
         self, key: str, *, if_revision: int | None = None, fence: Fence | None = None
@@ -146,9 +147,9 @@ class AsyncKV:
         """
         if if_revision == 0:
             raise ValueError("if_revision must be the revision of an existing key")
-        await self._write(
-            Request("DELETE", _path_of(key), None, _conditions(if_revision, fence))
-        )
+        headers = _conditions(if_revision, fence)
+        request = Request("DELETE", _path_of(key), None, headers, is_repeatable=False)
+        await self._channel.send(request)
 
     async def list(self, prefix: str) -> Sequence[Entry]:
         """Returns the keys with this prefix, in byte order and from one revision."""
@@ -185,17 +186,6 @@ class AsyncKV:
                     else:
                         known[change.key] = change.revision
                     yield change
-
-    async def _write(self, request: Request) -> Any:
-        try:
-            return (await self._channel.send(request)).json()
-        except Problem as problem:
-            if problem.status == 412 and request.outcome_unknown:
-                reason = (
-                    f"an earlier attempt may have succeeded; the retry got: {problem}"
-                )
-                raise Unavailable(reason, outcome_unknown=True) from problem
-            raise
 
 
 def _path_of(key: str) -> str:

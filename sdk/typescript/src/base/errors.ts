@@ -41,7 +41,7 @@ export class LockLost extends QuorateError {
     override name = "LockLost";
 }
 
-/** No member responded before the deadline. Try again later. */
+/** No member responded before the deadline, or the response to a write was lost. */
 export class Unavailable extends QuorateError {
     override name = "Unavailable";
 
@@ -54,7 +54,7 @@ export class Unavailable extends QuorateError {
     }
 }
 
-/** A barrier or a latch did not open within `waitMs`. */
+/** A barrier or a latch did not open within `waitMs`. The message says who arrived. */
 export class WaitTimeout extends QuorateError {
     override name = "WaitTimeout";
 }

@@ -7,7 +7,7 @@ import type { CallOptions } from "./options.js";
 export interface RequestOptions extends CallOptions {
     /** Bytes stay as they are, a string becomes UTF-8, and all else JSON. */
     body?: unknown;
-    /** Further headers. A POST gets an `Idempotency-Key` by default. */
+    /** Further headers. A POST in a namespace gets an `Idempotency-Key` by default. */
     headers?: Record<string, string>;
     /** For a long poll, the time that its path or body asks for. */
     waitMs?: number;

@@ -1,16 +1,26 @@
 // Barriers and latches.
 
 import { hasCode } from "../base/caught.js";
-import { checkCounts, checkOptionNames } from "../base/checks.js";
+import { checkOptionNames } from "../base/checks.js";
 import { WaitTimeout } from "../base/errors.js";
 import type { CallOptions, WaitOptions } from "../base/options.js";
 import { segment, withQuery } from "../base/paths.js";
-import { Backoff, type Limit, sleep, Wait } from "../base/time.js";
+import { Wait } from "../base/time.js";
 import { formatDuration } from "../base/values.js";
-import type { Sessions } from "../session/sessions.js";
-import { Use } from "../session/use.js";
 import type { Context } from "../transport/context.js";
-import { Request } from "../transport/request.js";
+import { newIdempotencyKey } from "../transport/request.js";
+
+/** Options of a call that can create a latch or a cyclic barrier. */
+export interface BarrierOptions {
+    /** The time from its creation after which it is deleted. By default it stays. */
+    ttlMs?: number;
+}
+
+/** Options of a party's wait. */
+export interface ArriveOptions extends CallOptions {
+    /** The longest wait. It is required, because only a timeout reveals a dead party. */
+    waitMs: number;
+}
 
 /**
  * A gate at which clients wait while it is held.
@@ -27,246 +37,169 @@ export interface Barrier {
 }
 
 /**
- * Opens permanently after a number of count-downs.
+ * Opens for good when `count` differently named parties have counted down.
  * @example
- * await q.latch("shards", 8).countDown({ by: "shard-3" });
+ * await q.latch("import-42").countDown(8, "shard-3");
  */
 export interface Latch {
-    /** Counts down, and returns the rest. Each name in `by` counts only once. */
-    countDown(options?: CallOptions & { by?: string }): Promise<number>;
-    /** Waits until it is open. Throws WaitTimeout after `waitMs`. */
+    /**
+     * States that a party has finished. It does not wait for the others.
+     * @param count The number of parties, up to 4,000. All must give the same.
+     * @param party Each name counts only once, also after a restart.
+     * @throws Problem `barrier-mismatch` for another count, or `barrier-broken`.
+     */
+    countDown(
+        count: number,
+        party: string,
+        options?: BarrierOptions & CallOptions,
+    ): Promise<void>;
+    /**
+     * Waits until it is open. A latch that does not exist yet is closed.
+     * @throws WaitTimeout after `waitMs`.
+     * @throws Problem `barrier-broken` after an abort, or `barrier-not-found` if it has
+     * expired or was deleted during the wait.
+     */
     wait(options?: WaitOptions): Promise<void>;
-    /** Deletes the latch, so that its next use starts at its count again. */
-    delete(options?: CallOptions): Promise<void>;
+    /** Fails all waiters for good, unless it is open. */
+    abort(
+        reason: string,
+        options?: BarrierOptions & CallOptions,
+    ): Promise<void>;
 }
 
 /**
- * Lets parties begin together and end together.
+ * A meeting point of the same named parties, round after round.
  * @example
- * await using party = await q.doubleBarrier("step", 8).enter();
- */
-export interface DoubleBarrier {
-    /** Waits for all parties. After `waitMs`, withdraws with WaitTimeout. */
-    enter(options?: WaitOptions): Promise<Party>;
-}
-
-/** A party that has entered a double barrier. */
-export interface Party extends AsyncDisposable {
-    /** Waits for all to leave. Throws WaitTimeout after `waitMs`. */
-    leave(options?: WaitOptions): Promise<void>;
-}
-
-/**
- * A meeting point of exactly so many parties, round after round.
- * @example
- * const generation = await q.cyclicBarrier("round", 8).wait();
+ * await q.cyclicBarrier("run-42", 8, "worker-3").arrive(1, { waitMs: 600_000 });
  */
 export interface CyclicBarrier {
     /**
-     * Waits for all parties. After `waitMs`, withdraws with WaitTimeout.
-     * @returns The number of the round, from 1.
+     * States that this party has reached a round, and waits for the others.
+     * @param round From 1. A party may repeat its latest round, as after a restart.
+     * @throws WaitTimeout after `waitMs`. The arrival still counts, so call again, or
+     * abort.
+     * @throws Problem `barrier-broken` after an abort, `barrier-full` for a surplus
+     * party, `barrier-mismatch` for a wrong count or round, or `barrier-not-found` if it
+     * has expired or was deleted during the wait.
      */
-    wait(options?: WaitOptions): Promise<number>;
+    arrive(round: number, options: ArriveOptions): Promise<void>;
+    /** Breaks all unfinished rounds for good, so that the others fail at once. */
+    abort(reason: string, options?: CallOptions): Promise<void>;
 }
 
-interface Round {
-    generation: number;
+/**
+ * Lets named parties begin together and end together. Its waits throw as
+ * {@link CyclicBarrier.arrive}.
+ */
+export interface DoubleBarrier {
+    /** Waits for all parties to enter. */
+    enter(options: ArriveOptions): Promise<void>;
+    /**
+     * Waits for all parties to leave. Do not call it in a `finally`, because the others
+     * would take failed work for finished.
+     */
+    leave(options: ArriveOptions): Promise<void>;
+    /** Breaks the barrier for good, so that the others fail at once. */
+    abort(reason: string, options?: CallOptions): Promise<void>;
 }
 
 /** @internal */
 export function barrier(context: Context, name: string): Barrier {
     const path = `barriers/${segment(name)}`;
+    async function write(method: string, options?: CallOptions) {
+        checkOptionNames(options, ["signal"]);
+        const headers = newIdempotencyKey();
+        await context.call(method, path, options, { headers });
+    }
     return {
-        async hold(options) {
-            checkOptionNames(options, ["signal"]);
-            await context.call("PUT", path, options);
-        },
-        async release(options) {
-            checkOptionNames(options, ["signal"]);
-            await context.call("DELETE", path, options);
-        },
-        async wait(options) {
-            checkOptionNames(options, ["waitMs", "signal"]);
-            await waitWhile(context, path, "held", new Wait(options));
-        },
+        hold: (options) => write("PUT", options),
+        release: (options) => write("DELETE", options),
+        wait: (options) => waitUntilOpen(context, "GET", path, options),
     };
 }
 
 /** @internal */
-export function latch(context: Context, name: string, count: number): Latch {
-    checkCounts({ count });
+export function latch(context: Context, name: string): Latch {
     const path = `latches/${segment(name)}`;
-    const create = (limit: Limit) =>
-        context.call("PUT", path, limit, { body: { count } });
     return {
-        async countDown(options) {
-            checkOptionNames(options, ["by", "signal"]);
-            const limit = context.limit(options);
-            await create(limit);
-            const state = await context.call<{ remaining: number }>(
-                "POST",
-                `${path}/count-downs`,
-                limit,
-                { body: { by: options?.by } },
-            );
-            return state.remaining;
+        async countDown(count, party, options) {
+            checkOptionNames(options, ["ttlMs", "signal"]);
+            const partyPath = `${path}/parties/${segment(party)}`;
+            const body = { count, ttl: formatDuration(options?.ttlMs) };
+            await context.call("PUT", partyPath, options, { body });
         },
-        async wait(options) {
-            checkOptionNames(options, ["waitMs", "signal"]);
-            const wait = new Wait(options);
-            await create(wait);
-            await waitWhile(context, path, "remaining", wait);
-        },
-        async delete(options) {
-            checkOptionNames(options, ["signal"]);
-            await context.call("DELETE", path, options);
-        },
-    };
-}
-
-/** @internal */
-export function doubleBarrier(
-    sessions: Sessions,
-    name: string,
-    parties: number,
-): DoubleBarrier {
-    checkCounts({ parties });
-    const path = `double-barriers/${segment(name)}`;
-    return {
-        async enter(options) {
-            checkOptionNames(options, ["waitMs", "signal"]);
-            const party = new Use(sessions, "dedicated");
-            try {
-                const wait = new Wait(options);
-                const generation = await arrive(party, path, { parties }, wait);
-                return {
-                    leave: (options) => leave(party, path, generation, options),
-                    [Symbol.asyncDispose]: () => leave(party, path, generation),
-                };
-            } catch (error) {
-                party.detach();
-                throw error;
-            }
+        wait: (options) => waitUntilOpen(context, "GET", path, options),
+        async abort(reason, options) {
+            checkOptionNames(options, ["ttlMs", "signal"]);
+            const body = { reason, ttl: formatDuration(options?.ttlMs) };
+            await context.call("POST", `${path}/abort`, options, { body });
         },
     };
 }
 
 /** @internal */
 export function cyclicBarrier(
-    sessions: Sessions,
+    context: Context,
     name: string,
-    parties: number,
+    count: number,
+    party: string,
+    creation?: BarrierOptions,
 ): CyclicBarrier {
-    checkCounts({ parties });
-    const { context } = sessions;
+    checkOptionNames(creation, ["ttlMs"]);
+    const ttl = formatDuration(creation?.ttlMs);
     const path = `cyclic-barriers/${segment(name)}`;
+    const partyPath = `${path}/parties/${segment(party)}`;
     return {
-        async wait(options) {
-            checkOptionNames(options, ["waitMs", "signal"]);
-            const wait = new Wait(options);
-            // With the generation, a retry cannot arrive in the next round.
-            const { generation } = await context.get<Round>(path, wait);
-            const party = new Use(sessions, "dedicated");
-            try {
-                return await arrive(party, path, { parties, generation }, wait);
-            } finally {
-                party.detach();
-            }
+        async arrive(round, options) {
+            if (options?.waitMs === undefined)
+                throw new TypeError("a party needs the option waitMs");
+            const body = { count, round, ttl };
+            await waitUntilOpen(context, "PUT", partyPath, options, body);
+        },
+        async abort(reason, options) {
+            checkOptionNames(options, ["signal"]);
+            const body = { reason, ttl };
+            await context.call("POST", `${path}/abort`, options, { body });
         },
     };
 }
 
-async function waitWhile(
-    context: Context,
-    path: string,
-    field: string,
-    wait: Wait,
-): Promise<void> {
-    do {
-        const pollMs = wait.nextPollMs();
-        const query = withQuery(path, { wait: formatDuration(pollMs) });
-        const state = await context.call<Record<string, unknown>>(
-            "GET",
-            query,
-            wait,
-            { pollMs },
-        );
-        if (!state[field]) return;
-    } while (!wait.isOver);
-    throw new WaitTimeout(`${path} did not open in time`);
-}
-
-/** Waits for the other parties, and returns the generation. */
-async function arrive(
-    party: Use,
-    resource: string,
-    arrival: object,
-    wait: Wait,
-): Promise<number> {
-    const backoff = new Backoff(1000);
-    let session;
-    do {
-        session = await party.attach(wait);
-        await awaitWithdrawals(party.sessions, wait);
-        const pollMs = wait.nextPollMs();
-        const path = `${resource}/parties/${session.id}`;
-        const body = { ...arrival, wait: formatDuration(pollMs) };
-        const request = new Request("PUT", path, { body, pollMs });
-        try {
-            const response = await session.context.send(request, wait);
-            if (response.status === 200)
-                return response.json<Round>().generation;
-        } catch (error) {
-            if (hasCode(error, "session-not-found")) session.lose(error.detail);
-            else if (!hasCode(error, "barrier-full", "claim-lost")) throw error;
-            await sleep(backoff.next(), wait.signal);
-        }
-    } while (!wait.isOver);
-    // After the timeout, other parties must not count this one.
-    party.detach();
-    await session.deleted.wait(wait);
-    throw new WaitTimeout(`${resource} did not open in time`);
+/** @internal */
+export function doubleBarrier({ arrive, abort }: CyclicBarrier): DoubleBarrier {
+    return {
+        enter: (options) => arrive(1, options),
+        leave: (options) => arrive(2, options),
+        abort,
+    };
 }
 
 /**
- * Waits until the sessions of abandoned parties are deleted. A caller that tries
- * again after a timeout would otherwise count twice.
+ * Repeats a request while the member responds with `wait-timeout`. The first one does
+ * not wait, so that the client learns the `create_revision` at once. With that, a member
+ * can tell what has happened between two polls.
  */
-async function awaitWithdrawals(sessions: Sessions, wait: Wait): Promise<void> {
-    const withdrawing = [...sessions.all].filter(
-        (session) => session.sharing === "dedicated" && !session.isAlive(),
-    );
-    for (const session of withdrawing) {
-        if (!(await session.deleted.wait(wait)))
-            throw sessions.context.transport.unavailable();
-    }
-}
-
-async function leave(
-    party: Use,
-    resource: string,
-    generation: number,
+async function waitUntilOpen(
+    context: Context,
+    method: string,
+    path: string,
     options?: WaitOptions,
+    body?: object,
 ): Promise<void> {
     checkOptionNames(options, ["waitMs", "signal"]);
-    if (!party.session) return;
-    const path = `${resource}/parties/${party.session.id}`;
     const wait = new Wait(options);
-    try {
-        do {
-            const pollMs = wait.nextPollMs();
-            const query = withQuery(path, {
-                generation,
-                wait: formatDuration(pollMs),
-            });
-            const request = new Request("DELETE", query, { pollMs });
-            const { status } = await party.sessions.context.send(request, wait);
-            if (status === 204) return;
-        } while (!wait.isOver);
-        throw new WaitTimeout(
-            `the parties of ${resource} did not leave in time`,
-        );
-    } finally {
-        party.detach();
+    let revision: number | undefined;
+    for (let pollMs = 0; ; pollMs = wait.nextPollMs()) {
+        const target = withQuery(path, {
+            wait: formatDuration(pollMs),
+            create_revision: revision,
+        });
+        try {
+            await context.call(method, target, wait, { body, pollMs });
+            return;
+        } catch (error) {
+            if (!hasCode(error, "wait-timeout")) throw error;
+            if (wait.isOver) throw new WaitTimeout(error.detail);
+            revision ??= error.document.create_revision as number | undefined;
+        }
     }
 }

@@ -19,8 +19,6 @@ import type { Handler, WorkOptions } from "./worker.js";
 /** The options that queues and schedules have in common. */
 export const HANDLER_OPTIONS = ["maxAttempts", "timeoutMs", "onError"] as const;
 
-const LONGEST_RETRY_SECONDS = 300;
-
 interface DeliveryDocument extends Encoded {
     claim: string;
     message: string;
@@ -156,7 +154,6 @@ class Delivery extends Holder {
         const { attempt } = this.#message;
         const subject = `attempt ${attempt} of ${this.name}`;
         this.consumer.logError(this.#failure.error, subject);
-        const delay = Math.min(2 ** (attempt - 1), LONGEST_RETRY_SECONDS);
-        return new Request("POST", `${this.#path}/nack`, { body: { delay } });
+        return new Request("POST", `${this.#path}/nack`, { body: {} });
     }
 }

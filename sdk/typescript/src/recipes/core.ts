@@ -65,7 +65,7 @@ export class Core {
 
     async #close(drain: Limit): Promise<void> {
         const { context, sessions } = this;
-        for (const service of this.#services) service.stopIntake();
+        const woundDown = [...this.#services].map((each) => each.windDown());
         this.#enter("draining");
         await this.#drain(drain, {
             // A function can outlive its hold, and then only its service knows it.
@@ -77,6 +77,7 @@ export class Core {
                 !this.#services.size && !Holder.allOf(sessions).length,
             onDrainOver: () => this.#enter("closed"),
         });
+        await Promise.all(woundDown);
         for (const session of sessions.all)
             session.end("the client was closed");
         const limit = within(SHORTEST_CALL_MS);

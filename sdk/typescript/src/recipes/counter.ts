@@ -4,6 +4,7 @@ import { checkOptionNames } from "../base/checks.js";
 import type { CallOptions } from "../base/options.js";
 import { segment } from "../base/paths.js";
 import type { Context } from "../transport/context.js";
+import { newIdempotencyKey } from "../transport/request.js";
 
 /**
  * An integer that many clients change. It starts at 0. A value beyond
@@ -16,7 +17,7 @@ export interface Counter {
     add(by: number, options?: CallOptions): Promise<number>;
     /** Returns the value. */
     get(options?: CallOptions): Promise<number>;
-    /** Replaces the value. */
+    /** Replaces the value, once in spite of retries. */
     set(value: number, options?: CallOptions): Promise<void>;
 }
 
@@ -47,6 +48,7 @@ export function counter(context: Context, name: string): Counter {
             checkOptionNames(options, ["signal"]);
             await context.call("PUT", path, options, {
                 body: { value: exact(value) },
+                headers: newIdempotencyKey(),
             });
         },
     };

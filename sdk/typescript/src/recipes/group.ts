@@ -94,7 +94,8 @@ class Presence extends Service {
     async join(limit: Limit): Promise<void> {
         const session = await this.use.attach(limit);
         const path = `${this.path}/members/${session.id}`;
-        const body = { value: this.value };
+        // A removal by an operator then ends the session, so this client notices it.
+        const body = { value: this.value, ends_session: true };
         await session.send(new Request("PUT", path, { body }), limit);
         this.#joined = session;
     }

@@ -1,15 +1,13 @@
 // Keys and watches.
 
-import { hasCode, hasStatus } from "../base/caught.js";
+import { hasCode } from "../base/caught.js";
 import {
     checkCounts,
     checkDurations,
     checkOptionNames,
 } from "../base/checks.js";
-import { Unavailable } from "../base/errors.js";
 import type { CallOptions } from "../base/options.js";
 import { segment, withQuery } from "../base/paths.js";
-import type { RawResponse } from "../base/raw.js";
 import {
     decode,
     encode,
@@ -17,7 +15,6 @@ import {
     formatDuration,
 } from "../base/values.js";
 import type { Context } from "../transport/context.js";
-import { Request } from "../transport/request.js";
 import { follow } from "../transport/stream.js";
 import { type Held, Hold } from "./lock.js";
 
@@ -57,7 +54,9 @@ export interface KV {
      * @param value Bytes stay as they are, a string becomes UTF-8, all else JSON.
      * @throws Problem `version-conflict` or `fencing-token-stale` if a condition
      * failed, and nothing was written.
-     * @throws Unavailable with `outcomeUnknown`: read the key to learn more.
+     * @throws Unavailable with `outcomeUnknown` if the write may have taken effect, or
+     * may still do so. The client does not resend it, because a duplicate could undo
+     * another client's later write. To retry safely, use `ifRevision`.
      */
     put(
         key: string,
@@ -117,8 +116,8 @@ export function kv(context: Context): KV {
             checkDurations({ ttlMs });
             const path = withQuery(pathOf(key), { ttl: formatDuration(ttlMs) });
             const { bytes } = encode(value);
-            const response = await write(context, "PUT", path, options, bytes);
-            return response.json<KeyDocument>().mod_revision;
+            const written = await write(context, "PUT", path, options, bytes);
+            return written.mod_revision;
         },
         async delete(key, options = {}) {
             checkOptionNames(options, ["ifRevision", "fence", "signal"]);
@@ -149,21 +148,13 @@ async function write(
     path: string,
     { ifRevision, fence, signal }: WriteOptions,
     body?: Buffer,
-): Promise<RawResponse> {
+): Promise<KeyDocument> {
     const headers: Record<string, string> = {};
     if (fence !== undefined) headers["if-lock"] = Hold.ifLock(fence);
     if (ifRevision === 0) headers["if-none-match"] = "*";
     else if (ifRevision !== undefined) headers["if-match"] = `"${ifRevision}"`;
-    const request = new Request(method, path, { body, headers });
-    try {
-        return await context.send(request, context.limit({ signal }));
-    } catch (error) {
-        if (!hasStatus(error, 412) || !request.outcomeUnknown) throw error;
-        throw new Unavailable(
-            `an earlier attempt may have succeeded; the retry got: ${error.detail}`,
-            true,
-        );
-    }
+    const parts = { body, headers, isRepeatable: false };
+    return context.call(method, path, { signal }, parts);
 }
 
 async function* watch(

@@ -3,11 +3,12 @@
 import { Unavailable } from "../base/errors.js";
 import { segment } from "../base/paths.js";
 import { type Limit, SHORTEST_CALL_MS, within } from "../base/time.js";
+import { newIdempotencyKey, Request } from "../transport/request.js";
 import { Consumer } from "./consumer.js";
 import type { Core } from "./core.js";
 import type { Handler, Worker, WorkOptions } from "./worker.js";
 
-/** Options of a schedule. `maxAttempts` is 3 by default. */
+/** Options of a schedule. `maxAttempts` is 20 by default, which takes about an hour. */
 export interface ScheduleOptions extends Omit<WorkOptions, "workers"> {
     /** An IANA name, such as `Europe/Berlin`. Default: UTC. */
     timeZone?: string;
@@ -15,8 +16,8 @@ export interface ScheduleOptions extends Omit<WorkOptions, "workers"> {
 
 /** @internal A consumer that stores its schedule first. */
 export class Schedule extends Consumer {
-    readonly #schedule: string;
-    readonly #body: object;
+    /** Background retries share its key, so that none overwrites a newer schedule. */
+    readonly #request: Request;
     #isStored = false;
 
     constructor(
@@ -24,14 +25,16 @@ export class Schedule extends Consumer {
         name: string,
         cron: string,
         handler: Handler,
-        { timeZone, maxAttempts = 3, ...options }: ScheduleOptions = {},
+        { timeZone, maxAttempts = 20, ...options }: ScheduleOptions = {},
     ) {
         super(core, `queues/${segment(name)}`, handler, {
             ...options,
             maxAttempts,
         });
-        this.#schedule = `schedules/${segment(name)}`;
-        this.#body = { cron, time_zone: timeZone };
+        this.#request = new Request("PUT", `schedules/${segment(name)}`, {
+            body: { cron, time_zone: timeZone },
+            headers: newIdempotencyKey(),
+        });
     }
 
     /** Throws if a member rejects the schedule, but not in an outage. */
@@ -40,7 +43,7 @@ export class Schedule extends Consumer {
             await this.#store(within(SHORTEST_CALL_MS));
         } catch (error) {
             if (!(error instanceof Unavailable)) throw error;
-            this.logError(error, this.#schedule);
+            this.logError(error, this.#request.path);
         }
         return this.core.start(this);
     }
@@ -51,9 +54,7 @@ export class Schedule extends Consumer {
     }
 
     async #store(limit: Limit): Promise<void> {
-        await this.context.call("PUT", this.#schedule, limit, {
-            body: this.#body,
-        });
+        await this.context.send(this.#request, limit);
         this.#isStored = true;
     }
 }

@@ -38,6 +38,11 @@ export abstract class Service {
         this.#stopping.abort(new Closed("the worker stops"));
     }
 
+    /** Runs at the start of a close, which waits for it even without a drain. */
+    async windDown(): Promise<void> {
+        this.stopIntake();
+    }
+
     async callHandler(holder: Holder, handler: () => unknown): Promise<void> {
         this.holders.add(holder);
         try {

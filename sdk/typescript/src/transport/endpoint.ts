@@ -3,6 +3,7 @@
 import http from "node:http";
 import https from "node:https";
 import { isIP, type LookupFunction } from "node:net";
+import { setImmediate } from "node:timers/promises";
 import { urlToHttpOptions } from "node:url";
 import { LONGEST_TIMER_MS } from "../base/time.js";
 import type { HostName } from "./host-name.js";
@@ -65,6 +66,18 @@ export class Endpoint {
         const { freeSockets } = this.#agents[pool];
         for (const socket of Object.values(freeSockets).flat())
             socket?.destroy();
+    }
+
+    /**
+     * Drops the idle connections that the peer has closed. An event loop that was
+     * blocked has not seen that yet, but it polls its sockets between two immediates.
+     */
+    async dropClosed(pool: Pool): Promise<void> {
+        await setImmediate();
+        await setImmediate();
+        const { freeSockets } = this.#agents[pool];
+        for (const socket of Object.values(freeSockets).flat())
+            if (!socket?.readable) socket?.destroy();
     }
 
     open(

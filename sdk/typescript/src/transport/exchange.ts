@@ -4,7 +4,7 @@ import type http from "node:http";
 import type { Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import { RawResponse } from "../base/raw.js";
-import { clock, onAbort } from "../base/time.js";
+import { clamp, clock, LONGEST_TIMER_MS, onAbort } from "../base/time.js";
 import type { Endpoint } from "./endpoint.js";
 import type { Pacing } from "./pacing.js";
 import type { Request } from "./request.js";
@@ -14,6 +14,8 @@ const CONNECTION_CLOSED = ["ECONNRESET", "EPIPE"];
 export class Exchange {
     /** Why the client ended the exchange, if it did. */
     endReason?: "timeout" | "abort";
+    /** Whether it has got a connection, so that a member may have the request. */
+    mayBeSent = false;
     readonly response: Promise<http.IncomingMessage>;
     readonly #unsubscribe: () => void;
     #outgoing!: http.ClientRequest;
@@ -107,7 +109,8 @@ export class Exchange {
         this.#outgoing = outgoing;
         outgoing.on("socket", (socket) => {
             if (request.isBackground) socket.unref();
-            if (socket.connecting) this.#timeSetup(socket);
+            if (outgoing.reusedSocket) this.#onConnected();
+            else this.#timeSetup(socket);
         });
         return new Promise((resolve, reject) => {
             outgoing
@@ -122,6 +125,7 @@ export class Exchange {
         const finish = () => {
             this.#handshakeSince = undefined;
             this.pacing.onConnected(clock() - began);
+            this.#onConnected();
         };
         socket.once("lookup", () => (began = clock()));
         if ("encrypted" in socket) {
@@ -132,11 +136,20 @@ export class Exchange {
         }
     }
 
+    #onConnected(): void {
+        this.mayBeSent = true;
+        if (this.request.isRepeatable) return;
+        // No retry can follow, so giving up on a slow response would fail the call.
+        clearTimeout(this.#timer);
+        this.#startTimer(this.request.deadline - clock());
+    }
+
     /**
      * A proxy may close an idle connection just when it is reused. That says
      * nothing about the member, so it gets the request once more.
      */
     #resend(error: unknown): Promise<http.IncomingMessage> {
+        if (!this.request.isRepeatable) throw error;
         const wasClosed =
             this.#outgoing.reusedSocket &&
             CONNECTION_CLOSED.includes(Object(error).code);
@@ -146,11 +159,9 @@ export class Exchange {
         return this.#send();
     }
 
-    #startTimer(): void {
-        this.#timer = setTimeout(
-            () => this.end("timeout"),
-            Math.ceil(this.timeoutMs),
-        );
+    #startTimer(ms = this.timeoutMs): void {
+        const delayMs = clamp(Math.ceil(ms), 1, LONGEST_TIMER_MS);
+        this.#timer = setTimeout(() => this.end("timeout"), delayMs);
         if (this.request.isBackground) this.#timer.unref();
     }
 }

@@ -10,6 +10,12 @@ export interface RequestParts {
     headers?: Record<string, string | undefined>;
     /** How long a member may hold the request, or a stream may be silent. */
     pollMs?: number;
+    /**
+     * Whether a duplicate is harmless or has an idempotency key, which is the default.
+     * Otherwise it could undo another client's later write, so an unknown outcome ends
+     * the call.
+     */
+    isRepeatable?: boolean;
     /** Its connection does not keep the process alive. */
     isBackground?: boolean;
     /** Pins the request to this endpoint. A timeout there causes no failover. */
@@ -25,6 +31,7 @@ export class Request {
     readonly body?: Buffer;
     readonly pollMs: number;
     readonly pool: Pool;
+    readonly isRepeatable: boolean;
     readonly isBackground: boolean;
     readonly endpoint?: Endpoint;
     /** Logs in at its own `endpoint` in a way that needs no quorum. Only for reads. */
@@ -39,6 +46,8 @@ export class Request {
     neededBy = () => Infinity;
     /** Where its next attempt goes, as long as `from` is still the current endpoint. */
     detour?: { from: Endpoint; next: Endpoint };
+    /** The deadline of its call. */
+    deadline = Infinity;
     sentAt = 0;
     /** Whether an attempt has failed in a way that leaves open if it took effect. */
     outcomeUnknown = false;
@@ -53,6 +62,7 @@ export class Request {
         this.pollMs = pollMs;
         this.pool = pollMs ? "long" : "short";
         this.isMeasured = !pollMs;
+        this.isRepeatable = parts.isRepeatable ?? true;
         this.isBackground = parts.isBackground ?? false;
         for (const [name, value] of Object.entries(headers)) {
             if (value !== undefined) this.headers[name.toLowerCase()] = value;
@@ -63,8 +73,32 @@ export class Request {
             this.headers["content-type"] ??= mediaType;
             this.headers["content-length"] = String(bytes.length);
         }
-        if (method === "POST") this.headers["idempotency-key"] ??= randomUUID();
+        if (method === "POST" && this.isRepeatable)
+            this.headers["idempotency-key"] ??= randomUUID();
     }
+}
+
+/** Returns a header with which all attempts of a write take effect only once. */
+export function newIdempotencyKey(): Record<string, string> {
+    return { "idempotency-key": randomUUID() };
+}
+
+/**
+ * Decides for a raw request. A write to `/v1` with a key is safe, because members
+ * refuse a key that would not help.
+ */
+export function isRepeatable(
+    method: string,
+    path: string,
+    headers = {},
+): boolean {
+    if (method === "GET" || method === "HEAD") return true;
+    const isInNamespace = !path.startsWith("/") || path.startsWith("/v1/ns/");
+    if (method === "POST" && isInNamespace) return true;
+    const hasKey = Object.entries(headers).some(
+        ([name, value]) => value && name.toLowerCase() === "idempotency-key",
+    );
+    return hasKey && (isInNamespace || path.startsWith("/v1/"));
 }
 
 /** One attempt failed. The next one may succeed. */

@@ -1,6 +1,6 @@
 // OpenTelemetry spans for requests.
 
-import { messageOf } from "../base/caught.js";
+import { hasCode, messageOf } from "../base/caught.js";
 import type { Request } from "./request.js";
 
 const openTelemetry = loadOpenTelemetry();
@@ -24,6 +24,8 @@ export async function traced<T>(
         try {
             return await send();
         } catch (error) {
+            // Each poll of a healthy wait ends like this.
+            if (hasCode(error, "wait-timeout")) throw error;
             span.setStatus({
                 code: otel.SpanStatusCode.ERROR,
                 message: messageOf(error),

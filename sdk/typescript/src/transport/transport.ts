@@ -30,7 +30,6 @@ const LONGEST_BACKOFF_MS = 1000;
 const LOGIN_PATH = "/v3/auth/authenticate";
 const LOCAL_LOGIN = { "grpc-metadata-quorate-local-login": "true" };
 const STREAM_TYPE = "application/x-ndjson";
-const NOT_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN"];
 
 /** Chooses the endpoint of each attempt, and owns the access token. */
 export class Transport {
@@ -63,6 +62,7 @@ export class Transport {
         limit: Limit,
         check?: () => void,
     ): Promise<RawResponse> {
+        request.deadline = limit.deadline;
         return traced(request, () => this.#retry(request, limit, check));
     }
 
@@ -203,6 +203,10 @@ export class Transport {
                     continue;
                 }
                 if (!(error instanceof AttemptFailed)) throw error;
+                if (request.outcomeUnknown && !request.isRepeatable) {
+                    const reason = `the write may have taken effect: ${error.message}`;
+                    throw new Unavailable(reason, true);
+                }
                 wasUnauthorized = false;
                 if (error.timedOut && timeoutMs < this.options.timeoutMs)
                     timeoutMs *= 2;
@@ -248,8 +252,10 @@ export class Transport {
         const path = request.path.startsWith("/")
             ? request.path
             : `${this.options.base}/${request.path}`;
+        const endpoint = request.endpoint ?? this.#route(request);
+        if (!request.isRepeatable) await endpoint.dropClosed(request.pool);
         const exchange = new Exchange(
-            request.endpoint ?? this.#route(request),
+            endpoint,
             request,
             path,
             timeoutMs,
@@ -289,12 +295,8 @@ export class Transport {
     /** Decides about a failover after a failed exchange. Returns the error to throw. */
     #handleFailure(exchange: Exchange, error: unknown): unknown {
         const { request, endpoint, endReason, signal } = exchange;
-        const isUntrusted = exchange.hasBadCertificate;
         const handshakeMs = exchange.closedHandshakeMs(error);
-        request.outcomeUnknown ||=
-            !isUntrusted &&
-            handshakeMs === undefined &&
-            !NOT_SENT.includes(Object(error).code);
+        request.outcomeUnknown ||= exchange.mayBeSent;
         if (signal?.aborted) return signal.reason;
         if (endReason === "abort") {
             request.detour = undefined;
@@ -310,7 +312,7 @@ export class Transport {
         if (endReason === "timeout" || (handshakeMs ?? 0) >= SHEDDING_MS)
             return this.#handleTimeout(exchange, reason);
         const failure = this.#failOver(endpoint, reason);
-        return isUntrusted ? error : failure;
+        return exchange.hasBadCertificate ? error : failure;
     }
 
     #handleTimeout(
@@ -357,12 +359,12 @@ export class Transport {
             request.headers.authorization === `Bearer ${this.#token}`;
         if (status === 401 && usedCurrentToken) this.#token = undefined;
         const isTemporary = status >= 500 || status === 408 || status === 429;
-        if (!(problem.document.retryable ?? isTemporary)) {
+        const isUnknown = "outcome" in problem.document;
+        if (!isUnknown && !(problem.document.retryable ?? isTemporary)) {
             if (problem.code) this.#noteConnected();
             throw problem;
         }
-        request.outcomeUnknown ||=
-            !problem.code || "outcome" in problem.document;
+        request.outcomeUnknown ||= isUnknown || !problem.code;
         // Streams and long polls would wait in vain at a member that cannot serve.
         const cannotServe = problem.code && hasStatus(problem, 503, 504);
         if (cannotServe && endpoint !== this.#detour) this.abortWaits(endpoint);

@@ -4,7 +4,7 @@
 // a rollback. So a call that exceeds its timeout is reported, but not abandoned.
 
 import { isDeepStrictEqual } from "node:util";
-import { ConfigError } from "../../base/errors.js";
+import { Closed, ConfigError } from "../../base/errors.js";
 import {
     Condition,
     type Limit,
@@ -45,6 +45,7 @@ export class Applier extends Service {
 
     /** Starts the program with a member's release. Throws if the program refuses it. */
     async startWith(release: Release): Promise<void> {
+        if (this.context.phase !== "open") throw new Closed();
         await this.#announce(release);
         await this.#offer(release);
     }
@@ -76,7 +77,11 @@ export class Applier extends Service {
         this.#checks?.stop();
     }
 
-    /** Also ends the health checks, which would take a shutdown for a bad release. */
+    override async windDown(): Promise<void> {
+        await this.reporter.waitForResult();
+        this.stopIntake();
+    }
+
     override stopIntake(): void {
         super.stopIntake();
         this.stopChecks();
@@ -87,28 +92,30 @@ export class Applier extends Service {
     }
 
     protected async step(): Promise<void> {
-        await this.#changed.waitFor(() => this.#pending, this.untilStopped);
+        const mayBegin = () => this.#pending && this.context.phase === "open";
+        await this.#changed.waitFor(mayBegin, this.untilStopped);
+        if (!mayBegin()) return; // A close can come between the wake-up and this line.
         const announced = this.#pending!;
-        const hasReported = await this.#announce(announced);
+        await this.#announce(announced);
         this.signal.throwIfAborted();
         const release = this.#pending!;
-        if (!hasSameContent(release, announced)) {
-            // Another release came during the announcement, so start again. If that
-            // is a rollback to the last release, it must count as new. Otherwise
-            // nothing would replace the report `applying`.
-            if (hasReported) this.#last = NO_RELEASE;
-            return;
-        }
+        // If another release has come during the announcement, start again.
+        if (!hasSameContent(release, announced)) return;
         this.#pending = undefined;
         await this.#offer(release).catch((error) =>
             this.logRefusal(release, error),
         );
     }
 
-    /** Returns whether it has reported `applying`. */
-    async #announce(release: Release): Promise<boolean> {
-        if (release.stale || !this.#isNew(release)) return false;
-        return this.reporter.announce(release.version, release.isInRollout);
+    async #announce(release: Release): Promise<void> {
+        if (release.stale || !release.isInRollout || !this.#isNew(release))
+            return;
+        // A check of the last release would overwrite the announcement.
+        this.stopChecks();
+        // If the last release comes back during this wait, it must count as new.
+        // Otherwise nothing would replace the report `applying`.
+        this.#last = NO_RELEASE;
+        await this.reporter.announce(release.version);
     }
 
     /** Version 0 means that no release exists. The program then keeps its values. */
@@ -138,6 +145,7 @@ export class Applier extends Service {
             );
         }
         this.stopChecks();
+        this.reporter.expectsResult = true;
         const limit = within(this.program.applyTimeoutMs, this.signal);
         try {
             await this.#call(release, limit);
@@ -166,7 +174,7 @@ export class Applier extends Service {
     #reportWhenHealthy({ version }: Release, { deadline }: Limit): void {
         const { reporter } = this;
         const { health, applyTimeoutMs } = this.program;
-        if (!health) return reporter.applied(version);
+        if (!health) return reporter.report(version, "applied");
         if (this.signal.aborted) return;
         const checks = new HealthChecks(
             reporter,

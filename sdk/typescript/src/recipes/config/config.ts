@@ -55,8 +55,8 @@ export interface ConfigOptions<M extends Model> extends CallOptions {
      *
      * The calls begin when the values have changed, and a start does not wait for
      * them. They repeat each second until one passes, and throughout a rollout. The
-     * release has failed without a pass within `applyTimeoutMs`, or if later calls
-     * fail or hang for 10 s. The values stay, and a later pass counts.
+     * release has failed without a pass within `applyTimeoutMs`, or if later failures
+     * add up to 10 s. Each pass takes 0.1 s off that sum. The values stay.
      */
     health?: () => unknown;
     /**
@@ -84,7 +84,7 @@ export interface PublishOptions extends CallOptions {
     /** A description for people. */
     message?: string;
     /** A plan as in the REST API, such as `{ steps: [{ percent: 10 }] }`. */
-    rollout?: { steps: object[]; on_failure?: "halt" | "rollback" };
+    rollout?: { steps: object[]; allow_restarts?: boolean };
 }
 
 /** The event `absent` has no version and no values. */
@@ -175,7 +175,7 @@ export class Follower<M extends Model> extends Service {
             },
             reportFailure(error) {
                 applier.stopChecks();
-                reporter.failed(state.version, error);
+                reporter.crashed(state.version, error);
                 return reporter.flush();
             },
         };

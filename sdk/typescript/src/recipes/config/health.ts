@@ -15,6 +15,8 @@ import type { Reporter } from "./reporter.js";
 const INTERVAL_MS = 1000;
 /** How long calls may fail after a pass. One lost request must not cause a rollback. */
 const TOLERANCE_MS = 10_000;
+/** What a pass gives back. A full reset would hide a service that mostly fails. */
+const RESTORED_MS = 100;
 const UNHEALTHY = "the health check did not pass: ";
 
 export class HealthChecks {
@@ -23,6 +25,7 @@ export class HealthChecks {
     #isInRollout = false;
     #status?: "applying" | "applied" | "failed";
     #error: unknown;
+    #callBegan = 0;
 
     constructor(
         private readonly reporter: Reporter,
@@ -41,15 +44,21 @@ export class HealthChecks {
             this.#status = "applying";
             limit = within(INTERVAL_MS, signal);
         }
-        while (!signal.aborted) {
+        while (this.#isActive) {
             this.#error = "it did not return";
             await notifyIfLate(this.#untilPass(), limit, () => this.#fail());
+            let leftMs = Math.min(TOLERANCE_MS, this.applyTimeoutMs);
+            if (this.#status === "applied") {
+                const unusedMs = limit.deadline - this.#callBegan;
+                leftMs = Math.min(leftMs, unusedMs + RESTORED_MS);
+            }
+            this.#report("applied");
             await sleep(INTERVAL_MS, signal);
             await this.#changed.waitFor(
                 () => this.#isInRollout || signal.aborted,
                 within(Infinity, signal),
             );
-            limit = within(Math.min(TOLERANCE_MS, this.applyTimeoutMs), signal);
+            limit = within(leftMs, signal);
         }
     }
 
@@ -63,10 +72,17 @@ export class HealthChecks {
         this.#stopping.abort();
     }
 
+    /** A service that shuts down is not unhealthy. But a rollout needs one result. */
+    get #isActive(): boolean {
+        if (this.#stopping.signal.aborted) return false;
+        return this.reporter.context.phase === "open" || !this.#status;
+    }
+
     async #untilPass(): Promise<void> {
         const { signal } = this.#stopping;
-        while (!signal.aborted) {
-            if (await this.#passes()) return this.#report("applied");
+        while (this.#isActive) {
+            this.#callBegan = clock();
+            if (await this.#passes()) return;
             if (!this.#status) this.#report("applying");
             await sleep(INTERVAL_MS, signal);
         }
@@ -84,12 +100,13 @@ export class HealthChecks {
     }
 
     #report(status: "applying" | "applied"): void {
-        if (this.#stopping.signal.aborted || status === this.#status) return;
+        if (!this.#isActive || status === this.#status) return;
         this.#status = status;
-        this.reporter[status](this.version);
+        this.reporter.report(this.version, status);
     }
 
     #fail(): void {
+        if (!this.#isActive) return;
         const cause = this.#error;
         this.#status = "failed";
         this.reporter.failed(this.version, cause, UNHEALTHY);

@@ -29,8 +29,12 @@ interface Result {
  */
 export class Reporter extends Service {
     name = this.context.options.name;
+    /** Whether an apply or its first health check is under way. */
+    expectsResult = false;
     readonly #use: Use;
     #result?: Result;
+    /** It goes out before any later result, because a rollout must count it. */
+    #unsentFailure?: Result;
     #isUrgent = false;
     #hasConflict = false;
     /** The last result that a member has stored or refused in this session. */
@@ -46,12 +50,8 @@ export class Reporter extends Service {
         this.#use = new Use(sessions);
     }
 
-    applying(version: number): void {
-        this.#record({ version, status: "applying" });
-    }
-
-    applied(version: number): void {
-        this.#record({ version, status: "applied" });
+    report(version: number, status: "applying" | "applied"): void {
+        this.#record({ version, status });
     }
 
     /** Reports an error of the program or of the binding. */
@@ -68,20 +68,30 @@ export class Reporter extends Service {
         this.#record({ version, status: "failed", error: message });
     }
 
-    /**
-     * Makes sure that a rollout knows this client before it applies the release, so
-     * that a crash counts as a failure. Returns whether it has reported `applying`
-     * for that.
-     */
-    async announce(version: number, isInRollout = false): Promise<boolean> {
-        await this.flush();
-        const isFirst = !this.#result;
-        if (!isInRollout || !(isFirst || this.#hasConflict)) return false;
+    /** Also blames a release that is still being applied, which may be the cause. */
+    crashed(running: number, error: unknown): void {
+        this.failed(Math.max(running, this.#result?.version ?? 0), error);
+    }
+
+    /** Tells a rollout that this client takes its release, so that a crash counts. */
+    async announce(version: number): Promise<void> {
         // The first report is not urgent, so it takes no numbered name. Otherwise a
         // process in a crash loop would count as a new failed client at each start.
-        this.#record({ version, status: "applying" }, !isFirst);
+        this.#record({ version, status: "applying" }, Boolean(this.#result));
+        this.expectsResult = true;
         await this.flush();
-        return true;
+    }
+
+    /** A rollout counts a client that closes while `applying` as failed. */
+    override async windDown(): Promise<void> {
+        await this.waitForResult();
+        await this.flush();
+        this.stopIntake();
+    }
+
+    async waitForResult(): Promise<void> {
+        const limit = within(SHORTEST_CALL_MS);
+        await this.#use.changed.waitFor(() => !this.expectsResult, limit);
     }
 
     /** Waits briefly until a member has responded to the newest result. */
@@ -106,7 +116,8 @@ export class Reporter extends Service {
             );
             this.#settled = undefined;
         } catch (error) {
-            if (error instanceof Problem) this.#settle(this.#result);
+            if (error instanceof Problem)
+                this.#settle(this.#unsentFailure ?? this.#result);
             throw error;
         }
     }
@@ -115,13 +126,16 @@ export class Reporter extends Service {
         this.#use.detach();
     }
 
-    #record(result: Result, isUrgent = result.status === "failed"): void {
-        this.#isUrgent = isUrgent;
+    #record(result: Result, isUrgent = false): void {
+        if (result.status === "failed") this.#unsentFailure = result;
+        this.expectsResult = false;
+        this.#isUrgent = isUrgent || Boolean(this.#unsentFailure);
         this.#result = result;
         this.#use.changed.notify();
     }
 
     #settle(result?: Result): void {
+        if (result === this.#unsentFailure) this.#unsentFailure = undefined;
         this.#settled = result;
         this.#use.changed.notify();
     }
@@ -142,7 +156,7 @@ export class Reporter extends Service {
 
     /** Returns false if another session has the name. */
     async #put(session: Session, name: string): Promise<boolean> {
-        const result = this.#result;
+        const result = this.#unsentFailure ?? this.#result;
         const request = new Request("PUT", `${this.path}/${segment(name)}`, {
             body: { session: session.id, labels: this.labels, ...result },
         });

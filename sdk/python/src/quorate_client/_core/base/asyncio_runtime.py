@@ -37,8 +37,8 @@ from .runtime import (
 T = TypeVar("T")
 Pool = Literal["short", "long", "new"]
 
-is_reused = ContextVar("is_reused", default=False)
-"""Whether the last connection of this task had served an earlier request."""
+sending = ContextVar["AsyncioExchange"]("sending")
+"""The exchange of this task, because aiohttp passes nothing on to its connector."""
 
 
 class AsyncioRuntime:
@@ -173,6 +173,8 @@ class AsyncioExchange:
         *,
         is_long: bool,
     ) -> None:
+        self.respond_by: float | None = None
+        self.is_reused = False
         self.may_be_sent = False
         self.was_repeated = False
         self.timeout = timeout
@@ -186,7 +188,10 @@ class AsyncioExchange:
     async def send(
         self, method: str, path: str, headers: Mapping[str, str], body: bytes | None
     ) -> tuple[int, dict[str, str]]:
-        self.may_be_sent = True
+        sending.set(self)
+        connect = self.timeout if self.respond_by else None
+        if self.respond_by:
+            self.timeout = max(self.respond_by - clock(), 0.001)
         total = None if self._is_long else self.timeout
 
         def request(pool: Pool) -> Awaitable[aiohttp.ClientResponse]:
@@ -196,7 +201,7 @@ class AsyncioExchange:
                 headers=headers,
                 data=body,
                 allow_redirects=False,
-                timeout=aiohttp.ClientTimeout(total, ceil_threshold=inf),
+                timeout=aiohttp.ClientTimeout(total, connect, ceil_threshold=inf),
             )
 
         try:
@@ -234,7 +239,6 @@ class AsyncioExchange:
         except asyncio.TimeoutError as error:
             raise Broken(TimeoutError("timed out")) from error
         except aiohttp.ClientError as error:
-            self.may_be_sent = not isinstance(error, aiohttp.ClientConnectorError)
             if isinstance(error.__cause__, HandshakeClosed):
                 raise Broken(error.__cause__) from error
             raise Broken(ConnectionError(str(error))) from error
@@ -288,7 +292,7 @@ class FixedResolver(AbstractResolver):
 
 
 class Connector(aiohttp.TCPConnector):
-    """Sets `is_reused`, and times setups. aiohttp's own tracing is slower."""
+    """Times setups, and notes when a request may be sent. aiohttp's tracing is slow."""
 
     def __init__(self, on_connected: OnConnected, **options: Any) -> None:
         super().__init__(**options)
@@ -305,18 +309,34 @@ class Connector(aiohttp.TCPConnector):
             if req.is_ssl() and isinstance(error.os_error, HandshakeClosed.CAUSES):
                 raise error from HandshakeClosed(clock() - began)
             raise
-        is_reused.set(connection.protocol in self._used)
-        if not is_reused.get():
+        exchange = sending.get()
+        exchange.is_reused = connection.protocol in self._used
+        if not exchange.is_reused:
             self._used.add(connection.protocol)
             self._on_connected(clock() - began)
+        elif exchange.respond_by and not is_open(connection):
+            connection.close()
+            return await self.connect(req, *arguments, **options)
+        exchange.may_be_sent = True
         return connection
+
+
+def is_open(idle: Connection) -> bool:
+    """Asks the kernel, because a loop that was blocked has not seen a close yet."""
+    try:
+        if idle.transport and (own := idle.transport.get_extra_info("socket")):
+            with own.dup() as duplicate:
+                duplicate.recv(1, socket.MSG_PEEK)
+    except OSError as error:
+        return isinstance(error, BlockingIOError)
+    return False
 
 
 async def without_retry(
     request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType
 ) -> aiohttp.ClientResponse:
     """Stops aiohttp's silent retry, which would hide a write with unknown outcome."""
-    is_reused.set(False)
+    exchange = sending.get()
     try:
         return await handler(request)
     except aiohttp.ClientConnectorError:
@@ -326,6 +346,6 @@ async def without_retry(
         aiohttp.ClientConnectionResetError,
         aiohttp.ServerDisconnectedError,
     ) as error:
-        if is_reused.get():
+        if exchange.is_reused and not exchange.respond_by:
             raise ClosedWhileIdle from error
         raise aiohttp.ClientError(str(error)) from error

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import Any, Literal
 
-from ...errors import QuorateError
+from ...errors import Problem, QuorateError
 from .runtime import Runtime, is_background
 
 log = logging.getLogger("quorate_client")
@@ -76,4 +76,12 @@ def client_span(method: str, path: str, headers: dict[str, str]) -> Iterator[Non
         f"quorate {method}", kind=trace.SpanKind.CLIENT, attributes=attributes
     ):
         propagate.inject(headers)
-        yield
+        try:
+            yield
+            return
+        except Problem as problem:
+            if problem.code != "wait-timeout":
+                raise
+            unfinished = problem
+    # Each poll of a healthy wait ends like this, so its span has not failed.
+    raise unfinished

@@ -99,5 +99,4 @@ def with_query(path: str, **parameters: object) -> str:
     """Appends the parameters that are not None."""
     given = {name: value for name, value in parameters.items() if value is not None}
     query = urlencode(given, quote_via=quote, errors="surrogateescape")
-    separator = "&" if "?" in path else "?"
-    return f"{path}{separator}{query}" if query else path
+    return f"{path}?{query}" if query else path

@@ -36,9 +36,6 @@ class Wait(NamedTuple):
             now + seconds, now + max(seconds + GRACE_SECONDS, SHORTEST_CALL_SECONDS)
         )
 
-    def next_poll(self) -> float:
-        return max(0.0, min(self.until - clock(), POLL_SECONDS))
-
 
 class Backoff:
     """Exponential backoff with jitter."""

@@ -85,8 +85,12 @@ class Exchange(Protocol):
 
     A proxy may close an idle connection just when a request reuses it. That says
     nothing about the member, so `send` repeats the request on a new connection.
+
+    A request that must not be repeated has `respond_by`. Its `timeout` then covers only
+    the connection's setup, because giving up on a slow response would fail the call.
     """
 
+    respond_by: float | None
     may_be_sent: bool
     was_repeated: bool
     timeout: float

@@ -280,6 +280,7 @@ class ThreadExchange:
     def __init__(
         self, runtime: ThreadRuntime, endpoint: Endpoint, timeout: float, idle: Pool
     ) -> None:
+        self.respond_by: float | None = None
         self.may_be_sent = False
         self.was_repeated = False
         self.timeout = timeout
@@ -300,17 +301,20 @@ class ThreadExchange:
         connection = self._connection
 
         def round_trip() -> HTTPResponse:
+            if self.respond_by:
+                self.timeout = max(self.respond_by - clock(), 0.001)
+            if connection.sock.gettimeout() != self.timeout:
+                connection.sock.settimeout(self.timeout)
+            self.may_be_sent = True
             connection.request(method, self._endpoint.url.prefix + path, body, headers)
             return connection.getresponse()
 
         if self._socket:
-            if self._socket.gettimeout() != self.timeout:
-                self._socket.settimeout(self.timeout)
-            self.may_be_sent = True
             try:
                 self._response = self._block(round_trip)
             except Broken as broken:
-                if self._is_aborted or isinstance(broken.error, TimeoutError):
+                timed_out = isinstance(broken.error, TimeoutError)
+                if timed_out or self._is_aborted or self.respond_by:
                     raise
                 self.was_repeated = True
                 self._socket = None
@@ -318,7 +322,6 @@ class ThreadExchange:
         if not self._response:
             self._runtime.on_connected(self._block(self._connect))
             self._socket = connection.sock
-            self.may_be_sent = True
             self._response = self._block(round_trip)
         return self._response.status, {
             name.lower(): value for name, value in self._response.headers.raw_items()

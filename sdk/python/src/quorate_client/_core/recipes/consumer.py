@@ -24,8 +24,6 @@ from ..transport.transport import Request
 from .context import Context
 from .service import Service
 
-LONGEST_RETRY_SECONDS = 300
-
 
 @dataclass(frozen=True)
 class Work:
@@ -109,8 +107,7 @@ class Delivery(Holder):
         self.begin(session.lease, session.holders, work.timeout)
 
     async def handle(self) -> None:
-        delay = min(2 ** (self._message.attempt - 1), LONGEST_RETRY_SECONDS)
-        self._settlement = Request("POST", f"{self._use.key}/nack", {"delay": delay})
+        self._settlement = Request("POST", f"{self._use.key}/nack", {})
         await self.channel.runtime.call(self._work.handler, self._message)
         # A handler that returns at its signal may have left its work unfinished.
         if not self.is_signalled:

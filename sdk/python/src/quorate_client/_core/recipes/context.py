@@ -67,10 +67,18 @@ class Context:
 
     async def _drain(self, deadline: float) -> None:
         for service in self.services:
-            service.stop_intake()
+            if not service.stops_last:
+                service.stop_intake()
         for holder in self.sessions.holders():
             holder.on_drain()
         self._wake_waiters()
+        results_due = clock() + SHORTEST_CALL_SECONDS
+        try:
+            for service in list(self.services):
+                await service.wind_down(results_due)
+        finally:
+            for service in self.services:
+                service.stop_intake()
         for service in list(self.services):
             await service.drain(deadline)
         await self.sessions.wait_for_holders(deadline)

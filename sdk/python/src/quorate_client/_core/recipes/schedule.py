@@ -4,6 +4,7 @@ from ...errors import Unavailable
 from ..base.endpoints import segment
 from ..base.retry import SHORTEST_CALL_SECONDS
 from ..base.runtime import clock
+from ..transport.transport import Request, new_idempotency_key
 from .consumer import Consumer, Work
 from .context import Context
 
@@ -15,8 +16,10 @@ class Schedule(Consumer):
         self, context: Context, name: str, cron: str, time_zone: str, work: Work
     ) -> None:
         super().__init__(context, name, work)
-        self._schedule = f"schedules/{segment(name)}"
-        self._body = {"cron": cron, "time_zone": time_zone}
+        path = f"schedules/{segment(name)}"
+        body = {"cron": cron, "time_zone": time_zone}
+        # Background retries share the key, so that none overwrites a newer schedule.
+        self._request = Request("PUT", path, body, new_idempotency_key())
         self._is_stored = False
 
     async def store_and_start(self) -> None:
@@ -24,7 +27,7 @@ class Schedule(Consumer):
         try:
             await self._store(clock() + SHORTEST_CALL_SECONDS)
         except Unavailable as error:
-            self.channel.hooks.report(self._schedule, error, self.on_error)
+            self.channel.hooks.report(self._request.path, error, self.on_error)
         self.start()
 
     async def step(self) -> None:
@@ -33,5 +36,5 @@ class Schedule(Consumer):
         await super().step()
 
     async def _store(self, deadline: float) -> None:
-        await self.channel.call("PUT", self._schedule, self._body, deadline=deadline)
+        await self.channel.send(self._request, deadline)
         self._is_stored = True

@@ -22,6 +22,9 @@ class Service(ABC):
     From its start to its end, it is in the set `running`, which a close drains.
     """
 
+    # Whether a close stops it only after each service's `wind_down`.
+    stops_last = False
+
     def __init__(
         self,
         channel: Channel,
@@ -49,6 +52,10 @@ class Service(ABC):
 
     async def report_failure(self, error: BaseException) -> None:
         """Runs before a close that an exception of the program causes."""
+        return
+
+    async def wind_down(self, deadline: float) -> None:
+        """Runs at the start of a close, which waits for it even without a drain."""
         return
 
     def resume_after_fork(self) -> None:

@@ -1,7 +1,7 @@
 """The sessions of a client, each from its opening to its deletion.
 
-One shared session carries all claims, deliveries and reports. Barrier parties and group
-members get a dedicated one each, because the session is their id.
+One shared session carries all claims, deliveries and reports. Group members get a
+dedicated one each, because the session is their id.
 
 When a session ends, its holders need time to stop. So the client signals the loss at
 once, but deletes the session only after the last holder has finished. If one never
@@ -60,17 +60,9 @@ class SessionPool:
         self._tasks[session] = self.channel.runtime.spawn(self._run(session))
         return session
 
-    async def wait_for_deletion(self, session: Session, deadline: float) -> bool:
-        """Returns false if the client is not done with the session by `deadline`."""
-        task = self._tasks.get(session)
-        return not task or await task.done.wait(deadline)
-
-    async def wait_for_dedicated_deletions(self, deadline: float) -> None:
-        """Waits for the deletion of the dedicated sessions that have ended."""
-        for session, task in list(self._tasks.items()):
-            has_ended = session.is_dedicated and not session.lease.is_alive()
-            if has_ended and not await task.done.wait(deadline):
-                raise self.channel.transport.unavailable()
+    async def wait_for_deletion(self, session: Session, deadline: float) -> None:
+        if task := self._tasks.get(session):
+            await task.done.wait(deadline)
 
     def holders(self) -> list[Holder]:
         return [holder for session in self._tasks for holder in session.holders]

@@ -61,6 +61,9 @@ class Request:
     _: KW_ONLY
     # The seconds for which a member may delay its response, or a stream may be silent.
     poll: float = 0
+    # Whether a duplicate is harmless, or has an idempotency key. Otherwise it could
+    # undo another client's later write, so an unknown outcome ends the call.
+    is_repeatable: bool = True
     # A request with an endpoint goes only there. Otherwise the client chooses.
     endpoint: Endpoint | None = None
     # Whether its timeout may move the client, or start a detour for other requests.
@@ -79,6 +82,7 @@ class Request:
         self.needed_by: Callable[[], float] = lambda: inf
         # The current endpoint when an attempt began, and the one for the next attempt.
         self.detour: tuple[Endpoint, Endpoint] | None = None
+        self.respond_by: float | None = None
         self.sent_at = 0.0
         self.outcome_unknown = False
         self.headers = {name.lower(): value for name, value in self.headers.items()}
@@ -86,8 +90,13 @@ class Request:
         if self.body is not None:
             self.data, media_type = encode(self.body)
             self.headers.setdefault("content-type", media_type)
-        if self.method == "POST":
-            self.headers.setdefault("idempotency-key", str(uuid.uuid4()))
+        if self.method == "POST" and self.is_repeatable:
+            self.headers = new_idempotency_key() | self.headers
+
+
+def new_idempotency_key() -> dict[str, str]:
+    """Returns a header with which all attempts of a write take effect only once."""
+    return {"idempotency-key": str(uuid.uuid4())}
 
 
 class AttemptFailed(Unavailable):
@@ -127,6 +136,7 @@ class Transport:
         backoff = Backoff(longest=LONGEST_BACKOFF_SECONDS)
         timeout = self.pacing.first_timeout
         was_unauthorized = False
+        request.respond_by = None if request.is_repeatable else deadline
         with traced(request.method, request.path, request.headers):
             while clock() < deadline:
                 try:
@@ -134,6 +144,9 @@ class Transport:
                         request, timeout, deadline, check
                     )
                 except AttemptFailed as failure:
+                    if request.outcome_unknown and not request.is_repeatable:
+                        reason = f"the write may have taken effect: {failure}"
+                        raise Unavailable(reason, outcome_unknown=True) from failure
                     if isinstance(failure.__cause__, TimeoutError):
                         timeout = min(2 * timeout, max(timeout, self._options.timeout))
                     delay = max(backoff.next(), failure.retry_after)
@@ -146,9 +159,8 @@ class Transport:
                 was_unauthorized = False
                 pace = self.pacing.retry_delay() if is_paced else 0
                 await self._wait_to_retry(request, delay, pace, deadline, check)
-            raise self.unavailable(
-                outcome_unknown=request.outcome_unknown and request.method != "GET"
-            )
+            is_write = request.method not in ("GET", "HEAD")
+            raise self.unavailable(outcome_unknown=is_write and request.outcome_unknown)
 
     def unavailable(self, *, outcome_unknown: bool = False) -> Unavailable:
         cause = self._last_failure or "timed out"
@@ -314,6 +326,7 @@ class Transport:
 
     def _begin(self, request: Request, endpoint: Endpoint, timeout: float) -> Exchange:
         exchange = self._runtime.exchange(endpoint, timeout, is_long=request.poll > 0)
+        exchange.respond_by = request.respond_by
         endpoint.exchanges += 1
         if request.poll:
             self._abortable[exchange] = endpoint
@@ -351,7 +364,7 @@ class Transport:
         self, request: Request, endpoint: Endpoint, exchange: Exchange, error: OSError
     ) -> AttemptFailed:
         """Chooses between a detour and a failover. Returns the error to raise."""
-        request.outcome_unknown |= exchange.may_be_sent or exchange.was_repeated
+        request.outcome_unknown |= exchange.may_be_sent
         if self._was_aborted(request, exchange):
             request.detour = None
             failure = AttemptFailed("the client aborted the request")
@@ -400,11 +413,12 @@ class Transport:
         ):
             self._token = None
         is_temporary = status >= 500 or status in (408, 429)
-        if not problem.document.get("retryable", is_temporary):
+        is_unknown = "outcome" in problem.document
+        if not (is_unknown or problem.document.get("retryable", is_temporary)):
             if problem.code:
                 self._mark_connected()
             raise problem
-        request.outcome_unknown |= not problem.code or "outcome" in problem.document
+        request.outcome_unknown |= is_unknown or not problem.code
         if problem.code and status in (503, 504) and endpoint is not self._detour:
             self.abort_waits(endpoint)
         if problem.code and status < 500:

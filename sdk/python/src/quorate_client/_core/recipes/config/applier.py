@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from types import MappingProxyType
 from typing import Any
 
+from ....errors import Closed
 from ...base.diagnostics import log
 from ...base.runtime import Event, Runtime, clock
 from ...base.values import check_seconds
@@ -55,6 +56,8 @@ class Applier(Service):
     the exception of the binding or of `apply`. Methods return it instead of raising it.
     """
 
+    stops_last = True
+
     def __init__(
         self,
         context: Context,
@@ -85,7 +88,7 @@ class Applier(Service):
 
     async def step(self) -> None:
         await self._changed.wait_for(
-            lambda: self._newest is not self._last and not self.is_stopping
+            lambda: self._newest is not self._last and not self.channel.is_draining
         )
         if refusal := await self.take_newest():
             self.log_refusal(refusal)
@@ -93,15 +96,16 @@ class Applier(Service):
     async def take_newest(self) -> Exception | None:
         """Applies the newest release, if it differs. Returns the refusal, if any."""
         release = self._newest
-        if self._needs_apply(release) and not release.is_stale:
-            is_announced = await self.reporter.announce(
-                release.version, release.in_rollout
-            )
+        if self.channel.is_draining:
+            raise Closed("the client is closed")
+        if self._needs_apply(release) and release.in_rollout and not release.is_stale:
+            # A check of the last release would overwrite the announcement.
+            self._stop_checks()
+            await self.reporter.announce(release.version)
             if not self._newest.has_content_of(release):
-                if is_announced:
-                    # The release was replaced during its announcement. Even if the last
-                    # one is back, apply it again, or the report would stay `applying`.
-                    self._last = Release()
+                # The release was replaced during its announcement. Even if the last
+                # one is back, apply it again, or the report would stay `applying`.
+                self._last = Release()
                 return None
         return await self._take(self._newest)
 
@@ -143,7 +147,9 @@ class Applier(Service):
 
     async def report_failure(self, error: BaseException) -> None:
         self.stop_intake()
-        self.reporter.record_failure(self._running_version, cause=error)
+        # A release that is still being applied may have caused the error.
+        version = max(self._running_version, self.reporter.result.get("version", 0))
+        self.reporter.record_failure(version, cause=error)
         await self.reporter.flush()
 
     def resume_after_fork(self) -> None:
@@ -175,6 +181,7 @@ class Applier(Service):
             if release.is_stale:
                 log.warning("%s: no quorum: the release may be stale", self.subject)
             deadline = clock() + self._subscription.apply_timeout
+            self.reporter.expects_result = True
             refusal = await self._apply(release, deadline)
             if self.is_stopping:
                 return None  # A report would overwrite that of `report_failure`.

@@ -11,6 +11,9 @@ INTERVAL_SECONDS = 1.0
 TOLERANCE_SECONDS = 10.0
 """How long checks may fail after a pass. One lost request must not cause a rollback."""
 
+RESTORED_SECONDS = 0.1
+"""What a pass gives back. A full reset would hide a service that mostly fails."""
+
 UNHEALTHY = "the health check did not pass: "
 
 
@@ -32,6 +35,7 @@ class HealthChecks:
         self._version = version
         self._health = health
         self._tolerance = min(TOLERANCE_SECONDS, apply_timeout)
+        self._call_began = 0.0
         self._status: str | None = None
         self._error: Exception | None = None
         self._in_rollout = False
@@ -55,8 +59,8 @@ class HealthChecks:
             self._calls.cancel()
 
     def _is_active(self) -> bool:
-        # A service that shuts down is not unhealthy.
-        return not (self._is_stopped or self._channel.is_draining)
+        # A service that shuts down is not unhealthy. But a rollout needs one result.
+        return not (self._is_stopped or (self._channel.is_draining and self._status))
 
     async def _run(self, deadline: float) -> None:
         runtime = self._channel.runtime
@@ -67,14 +71,18 @@ class HealthChecks:
             if not await passed.wait(deadline):
                 self._report_failure()
                 await passed.wait()
+            left = self._tolerance
+            if self._status == "applied":
+                left = min(left, deadline - self._call_began + RESTORED_SECONDS)
             self._report("applied")
             await sleep(runtime, INTERVAL_SECONDS)
             await self._changed.wait_for(lambda: self._in_rollout)
-            deadline = clock() + self._tolerance
+            deadline = clock() + left
 
     async def _call_until(self, passed: Event) -> None:
         runtime = self._channel.runtime
         while self._is_active():
+            self._call_began = clock()
             try:
                 if await runtime.call(self._health) is not False:
                     return passed.set()

@@ -1,9 +1,10 @@
 """Tells the server which release a client runs. Rollouts depend on these reports."""
 
 from collections.abc import Mapping
+from math import inf
 from typing import Any
 
-from ....errors import ConfigError, Problem, Unavailable
+from ....errors import ConfigError, Problem
 from ...base.diagnostics import log
 from ...base.endpoints import segment
 from ...base.retry import SHORTEST_CALL_SECONDS
@@ -28,12 +29,18 @@ class Reporter(Service):
     TTLs, or for an urgent result: one that a rollout must get.
     """
 
+    stops_last = True
+
     def __init__(
         self, context: Context, path: str, labels: Mapping[str, str], *, redacts: bool
     ) -> None:
         super().__init__(context.channel, context.services, f"the report for {path}")
         self.name = self.channel.options.name
         self.result: dict[str, Any] = {}
+        # Whether an apply or its first health check is under way.
+        self.expects_result = False
+        # It goes out before any later result, because a rollout must count it.
+        self._unsent_failure: dict[str, Any] | None = None
         self._is_urgent = False
         self._has_conflict = False
         self._is_forked = False
@@ -43,7 +50,7 @@ class Reporter(Service):
         self._redacts = redacts
         self._use = Use(context.sessions)
         # The last result that a member has stored or refused in the present session.
-        self._settled: dict[str, Any] = {}
+        self._settled = self.result
 
     def for_child(self) -> "Reporter":
         """The child of a fork takes a numbered name at once: its parent is alive."""
@@ -63,6 +70,7 @@ class Reporter(Service):
         if cause is not None:
             reason += REDACTED if self._redacts else describe(cause)
         result = {"version": version, "status": "failed", "error": reason[:1000]}
+        self._unsent_failure = result
         self._replace(result, is_urgent=True)
 
     def log_failure(
@@ -73,30 +81,24 @@ class Reporter(Service):
         error.__cause__ = cause
         self.channel.hooks.report(f"{self._path}: release {version}", error)
 
-    async def announce(self, version: int, may_be_rollout: bool) -> bool:
-        """Makes sure that a rollout knows this client before it applies a release.
-
-        If the release crashed an unknown client, the rollout would count no failure.
-        Returns whether it had to report `applying` to become known.
-        """
+    async def announce(self, version: int) -> None:
+        """Tells a rollout that this client takes its release, so a crash counts."""
+        # The first report is not urgent, because a service in a crash loop would
+        # then take a new name at each start, and count as many failed clients.
+        result = {"version": version, "status": "applying"}
+        self._replace(result, is_urgent=bool(self.result))
+        self.expects_result = True
         await self.flush()
-        is_first = not self.result
-        is_needed = may_be_rollout and (
-            is_first or (self._has_conflict and await self._is_rolling_out(version))
-        )
-        if is_needed:
-            # The first report is not urgent, because a service in a crash loop would
-            # then take a new name at each start, and count as many failed clients.
-            result = {"version": version, "status": "applying"}
-            self._replace(result, is_urgent=not is_first)
-            await self.flush()
-        return is_needed
 
-    async def flush(self) -> None:
+    async def flush(self, deadline: float = inf) -> None:
         """Waits briefly until a member has responded to the newest result."""
-        await self._use.changed.wait_for(
-            lambda: self._settled == self.result, clock() + SHORTEST_CALL_SECONDS
-        )
+        deadline = min(deadline, clock() + SHORTEST_CALL_SECONDS)
+        await self._use.changed.wait_for(lambda: self._settled is self.result, deadline)
+
+    async def wind_down(self, deadline: float) -> None:
+        """A rollout counts a client that closes while `applying` as failed."""
+        await self._use.changed.wait_for(lambda: not self.expects_result, deadline)
+        await self.flush(deadline + SHORTEST_CALL_SECONDS)
 
     async def step(self) -> None:
         await self._use.changed.wait_for(lambda: self.result)
@@ -106,25 +108,15 @@ class Reporter(Service):
             if not await self._put(session, self.name):
                 await self._resolve_conflict(session)
         except Problem:
-            self._settle(self.result)
+            self._settle(self._unsent_failure or self.result)
             raise
         await self._use.changed.wait_for(
-            lambda: self._settled != self.result or session.lease.ended.is_set
+            lambda: self._settled is not self.result or session.lease.ended.is_set
         )
         self._settled = {}
 
     async def finish(self) -> None:
         self._use.detach()
-
-    async def _is_rolling_out(self, version: int) -> bool:
-        path = f"{self._path}/rollout"
-        deadline = clock() + SHORTEST_CALL_SECONDS
-        try:
-            rollout = await self.channel.call("GET", path, deadline=deadline)
-        except (Problem, Unavailable):
-            return False
-        # Only an active rollout has `selected`.
-        return "selected" in rollout and rollout["version"] == version
 
     async def _resolve_conflict(self, session: Session) -> None:
         options = self.channel.options
@@ -141,7 +133,7 @@ class Reporter(Service):
 
     async def _put(self, session: Session, name: str) -> bool:
         """Returns false if another session has the name."""
-        result = self.result
+        result = self._unsent_failure or self.result
         body = {"session": session.lease.id, "labels": self._labels, **result}
         request = Request("PUT", f"{self._path}/clients/{segment(name)}", body)
         try:
@@ -166,10 +158,13 @@ class Reporter(Service):
 
     def _replace(self, result: dict[str, Any], *, is_urgent: bool) -> None:
         self.result = result
-        self._is_urgent = is_urgent
+        self.expects_result = False
+        self._is_urgent = is_urgent or bool(self._unsent_failure)
         self._use.changed.notify()
 
     def _settle(self, result: dict[str, Any]) -> None:
+        if result is self._unsent_failure:
+            self._unsent_failure = None
         self._settled = result
         self._use.changed.notify()
 
