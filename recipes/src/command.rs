@@ -7,30 +7,30 @@
 //! Tags are never reused. They come in ranges: locks and sessions 1 to 19, elections 20 to 24,
 //! other recipes 25 to 49, configuration 50 to 69, HTTP 70 to 79.
 //! A gap within a range is a retired tag, such as 51 and 52. The tags of stored outcomes are
-//! separate: 6 is retired, and `stored_outcome.rs` uses 10.
+//! separate, and their gaps are retired too.
 
 use bytes::Bytes;
 use model::{CodecError, LeaseId, Right, Wire, wire};
 
 use crate::barrier::{
-    Arrive, ArriveOutcome, CountDown, DropLatch, Enter, EnterOutcome, HoldBarrier, HoldOutcome,
-    LatchOutcome, Leave, LeaveOutcome, SetLatch,
+    AbortBarrier, Arrive, BarrierOutcome, HoldBarrier, HoldOutcome, ReleaseBarrier,
 };
 use crate::config::{
-    AckOutcome, Acknowledge, ControlOutcome, ControlRollout, EditDraft, EditOutcome, EndWait,
-    LabelOutcome, MoveLabel, Publish, PublishOutcome, RemoveRelease, WaitOutcome,
+    AckOutcome, Acknowledge, ControlOutcome, ControlRollout, EndWait, Publish, PublishOutcome,
+    RemoveRelease, WaitOutcome,
 };
 use crate::counter::{CounterOutcome, Increment, SetCounter};
 use crate::election::{Campaign, Proclaim, ProclaimOutcome};
 use crate::facts::{Effect, Facts, Repeat, Work};
 use crate::group::{Join, JoinOutcome};
+use crate::idempotency::executed_tag;
 use crate::lock::{
     Amend, AmendOutcome, CancelClaim, Claim, ClaimOutcome, LimitOutcome, SetLimit, Unlock,
     UnlockOutcome, Withdraw, WithdrawOutcome,
 };
 use crate::queue::{Send, SendOutcome, Settle, SettleOutcome, Take, TakeOutcome};
 use crate::schedule::{ScheduleOutcome, SetSchedule, Tick};
-use crate::session::{OpenChosenSession, OpenSession, Session, SessionOutcome, StoredSession};
+use crate::session::{OpenChosenSession, OpenSession, Session, SessionOutcome};
 use crate::stored_outcome::{StoresOutcome, stored_outcomes};
 use crate::{
     Idempotent, IdempotentOutcome, Invalid, Ledger, PutExpiring, PutExpiringOutcome, Remove,
@@ -137,7 +137,7 @@ macro_rules! recipes {
                 }
             }
 
-            const fn effect(&self) -> Effect {
+            pub(crate) const fn effect(&self) -> Effect {
                 match self {
                     $(Self::$name(_) => Effect::$effect,)+
                 }
@@ -210,23 +210,15 @@ recipes! {
     /// Changes the leader's value.
     21 Proclaim -> ProclaimOutcome, Ordinary, Safe;
     /// Closes a barrier.
-    25 HoldBarrier needs Participate -> HoldOutcome, Ordinary, Safe;
-    /// Enters a double barrier.
-    26 Enter -> EnterOutcome, Ordinary, Party;
-    /// Leaves a double barrier.
-    27 Leave -> LeaveOutcome, Frees, Safe;
-    /// Creates a latch.
-    28 SetLatch needs Participate -> LatchOutcome, Ordinary, Safe;
-    /// Counts a latch down.
-    29 CountDown needs Participate -> LatchOutcome, Ordinary, Stored(2);
-    /// Deletes a latch.
-    30 DropLatch needs Participate -> LatchOutcome, Ordinary, Safe;
-    /// Arrives at a cyclic barrier.
-    31 Arrive -> ArriveOutcome, Ordinary, Party;
+    25 HoldBarrier needs Participate -> HoldOutcome, Ordinary, Stored(11);
+    /// Arrives at a cyclic barrier or a latch.
+    45 Arrive needs Participate -> BarrierOutcome, Ordinary, Safe;
+    /// Breaks a cyclic barrier or a latch.
+    46 AbortBarrier needs Participate -> BarrierOutcome, Ordinary, Safe;
     /// Adds to a counter.
     32 Increment needs Participate -> CounterOutcome, Ordinary, Stored(3);
     /// Sets a counter.
-    33 SetCounter needs Participate -> CounterOutcome, Ordinary, Safe;
+    33 SetCounter needs Participate -> CounterOutcome, Ordinary, Stored(13);
     /// Joins a group.
     34 Join -> JoinOutcome, Ordinary, Party;
     /// Puts a message into a work queue.
@@ -236,11 +228,11 @@ recipes! {
     /// Settles an in-flight message.
     37 Settle -> SettleOutcome, Frees, Safe;
     /// Creates, changes or deletes a schedule.
-    42 SetSchedule needs Participate -> ScheduleOutcome, Ordinary, Safe;
+    42 SetSchedule needs Participate -> ScheduleOutcome, Ordinary, Stored(14);
     /// Records that a schedule was due.
     43 Tick needs Write -> ScheduleOutcome, Ordinary, Safe;
-    /// Writes and deletes keys of a configuration's draft.
-    50 EditDraft needs Edit -> EditOutcome, Ordinary, Stored(7);
+    /// Opens a barrier.
+    44 ReleaseBarrier -> bool, Frees, Stored(12);
     /// Records a client's result with a release.
     53 Acknowledge -> AckOutcome, Ordinary, Safe;
     /// Pauses, resumes or aborts a rollout.
@@ -251,8 +243,6 @@ recipes! {
     56 RemoveRelease needs Publish -> RemoveOutcome, Ordinary, Safe;
     /// Creates a release of a configuration.
     57 Publish -> PublishOutcome, Ordinary, Stored(8);
-    /// Moves the label `live` to another release.
-    58 MoveLabel needs Publish -> LabelOutcome, Ordinary, Safe;
     /// Executes another command, at most once.
     70 Idempotent -> Box<IdempotentOutcome>, Ordinary, Safe;
     /// Writes a key that expires.
@@ -280,12 +270,10 @@ impl Command {
     }
 
     /// Whether the command in `encoded` frees something that other clients may wait for: a claim, a
-    /// position in a barrier, an in-flight message, a candidacy. Nothing is decoded.
+    /// barrier, an in-flight message, a candidacy. Nothing is decoded.
     #[must_use]
     pub fn frees(encoded: &[u8]) -> bool {
-        encoded
-            .first()
-            .is_some_and(|tag| EFFECTS.contains(&(*tag, Effect::Frees)))
+        executed_tag(encoded).is_some_and(|tag| EFFECTS.contains(&(tag, Effect::Frees)))
     }
 
     /// Whether the quota of a namespace can refuse the command.
@@ -307,7 +295,7 @@ impl Command {
     pub fn may_take_long(&self) -> bool {
         match self.facts().work {
             Work::Short | Work::Measures(..) => false,
-            Work::Long | Work::Bulk(_) => true,
+            Work::Long => true,
         }
     }
 }

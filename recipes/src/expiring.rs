@@ -8,10 +8,12 @@ use bytes::Bytes;
 use model::{Revision, wire};
 
 use crate::Ledger;
-use crate::config::{Expect, WRITES_MAX};
 use crate::facts::{Facts, Proposer, Records, Work};
 use crate::invalid::{Invalid, check_key};
 use crate::session::OpenSession;
+
+/// Maximum number of conditions of one write.
+pub(crate) const CONDITIONS_MAX: usize = 64;
 
 /// Writes a key that expires.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +34,41 @@ wire!(PutExpiring {
     lease,
     expect
 });
+
+/// Expected state of a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Expect {
+    /// It must not exist.
+    Absent,
+    /// It must exist.
+    Present,
+    /// It must exist, with its last write at one of these revisions.
+    WrittenAt(Vec<Revision>),
+    /// Its last write must not be at one of these revisions.
+    NotWrittenAt(Vec<Revision>),
+}
+
+wire! { Expect:
+    0 => Absent,
+    1 => Present,
+    2 revisions => WrittenAt(revisions),
+    3 revisions => NotWrittenAt(revisions),
+}
+
+impl Expect {
+    fn holds(&self, current: Option<Revision>) -> bool {
+        match self {
+            Self::Absent => current.is_none(),
+            Self::Present => current.is_some(),
+            Self::WrittenAt(revisions) => {
+                current.is_some_and(|current| revisions.contains(&current))
+            }
+            Self::NotWrittenAt(revisions) => {
+                current.is_none_or(|current| !revisions.contains(&current))
+            }
+        }
+    }
+}
 
 /// Outcome of [`PutExpiring`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +106,7 @@ impl PutExpiring {
         if self.lease.record.is_some() {
             return Err(Invalid::RecordContends);
         }
-        if self.expect.len() > WRITES_MAX {
+        if self.expect.len() > CONDITIONS_MAX {
             return Err(Invalid::TooMany);
         }
         self.lease.check()

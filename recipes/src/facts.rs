@@ -24,7 +24,7 @@ pub(crate) enum Effect {
 /// What happens when a request arrives again with the same idempotency key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Repeat {
-    /// The command runs again, which does no harm.
+    /// The command runs again. If that could do harm, its operation refuses idempotency keys.
     Safe,
     /// The command takes a position for its field `session`. It runs again, for the session that
     /// the first request has opened.
@@ -59,8 +59,6 @@ pub enum Work<'a> {
     Measures(&'a Bytes, u64),
     /// It can read and write thousands of keys.
     Long,
-    /// As `Long`, and it lists this number of writes.
-    Bulk(usize),
 }
 
 /// Keys on leases that members and clients trust. Only a command that declares them may write

@@ -27,7 +27,7 @@ pub enum Invalid {
     /// The TTL must be from 1 to [`TTL_SECONDS_MAX`] seconds.
     #[error("a session lives for 1 to 9000000000 seconds")]
     TtlOutOfRange,
-    /// The number of parties must be at least 1, and is limited if each has a key.
+    /// A count or a round must be at least 1, and the number of parties is limited.
     #[error("a count is between 1 and what the recipe allows")]
     CountOutOfRange,
     /// A session record below the prefix would itself be a contender, created in the same revision
@@ -44,16 +44,12 @@ pub enum Invalid {
     /// The description of a claim must be JSON.
     #[error("the description of a claim must be JSON")]
     Meta,
-    /// A name must be one part of a path: not empty, without a slash. An edit can write only the
-    /// draft's own keys.
+    /// A name must be one part of a path: not empty, without a slash.
     #[error("the command may not write this key")]
     BadName,
     /// The command has more parts than allowed.
     #[error("the request has too many changes or conditions; send them in several requests")]
     TooMany,
-    /// A command may write each key only once.
-    #[error("a key is written twice")]
-    WrittenTwice,
     /// A plan has 1 to 64 steps. Each step has a percentage from 1 to 100 or 1 to 64 labels, needs
     /// at least one acknowledgement, and bakes for at most 30 days. The labels of all steps have at
     /// most 16 KiB.

@@ -33,16 +33,6 @@ pub trait Ledger {
     /// The read failed or was refused. Stop, and return the error unchanged.
     fn get(&self, key: &[u8]) -> Result<Option<KeyValue>, Self::Fault>;
 
-    /// Announces many keys that the command is about to read and write. This changes only the
-    /// speed.
-    ///
-    /// # Errors
-    ///
-    /// The read failed or was refused. Stop, and return the error unchanged.
-    fn read_ahead(&self, _keys: Vec<Bytes>) -> Result<(), Self::Fault> {
-        Ok(())
-    }
-
     /// Every key that begins with `prefix`, ordered by create revision, regardless of the client
     /// that wrote it.
     ///
@@ -137,6 +127,14 @@ pub trait Ledger {
 
     /// Records that a client chose the id of a lease, if this command has granted the lease.
     fn mark_as_chosen(&mut self, _id: LeaseId) {}
+
+    /// Records that nobody renews a lease that this command has granted, because it measures a
+    /// time. It gets a checkpoint at once, so a new leader does not start that time again.
+    fn mark_as_timer(&mut self, _id: LeaseId) {}
+
+    /// Treats an existing lease as if it was granted for `key`, unless it has such a key already.
+    /// This command has to attach the key to the lease.
+    fn bind_lease(&mut self, _id: LeaseId, _key: &Bytes) {}
 
     /// Whether another client owns the lease and chose its id. The proposer may mean an ended lease
     /// with this id.

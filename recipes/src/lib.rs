@@ -45,7 +45,7 @@ mod wait_queue;
 pub mod testing;
 
 pub use command::{Command, Outcome, Recipe, apply};
-pub use expiring::{PutExpiring, PutExpiringOutcome};
+pub use expiring::{Expect, PutExpiring, PutExpiringOutcome};
 pub use facts::{Facts, Proposer, Records, Work};
 pub use idempotency::{Idempotent, IdempotentOutcome, has_stored_response};
 pub use invalid::{Invalid, TTL_SECONDS_MAX};

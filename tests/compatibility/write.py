@@ -151,11 +151,11 @@ def each_record(data, namespace):
     locks(data, base, session)
     guarded_write(data, base, session)
     cancelled_claim(data, base, session)
-    barriers(data, base, session)
+    barriers(data, base)
     queues(data, base, session)
     configuration(data, base, session)
-    paused_rollout(data, base, session)
-    moved_label(data, base)
+    aborted_rollout(data, base, session)
+    ended_secrecy(data, base)
     # This also compares the records that no other read shows.
     for prefix in [f"/{namespace}/", f"/_timers/{namespace}/"]:
         data.read_etcd("kv/range", **below(prefix))
@@ -220,7 +220,7 @@ def session_changes(data, base):
     lock = f"{base}/locks/expired"
     data.call("PUT", f"{lock}/claims/{expired}.{'a' * 16}", {})
     # The TTL becomes short only now, so that the session cannot expire before it has the lock.
-    data.call("POST", f"{base}/sessions/{expired}/keepalive", {"ttl": "1s"})
+    data.call("DELETE", f"{base}/sessions/{expired}?after=1s")
     data.member.wait_until(lock, lambda body: body["state"] == "free")
     data.read("GET", lock)
     data.read("GET", f"{base}/sessions/{expired}", status=404, only=["code"])
@@ -263,13 +263,12 @@ def cancelled_claim(data, base, session):
     data.read("GET", lock)
 
 
-def barriers(data, base, session):
+def barriers(data, base):
     data.call("PUT", f"{base}/barriers/gate")
-    data.call("PUT", f"{base}/latches/start", {"count": 3})
-    data.call("POST", f"{base}/latches/start/count-downs", {"by": "billing-1"})
-    for kind in ["double-barriers", "cyclic-barriers"]:
-        data.call("PUT", f"{base}/{kind}/stage/parties/{session}", {"parties": 1})
-        data.read("GET", f"{base}/{kind}/stage")
+    data.call("PUT", f"{base}/latches/start/parties/billing-1", {"count": 3, "ttl": "720h"})
+    data.call("PUT", f"{base}/cyclic-barriers/stage/parties/billing-1", {"count": 1, "round": 1})
+    data.call("POST", f"{base}/cyclic-barriers/stage/abort", {"reason": "no input"})
+    data.read("GET", f"{base}/cyclic-barriers/stage")
     data.read("GET", f"{base}/barriers/gate")
     data.read("GET", f"{base}/latches/start")
 
@@ -282,7 +281,7 @@ def queues(data, base, session):
         data.call("POST", f"{queue}/messages", message)
     data.call("POST", f"{queue}/messages?delay={LONG}", "delayed")
     dead = data.call("POST", f"{queue}/claims", {"session": session})
-    data.call("POST", f"{queue}/claims/{dead['claim']}/nack", {})
+    data.call("POST", f"{queue}/claims/{dead['claim']}/nack", {"delay": "0s"})
     data.call("POST", f"{queue}/claims", {"session": session})
     data.read("GET", queue)
     data.read("GET", f"{queue}.dead")
@@ -299,33 +298,33 @@ def queues(data, base, session):
 
 
 def configuration(data, base, session):
-    """A schema, a secret, a complete release, one in a rollout with a failure, and a draft."""
+    """A schema, a secret, a complete release, and one in a rollout with a failure."""
     config = f"{base}/configs/shop/prod"
-    data.call("PUT", f"{config}/schema", {"properties": {"pool.size": {"type": "integer"}}})
-    data.call("PUT", f"{config}/draft/db.password?secret=true", "swordfish")
-    data.call("PUT", f"{config}/draft/pool.size", 10)
-    data.call("PUT", f"{config}/draft/removed", True)
-    data.call("DELETE", f"{config}/draft/removed")
-    data.call("POST", f"{config}/releases", {"message": "first"})
+    first = {
+        "message": "first",
+        "changes": {"db.password": "swordfish", "pool.size": 10},
+        "secret": ["db.password"],
+        "schema": {"properties": {"pool.size": {"type": "integer"}}},
+    }
+    data.call("POST", f"{config}/releases", first)
     report = {"session": session, "status": "applied", "version": 1, "labels": {"tier": "canary"}}
     for client in ["good", "bad"]:
         data.call("PUT", f"{config}/clients/{client}", report)
     step = {"selector": {"tier": "canary"}, "min_acks": 1, "max_failures": 1}
     steps = [step | {"bake": LONG, "timeout": LONG}, {"percent": 100}]
-    rollout = {"on_failure": "rollback", "steps": steps}
+    rollout = {"allow_restarts": True, "steps": steps}
     data.call("POST", f"{config}/releases", {"changes": {"pool.size": 20}, "rollout": rollout})
     report["version"] = 2
     data.call("PUT", f"{config}/clients/good", report)
     data.call("PUT", f"{config}/clients/bad", report | {"status": "failed", "error": "too large"})
-    data.call("PUT", f"{config}/draft/pool.size", 30)
-    for part in ["releases", "releases/2", "draft", "schema", "labels/live", "rollout", "clients"]:
+    for part in ["releases", "releases/2", "schema", "rollout", "clients"]:
         data.read("GET", f"{config}/{part}")
     data.read("GET", f"{config}/values?secrets=reveal")
 
 
-def paused_rollout(data, base, session):
-    """A rollout whose first step has baked (EndWait), paused in its second (ControlRollout)."""
-    config = f"{base}/configs/shop/paused"
+def aborted_rollout(data, base, session):
+    """A rollout whose first step has baked (EndWait), aborted in its second (ControlRollout)."""
+    config = f"{base}/configs/shop/aborted"
     data.call("POST", f"{config}/releases", {"changes": {"pool.size": 10}})
     report = {"session": session, "status": "applied", "version": 1, "labels": {"tier": "canary"}}
     data.call("PUT", f"{config}/clients/good", report)
@@ -333,18 +332,23 @@ def paused_rollout(data, base, session):
     rollout = {"steps": [first, {"percent": 50, "bake": LONG, "timeout": LONG}, {"percent": 100}]}
     data.call("POST", f"{config}/releases", {"changes": {"pool.size": 20}, "rollout": rollout})
     data.call("PUT", f"{config}/clients/good", report | {"version": 2})
-    data.member.wait_until(f"{config}/rollout", lambda body: body["step"] == 2)
-    data.call("POST", f"{config}/rollout/pause")
+
+    def has_passed(rollout):
+        # A step passes only after a keepalive that follows its bake.
+        data.member.call("POST", f"{base}/sessions/{session}/keepalive")
+        return rollout["step"] == 2
+
+    data.member.wait_until(f"{config}/rollout", has_passed)
+    data.call("POST", f"{config}/rollout/abort")
     data.read("GET", f"{config}/rollout")
 
 
-def moved_label(data, base):
-    """The label `live`, moved back to an earlier release (MoveLabel)."""
-    config = f"{base}/configs/shop/moved"
-    for size in [10, 20]:
-        data.call("POST", f"{config}/releases", {"changes": {"pool.size": size}})
-    data.call("PUT", f"{config}/labels/live", {"version": 1})
-    data.read("GET", f"{config}/labels/live")
+def ended_secrecy(data, base):
+    """A key that was secret for one release."""
+    config = f"{base}/configs/shop/public"
+    for field in ["secret", "not_secret"]:
+        data.call("POST", f"{config}/releases", {"changes": {"user": "ann"}, field: ["user"]})
+    data.read("GET", f"{config}/releases")
     data.read("GET", f"{config}/values")
 
 

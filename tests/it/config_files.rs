@@ -4,22 +4,19 @@
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
-use std::process::{Child, Command};
+use std::process::Command;
 
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use testkit::Poller;
 use testkit_process::{Outcome, Server, fresh, quorate};
+
+use crate::background::{Background, wait_until};
 
 /// A member, and the folder in which the commands run.
 struct Site {
     server: Server,
     folder: TempDir,
 }
-
-/// A command that ends with its test.
-struct Background(Child);
 
 impl Site {
     fn start() -> Self {
@@ -70,34 +67,19 @@ impl Site {
         self.config("set --secret db/password")
             .stdin(input)
             .succeeds();
-        self.config("publish").succeeds();
+    }
+
+    fn rollout(&self) -> Value {
+        serde_json::from_str(&self.config("rollout -w json").succeeds()).expect("JSON")
+    }
+
+    fn wait_for_rollout(&self, state: &str) {
+        wait_until(state, || self.rollout()["state"] == state);
     }
 
     /// Waits until the list of clients has a text.
     fn wait_for_report(&self, text: &str) {
         wait_until(text, || self.config("clients").succeeds().contains(text));
-    }
-}
-
-impl Background {
-    fn start(command: &mut Command) -> Self {
-        Self(command.spawn().expect("the program runs"))
-    }
-}
-
-impl Drop for Background {
-    fn drop(&mut self) {
-        if let Ok(None) = self.0.try_wait() {
-            let _ = kill_process(Pid::from_child(&self.0), Signal::TERM);
-            let _ = self.0.wait();
-        }
-    }
-}
-
-fn wait_until(expected: &str, holds: impl Fn() -> bool) {
-    let poller = Poller::start();
-    while !holds() {
-        poller.wait_blocking(&format!("still waiting for: {expected}"));
     }
 }
 
@@ -112,7 +94,6 @@ fn files_become_one_release() {
     site.write("schema.json", r#"{"required": ["db.pool"]}"#);
     let all =
         "apply -f base.yaml -f prod.toml --file site.conf --flags flags.json --schema schema.json";
-    site.config("set unfinished=1").succeeds();
     let preview = site.config(all).arg("--dry-run").succeeds();
     assert!(preview.contains("(schema):\n"), "{preview}");
     assert_eq!(
@@ -127,7 +108,6 @@ fn files_become_one_release() {
         "db.host": "b", "db.pool": 5, "zip": "0123", "site.conf": "one\ntwo\n", "new": flag
     });
     assert_eq!(site.values(), expected);
-    assert_eq!(site.config("diff").succeeds(), "unfinished: none -> 1\n");
 
     site.apply("a: 1\na: 2")
         .fails_with("values.yaml:2: duplicate key a");
@@ -153,7 +133,7 @@ fn files_become_one_release() {
         json!({"db.pool": 6, "site.conf": "one\n2\n", "new": flag})
     );
     site.apply("a: 1").arg("--prune").succeeds();
-    assert_eq!(site.config("get --format env").succeeds(), "A=1\n");
+    assert_eq!(site.config("get --format env").succeeds(), "a=1\n");
 }
 
 #[test]
@@ -214,18 +194,49 @@ fn a_secret_stays_and_is_revealed_on_request() {
             .contains("swordfish")
     );
     let _follower = Background::start(
-        site.config("follow --secrets -- sh -c")
+        site.config("follow --secrets --apply-timeout 1s -- sh -c")
             .arg("cat >&2; false"),
     );
     site.wait_for_report("failed");
     assert!(!site.config("clients").succeeds().contains("swordfish"));
 
-    site.apply("db/password: clear")
-        .fails_with("\"config set --secret\" and the same --ns");
+    site.apply("db/password: clear").fails_with("--secret");
     site.config("set db/password=null").succeeds();
-    site.config("publish").succeeds();
     site.apply("db/password: clear")
         .fails_with("db/password is a secret");
+}
+
+#[test]
+fn related_secrets_change_in_one_release() {
+    let site = Site::start();
+    site.write("user", "ann\n");
+    site.write("store", b"\xff\0\n");
+    site.apply("a: 1\nuser: bob").succeeds();
+    let secrets = ["--secret=user=@user", "--secret=store=@store"];
+    assert_eq!(
+        site.apply("a: 2").args(secrets).succeeds(),
+        "version 2 in namespace default\na: 1 -> 2\nstore: none -> secret\nuser: \"bob\" -> secret\n"
+    );
+    site.config("set a=3").args(secrets).succeeds();
+    assert_eq!(
+        site.config("get --secrets").succeeds(),
+        "a=3\nstore=/wAK\nuser=ann\n"
+    );
+    site.config("set user=bob")
+        .args(secrets)
+        .fails_with("given twice");
+    site.config("set --secret user=bob")
+        .fails_with("--secret user=@FILE");
+}
+
+#[test]
+fn a_file_can_add_a_second_spelling_that_set_cannot() {
+    let site = Site::start();
+    site.apply("http_proxy: a").succeeds();
+    site.config("set HTTP_PROXY=b").fails_with("two spellings");
+    site.apply("http_proxy: a\nHTTP_PROXY: b").succeeds();
+    site.apply("httpProxy: c").succeeds();
+    assert_eq!(site.values(), json!({"httpProxy": "c"}));
 }
 
 #[test]
@@ -350,7 +361,6 @@ fn a_follower_reads_its_token_again_and_exits_without_a_valid_one() {
     };
     let publish = |value: &str| {
         as_root(&format!("config set shop/prod a={value}"));
-        as_root("config publish shop/prod");
     };
     // Writes a new token to the file, and returns its id.
     let new_token = || {
@@ -371,11 +381,7 @@ fn a_follower_reads_its_token_again_and_exits_without_a_valid_one() {
     publish("2");
     wait_until("the second release", || site.read("out/a") == "2");
     as_root(&format!("token revoke {second}"));
-    let poller = Poller::start();
-    while follower.0.try_wait().expect("a status").is_none() {
-        poller.wait_blocking("still waiting for: the follower's exit");
-    }
-    assert_eq!(follower.0.wait().expect("it has ended").code(), Some(1));
+    assert_eq!(follower.exit_code(), Some(1));
 }
 
 #[test]
@@ -408,18 +414,15 @@ fn a_program_that_crashes_fails_the_rollout_and_a_stopped_one_does_not() {
     site.apply("pool: 1").succeeds();
     let mut exec = site.config("exec --only POOL --restart --spread 0s -- sh -c");
     exec.arg("printf $POOL >> starts; test $POOL != 0 || exit 9; exec sleep 600");
-    let rollout = ["--steps=100", "--bake=10m", "--on-failure=rollback"];
+    let rollout = ["--steps=100", "--bake=10m"];
     let mut crashing = Background::start(&mut exec);
     site.wait_for_report("version 1 applied");
     wait_until("the start", || site.read("starts") == "1");
     site.apply("pool: 0").args(rollout).succeeds();
-    wait_until("the rollback", || {
-        site.config("rollout").succeeds().contains("rolled-back")
-    });
-    assert_eq!(crashing.0.wait().expect("it ends").code(), Some(9));
+    site.wait_for_rollout("rolled-back");
+    assert_eq!(crashing.exit_code(), Some(9));
     let state = site.config("rollout").succeeds();
-    let (_, error) = state.split_once(" failed: ").expect(&state);
-    assert!(error.contains('9'), "{state}");
+    assert!(state.contains("exit status 9"), "{state}");
 
     let stopped = Background::start(&mut exec);
     site.wait_for_report("version 1 applied");
@@ -427,11 +430,7 @@ fn a_program_that_crashes_fails_the_rollout_and_a_stopped_one_does_not() {
     site.apply("pool: 1\nother: 1").args(rollout).succeeds();
     site.wait_for_report("version 3 applied");
     drop(stopped);
-    let state = site.config("rollout").succeeds();
-    assert!(
-        state.contains("running") && state.contains(" 0 failed"),
-        "{state}"
-    );
+    assert_eq!(site.rollout()["state"], "running");
     assert_eq!(
         site.read("starts"),
         "101",
@@ -444,23 +443,94 @@ fn a_program_that_stops_working_fails_the_rollout() {
     let site = Site::start();
     site.apply("pool: 1").succeeds();
     let _exec = Background::start(
-        site.config("exec --only POOL --restart --spread 0s --apply-timeout 3s --health")
+        site.config("exec --only POOL --restart --spread 0s --health")
             .args(["test -e serves-$POOL", "--", "sh", "-c"])
             .arg("touch serves-$POOL; printf $POOL >> starts; exec sleep 600"),
     );
     site.wait_for_report("version 1 applied");
-    // A slow machine can exceed the timeout before the first pass, which must not end the rollout.
     site.apply("pool: 2")
-        .args(["--steps=100", "--bake=10m", "--on-failure=halt"])
+        .args(["--steps=100", "--bake=10m"])
         .succeeds();
     site.wait_for_report("version 2 applied");
     fs::remove_file(site.path("serves-2")).expect("a file");
-    site.wait_for_report("version 2 failed");
-    wait_until("the halt", || {
-        site.config("rollout").succeeds().contains("halted")
-    });
-    site.config("rollout abort").succeeds();
+    site.wait_for_rollout("rolled-back");
     wait_until("the restart", || site.read("starts") == "121");
+}
+
+#[test]
+fn waiting_and_new_programs_never_get_a_release_that_has_crashed_another() {
+    let site = Site::start();
+    site.apply("pool: 1").succeeds();
+    let start = |name: &str, spread: &str| {
+        let line = format!("exec --only POOL --restart --client {name} --spread {spread} -- sh -c");
+        let script = format!("printf $POOL >> {name}; test $POOL != 0 && exec sleep 600");
+        let exec = Background::start(site.config(&line).arg(script));
+        site.wait_for_report(&format!("{name}, version 1 applied"));
+        wait_until("the start", || site.read(name) == "1");
+        exec
+    };
+    let [leaving, _waiting] = ["leaving", "waiting"].map(|name| start(name, "1000000h"));
+    site.apply("pool: 0").arg("--steps=100").succeeds();
+    drop(leaving);
+    assert_eq!(site.rollout()["state"], "running", "it had not taken it");
+    site.config("exec --only POOL --restart -- sh -c")
+        .arg("test $POOL != 0")
+        .fails_with("exit status 1");
+    site.wait_for_rollout("rolled-back");
+    let _new = start("new", "0s");
+    site.wait_for_report("waiting, version 1 applied");
+    assert_eq!(site.read("waiting"), "1");
+}
+
+#[test]
+fn a_program_that_is_stopped_before_it_works_fails_the_rollout() {
+    let site = Site::start();
+    site.apply("pool: 1").succeeds();
+    let exec = Background::start(
+        site.config("exec --only POOL --restart --spread 0s --health")
+            .args(["test $POOL = 1", "sleep", "600"]),
+    );
+    site.wait_for_report("version 1 applied");
+    site.apply("pool: 0").arg("--steps=100").succeeds();
+    site.wait_for_report("version 2 applying");
+    drop(exec);
+    site.wait_for_rollout("rolled-back");
+}
+
+#[test]
+fn an_init_container_and_an_early_sidecar_let_a_rollout_complete() {
+    let site = Site::start();
+    site.apply("a: 1").succeeds();
+    site.apply("a: 2")
+        .args(["--steps=100", "--bake=0s", "--min-acks=2"])
+        .succeeds();
+    site.config("follow --to out --once").succeeds();
+    assert_eq!(site.read("out/a"), "2");
+    let _sidecar = Background::start(
+        site.config("follow --to out --client early -- sh -c")
+            .arg("printf . >> reloads; test -e serves"),
+    );
+    wait_until("a retry", || site.read("reloads").len() > 1);
+    site.wait_for_report("version 2 applying");
+    site.write("serves", "");
+    let _other = Background::start(&mut site.config("follow --client other true"));
+    site.wait_for_rollout("completed");
+}
+
+#[test]
+fn the_names_of_an_env_file_stay() {
+    let site = Site::start();
+    let file = "HTTP_PROXY=a\napiUrl=b\nhttp_proxy=c\n";
+    site.write(".env", file);
+    site.config("apply -f .env").succeeds();
+    assert_eq!(site.config("get --format env").succeeds(), file);
+    for (only, expected) in [("HTTP_*,http_*,apiUrl", "a b c\n"), ("HTTP_*", "a\n")] {
+        let mut exec = site.config(&format!("exec --only {only} -- sh -c"));
+        exec.arg("echo $HTTP_PROXY $apiUrl $http_proxy")
+            .env_remove("HTTP_PROXY")
+            .env_remove("http_proxy");
+        assert_eq!(exec.succeeds(), expected);
+    }
 }
 
 #[test]
@@ -495,13 +565,8 @@ fn one_command_gives_all_sets_a_new_key_and_names_the_rest() {
     let sets = ["shop/prod", "ledger/prod --ns pay", "shop/new"];
     fs::write(folder.join("pin"), "swordfish").expect("a file");
     let server = start(&["01"]);
-    for set in sets {
-        let input = File::open(folder.join("pin")).expect("a file");
-        let line = format!("set {set} --secret pin");
-        config(&server, &line).stdin(input).succeeds();
-    }
-    for set in &sets[..2] {
-        config(&server, &format!("publish {set}")).succeeds();
+    for (set, steps) in sets.iter().zip(["", "", " --steps=100 --min-acks=1"]) {
+        config(&server, &format!("set {set} --secret pin=@pin{steps}")).succeeds();
     }
     server.kill();
 
@@ -510,14 +575,11 @@ fn one_command_gives_all_sets_a_new_key_and_names_the_rest() {
         .output()
         .expect("the program runs");
     assert_eq!(output.status.code(), Some(1), "{output:?}");
-    assert_eq!(
-        String::from_utf8_lossy(&output.stdout),
-        "shop/prod in default: published as version 2\n\
+    let expected = "shop/prod in default: published as version 2\n\
          ledger/prod in pay: published as version 2\n\
-         shop/new in default still needs an old key: it has no live release; publish the draft, or \
-         write its secrets again\n"
-    );
-    config(&server, "publish shop/new").succeeds();
+         shop/new in default still needs an old key: ";
+    assert!(output.stdout.starts_with(expected.as_bytes()), "{output:?}");
+    config(&server, "rollout shop/new promote").succeeds();
     assert_eq!(
         config(&server, "reencrypt").succeeds(),
         "shop/new in default: published as version 2\n\

@@ -351,12 +351,8 @@ fn a_member_is_reached_under_both_names() {
         "\nexit code Some(0)"
     );
     queues_of_the_command_line(&mut |words, input| say(&quorate, words, input));
-    let outdated = say(
-        &quorate,
-        &["config", "publish", "shop/prod", "--draft-revision", "1"],
-        "",
-    );
-    assert!(outdated.ends_with("exit code Some(8)"), "{outdated}");
+    let repeated = say(&quorate, &["config", "rollback", "shop/prod"], "");
+    assert!(repeated.ends_with("exit code Some(8)"), "{repeated}");
     let absent = say(
         &quorate,
         &["config", "get", "shop/prod", "--ns", "payments"],
@@ -427,27 +423,27 @@ fn a_raw_lock_has_etcdctls_key_and_no_session_record() {
 }
 
 fn configurations_of_the_command_line(quorate: &mut dyn FnMut(&[&str], &str) -> String) {
-    let running = "version 4, running, step 1 of 2, 0 applied, 1 required, 0 failed\n0 connected \
-        clients belong to this step. The rollout waits for more, unless you promote or abort it";
+    let running = "version 4, running, step 1 of 2, 0 applied, 0 failed\nStep 1 waits, because \
+        it selects 0 of the connected clients, and needs 1.";
     for (words, input, output) in [
         (
-            &["set", "shop/prod", "pool.size=50", "colour=red"][..],
-            "",
-            "colour: none -> \"red\"\npool.size: none -> 50\n2 created, 0 replaced, 0 deleted in \
-             the draft; clients get it after \"quorate config publish shop/prod --ns default\"",
-        ),
-        (
-            &["diff", "shop/prod"],
+            &[
+                "set",
+                "shop/prod",
+                "pool.size=50",
+                "colour=red",
+                "--dry-run",
+            ][..],
             "",
             "colour: none -> \"red\"\npool.size: none -> 50",
         ),
         (
-            &["publish", "shop/prod"],
+            &["set", "shop/prod", "pool.size=50", "colour=red"],
             "",
             "version 1 in namespace default\ncolour: none -> \"red\"\npool.size: none -> 50",
         ),
         (
-            &["publish", "shop/prod"],
+            &["set", "shop/prod", "colour=red"],
             "",
             "nothing has changed since version 1 in namespace default",
         ),
@@ -457,14 +453,8 @@ fn configurations_of_the_command_line(quorate: &mut dyn FnMut(&[&str], &str) -> 
             "{\"colour\":\"red\",\"pool.size\":50}",
         ),
         (
-            &["set", "shop/prod"],
+            &["set", "shop/prod", "-m", "plain"],
             "{\"colour\":null}",
-            "colour: \"red\" -> none\n0 created, 0 replaced, 1 deleted in the draft; clients get \
-             it after \"quorate config publish shop/prod --ns default\"",
-        ),
-        (
-            &["publish", "shop/prod", "-m", "plain"],
-            "",
             "version 2 in namespace default\ncolour: \"red\" -> none",
         ),
         (
@@ -474,13 +464,14 @@ fn configurations_of_the_command_line(quorate: &mut dyn FnMut(&[&str], &str) -> 
         ),
         (&["get", "shop/prod", "colour"], "", "red"),
         (
-            &["set", "shop/prod", "colour=blue"],
-            "",
-            "colour: \"red\" -> \"blue\"\n0 created, 1 replaced, 0 deleted in the draft; clients \
-             get it after \"quorate config publish shop/prod --ns default\"",
-        ),
-        (
-            &["publish", "shop/prod", "--steps", "50,100", "--min-acks=1"],
+            &[
+                "set",
+                "shop/prod",
+                "colour=blue",
+                "--steps",
+                "50,100",
+                "--min-acks=1",
+            ],
             "",
             &format!("version 4 in namespace default\ncolour: \"red\" -> \"blue\"\n{running}"),
         ),
@@ -513,6 +504,9 @@ fn queues_of_the_command_line(quorate: &mut dyn FnMut(&[&str], &str) -> String) 
         listed,
         "mail/out, 1 messages, 0 in flight, 0 delayed\n\nexit code Some(0)"
     );
+    // A command that cannot start costs no attempt, and causes no backoff.
+    let unhandled = take(quorate, &["/no/such/command"]);
+    assert!(unhandled.contains("/no/such/command"), "{unhandled}");
     let failed = take(
         quorate,
         &["sh", "-c", "echo attempt $QUEUE_ATTEMPT; cat; exit 3"],
@@ -521,11 +515,11 @@ fn queues_of_the_command_line(quorate: &mut dyn FnMut(&[&str], &str) -> String) 
         failed, "attempt 1\nto \u{00e4}nnError: exit status 3\nexit code Some(3)",
         "and the message is back"
     );
-    let taken = take(quorate, &[]);
+    let taken = take(quorate, &["--wait=1m"]);
     let (claim, rest) = taken.split_once('\n').expect("two lines");
     assert_eq!(rest, "to \u{00e4}nn\n\nexit code Some(0)");
     assert_eq!(
-        quorate(&["queue", "nack", "mail/out", claim], ""),
+        quorate(&["queue", "nack", "mail/out", claim, "--delay=0s"], ""),
         "\nexit code Some(0)"
     );
     assert_eq!(take(quorate, &["cat"]), "to \u{00e4}nn\nexit code Some(0)");
@@ -536,6 +530,13 @@ fn queues_of_the_command_line(quorate: &mut dyn FnMut(&[&str], &str) -> String) 
         empty.ends_with("exit code Some(124)"),
         "the message is removed: {empty}"
     );
+    quorate(&["queue", "send", "mail/out", "poison"], "");
+    let taken = take(quorate, &[]);
+    let claim = taken.lines().next().expect("a line");
+    quorate(&["queue", "nack", "mail/out", claim, "--delay=0s"], "");
+    take(quorate, &["--max-attempts=1", "false"]);
+    let dead = quorate(&["queue", "take", "mail/out.dead", "cat"], "");
+    assert_eq!(dead, "poison\nexit code Some(0)");
 }
 
 /// A user cannot put the record of a session, so the program has to open it through the recipe.

@@ -47,11 +47,9 @@ async fn a_schema_that_needs_endless_memory_does_not_end_the_member() {
         .unwrap()
     };
     let items = json!({"size": {"a".repeat(100_000): vec![0; 20_000]}});
-    let written = send("PATCH", "draft", items.to_string()).await;
-    assert!(written.status < 300, "{}", written.body);
     let publish = async |schema: serde_json::Value| {
-        assert_eq!(send("PUT", "schema", schema.to_string()).await.status, 204);
-        send("POST", "releases", "{}".to_owned()).await
+        let release = json!({"changes": items, "schema": schema});
+        send("POST", "releases", release.to_string()).await
     };
     let endless =
         publish(json!({"properties": {"size": {"additionalProperties": {"items": false}}}})).await;

@@ -29,7 +29,7 @@ fn checker(cpu_time: Duration) -> Checker {
 /// Checks a set whose only item, `x`, has this value.
 fn check(checker: &Checker, schema: &Value, value: Value) -> Result<(), Error> {
     let items = Instance::from([("x".to_owned(), Some(value))]);
-    checker.check(schema.to_string().as_bytes(), Some(items))
+    checker.check(schema.to_string().as_bytes(), items)
 }
 
 /// A chain of definitions that ends in the type `string`. `link` makes each definition from a

@@ -246,7 +246,6 @@ fn signals_go_to_the_program_alone() {
     let (_folder, data) = fresh();
     let server = Server::start(&data, &[]);
     quorate(&server, "config set shop/prod pool=1").succeeds();
-    quorate(&server, "config publish shop/prod").succeeds();
     for command in [
         "lock job",
         "elect db me",
@@ -300,7 +299,6 @@ fn a_service_that_fails_leaves_no_worker_behind() {
     let (_folder, data) = fresh();
     let server = Server::start(&data, &[]);
     quorate(&server, "config set shop/prod pool=1").succeeds();
-    quorate(&server, "config publish shop/prod").succeeds();
     let service = "sleep 60 >/dev/null 2>&1 & printf $!; exit 3";
     let mut exec = quorate(&server, "config exec shop/prod --only POOL -- sh -c");
     let output = exec.arg(service).output().expect("the program runs");

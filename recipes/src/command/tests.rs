@@ -11,6 +11,7 @@ use model::{LeaseId, Revision};
 use super::*;
 use crate::config::*;
 use crate::election::ValueMetadata;
+use crate::expiring::{CONDITIONS_MAX, Expect};
 use crate::lock::{ClaimTarget, Enqueue, GUARDS_MAX, Guard, Suffix, decode_guards, encode_guards};
 use crate::session::{Session, SessionRecord};
 
@@ -79,13 +80,6 @@ fn claim() -> impl Strategy<Value = Claim> {
         )
 }
 
-fn writes() -> impl Strategy<Value = Vec<Write>> {
-    vec(
-        (bytes(), option::of(bytes())).prop_map(|(key, value)| Write { key, value }),
-        0..3,
-    )
-}
-
 fn expect() -> impl Strategy<Value = Expect> {
     let revisions = || vec(any::<i64>().prop_map(Revision::new), 0..3);
     prop_oneof![
@@ -116,13 +110,9 @@ fn plan() -> impl Strategy<Value = Plan> {
             max_failures,
         },
     );
-    (vec(step, 0..3), any::<bool>()).prop_map(|(steps, halts)| {
-        let on_failure = if halts {
-            OnFailure::Halt
-        } else {
-            OnFailure::Rollback
-        };
-        Plan { steps, on_failure }
+    (vec(step, 0..3), any::<bool>()).prop_map(|(steps, allow_restarts)| Plan {
+        steps,
+        allow_restarts,
     })
 }
 
@@ -131,32 +121,24 @@ fn version() -> impl Strategy<Value = u64> {
 }
 
 fn publish() -> impl Strategy<Value = Publish> {
-    let rollout = option::of(plan());
-    let draft = option::of(any::<i64>().prop_map(Revision::new));
-    let versions = [(); 4].map(|()| option::of(version()));
+    let texts = [(); 3].map(|()| bytes());
+    let versions = [(); 3].map(|()| option::of(version()));
     (
-        bytes(),
-        bytes(),
-        bytes(),
-        writes(),
-        draft,
+        texts,
         versions,
-        rollout,
+        vec("[a-zü]{0,3}", 0..3),
+        option::of(plan()),
     )
         .prop_map(
-            |(set, content, about, writes, draft, [base, rollback_to, expect, aborts], rollout)| {
-                Publish {
-                    set,
-                    content,
-                    about,
-                    base,
-                    writes,
-                    rollback_to,
-                    draft,
-                    expect,
-                    aborts,
-                    rollout,
-                }
+            |([set, content, about], [base, expect, aborts], not_secret, rollout)| Publish {
+                set,
+                content,
+                about,
+                base,
+                not_secret,
+                expect,
+                aborts,
+                rollout,
             },
         )
 }
@@ -174,28 +156,7 @@ fn acknowledge() -> impl Strategy<Value = Acknowledge> {
 }
 
 fn configuration() -> impl Strategy<Value = Command> {
-    let condition = (bytes(), expect()).prop_map(|(key, expect)| Condition { key, expect });
-    let draft = option::of(any::<i64>().prop_map(Revision::new));
-    let edit = (bytes(), writes(), vec(condition, 0..3), draft).prop_map(
-        |(set, writes, conditions, draft)| EditDraft {
-            set,
-            writes,
-            conditions,
-            draft,
-        },
-    );
-    let label =
-        (bytes(), version(), option::of(expect())).prop_map(|(set, version, expect)| MoveLabel {
-            set,
-            version,
-            expect,
-        });
-    let action = prop_oneof![
-        Just(RolloutAction::Pause),
-        Just(RolloutAction::Resume),
-        Just(RolloutAction::Abort),
-        Just(RolloutAction::Promote)
-    ];
+    let action = prop_oneof![Just(RolloutAction::Abort), Just(RolloutAction::Promote)];
     let control = (bytes(), version(), action).prop_map(|(set, version, action)| ControlRollout {
         set,
         version,
@@ -203,9 +164,7 @@ fn configuration() -> impl Strategy<Value = Command> {
     });
     let timer = prop_oneof![Just(TimerKind::Bake), Just(TimerKind::Timeout)];
     prop_oneof![
-        edit.prop_map(Command::EditDraft),
         publish().prop_map(Command::Publish),
-        label.prop_map(Command::MoveLabel),
         acknowledge().prop_map(Command::Acknowledge),
         control.prop_map(Command::ControlRollout),
         (bytes(), timer, any::<i64>()).prop_map(|(set, kind, written)| Command::EndWait(EndWait {
@@ -439,8 +398,8 @@ fn a_key_that_expires_has_no_session_record_and_a_bounded_number_of_conditions()
         };
         put.check()
     };
-    assert_eq!(check(None, WRITES_MAX), Ok(()));
-    assert_eq!(check(None, WRITES_MAX + 1), Err(Invalid::TooMany));
+    assert_eq!(check(None, CONDITIONS_MAX), Ok(()));
+    assert_eq!(check(None, CONDITIONS_MAX + 1), Err(Invalid::TooMany));
     let record = SessionRecord {
         key: "s".into(),
         value: "r".into(),

@@ -8,27 +8,15 @@
 //! because a refused command has changed nothing and can run again.
 
 use bytes::{Bytes, BytesMut};
-use model::{CodecError, KeyRange, LeaseId, Revision, Wire, put_bytes};
+use model::{CodecError, KeyRange, LeaseId, Wire, put_bytes};
 
 use super::{
-    Acknowledge, ControlOutcome, ControlRollout, EditDraft, EditOutcome, EndWait, MoveLabel,
-    Publish, PublishOutcome, RemoveRelease, Rollout,
+    Acknowledge, ControlOutcome, ControlRollout, EndWait, Publish, PublishOutcome, RemoveRelease,
+    Rollout,
 };
 use crate::Ledger;
 use crate::facts::{Facts, Proposer, Records, Work};
 use crate::stored_outcome::StoresOutcome;
-
-impl EditDraft {
-    pub(crate) fn facts(&self) -> Facts<'_> {
-        Facts {
-            work: Work::Bulk(self.writes.len()),
-            ranges: Vec::new(),
-            wait_queues: Vec::new(),
-            records: Records::None,
-            proposer: Proposer::Client,
-        }
-    }
-}
 
 impl Acknowledge {
     pub(crate) const fn facts(&self) -> Facts<'_> {
@@ -79,18 +67,6 @@ impl RemoveRelease {
 }
 
 impl Publish {
-    pub(crate) fn facts(&self) -> Facts<'_> {
-        Facts {
-            work: Work::Bulk(self.writes.len()),
-            ranges: Vec::new(),
-            wait_queues: Vec::new(),
-            records: Records::None,
-            proposer: Proposer::Client,
-        }
-    }
-}
-
-impl MoveLabel {
     pub(crate) const fn facts(&self) -> Facts<'_> {
         Facts {
             work: Work::Long,
@@ -99,30 +75,6 @@ impl MoveLabel {
             records: Records::None,
             proposer: Proposer::Client,
         }
-    }
-}
-
-impl StoresOutcome for EditDraft {
-    type Outcome = EditOutcome;
-    type Stored = Vec<Revision>;
-
-    fn store(outcome: &EditOutcome) -> Option<Vec<Revision>> {
-        let EditOutcome::Edited { before } = outcome else {
-            return None;
-        };
-        Some(before.clone())
-    }
-
-    fn restore<L: Ledger>(before: Vec<Revision>, _: &L) -> Result<EditOutcome, L::Fault> {
-        Ok(EditOutcome::Edited { before })
-    }
-
-    fn fits(&self, _: &Vec<Revision>) -> bool {
-        true
-    }
-
-    fn lease(&self) -> Option<LeaseId> {
-        None
     }
 }
 

@@ -1,4 +1,4 @@
-//! Keys of a configuration, and the limits on a command's writes.
+//! Keys of a configuration, and the limit on its items.
 
 use bytes::Bytes;
 use model::KeyRange;
@@ -8,20 +8,9 @@ use crate::Ledger;
 use crate::invalid::{Invalid, check_key};
 use crate::names::{CONFIGS, Namespace, within};
 
-/// Maximum number of writes of one command.
-pub const WRITES_MAX: usize = 20_000;
-
-/// Maximum number of items of a release, and of a draft that can be published. A command examines
-/// the whole draft while all later commands wait, so the draft must stay small. Each item takes two
-/// writes: its value and its metadata.
-pub const ITEMS_MAX: usize = WRITES_MAX / 2;
-
-/// Maximum sum of the sizes of a draft's values in bytes.
-pub const BYTES_MAX: usize = 16 * 1024 * 1024;
-
-/// Maximum number of items in which a reverted release differs from its base. One command reverts
-/// them all in the draft while all later commands wait, so their number needs a limit.
-pub const REVERTED_MAX: usize = 2000;
+/// Maximum number of items of a release. Its command examines each item while all later commands
+/// wait, so a release must stay small.
+pub const ITEMS_MAX: usize = 10_000;
 
 /// Prefix of the keys of all timers; the set's or the schedule's key follows.
 pub const TIMERS: &[u8] = b"/_timers";
@@ -83,7 +72,7 @@ fn split_at_part(key: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((key.strip_suffix(part)?, part))
 }
 
-/// The keys of `set` that its followers read: the label, the releases and the rollout.
+/// The keys of `set` that its followers read: `live`, the releases and the rollout.
 #[must_use]
 pub fn followed_range(set: &[u8]) -> KeyRange {
     KeyRange::Span {
@@ -111,7 +100,7 @@ pub fn version_of_release(key: &[u8]) -> Option<u64> {
     number(&key[start..])
 }
 
-/// The decimal number in the value of the label or of `latest`. Another client can write any number
+/// The decimal number in the value of `live` or of `latest`. Another client can write any number
 /// there, so numbers above `i64::MAX` count as none, and counting up from the result cannot
 /// overflow.
 #[must_use]

@@ -1,23 +1,18 @@
-//! Publishing: one revision creates the release, updates the draft, and moves the label or begins a
-//! rollout.
+//! Publishing: one revision creates the release, and makes it live or begins its rollout.
 //!
-//! The proposer has read a draft or releases, composed the new release and validated it. If the
-//! draft or the label has changed since, the release is refused, so the published content is always
-//! the validated one.
+//! The proposer has read the live release, composed the new one and validated it. If another
+//! release is live by now, the command is refused, so no release loses a concurrent change.
 
 use bytes::Bytes;
-use model::{LeaseId, Revision, Right, wire};
+use model::{LeaseId, Right, wire};
 
-use super::draft::{DraftPart, is_unchanged};
 use super::fleet::Fleet;
 use super::item::Content;
-use super::keys::{
-    ITEMS_MAX, REVERTED_MAX, about_key, below, check_set, latest, live, release_key,
-};
+use super::keys::{ITEMS_MAX, about_key, below, check_set, latest, live, release_key};
 use super::plan::Plan;
 use super::rollout::{Rollout, RolloutState};
 use super::rollout_timer::StoredTimers;
-use super::write::{Write, check_writes, write_all};
+use super::secrecy::MarkChanges;
 use super::{part, retention};
 use crate::Ledger;
 use crate::invalid::Invalid;
@@ -41,12 +36,8 @@ pub struct Publish {
     /// The live release, which its changes are against. If another one is live by now, the command
     /// is refused.
     pub base: Option<u64>,
-    /// Changes of the draft in the same revision.
-    pub writes: Vec<Write>,
-    /// The release that `content` repeats. The draft loses the changes of the base against it.
-    pub rollback_to: Option<u64>,
-    /// Only if nothing of the draft has changed after this revision.
-    pub draft: Option<Revision>,
+    /// Keys that stop being secret.
+    pub not_secret: Vec<String>,
     /// Only if this is the newest release; 0: only if there is none; `None` accepts any.
     pub expect: Option<u64>,
     /// Aborts the active rollout if it is of this release.
@@ -60,9 +51,7 @@ wire!(Publish {
     content,
     about,
     base,
-    writes,
-    rollback_to,
-    draft,
+    not_secret,
     expect,
     aborts,
     rollout
@@ -73,8 +62,6 @@ wire!(Publish {
 pub enum ReleaseLimit {
     /// A release has at most [`ITEMS_MAX`] items.
     Items,
-    /// A rollout or a rollback changes at most [`REVERTED_MAX`] items.
-    Changes,
     /// A rollout begins with at most [`CLIENTS_MAX`](super::CLIENTS_MAX) clients, and with fewer if
     /// their reports are large.
     Clients,
@@ -93,8 +80,7 @@ pub enum PublishOutcome {
         /// Its number; 0 when there is none.
         latest: u64,
     },
-    /// The draft has changed, another release is the base, or a key has become secret. Nothing was
-    /// written.
+    /// Another release is live, or a key has become secret. Nothing was written.
     Outdated,
     /// No client reports, and the first step has no `min_acks`. Nothing was written.
     NoClients,
@@ -107,22 +93,12 @@ pub enum PublishOutcome {
     },
 }
 
-impl ReleaseLimit {
-    /// The limit that a release of `content` exceeds, if any. `base` is the live release if the new
-    /// one is a rollout or a rollback, whose changes a command reverts in the draft.
-    #[must_use]
-    pub fn exceeded_by(content: &Content, base: Option<&Content>) -> Option<Self> {
-        if content.items.len() > ITEMS_MAX {
-            return Some(Self::Items);
-        }
-        (content.difference(base?).len() > REVERTED_MAX).then_some(Self::Changes)
-    }
-}
-
 impl Publish {
     pub(crate) fn check(&self) -> Result<(), Invalid> {
         check_set(&self.set)?;
-        check_writes(&self.set, &self.writes)?;
+        if self.not_secret.len() > ITEMS_MAX {
+            return Err(Invalid::TooMany);
+        }
         self.rollout.as_ref().map_or(Ok(()), Plan::check)
     }
 
@@ -134,12 +110,16 @@ impl Publish {
         let earlier = Rollout::read(ledger, &self.set)?;
         // The proposer encoded the content, so it is well-formed. The parser can only have stopped
         // at its bound on the number of values, which means that there are too many items.
-        let Some(content) = Content::read(&self.content) else {
+        let content = Content::read(&self.content);
+        let Some(content) = content.filter(|content| content.items.len() <= ITEMS_MAX) else {
             return Ok(PublishOutcome::TooLarge(ReleaseLimit::Items));
         };
-        if let Some(refusal) = self.refusal(ledger, &content, earlier.as_ref())? {
+        if let Some(refusal) = self.refusal(ledger, earlier.as_ref())? {
             return Ok(refusal);
         }
+        let Some(marks) = MarkChanges::read(ledger, &self.set, &content, &self.not_secret)? else {
+            return Ok(PublishOutcome::Outdated);
+        };
         let latest = latest(ledger, &self.set)?;
         // The next number is usually `latest + 1`. But another client can have lowered `latest`,
         // and a release must never be overwritten, so skip the numbers that are taken.
@@ -149,7 +129,8 @@ impl Publish {
                     Ok(begun) => begun,
                     Err(refusal) => return Ok(refusal),
                 };
-                self.publish(ledger, version, &content, earlier, begun)?;
+                self.publish(ledger, version, earlier, begun)?;
+                marks.write(ledger)?;
                 return Ok(PublishOutcome::Published { version });
             }
         }
@@ -159,7 +140,6 @@ impl Publish {
     fn refusal<L: Ledger>(
         &self,
         ledger: &L,
-        content: &Content,
         earlier: Option<&Rollout>,
     ) -> Result<Option<PublishOutcome>, L::Fault> {
         let latest = latest(ledger, &self.set)?;
@@ -172,32 +152,10 @@ impl Publish {
                 version: rollout.version,
             }));
         }
-        let is_unchanged = match self.draft {
-            Some(since) => is_unchanged(ledger, &self.set, since)?,
-            None => true,
-        };
-        let is_current = is_unchanged && live(ledger, &self.set)? == self.base;
+        let is_current = live(ledger, &self.set)? == self.base;
         #[cfg(feature = "seeded-bugs")]
         let is_current = is_current || model::seeded_bug("publish that loses a concurrent change");
-        if !is_current || content.exposes_secret(ledger, &self.set)? {
-            return Ok(Some(PublishOutcome::Outdated));
-        }
-        Ok(self
-            .exceeded_limit(ledger, content)?
-            .map(PublishOutcome::TooLarge))
-    }
-
-    fn exceeded_limit<L: Ledger>(
-        &self,
-        ledger: &L,
-        content: &Content,
-    ) -> Result<Option<ReleaseLimit>, L::Fault> {
-        let may_revert = self.rollout.is_some() || self.rollback_to.is_some();
-        let base = match self.base.filter(|_| may_revert) {
-            Some(base) => Content::of_release(ledger, &self.set, base)?,
-            None => None,
-        };
-        Ok(ReleaseLimit::exceeded_by(content, base.as_ref()))
+        Ok((!is_current).then_some(PublishOutcome::Outdated))
     }
 
     /// The rollout of release `version` with the present clients, if it has a plan; or a refusal.
@@ -227,27 +185,18 @@ impl Publish {
         &self,
         ledger: &mut L,
         version: u64,
-        content: &Content,
         earlier: Option<Rollout>,
         begun: Option<Rollout>,
     ) -> Result<(), L::Fault> {
         let set = &self.set;
-        let mut draft = DraftPart::read(ledger, set)?;
         let forgotten = earlier
             .as_ref()
             .map(|rollout| rollout.forgotten.clone())
             .unwrap_or_default();
         let mut aborted = earlier.filter(|rollout| rollout.state.is_active());
         if let Some(rollout) = &mut aborted {
-            rollout.state = RolloutState::Aborted;
-            rollout.cause = None;
-            rollout.tally.bake = None;
-            rollout.leave(ledger, set, &mut draft)?;
+            rollout.end(RolloutState::Aborted);
         }
-        if let (Some(base), Some(_)) = (self.base, self.rollback_to) {
-            draft.revert(ledger, set, base, content)?;
-        }
-        let writes = draft.writes(ledger, set, &self.writes)?;
         let begun = begun.map(|rollout| Rollout {
             forgotten,
             ..rollout
@@ -260,7 +209,6 @@ impl Publish {
         let timers = StoredTimers::read(ledger, set)?;
         let expired = retention::expired(ledger, set, version, self.content.len())?;
         // All reads are done by now, because a recipe must read before it writes (`Ledger`).
-        write_all(ledger, set, &writes)?;
         let decimal = Bytes::from(version.to_string());
         ledger.put(
             release_key(set, version),
@@ -269,7 +217,7 @@ impl Publish {
         )?;
         ledger.put(about_key(set, version), self.about.clone(), LeaseId::NONE)?;
         ledger.put(below(set, part::LATEST), decimal.clone(), LeaseId::NONE)?;
-        // With a rollout, the label moves only when the rollout completes.
+        // With a rollout, the release becomes live only when the rollout completes.
         if self.rollout.is_none() {
             ledger.put(below(set, part::LIVE), decimal, LeaseId::NONE)?;
         }

@@ -1,12 +1,18 @@
 //! Secrecy belongs to a key of a set, not to a value.
 //!
-//! A command that writes an encrypted item also writes the mark `secrets/<key>`. While the mark
-//! exists, no command puts a clear value of the key into the draft or a release, and the label
-//! cannot be moved to one. The member that proposes a command encrypts its values. If a key became
-//! secret after the proposer looked, the command finds the mark and is refused.
+//! A release with an encrypted item also writes the mark `secrets/<key>`. While the mark exists, no
+//! new release can have a clear value of the key. The mark outlives the item and a failed rollout,
+//! because the next value of that key is most likely a secret too.
+//!
+//! The member that proposes a release encrypts its values. If a key became secret after the
+//! proposer looked, the command finds the mark and is refused.
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use model::LeaseId;
 
+use super::item::Content;
 use super::keys::below;
 use super::part;
 use crate::Ledger;
@@ -21,21 +27,50 @@ pub fn is_sealed(value: &[u8]) -> bool {
     value.starts_with(SEALED)
 }
 
-/// The mark for a key of the draft, if that is an item. Both are relative to the set.
-pub(super) fn mark_of(key: &[u8]) -> Option<Bytes> {
-    let item = key.strip_prefix(part::ITEMS.as_bytes())?;
-    Some(below(part::SECRETS.as_bytes(), item))
+/// The marks that a release writes and deletes.
+#[derive(Debug, Default)]
+pub(super) struct MarkChanges {
+    added: Vec<Bytes>,
+    removed: Vec<Bytes>,
 }
 
-/// Whether `value` would show the secret `key` of `set`.
-pub(super) fn exposes<L: Ledger>(
-    ledger: &L,
-    set: &[u8],
-    key: &str,
-    value: &[u8],
-) -> Result<bool, L::Fault> {
-    let mark = below(set, part::secret(key));
-    // A forged release can have an item whose name is too long for a key. Such an item can have no
-    // mark, so do not read one.
-    Ok(!is_sealed(value) && check_key(&mark).is_ok() && ledger.get(&mark)?.is_some())
+impl MarkChanges {
+    /// Compares `content` with the marks of `set`. `None` if it has a clear value of a secret key
+    /// that is not in `not_secret`.
+    pub(super) fn read<L: Ledger>(
+        ledger: &L,
+        set: &[u8],
+        content: &Content,
+        not_secret: &[String],
+    ) -> Result<Option<Self>, L::Fault> {
+        let not_secret = BTreeSet::from_iter(not_secret);
+        let items = BTreeSet::from_iter(content.items.keys());
+        let mut changes = Self::default();
+        for &key in items.union(&not_secret) {
+            let mark = below(set, part::secret(key));
+            // The copy of a forged release can have an item whose name is too long for a key.
+            if check_key(&mark).is_err() {
+                continue;
+            }
+            let is_secret = content
+                .items
+                .get(key)
+                .is_some_and(|item| is_sealed(&item.value));
+            let is_marked = ledger.get(&mark)?.is_some();
+            match (is_secret, is_marked) {
+                (true, false) => changes.added.push(mark),
+                (false, true) if not_secret.contains(key) => changes.removed.push(mark),
+                (false, true) => return Ok(None),
+                (true, true) | (false, false) => {}
+            }
+        }
+        Ok(Some(changes))
+    }
+
+    pub(super) fn write<L: Ledger>(self, ledger: &mut L) -> Result<(), L::Fault> {
+        for mark in self.added {
+            ledger.put(mark, Bytes::new(), LeaseId::NONE)?;
+        }
+        self.removed.iter().try_for_each(|mark| ledger.delete(mark))
+    }
 }

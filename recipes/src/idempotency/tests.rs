@@ -3,8 +3,7 @@
 use model::KeyRange;
 
 use super::*;
-use crate::barrier::{Arrive, ArriveOutcome, CountDown, Enter, SetLatch};
-use crate::config::{ControlRollout, EditDraft, Plan, Publish, RolloutAction, Scope, Step, Write};
+use crate::config::{ControlRollout, Plan, Publish, RolloutAction, Scope, Step};
 use crate::counter::Increment;
 use crate::election::Campaign;
 use crate::group::Join;
@@ -77,11 +76,6 @@ fn send(delay: Option<OpenSession>) -> Command {
 fn store() -> MemoryLedger {
     let mut ledger = MemoryLedger::default();
     assert!(ledger.grant(SESSION, 10));
-    ledger.apply(&Command::SetLatch(SetLatch {
-        key: "c".into(),
-        parties: "p/".into(),
-        count: 3,
-    }));
     ledger
 }
 
@@ -94,16 +88,14 @@ fn publish() -> Command {
             timeout_ms: 1,
             max_failures: crate::config::MaxFailures::Count(0),
         }],
-        on_failure: crate::config::OnFailure::Halt,
+        allow_restarts: false,
     };
     Command::Publish(Publish {
         set: "s/".into(),
         content: r#"{"items":{}}"#.into(),
         about: "{}".into(),
         base: None,
-        writes: vec![],
-        rollback_to: None,
-        draft: None,
+        not_secret: vec![],
         expect: None,
         aborts: None,
         rollout: Some(plan),
@@ -112,20 +104,10 @@ fn publish() -> Command {
 
 /// One command of each kind that needs a record, in an order in which all succeed.
 fn commands() -> Vec<Command> {
-    let write = Write {
-        key: "items/a".into(),
-        value: Some("1".into()),
-    };
-    let edit = EditDraft {
-        set: "s/".into(),
-        writes: vec![write],
-        conditions: vec![],
-        draft: None,
-    };
-    let pause = ControlRollout {
+    let abort = ControlRollout {
         set: "s/".into(),
         version: 1,
-        action: RolloutAction::Pause,
+        action: RolloutAction::Abort,
     };
     vec![
         Command::OpenSession(OpenSession {
@@ -133,17 +115,11 @@ fn commands() -> Vec<Command> {
             ttl: 10,
             record: None,
         }),
-        Command::CountDown(CountDown {
-            key: "c".into(),
-            parties: "p/".into(),
-            by: None,
-        }),
         increment(9),
         send(None),
         take(Session::Existing(SESSION)),
-        Command::EditDraft(edit),
         publish(),
-        Command::ControlRollout(pause),
+        Command::ControlRollout(abort),
     ]
 }
 
@@ -267,21 +243,15 @@ fn a_position_that_was_taken_with_a_new_session_is_found_again() {
         value: "v".into(),
         about: None,
     };
-    let enter = |lease| Enter {
-        prefix: "d/".into(),
-        record: "rounds".into(),
-        session: open(lease),
-        count: 2,
-    };
     let join = |lease| Join {
         prefix: "g/".into(),
         session: open(lease),
         value: "v".into(),
+        ends_session: false,
     };
-    let kinds: [(&str, &dyn Fn(i64) -> Command); 4] = [
+    let kinds: [(&str, &dyn Fn(i64) -> Command); 3] = [
         ("m/", &|lease| claim(lease, waits)),
         ("e/", &|lease| Command::Campaign(campaign(lease))),
-        ("d/waiters/", &|lease| Command::Enter(enter(lease))),
         ("g/", &|lease| Command::Join(join(lease))),
     ];
     for (wait_queue, command) in kinds {
@@ -337,71 +307,6 @@ fn a_position_that_was_taken_with_a_new_session_is_found_again() {
         IdempotentOutcome::First(Outcome::Claim(ClaimOutcome::Busy { .. }))
     ));
     assert_eq!(ledger, before, "a refused attempt writes nothing");
-}
-
-/// Otherwise the party would be missing in its generation, and surplus in the next.
-#[test]
-fn an_arrival_that_is_repeated_is_none_at_the_next_generation() {
-    let mut ledger = store();
-    let arrive = |lease: i64| {
-        let record = Some(SessionRecord {
-            key: format!("s/{lease}").into(),
-            value: "".into(),
-        });
-        let session = Session::New(OpenSession {
-            lease: LeaseId::new(lease),
-            ttl: 10,
-            record,
-        });
-        Some(Command::Arrive(Arrive {
-            prefix: "b/".into(),
-            session,
-            parties: 2,
-            generation: None,
-        }))
-    };
-    let arrived = |outcome| match outcome {
-        IdempotentOutcome::First(Outcome::Arrive(outcome)) => outcome,
-        other => panic!("{other:?}"),
-    };
-    let waits = arrived(apply(&mut ledger, once("first", 1, arrive(5))));
-    assert!(
-        matches!(
-            waits,
-            ArriveOutcome::Waiting {
-                generation: 1,
-                arrived: 1,
-                ..
-            }
-        ),
-        "{waits:?}"
-    );
-    let waits = arrived(apply(&mut ledger, once("first", 1, arrive(6))));
-    assert!(
-        matches!(
-            waits,
-            ArriveOutcome::Waiting {
-                generation: 1,
-                arrived: 1,
-                ..
-            }
-        ),
-        "{waits:?}"
-    );
-    let tripped = ArriveOutcome::Tripped { generation: 1 };
-    assert_eq!(
-        arrived(apply(&mut ledger, once("second", 1, arrive(7)))),
-        tripped
-    );
-    let before = ledger.clone();
-    for name in ["first", "second"] {
-        assert_eq!(
-            arrived(apply(&mut ledger, once(name, 1, arrive(8)))),
-            tripped,
-            "{name}"
-        );
-    }
-    assert_eq!(ledger, before, "nothing was written");
 }
 
 #[test]
@@ -586,6 +491,7 @@ fn a_position_needs_a_record_only_if_its_session_is_new() {
             prefix: "g/".into(),
             session,
             value: "v".into(),
+            ends_session: false,
         })
     };
     let open = OpenSession {
@@ -640,4 +546,17 @@ fn no_key_is_written_twice() {
         apply(&mut ledger, once("a", 1, None)),
         IdempotentOutcome::Never
     );
+}
+
+#[test]
+fn a_release_with_a_key_still_frees() {
+    let release = crate::barrier::ReleaseBarrier { key: "b".into() };
+    for (command, frees) in [
+        (Some(release.into()), true),
+        (Some(increment(1)), false),
+        (None, false),
+    ] {
+        let encoded = Command::Idempotent(once("a", 1, command)).encode();
+        assert_eq!(Command::frees(&encoded), frees);
+    }
 }

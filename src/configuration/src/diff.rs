@@ -95,18 +95,6 @@ pub fn changed_secrets(before: &Items, after: &Items) -> Vec<String> {
     keys.into_iter().cloned().collect()
 }
 
-/// The number of operations that [`diff`] would return. It parses no value.
-pub fn count(before: &Items, after: &Items) -> usize {
-    let gone = before
-        .keys()
-        .filter(|key| !after.contains_key(*key))
-        .count();
-    gone + after
-        .iter()
-        .filter(|(key, item)| before.get(*key) != Some(*item))
-        .count()
-}
-
 fn shown(item: &Item) -> Value {
     if is_sealed(&item.value) {
         Value::Null
@@ -151,7 +139,6 @@ mod tests {
             expected
         );
         assert!(diff(&before, &before).is_empty());
-        assert_eq!((count(&before, &after), count(&before, &before)), (3, 0));
         after.get_mut("a").unwrap().content_type = None;
         assert_eq!(
             diff(&items(&[("a", "1")]), &after).len(),

@@ -10,16 +10,6 @@ pub enum Error {
     /// The input breaks the rule that the message states. The client must correct it.
     #[error("{0}")]
     Invalid(String),
-    /// A document cannot be parsed. The client must correct it.
-    #[error("{detail}")]
-    Syntax {
-        /// The parser's message.
-        detail: String,
-        /// The line of the error, counted from 1.
-        line: Option<usize>,
-        /// The column of the error, counted from 1.
-        column: Option<usize>,
-    },
     /// A set exceeds a limit. The client must split it.
     #[error("{0}")]
     ConfigTooLarge(String),

@@ -1,7 +1,7 @@
 //! The values of items: their form in plain JSON, their media types, and their size.
 //!
-//! In plain JSON, an item with a JSON media type is that value. Other text is a string, and other
-//! bytes are a string in base64. The draft keeps the original bytes.
+//! In plain JSON, an item with the JSON media type is that value. Other text is a string, and other
+//! bytes are a string in base64.
 
 use std::collections::BTreeMap;
 
@@ -20,9 +20,6 @@ const PARSED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Deepest nesting of a value. Parsers of clients stop at 128 levels, and a response adds some.
 const DEPTH_MAX: usize = 100;
-
-/// Longest media type in bytes.
-const CONTENT_TYPE_BYTES_MAX: usize = 128;
 
 /// Media type of an item that was sent as a string.
 const TEXT: &str = "text/plain; charset=utf-8";
@@ -43,7 +40,7 @@ pub type Items = BTreeMap<String, Item>;
 /// The value of an item, interpreted by its media type.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ItemValue<'a> {
-    /// Valid JSON with a JSON media type.
+    /// Valid JSON with the JSON media type.
     Json(Value),
     /// Any other UTF-8.
     Text(&'a str),
@@ -97,25 +94,9 @@ pub fn file_item(bytes: Bytes) -> Item {
     }
 }
 
-/// Whether the media type is `application/json`, or ends with `+json`.
+/// Whether the media type is `application/json`.
 pub fn is_json(item: &Item) -> bool {
-    let essence = essence(item);
-    essence == JSON || essence.ends_with("+json")
-}
-
-/// Checks a media type: `type/subtype`, in at most 128 printable ASCII characters.
-///
-/// # Errors
-///
-/// [`Error::Invalid`] states the broken rule. The client must correct the media type.
-pub fn check_content_type(text: &str) -> Result<(), Error> {
-    let is_header = text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
-    if (1..=CONTENT_TYPE_BYTES_MAX).contains(&text.len()) && text.contains('/') && is_header {
-        return Ok(());
-    }
-    Err(Error::invalid(format!(
-        "a media type is type/subtype, of at most {CONTENT_TYPE_BYTES_MAX} bytes of ASCII"
-    )))
+    item.content_type.as_deref() == Some(JSON)
 }
 
 /// Size of the items in bytes, with their keys.
@@ -190,17 +171,6 @@ pub(crate) fn memory(key: &str, item: &Item) -> usize {
     ITEM_BYTES + key.len() + item.content_type.as_ref().map_or(0, String::len) + value
 }
 
-/// The media type without its parameters, in lower case.
-fn essence(item: &Item) -> String {
-    let content_type = item.content_type.as_deref().unwrap_or_default();
-    content_type
-        .split(';')
-        .next()
-        .unwrap_or_default()
-        .trim()
-        .to_ascii_lowercase()
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -236,9 +206,7 @@ mod tests {
         for (value, content_type, expected) in [
             (&b"50"[..], "text/plain", json!("50")),
             (b"50", "", json!("50")),
-            (b"50", "application/json; charset=utf-8", json!(50)),
-            (b"50", "application/vnd.a+json", json!(50)),
-            (b"50", "text/x-b", json!("50")),
+            (b"50", JSON, json!(50)),
             (b"null", JSON, json!(null)),
             (b"{", JSON, json!("{")),
             (b"\xff", "", json!("/w==")),

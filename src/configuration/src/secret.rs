@@ -4,7 +4,8 @@
 //! ```text
 //! sealed   = "quorate-secret-1:" base64( nonce:12 wrapped_key:48 nonce:12 ciphertext+tag )
 //! wrapped  = AES-256-GCM(key of the file, random key of the item)
-//! cipher   = AES-256-GCM(random key of the item, value)            both bound to the item: "<set prefix>items/<key>"
+//! cipher   = AES-256-GCM(random key of the item, value)
+//! both are bound to the item, by the associated data "<set prefix>secrets/<key>"
 //! ```
 //!
 //! The prefix marks a value as encrypted, so copies in releases and backups remain
@@ -75,7 +76,7 @@ impl Vault {
     ///
     /// # Errors
     ///
-    /// Those of [`Self::stored_form`].
+    /// Those of [`Self::open`] and [`Self::seal`].
     pub fn with_first_key(&self, set: &ConfigSet, key: &str, item: Item) -> Result<Item, Error> {
         if !self.needs_other_key(set, key, &item) {
             return Ok(item);
@@ -89,37 +90,13 @@ impl Vault {
         is_sealed(&item.value) && !self.keys.first().is_some_and(opens)
     }
 
-    /// Returns the item `key` of `set` as it must be stored: encrypted if `is_secret`. An item that
-    /// is encrypted already stays as it is.
+    /// Encrypts the item `key` of `set`.
     ///
     /// # Errors
     ///
-    /// [`Error::SecretUnreadable`] if the member has no key, or the value was encrypted with
-    /// another key or for another item. The operator must provide the key, or write the secret
-    /// again. [`Error::Internal`] if the system has no random numbers.
-    pub fn stored_form(
-        &self,
-        set: &ConfigSet,
-        key: &str,
-        item: Item,
-        is_secret: bool,
-    ) -> Result<Item, Error> {
-        if is_sealed(&item.value) {
-            // A client may send a value that is already encrypted, for example a copy from another
-            // release. Accept it only if it decrypts for this item, because no member could read it
-            // otherwise.
-            self.open(set, key, &item)?;
-            return Ok(item);
-        }
-        if is_secret {
-            self.seal(set, key, item)
-        } else {
-            Ok(item)
-        }
-    }
-
-    /// Encrypts an item.
-    fn seal(&self, set: &ConfigSet, key: &str, item: Item) -> Result<Item, Error> {
+    /// [`Error::SecretUnreadable`] if the member has no key. The operator must provide one.
+    /// [`Error::Internal`] if the system has no random numbers.
+    pub fn seal(&self, set: &ConfigSet, key: &str, item: Item) -> Result<Item, Error> {
         let key_of_file = self.key()?;
         let bound = bound_to(set, key);
         let data_key = random::<KEY_BYTES>()?;
@@ -171,7 +148,7 @@ impl Vault {
 
 /// The associated data that binds a secret to its item.
 fn bound_to(set: &ConfigSet, key: &str) -> Bytes {
-    set.key(&part::item(key))
+    set.key(&part::secret(key))
 }
 
 /// Decrypts a sealed value; `None` if it was not made with this key for this item.

@@ -1,7 +1,7 @@
 //! Selects the one release that a client gets.
 //!
-//! A pinned version comes first. During a rollout, a client of a step that has begun gets the new
-//! release. All other clients get the live release.
+//! During a rollout, a client of a step that has begun gets the new release. All other clients get
+//! the live release.
 
 use std::sync::Arc;
 
@@ -22,13 +22,11 @@ const ACTIVE_ROLLOUT_BYTES_MAX: usize = 64 * 1024;
 pub struct Selection {
     /// The set.
     pub set: ConfigSet,
-    /// The pinned release.
-    pub version: Option<u64>,
     /// The client, if it takes part in rollouts.
     pub client: Option<Client>,
 }
 
-/// The releases to which the label and the rollout of a set lead. All its clients share them.
+/// The live release of a set, and that of its rollout. All its clients share them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Pointers {
     live: Option<u64>,
@@ -47,16 +45,12 @@ struct ActiveRollout {
 impl Selection {
     /// Selects the live release of `set`.
     pub const fn live(set: ConfigSet) -> Self {
-        Self {
-            set,
-            version: None,
-            client: None,
-        }
+        Self { set, client: None }
     }
 }
 
 impl Pointers {
-    /// Records the stored value of the label. `None` means that its key does not exist.
+    /// Records the stored number of the live release. `None` means that its key does not exist.
     pub fn set_live(&mut self, value: Option<&[u8]>) {
         self.live = value.and_then(number);
     }
@@ -68,14 +62,10 @@ impl Pointers {
 
     /// The number of the selected release; `None` if nothing is published for this client.
     pub fn version(&self, selection: &Selection) -> Option<u64> {
-        let client = selection.client.as_ref();
-        selection
-            .version
-            .or_else(|| self.version_for(&selection.set, client))
+        self.version_for(&selection.set, selection.client.as_ref())
     }
 
-    /// As [`Self::version`], for a client of `set` that pins no release.
-    pub fn version_for(&self, set: &ConfigSet, client: Option<&Client>) -> Option<u64> {
+    fn version_for(&self, set: &ConfigSet, client: Option<&Client>) -> Option<u64> {
         match (&self.rollout, client) {
             (Some(rollout), Some(client)) if client.is_selected(set, &rollout.steps_begun) => {
                 Some(rollout.version)

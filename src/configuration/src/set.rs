@@ -137,10 +137,10 @@ mod tests {
     fn a_set_is_a_folder_of_its_namespace() {
         let set = set("shop", "prod").unwrap();
         assert_eq!(set.prefix(), "/default/config/shop/prod/");
-        assert_eq!(set.key("items/a"), "/default/config/shop/prod/items/a");
+        assert_eq!(set.key("secrets/a"), "/default/config/shop/prod/secrets/a");
         assert_eq!(
-            parts_of("shop/prod/items/a/b"),
-            Some(("shop", "prod", "items/a/b"))
+            parts_of("shop/prod/secrets/a/b"),
+            Some(("shop", "prod", "secrets/a/b"))
         );
         assert_eq!(parts_of("shop/prod"), None);
     }

@@ -20,8 +20,8 @@ pub enum Right {
     Participate = 2,
     /// Acknowledge a configuration.
     Acknowledge = 3,
-    /// Edit the draft of a configuration.
-    Edit = 4,
+    /// Change the schema of a configuration, in a release.
+    Schema = 4,
     /// Publish a configuration.
     Publish = 5,
     /// Get the secrets of a configuration in the clear.
@@ -34,7 +34,7 @@ impl Right {
         Self::Write,
         Self::Participate,
         Self::Acknowledge,
-        Self::Edit,
+        Self::Schema,
         Self::Publish,
         Self::Reveal,
     ];

@@ -1,14 +1,12 @@
-//! Deletion of the resources that do not end with a session. Each request is safe to repeat.
+//! Deletion of the resources that do not end with a session.
 
 use axum::http::StatusCode;
 use bytes::Bytes;
 use coordination::Removal;
 use model::KeyRange;
-use recipes::barrier::{generation_key, ready_key};
 use recipes::config::{RemoveRelease, part};
 use recipes::{Recipe, Remove, RemoveOutcome};
 
-use crate::barrier::parties::parties_of;
 use crate::config::set::{ReleasePath, SetParams, SetPath, set_url};
 use crate::lock::if_lock::{Guarded, IfLock};
 use crate::problem::{Kind, Problem};
@@ -31,7 +29,7 @@ pub(crate) async fn counter(
     Guarded(rest): Guarded,
     Call(caller, counter): Call,
 ) -> Result<StatusCode, Problem> {
-    let command = participants_removal([counter.etcd_name().into()], None);
+    let command = participants_removal(KeyRange::Single(counter.etcd_name().into()), None);
     remove(&rest, &caller, command, &counter.url()).await
 }
 
@@ -51,50 +49,45 @@ pub(crate) async fn semaphore(
     Guarded(rest): Guarded,
     Call(caller, semaphore): Call,
 ) -> Result<StatusCode, Problem> {
-    let command = participants_removal([semaphore.record()], Some(semaphore.prefix()));
+    let command = participants_removal(
+        KeyRange::Single(semaphore.record()),
+        Some(semaphore.prefix()),
+    );
     remove(&rest, &caller, command, &semaphore.url()).await
 }
 
-/// Delete a double barrier. It must have no parties. Its generations begin again.
-#[utoipa::path(
-    delete,
-    path = "/double-barriers/{name}",
-    operation_id = "deleteDoubleBarrier",
-    tag = "barriers",
-    params(("name" = String, Path, description = "Its name", example = "stage"), IfLock),
-    responses(
-        (status = 204, description = "The barrier does not exist"),
-        (status = 409, description = "`in-use`: it has parties"),
-    )
-)]
-pub(crate) async fn double_barrier(
-    Guarded(rest): Guarded,
-    Call(caller, barrier): Call,
-) -> Result<StatusCode, Problem> {
-    let keys = [barrier.record(), ready_key(&barrier.prefix())];
-    let command = participants_removal(keys, Some(parties_of(&barrier)));
-    remove(&rest, &caller, command, &barrier.url()).await
-}
-
-/// Delete a cyclic barrier. It must have no parties. Its generations begin again.
+/// Delete a cyclic barrier. Waiting clients get `barrier-not-found`.
 #[utoipa::path(
     delete,
     path = "/cyclic-barriers/{name}",
     operation_id = "deleteCyclicBarrier",
     tag = "barriers",
     params(("name" = String, Path, description = "Its name", example = "step"), IfLock),
-    responses(
-        (status = 204, description = "The barrier does not exist"),
-        (status = 409, description = "`in-use`: it has parties"),
-    )
+    responses((status = 204, description = "The barrier does not exist"))
 )]
 pub(crate) async fn cyclic_barrier(
     Guarded(rest): Guarded,
     Call(caller, barrier): Call,
 ) -> Result<StatusCode, Problem> {
-    let keys = [generation_key(&barrier.prefix())];
-    let command = participants_removal(keys, Some(parties_of(&barrier)));
+    let command = participants_removal(KeyRange::prefix(barrier.meta()), None);
     remove(&rest, &caller, command, &barrier.url()).await
+}
+
+/// Delete a latch. Waiting clients get `barrier-not-found`.
+#[utoipa::path(
+    delete,
+    path = "/latches/{name}",
+    operation_id = "deleteLatch",
+    tag = "latches",
+    params(("name" = String, Path, description = "Its name", example = "start"), IfLock),
+    responses((status = 204, description = "The latch does not exist"))
+)]
+pub(crate) async fn latch(
+    Guarded(rest): Guarded,
+    Call(caller, latch): Call,
+) -> Result<StatusCode, Problem> {
+    let command = participants_removal(KeyRange::prefix(latch.meta()), None);
+    remove(&rest, &caller, command, &latch.url()).await
 }
 
 /// Delete a queue. This includes its messages, deliveries and settings.
@@ -121,7 +114,7 @@ pub(crate) async fn queue(
     remove(&rest, &caller, command, &queue.url()).await
 }
 
-/// Delete a configuration. This includes its draft, releases and rollout.
+/// Delete a configuration. This includes its releases and its rollout.
 ///
 /// An access token needs the scope `config:admin`. A large configuration is deleted in several
 /// revisions.
@@ -183,9 +176,9 @@ pub(crate) async fn release(
 }
 
 /// Deletes records that each participant can create and change anyway.
-fn participants_removal(keys: impl IntoIterator<Item = Bytes>, users: Option<Bytes>) -> Remove {
+fn participants_removal(keys: KeyRange, users: Option<Bytes>) -> Remove {
     Remove {
-        keys: keys.into_iter().map(KeyRange::Single).collect(),
+        keys: vec![keys],
         users,
         timer_of: None,
         is_for_participants: true,

@@ -1,7 +1,7 @@
 //! The prices of work, and the fixed bounds that no budget raises.
 //!
 //! A unit is about a microsecond. The size of a key is its [weight](DataSize::weight). Only logical
-//! work has a price: caches, read-ahead, tombstones and the borders of blocks change none.
+//! work has a price: caches, tombstones and the borders of blocks change none.
 //!
 //! These numbers decide which entries apply, so they are part of the log format. A change needs a
 //! new cluster version. They must not depend on the memory layout or on the kind of build.

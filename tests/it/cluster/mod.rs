@@ -44,6 +44,7 @@ mod refusals;
 mod replicas;
 mod restarts;
 mod rollbacks;
+mod secrets;
 mod service_tokens;
 mod slowness;
 mod snapshots;

@@ -58,7 +58,7 @@ pub(crate) struct Service {
 impl Service {
     pub(crate) const APPLICATION: Self = Self {
         name: "application",
-        scopes: "config:publish config:write elections:acquire kv:write locks:acquire sync:acquire",
+        scopes: "config:publish elections:acquire kv:write locks:acquire sync:acquire",
     };
 
     /// It observes the others, prepares their resources, and breaks their locks.

@@ -18,8 +18,7 @@ use crate::scenarios::lock::unexpected;
 
 /// Path for new releases.
 const RELEASES: &str = "/v1/configs/bench/prod/releases";
-/// Size of an item of a large configuration in bytes. A release must fit into a request together
-/// with its changes, so the configuration grows in steps.
+/// Size of an item of a large configuration in bytes.
 const ITEM_BYTES: usize = 64 * 1024;
 /// Timeout for the connections of all followers.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(120);

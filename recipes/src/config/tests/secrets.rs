@@ -5,39 +5,38 @@ use super::*;
 const ENCRYPTED: &str = "quorate-secret-1:x";
 
 #[test]
-fn a_key_stays_secret_until_its_mark_is_deleted() {
+fn a_key_stays_secret_after_an_aborted_rollout_until_a_release_ends_that() {
     let mut store = live_with(&[("pin", "1")]);
-    edit(
-        &mut store,
-        vec![write("items/pin", Some(ENCRYPTED))],
-        vec![],
-    );
-    edit(&mut store, vec![write("items/pin", None)], vec![]);
+    publish_aborted(&mut store, &[("pin", ENCRYPTED)]);
     let before = store.clone();
-    let clear = write("items/pin", Some("2"));
-    let refused = edit(&mut store, vec![clear.clone()], vec![]);
-    assert!(matches!(refused, EditOutcome::Conflict { .. }));
-    let exposing = Publish {
+    let clear = |not_secret: &str| Publish {
         content: content(&[("pin", "2")]).write(),
+        not_secret: vec![not_secret.to_owned(); 2],
         ..release(None)
     };
-    assert_eq!(publish(&mut store, exposing), PublishOutcome::Outdated);
-    assert_eq!(move_label(&mut store, 1, None), LabelOutcome::ExposesSecret);
+    assert_eq!(
+        publish(&mut store, clear("other")),
+        PublishOutcome::Outdated
+    );
     assert_eq!(store, before);
-    edit(&mut store, vec![clear, write("secrets/pin", None)], vec![]);
-    assert_eq!(value(&store, "items/pin").as_deref(), Some("2"));
+    assert_eq!(
+        publish(&mut store, clear("pin")),
+        PublishOutcome::Published { version: 3 }
+    );
+    assert_eq!(value(&store, "secrets/pin"), None);
 }
 
 #[test]
-fn an_abort_puts_no_clear_value_of_a_secret_into_the_draft() {
-    let mut store = live_with(&[("pin", "1"), ("user", "ann")]);
-    roll_out(
-        &mut store,
-        OnFailure::Halt,
-        &[("pin", ENCRYPTED), ("user", "bob")],
+fn an_encrypted_item_always_keeps_its_mark() {
+    let mut store = live_with(&[("pin", ENCRYPTED)]);
+    let contradictory = Publish {
+        content: content(&[("pin", ENCRYPTED)]).write(),
+        not_secret: vec!["pin".to_owned()],
+        ..release(None)
+    };
+    assert_eq!(
+        publish(&mut store, contradictory),
+        PublishOutcome::Published { version: 2 }
     );
-    control(&mut store, 2, RolloutAction::Abort);
-    assert_eq!(value(&store, "items/pin").as_deref(), Some(ENCRYPTED));
-    let TakenBack { reverted, kept } = rollout(&store).taken_back;
-    assert_eq!([reverted, kept], [["user"], ["pin"]]);
+    assert!(value(&store, "secrets/pin").is_some());
 }

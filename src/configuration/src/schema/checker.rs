@@ -39,18 +39,18 @@ pub struct Checker {
 }
 
 impl Checker {
-    /// Checks that the JSON text `schema` is a valid schema, and that the object `items`, if there
-    /// is one, satisfies it. Blocks the thread.
+    /// Checks that the JSON text `schema` is a valid schema, and that the object `items` satisfies
+    /// it. Blocks the thread.
     ///
     /// # Errors
     ///
-    /// - [`Error::ValueTooLarge`], [`Error::Syntax`]: the text exceeds [`SCHEMA_BYTES_MAX`], or is
+    /// - [`Error::ValueTooLarge`], [`Error::Invalid`]: the text exceeds [`SCHEMA_BYTES_MAX`], or is
     ///   not JSON. The client must correct it.
     /// - [`Error::Schema`]: the schema is invalid or exceeds the limits, or the items violate it.
     ///   The client must change one of them.
     /// - [`Error::CheckerTimeout`], [`Error::Checker`]: the result is unknown. The caller must not
     ///   accept the schema or the items.
-    pub fn check(&self, schema: &[u8], items: Option<Instance>) -> Result<(), Error> {
+    pub fn check(&self, schema: &[u8], items: Instance) -> Result<(), Error> {
         if schema.len() > SCHEMA_BYTES_MAX {
             let detail = format!("a schema may have at most {SCHEMA_BYTES_MAX} bytes");
             return Err(Error::ValueTooLarge(detail));
@@ -60,7 +60,7 @@ impl Checker {
         let request = Request {
             limits: self.limits,
             schema: parse(schema)?.to_string(),
-            items: items.map(|items| items.into_iter().map(to_text).collect()),
+            items: items.into_iter().map(to_text).collect(),
         };
         let response = self.run(&request).map_err(|error| match error.kind() {
             ErrorKind::WouldBlock | ErrorKind::TimedOut => Error::CheckerTimeout,
@@ -105,11 +105,8 @@ fn stop(mut supervisor: Child, mut socket: UnixStream) -> io::Result<ExitStatus>
 
 /// Parses the text of a schema, without checking it.
 fn parse(text: &[u8]) -> Result<Value, Error> {
-    serde_json::from_slice(text).map_err(|error| Error::Syntax {
-        detail: format!("the schema is not JSON: {error}"),
-        line: Some(error.line()),
-        column: Some(error.column()),
-    })
+    serde_json::from_slice(text)
+        .map_err(|error| Error::invalid(format!("the schema is not JSON: {error}")))
 }
 
 #[cfg(test)]
@@ -122,17 +119,14 @@ mod tests {
             limits: Limits::default(),
             timeout: Duration::from_secs(60),
         };
-        checker.check(schema, None).unwrap_err()
+        checker.check(schema, Instance::new()).unwrap_err()
     }
 
     #[test]
     fn a_large_or_malformed_text_starts_no_process() {
         let large = vec![b' '; SCHEMA_BYTES_MAX + 1];
         assert!(matches!(check("/missing", &large), Error::ValueTooLarge(_)));
-        assert!(matches!(
-            check("/missing", b"{\n"),
-            Error::Syntax { line: Some(2), .. }
-        ));
+        assert!(matches!(check("/missing", b"{\n"), Error::Invalid(_)));
     }
 
     #[test]

@@ -103,12 +103,9 @@ fn work() -> io::Result<()> {
 
 fn execute(request: Request) -> serde_json::Result<Response> {
     let schema = serde_json::from_str(&request.schema)?;
-    let Some(items) = request.items else {
-        return Ok(validation::check(&schema));
-    };
     let mut object = Map::new();
     let mut secrets = BTreeSet::new();
-    for (key, text) in items {
+    for (key, text) in request.items {
         let value = match text {
             Some(text) => serde_json::from_str(&text)?,
             None => {

@@ -35,7 +35,7 @@ pub(super) struct Request {
     pub(super) limits: Limits,
     pub(super) schema: String,
     /// A secret has no value.
-    pub(super) items: Option<BTreeMap<String, Option<String>>>,
+    pub(super) items: BTreeMap<String, Option<String>>,
 }
 
 pub(super) type Response = Result<(), SchemaError>;

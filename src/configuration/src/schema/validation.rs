@@ -15,11 +15,6 @@ const VIOLATIONS_MAX: usize = 50;
 /// Longest description of a violation in characters. It may contain a list from the schema.
 const DETAIL_CHARS_MAX: usize = 500;
 
-/// Checks that `schema` is valid.
-pub(super) fn check(schema: &Value) -> Result<(), SchemaError> {
-    compile(schema).map(drop)
-}
-
 /// Checks that `schema` is valid, and that `instance` satisfies it. `secrets` has the JSON
 /// Pointers of placeholders, whose values need not satisfy it.
 pub(super) fn validate(
@@ -217,7 +212,7 @@ mod tests {
             json!({"type": "number?"}),
             json!({"properties": {"a": {"pattern": "("}}}),
         ] {
-            assert!(check(&schema).is_err(), "{schema}");
+            assert!(compile(&schema).is_err(), "{schema}");
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use recipes::config::{MaxFailures, OnFailure, Plan, RolloutState, Scope};
+use recipes::config::{MaxFailures, Plan, RolloutState, Scope};
 use recipes::names::Namespace;
 
 use super::*;
@@ -37,7 +37,7 @@ fn rollout(scopes: Vec<Scope>) -> Rollout {
     };
     let plan = Plan {
         steps: scopes.into_iter().map(step).collect(),
-        on_failure: OnFailure::Halt,
+        allow_restarts: false,
     };
     Rollout {
         step: plan.steps.len() - 1,
@@ -56,16 +56,11 @@ fn pointers(rollout: &Rollout) -> Pointers {
 #[test]
 fn a_rollout_reaches_the_clients_of_its_steps() {
     let mut rollout = rollout(vec![Scope::Selector(zone("a")), Scope::Selector(zone("b"))]);
-    let pinned = Selection {
-        version: Some(1),
-        ..in_zone("a")
-    };
-    let clients = [in_zone("a"), in_zone("b"), in_zone("c"), unnamed(), pinned];
+    let clients = [in_zone("a"), in_zone("b"), in_zone("c"), unnamed()];
     for (state, expected) in [
-        (RolloutState::Running, [9, 9, 2, 2, 1]),
-        (RolloutState::Halted, [9, 9, 2, 2, 1]),
-        (RolloutState::RolledBack, [2, 2, 2, 2, 1]),
-        (RolloutState::Aborted, [2, 2, 2, 2, 1]),
+        (RolloutState::Running, [9, 9, 2, 2]),
+        (RolloutState::RolledBack, [2, 2, 2, 2]),
+        (RolloutState::Aborted, [2, 2, 2, 2]),
     ] {
         rollout.state = state;
         let versions = clients

@@ -17,7 +17,7 @@ use crate::config::selected::{Lookup, lookup, pointers};
 use crate::coordinator::Coordinator;
 use crate::wait::client_wait::wait_for_clients;
 
-/// The changes of a set's label and rollout. The caller's rights are checked only at the start.
+/// The changes of a set's pointers. The caller's rights are checked only at the start.
 #[derive(Debug)]
 pub struct Changes {
     /// Keeps the feed alive. The map of feeds has only weak references, so later followers can join

@@ -33,22 +33,6 @@ pub enum Error {
         /// The release's number.
         version: u64,
     },
-    /// A condition on a key of the draft does not hold. The client must read the key again.
-    #[error("{key} is not as expected")]
-    KeyChanged {
-        /// The key, relative to the set.
-        key: String,
-        /// Revision of its last write; zero if it does not exist.
-        current: Revision,
-        /// Store revision of the check.
-        revision: Revision,
-    },
-    /// The draft has changed since the client read it. The client must review it again.
-    #[error("the draft has changed since; nothing was written")]
-    DraftChanged {
-        /// Store revision of the check.
-        revision: Revision,
-    },
     /// The newest release is not the expected one. The client must review it.
     #[error("the newest release is {latest}")]
     LatestChanged {
@@ -57,7 +41,8 @@ pub enum Error {
         /// Store revision of the check.
         revision: Revision,
     },
-    /// The live release is not the one on which the client has built. The client must read it again.
+    /// The live release is not the one on which the client has built. The client must read it
+    /// again.
     #[error("another release is live by now; nothing was written")]
     LiveChanged,
     /// A rollout is active. The client must wait for its end, or abort it.
@@ -73,7 +58,7 @@ pub enum Error {
     )]
     NoClients,
     /// Other clients changed the set during each attempt. The client may retry.
-    #[error("other requests changed the draft or the live release during each attempt")]
+    #[error("other requests changed the configuration during each attempt")]
     Contended,
 }
 

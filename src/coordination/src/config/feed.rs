@@ -1,5 +1,5 @@
 //! A feed has the newest change of a configuration's pointers, for any number of streams and long
-//! polls. The *pointers* are the label `live` and the active rollout, which together decide which
+//! polls. The *pointers* are the live release and the active rollout, which together decide which
 //! release a client gets.
 //!
 //! One task fills the feed (`feed_task.rs`), and each follower keeps only its revision

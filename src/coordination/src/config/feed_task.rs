@@ -1,5 +1,5 @@
 //! The task that fills a feed from one watcher. A revision is one change, even if it writes both
-//! the label and the rollout.
+//! `live` and the rollout.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub(super) struct FeedTask {
     /// The first follower. The task uses its tenant, and not its rights.
     caller: Identity,
     prefix: Bytes,
-    label_key: Bytes,
+    live_key: Bytes,
     rollout_key: Bytes,
     /// The pointers after the last change of the feed.
     pointers: Pointers,
@@ -48,7 +48,7 @@ impl FeedTask {
             coordinator: coordinator.clone(),
             caller: caller.clone(),
             prefix: set.prefix(),
-            label_key: set.key(part::LIVE),
+            live_key: set.key(part::LIVE),
             rollout_key: set.key(part::ROLLOUT),
             pointers,
             memory: None,
@@ -96,9 +96,9 @@ impl FeedTask {
     ) -> Result<(), FeedEnd> {
         match update {
             WatchUpdate::Events(events) => {
-                // The watched range also covers the releases, whose keys sort between the label and
+                // The watched range also covers the releases, whose keys sort between `live` and
                 // the rollout. Only those two matter here, so skip all other events.
-                let keys = [&self.label_key, &self.rollout_key];
+                let keys = [&self.live_key, &self.rollout_key];
                 let followed: Vec<&Event> = events
                     .iter()
                     .filter(|event| keys.contains(&&event.kv.key))
@@ -126,7 +126,7 @@ impl FeedTask {
             let before = pointers.clone();
             for event in events {
                 let value = (event.kind == EventKind::Put).then_some(&*event.kv.value);
-                if event.kv.key == self.label_key {
+                if event.kv.key == self.live_key {
                     pointers.set_live(value);
                 } else {
                     pointers.set_rollout(value);

@@ -1,5 +1,5 @@
-//! Configuration: operators edit a [`draft`], and [`publish()`] releases. A client gets one
-//! release by a [`lookup`], and later ones through a [`Follower`].
+//! Configuration: operators [`publish()`] releases. A client gets one release by a [`lookup`], and
+//! later ones through a [`Follower`].
 //!
 //! The crate `configuration` has the pure logic, and `recipes::config` decides each command. This
 //! module reads the store, composes and retries commands, and shares work between clients: a member
@@ -12,7 +12,7 @@ mod cache;
 pub(crate) mod census;
 mod changes;
 pub mod clients;
-pub mod draft;
+mod edits;
 mod error;
 mod feed;
 mod feed_task;
@@ -29,15 +29,16 @@ mod settings;
 mod shared;
 pub(crate) mod state;
 mod store;
-pub mod validation;
+mod validation;
 
 pub use changes::{Changes, wait_for_change};
+pub use edits::Edits;
 pub use error::Error;
 pub use feed::FeedEnd;
 pub use follower::{EventText, Follower, Update};
 pub use held_release::{HeldRelease, ReleaseId};
 pub use metadata::ReleaseMetadata;
-pub use publish::{Edits, Preview, PublishRequest, Published, Source, preview, publish};
+pub use publish::{Preview, PublishRequest, Published, Source, preview, publish};
 pub use selected::{Lookup, document, hold, lookup, pointers};
 pub use settings::Settings;
 pub use state::SetCounts;

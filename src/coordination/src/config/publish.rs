@@ -1,41 +1,39 @@
-//! Publishes a release from the draft, from changes in the request, or from an older release.
+//! Publishes a release from changes in the request, or from an older release.
 //!
 //! This is optimistic concurrency control. The member reads the set, and composes and validates the
-//! release outside the log. The command then checks that the draft and the live release have not
-//! changed since that read. If they have, the member starts again, so no release loses a concurrent
-//! change.
+//! release outside the log. The command then checks that the live release has not changed since
+//! that read. If it has, the member starts again, so no release loses a concurrent change.
 //!
 //! Of concurrent attempts, only one can succeed, and the others waste their work. So each member
 //! runs the requests for one set one at a time, and at most one attempt of each member competes in
 //! the log.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use configuration::item::file_item;
+use configuration::item::size;
 use configuration::set::ConfigSet;
-use model::{Identity, KeyRange, Revision};
+use configuration::spelling::check_spellings;
+use model::{Identity, Revision};
 use recipes::Outcome;
 use recipes::config::{
-    CLIENTS_MAX, Content, ITEMS_MAX, ItemMeta, Plan, Publish, PublishOutcome, REVERTED_MAX,
-    ReleaseLimit, Rollout, Write, number, part,
+    CLIENTS_MAX, Content, ITEMS_MAX, Plan, Publish, PublishOutcome, ReleaseLimit, Rollout, part,
 };
-use serde_json::{Map, Value};
 use tokio::time::{Instant, timeout_at};
 
-use crate::config::draft::{self, ATTEMPTS_MAX, Draft};
+use crate::config::edits::Edits;
 use crate::config::error::Error;
 use crate::config::metadata::ReleaseMetadata;
 use crate::config::settings::Settings;
-use crate::config::store::read_together;
 use crate::config::validation::check_content;
 use crate::config::{release, secrets};
 use crate::coordinator::Coordinator;
 
 /// Time after which a request stops waiting for other releases of its set.
 const CONTENTION_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Maximum number of attempts while the same release is live.
+const ATTEMPTS_MAX: usize = 5;
 
 /// A request for a release.
 #[derive(Clone, Debug)]
@@ -46,13 +44,11 @@ pub struct PublishRequest {
     pub source: Source,
     /// A description for people.
     pub message: String,
-    /// Only if the draft has not changed after this revision.
-    pub draft_revision: Option<Revision>,
     /// Only if this is the newest release; 0: only if there is none.
     pub expected_latest: Option<u64>,
     /// Only if this release is live; 0: only if none is. Otherwise [`Error::LiveChanged`].
     pub expected_live: Option<u64>,
-    /// Whether the release replaces an active rollout, whose changes then leave the draft.
+    /// Whether the release replaces an active rollout.
     pub aborts_rollout: bool,
     /// The steps by which clients get the release; `None` makes it live at once.
     pub rollout: Option<Plan>,
@@ -61,25 +57,10 @@ pub struct PublishRequest {
 /// The origin of a release's content.
 #[derive(Clone, Debug)]
 pub enum Source {
-    /// The draft.
-    Draft,
-    /// The live release with these changes. The draft gets them too.
+    /// The live release with these changes.
     Changes(Edits),
-    /// The release with this number. The draft loses the changes that the live release has against
-    /// it. A rollback to the live release, outside a rollout, also gives the draft's secrets the
-    /// present key.
+    /// The release with this number. Its secrets get the present key.
     Rollback(u64),
-}
-
-/// Changes of the live release.
-#[derive(Clone, Debug, Default)]
-pub struct Edits {
-    /// New values in plain JSON. `null` deletes an item.
-    pub values: Map<String, Value>,
-    /// Items that are stored byte for byte. The caller has checked their keys.
-    pub files: BTreeMap<String, Bytes>,
-    /// The text of the new schema. `Some(None)` deletes the schema, and `None` keeps it.
-    pub schema: Option<Option<String>>,
 }
 
 /// A release that a request has made.
@@ -102,12 +83,8 @@ pub struct Preview {
     pub base_content: Arc<Content>,
     /// The release of the active rollout.
     active_rollout: Option<u64>,
-    /// The revision at which the draft was read, if it matters.
-    draft_revision: Option<Revision>,
-    /// Changes of the draft in the same revision.
-    writes: Vec<Write>,
-    /// Whether they give secrets the present key.
-    rekeys_draft: bool,
+    /// Keys that stop being secret.
+    not_secret: Vec<String>,
 }
 
 /// Publishes a release. With the idempotency key of an earlier request, it returns that release.
@@ -152,8 +129,8 @@ pub async fn publish(
             1
         };
         base = preview.base;
-        let written = draft::written_by(coordinator, caller);
-        let command = preview.into_command(request, written);
+        let now_ms = coordinator.handle.wall_clock_ms();
+        let command = preview.into_command(request, caller, now_ms);
         let (revision, outcome) = coordinator
             .handle
             .run(caller.clone(), command)
@@ -186,7 +163,7 @@ pub async fn publish(
 /// # Errors
 ///
 /// [`Error::Content`] or [`Error::InvalidFlags`] if the release is invalid or too large.
-/// [`Error::NoRelease`] for a rollback. [`Error::DraftChanged`] or [`Error::Read`].
+/// [`Error::NoRelease`] for a rollback. [`Error::LiveChanged`] or [`Error::Read`].
 pub async fn preview(
     coordinator: &Coordinator,
     caller: &Identity,
@@ -194,22 +171,7 @@ pub async fn preview(
     request: &PublishRequest,
 ) -> Result<Preview, Error> {
     let set = &request.set;
-    let mut preview = compose(coordinator, caller, settings, request).await?;
-    secrets::seal(
-        coordinator,
-        caller,
-        set,
-        &settings.vault,
-        &mut preview.content,
-    )
-    .await?;
-    // The command checks these limits again, and its check is the binding one. This one lets a
-    // preview report them too, and stops an oversized release before the expensive validation.
-    let may_revert = request.rollout.is_some() || request.source.rollback_to().is_some();
-    let base = (may_revert && preview.base.is_some()).then_some(&*preview.base_content);
-    if let Some(limit) = ReleaseLimit::exceeded_by(&preview.content, base) {
-        return Err(too_large(set, limit));
-    }
+    let preview = compose(coordinator, caller, settings, request).await?;
     let live = &preview.base_content.items;
     let changed = preview
         .content
@@ -219,6 +181,14 @@ pub async fn preview(
         .collect();
     secrets::check_readable(coordinator, caller, set, &settings.vault, changed).await?;
     check_content(coordinator, caller, set, settings, &preview.content).await?;
+    // A rollback is exempt, because it is urgent, and cannot name any keys.
+    if let Source::Changes(edits) = &request.source {
+        let items = &preview.content.items;
+        let check = || check_spellings(live, items, &edits.items.keys().collect());
+        coordinator
+            .render(caller, size(live) + size(items), check)
+            .await?;
+    }
     Ok(preview)
 }
 
@@ -228,28 +198,27 @@ impl Source {
     pub const fn rollback_to(&self) -> Option<u64> {
         match self {
             Self::Rollback(version) => Some(*version),
-            Self::Draft | Self::Changes(_) => None,
+            Self::Changes(_) => None,
         }
     }
 }
 
 impl Preview {
-    /// Whether all clients get this content already, and no secret of the draft gets a new key.
+    /// Whether all clients get this content already, and no key stops being secret.
     pub fn is_unchanged(&self) -> bool {
         self.base.is_some()
             && self.active_rollout.is_none()
             && self.content == *self.base_content
-            && !self.rekeys_draft
+            && self.not_secret.is_empty()
     }
 
-    fn into_command(self, request: &PublishRequest, written: ItemMeta) -> Publish {
-        let rollback_to = request.source.rollback_to();
+    fn into_command(self, request: &PublishRequest, caller: &Identity, now_ms: u64) -> Publish {
         let about = ReleaseMetadata {
             message: request.message.clone(),
-            author: written.author,
-            at_ms: written.at_ms,
+            author: caller.user.clone(),
+            at_ms: now_ms,
             base: self.base,
-            rollback_to,
+            rollback_to: request.source.rollback_to(),
             item_count: self.content.items.len(),
             has_schema: self.content.schema.is_some(),
         };
@@ -258,9 +227,7 @@ impl Preview {
             content: self.content.write(),
             about: about.write(),
             base: self.base,
-            writes: self.writes,
-            rollback_to,
-            draft: self.draft_revision,
+            not_secret: self.not_secret,
             expect: request.expected_latest,
             aborts: self.active_rollout.filter(|_| request.aborts_rollout),
             rollout: request.rollout.clone(),
@@ -275,150 +242,53 @@ async fn compose(
     request: &PublishRequest,
 ) -> Result<Preview, Error> {
     let set = &request.set;
-    let keys = [part::LIVE, part::ROLLOUT].map(|part| KeyRange::Single(set.key(part)));
-    let (_, [live, rollout]) = read_together(coordinator, caller, keys, Revision::ZERO).await?;
-    let base = live.first().and_then(|kv| number(&kv.value));
+    let vault = &settings.vault;
+    let base = release::live(coordinator, caller, set).await?;
     if request
         .expected_live
         .is_some_and(|expected| expected != base.unwrap_or(0))
     {
         return Err(Error::LiveChanged);
     }
+    let rollout = coordinator.latest(caller).key(set.key(part::ROLLOUT)).await;
     let active = rollout
-        .first()
+        .map_err(Error::Read)?
         .and_then(|kv| Rollout::parse(&kv.value))
         .filter(|rollout| rollout.state.is_active());
-    // A rollback to the live release is how operators encrypt secrets with a new key, so it reads
-    // the draft to re-encrypt its secrets too. Other rollbacks are urgent, so they do not read the
-    // draft, which could be invalid or keep changing.
-    let rekeys = active.is_none() && base.is_some() && request.source.rollback_to() == base;
-    let needs_draft = rekeys || matches!(request.source, Source::Draft);
-    let draft = reviewed_draft(coordinator, caller, request, needs_draft).await?;
-    let draft_revision = draft.as_ref().map(|draft| draft.revision);
     let base_content = release::content_or_empty(coordinator, caller, set, base).await?;
-    let mut writes = Vec::new();
-    let content = match &request.source {
-        Source::Draft => {
-            let mut content = draft.map(|draft| draft.content).unwrap_or_default();
-            if let Some(aborted) = active.as_ref().filter(|_| request.aborts_rollout) {
-                revert(coordinator, caller, set, aborted, &mut content).await?;
-            }
-            content
-        }
+    let mut secret_keys = secrets::keys(coordinator, caller, set).await?;
+    let mut not_secret = Vec::new();
+    let mut content = match &request.source {
         Source::Changes(edits) => {
-            let mut content = Content::clone(&base_content);
-            writes = edit(coordinator, caller, settings, set, edits, &mut content).await?;
-            content
+            not_secret.extend(
+                edits
+                    .not_secret
+                    .iter()
+                    .filter_map(|key| secret_keys.take(key)),
+            );
+            secret_keys.extend(edits.secret.iter().cloned());
+            edits.applied_to(&base_content)?
         }
         Source::Rollback(version) => {
-            let vault = &settings.vault;
-            if let Some(Draft { mut content, .. }) = draft.filter(|_| rekeys) {
-                // Re-encrypt only the unpublished edits here. The command itself updates the items
-                // of the draft that equal the live release.
-                content
-                    .items
-                    .retain(|key, item| base_content.items.get(key) != Some(item));
-                let changes = secrets::rekeyed(coordinator, caller, set, vault, &content).await?;
-                writes = draft::writes_of(&changes, &draft::written_by(coordinator, caller));
-            }
             secrets::restored(coordinator, caller, set, vault, *version).await?
         }
     };
+    // The command checks this limit again. Here it also reaches a preview, and stops an oversized
+    // release before the expensive encryption and validation.
+    if content.items.len() > ITEMS_MAX {
+        return Err(too_large(set, ReleaseLimit::Items));
+    }
+    secrets::seal(coordinator, caller, set, vault, &secret_keys, &mut content).await?;
     Ok(Preview {
         content,
         base,
         base_content,
         active_rollout: active.map(|rollout| rollout.version),
-        draft_revision,
-        rekeys_draft: rekeys && !writes.is_empty(),
-        writes,
+        not_secret,
     })
 }
 
-/// Makes `edits` in `content`. Returns the writes that make them in the draft.
-async fn edit(
-    coordinator: &Coordinator,
-    caller: &Identity,
-    settings: &Settings,
-    set: &ConfigSet,
-    edits: &Edits,
-    content: &mut Content,
-) -> Result<Vec<Write>, Error> {
-    if edits.files.len() > ITEMS_MAX {
-        return Err(draft::too_large(set));
-    }
-    let vault = &settings.vault;
-    let mut changes = draft::stored_changes(coordinator, caller, set, vault, &edits.values).await?;
-    if !edits.files.is_empty() {
-        let secret_keys = secrets::keys(coordinator, caller, set).await?;
-        for (key, bytes) in &edits.files {
-            let item = vault.stored_form(
-                set,
-                key,
-                file_item(bytes.clone()),
-                secret_keys.contains(key),
-            )?;
-            changes.insert(key.clone(), Some(item));
-        }
-    }
-    let mut writes = draft::writes_of(&changes, &draft::written_by(coordinator, caller));
-    for (key, item) in changes {
-        match item {
-            Some(item) => _ = content.items.insert(key, item),
-            None => _ = content.items.remove(&key),
-        }
-    }
-    if let Some(schema) = &edits.schema {
-        content.schema.clone_from(schema);
-        writes.push(Write {
-            key: part::SCHEMA.into(),
-            value: schema.clone().map(Bytes::from),
-        });
-    }
-    Ok(writes)
-}
-
-/// Reads the draft, if it is needed or the request names its revision.
-async fn reviewed_draft(
-    coordinator: &Coordinator,
-    caller: &Identity,
-    request: &PublishRequest,
-    is_needed: bool,
-) -> Result<Option<Draft>, Error> {
-    if request.draft_revision.is_none() && !is_needed {
-        return Ok(None);
-    }
-    let draft = draft::read(coordinator, caller, &request.set).await?;
-    if request
-        .draft_revision
-        .is_some_and(|seen| draft.changed > seen)
-    {
-        return Err(Error::DraftChanged {
-            revision: draft.revision,
-        });
-    }
-    Ok(Some(draft))
-}
-
-/// Takes the changes of an aborted rollout out of `content`, as the command does in the draft.
-async fn revert(
-    coordinator: &Coordinator,
-    caller: &Identity,
-    set: &ConfigSet,
-    aborted: &Rollout,
-    content: &mut Content,
-) -> Result<(), Error> {
-    if let Some(base) = release::local(coordinator, caller, set, aborted.base).await?
-        && let Some(release) =
-            release::local(coordinator, caller, set, Some(aborted.version)).await?
-    {
-        content.revert(release.content(), base.content());
-    }
-    Ok(())
-}
-
-/// The release of an earlier request with the same idempotency key. The present draft does not
-/// matter then.
+/// The release of an earlier request with the same idempotency key.
 async fn stored_response(
     coordinator: &Coordinator,
     caller: &Identity,
@@ -437,14 +307,13 @@ async fn stored_response(
 
 fn too_large(set: &ConfigSet, limit: ReleaseLimit) -> Error {
     match limit {
-        ReleaseLimit::Items => draft::too_large(set),
+        ReleaseLimit::Items => Error::too_large(format!(
+            "{}/{} would have more than {ITEMS_MAX} items",
+            set.app, set.env
+        )),
         ReleaseLimit::Clients => Error::too_large(format!(
             "a rollout has at most {CLIENTS_MAX} clients, and fewer with large reports or many \
              steps; divide the configuration"
-        )),
-        ReleaseLimit::Changes => Error::too_large(format!(
-            "a rollout or a rollback changes at most {REVERTED_MAX} items; publish the changes in \
-             parts, or move the label \"live\" to the older release"
         )),
     }
 }

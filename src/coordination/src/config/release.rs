@@ -15,47 +15,18 @@ use crate::config::metadata::ReleaseMetadata;
 use crate::config::store::{confirm_reads, read_part};
 use crate::coordinator::Coordinator;
 
-/// The label `live`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Label {
-    /// The release that it names.
-    pub version: u64,
-    /// Revision of its last move.
-    pub mod_revision: Revision,
-}
-
-/// Reads the label, and returns the store revision. The read is linearizable.
+/// The number of the live release. The read is linearizable.
 ///
 /// # Errors
 ///
 /// [`Error::Read`] if the member cannot read for the caller.
-pub async fn label(
+pub async fn live(
     coordinator: &Coordinator,
     caller: &Identity,
     set: &ConfigSet,
-) -> Result<(Revision, Option<Label>), Error> {
-    let (revision, kv) = read_part(coordinator, caller, set, part::LIVE).await?;
-    let label = kv.and_then(|kv| {
-        Some(Label {
-            version: number(&kv.value)?,
-            mod_revision: kv.mod_revision,
-        })
-    });
-    Ok((revision, label))
-}
-
-/// The content of the live release; empty if there is none. The read is linearizable.
-///
-/// # Errors
-///
-/// [`Error::Read`] if the member cannot read for the caller.
-pub async fn live_content(
-    coordinator: &Coordinator,
-    caller: &Identity,
-    set: &ConfigSet,
-) -> Result<Arc<Content>, Error> {
-    let (_, label) = label(coordinator, caller, set).await?;
-    content_or_empty(coordinator, caller, set, label.map(|label| label.version)).await
+) -> Result<Option<u64>, Error> {
+    let (_, kv) = read_part(coordinator, caller, set, part::LIVE).await?;
+    Ok(kv.and_then(|kv| number(&kv.value)))
 }
 
 /// The content of a release. The read is linearizable.

@@ -1,6 +1,6 @@
 //! The secret keys of a set. The member encrypts each value of such a key before it proposes it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use configuration::item::size;
 use configuration::redaction::redact;
@@ -32,7 +32,7 @@ pub async fn keys(
     Ok(named(set, part::SECRETS, marks)?.into_keys().collect())
 }
 
-/// The releases that have the item `key` in the clear, oldest first. The read is linearizable.
+/// The releases that have one of `keys` in the clear, oldest first. The read is linearizable.
 ///
 /// # Errors
 ///
@@ -41,18 +41,18 @@ pub async fn releases_showing(
     coordinator: &Coordinator,
     caller: &Identity,
     set: &ConfigSet,
-    key: &str,
+    keys: &BTreeSet<String>,
 ) -> Result<Vec<u64>, Error> {
+    if keys.is_empty() {
+        return Ok(Vec::new());
+    }
     let all = read_keys(coordinator, caller, set.folder(part::ABOUT)).await?;
     let mut showing = Vec::new();
     for about in &all[all.len().saturating_sub(SEARCHED_RELEASES_MAX)..] {
         let version = version_of_release(&about.key);
         let content = release::content_or_empty(coordinator, caller, set, version).await?;
-        if content
-            .items
-            .get(key)
-            .is_some_and(|item| !is_sealed(&item.value))
-        {
+        let mut items = keys.iter().filter_map(|key| content.items.get(key));
+        if items.any(|item| !is_sealed(&item.value)) {
             showing.extend(version);
         }
     }
@@ -65,7 +65,7 @@ pub async fn releases_showing(
 /// # Errors
 ///
 /// [`Error::Content`]: the operator must put the old key back, or write the secret again.
-pub async fn check_readable(
+pub(super) async fn check_readable(
     coordinator: &Coordinator,
     caller: &Identity,
     set: &ConfigSet,
@@ -114,15 +114,15 @@ pub async fn redacted(
     Ok(coordinator.render(caller, bytes, hide).await)
 }
 
-/// Encrypts the clear values of secret keys in `content`.
+/// Encrypts the clear values of the keys `secrets` in `content`.
 pub(super) async fn seal(
     coordinator: &Coordinator,
     caller: &Identity,
     set: &ConfigSet,
     vault: &Vault,
+    secrets: &BTreeSet<String>,
     content: &mut Content,
 ) -> Result<(), Error> {
-    let secrets = keys(coordinator, caller, set).await?;
     let clear: Vec<_> = content
         .items
         .iter_mut()
@@ -131,7 +131,7 @@ pub(super) async fn seal(
     let bytes = clear.iter().map(|(_, item)| item.value.len()).sum();
     let seal = || {
         for (key, item) in clear {
-            *item = vault.stored_form(set, key, item.clone(), true)?;
+            *item = vault.seal(set, key, item.clone())?;
         }
         Ok(())
     };
@@ -156,31 +156,6 @@ pub(super) async fn restored(
         Ok(content)
     };
     coordinator.render(caller, size(&old.items), restore).await
-}
-
-/// The secrets of `content` that an older key has encrypted, with the present key. It skips those
-/// that no key opens, because they must not prevent a rollback.
-pub(super) async fn rekeyed(
-    coordinator: &Coordinator,
-    caller: &Identity,
-    set: &ConfigSet,
-    vault: &Vault,
-    content: &Content,
-) -> Result<BTreeMap<String, Option<Item>>, Error> {
-    let rekey = || {
-        let mut changes = BTreeMap::new();
-        for (key, item) in &content.items {
-            match vault.with_first_key(set, key, item.clone()) {
-                Ok(new) if new != *item => _ = changes.insert(key.clone(), Some(new)),
-                Ok(_) | Err(configuration::Error::SecretUnreadable(_)) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        Ok(changes)
-    };
-    coordinator
-        .render(caller, size(&content.items), rekey)
-        .await
 }
 
 async fn read_keys(

@@ -63,7 +63,7 @@ pub async fn lookup(
     })
 }
 
-/// Reads the label and the rollout from this member at revision `at`, and returns that revision.
+/// Reads `live` and the rollout from this member at revision `at`, and returns that revision.
 /// Zero is the newest.
 ///
 /// # Errors
@@ -75,16 +75,16 @@ pub async fn pointers(
     set: &ConfigSet,
     at: Revision,
 ) -> Result<(Revision, Pointers), Error> {
-    let label = RangeRequest::new(KeyRange::Single(set.key(part::LIVE)));
-    let label = coordinator
+    let live = RangeRequest::new(KeyRange::Single(set.key(part::LIVE)));
+    let live = coordinator
         .at(caller, at)
-        .range(label)
+        .range(live)
         .await
         .map_err(Error::Read)?;
-    // Read the rollout at the label's revision. A completed rollout moves the label in one
+    // Read the rollout at the same revision. A completed rollout changes both keys in one
     // revision, so reads at two revisions could send a client back to the previous release.
     let at = if at == Revision::ZERO {
-        label.revision
+        live.revision
     } else {
         at
     };
@@ -94,7 +94,7 @@ pub async fn pointers(
         .await
         .map_err(Error::Read)?;
     let mut pointers = Pointers::default();
-    pointers.set_live(label.kvs.first().map(|kv| &*kv.value));
+    pointers.set_live(live.kvs.first().map(|kv| &*kv.value));
     pointers.set_rollout(rollout.as_ref().map(|kv| &*kv.value));
     Ok((at, pointers))
 }

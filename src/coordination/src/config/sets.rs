@@ -1,14 +1,12 @@
 //! Finds the sets of a namespace, and summarizes each.
 //!
-//! Counting the changes of a draft reads all its values. So the numbers are cached until the draft
-//! or the live release changes.
+//! Counting flags and secrets reads whole releases. So the numbers are cached until clients get
+//! another release.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use configuration::Error::{ConfigTooLarge, Invalid};
-use configuration::diff;
 use configuration::secret::{Vault, is_sealed};
 use configuration::set::ConfigSet;
 use model::{Identity, KeyRange, RangeRequest, Revision};
@@ -16,9 +14,8 @@ use recipes::config::{Content, Item, Rollout, all_sets, number, part, parts_of};
 use recipes::names::Namespace;
 
 use crate::config::error::Error;
-use crate::config::state::{CountedState, SetCounts};
-use crate::config::store::read_together;
-use crate::config::{draft, release};
+use crate::config::release;
+use crate::config::state::SetCounts;
 use crate::coordinator::Coordinator;
 use crate::read_at::ReadAt;
 
@@ -36,7 +33,7 @@ pub struct Summary {
     pub rollout: Option<Rollout>,
     /// Number of clients that have reported and whose sessions are open.
     pub clients: i64,
-    /// Numbers of its flags and of the draft's changes.
+    /// Numbers of its flags and secrets.
     pub counts: SetCounts,
 }
 
@@ -76,17 +73,16 @@ pub async fn next_set(
 ///
 /// [`Error::Read`] if the member cannot read for the caller.
 pub async fn summary(at: ReadAt<'_>, set: &ConfigSet, vault: &Vault) -> Result<Summary, Error> {
-    let keys =
-        [part::LIVE, part::LATEST, part::ROLLOUT].map(|part| KeyRange::Single(set.key(part)));
-    let (_, [live, newest, rollout]) =
-        read_together(at.coordinator, at.caller, keys, at.revision).await?;
-    let live = live.first().and_then(|kv| number(&kv.value));
-    let rollout = rollout.first().and_then(|kv| Rollout::parse(&kv.value));
+    let live = at.key(set.key(part::LIVE)).await.map_err(Error::Read)?;
+    let newest = at.key(set.key(part::LATEST)).await.map_err(Error::Read)?;
+    let rollout = at.key(set.key(part::ROLLOUT)).await.map_err(Error::Read)?;
+    let live = live.and_then(|kv| number(&kv.value));
+    let rollout = rollout.and_then(|kv| Rollout::parse(&kv.value));
     let active = rollout.as_ref().filter(|rollout| rollout.state.is_active());
     let rolling = active.map(|rollout| rollout.version);
     Ok(Summary {
         live,
-        newest: newest.first().and_then(|kv| number(&kv.value)),
+        newest: newest.and_then(|kv| number(&kv.value)),
         clients: at
             .count(set.key(part::CLIENTS))
             .await
@@ -103,70 +99,29 @@ async fn counts(
     live: Option<u64>,
     rolling: Option<u64>,
 ) -> Result<SetCounts, Error> {
-    let names = |range| {
-        at.range(RangeRequest {
-            keys_only: true,
-            ..RangeRequest::new(range)
-        })
-    };
-    let items = names(set.folder(part::ITEMS)).await.map_err(Error::Read)?;
-    let removed = names(KeyRange::Single(set.key(part::REMOVED)))
-        .await
-        .map_err(Error::Read)?;
-    let schema = names(KeyRange::Single(set.key(part::SCHEMA)))
-        .await
-        .map_err(Error::Read)?;
-    let changed = items
-        .kvs
-        .iter()
-        .chain(&removed.kvs)
-        .chain(&schema.kvs)
-        .map(|kv| kv.mod_revision)
-        .max();
-    let counted = CountedState {
-        changed: changed.unwrap_or(Revision::ZERO),
-        items: items.kvs.len(),
-        live,
-        rolling,
-    };
+    let counted = [
+        release::identify(at.coordinator, at.caller, set, live).await?,
+        release::identify(at.coordinator, at.caller, set, rolling).await?,
+    ];
     let cache = &at.coordinator.shared.configs.counts;
     let known = cache.lock().get(&set.prefix()).copied();
     if let Some((_, counts)) = known.filter(|(known, _)| *known == counted) {
         return Ok(counts);
     }
-    let counts = count(at, set, vault, counted).await?;
+    let live = release::local(at.coordinator, at.caller, set, live).await?;
+    let flags = live.as_ref().map_or(0, |live| live.flag_keys().len());
+    let live = live.map_or_else(Arc::default, |live| Arc::clone(live.content()));
+    let rolling = release::content_or_empty(at.coordinator, at.caller, set, rolling).await?;
+    let counts = SetCounts {
+        flags,
+        old_key_secrets: old_key_secrets(at, set, vault, &[&live, &rolling]).await,
+    };
     let mut cache = cache.lock();
     if cache.len() >= COUNTED_SETS_MAX {
         cache.clear();
     }
     cache.insert(set.prefix(), (counted, counts));
     Ok(counts)
-}
-
-async fn count(
-    at: ReadAt<'_>,
-    set: &ConfigSet,
-    vault: &Vault,
-    state: CountedState,
-) -> Result<SetCounts, Error> {
-    let live = release::local(at.coordinator, at.caller, set, state.live).await?;
-    let flags = live.as_ref().map_or(0, |live| live.flag_keys().len());
-    let live = live.map_or_else(Arc::default, |live| Arc::clone(live.content()));
-    let rolling = release::content_or_empty(at.coordinator, at.caller, set, state.rolling).await?;
-    let draft = match draft::read_at(at.coordinator, at.caller, set, at.revision).await {
-        Ok(draft) => Some(draft.content),
-        Err(Error::Content(ConfigTooLarge(_) | Invalid(_))) => None,
-        Err(error) => return Err(error),
-    };
-    let draft_changes = draft.as_ref().map(|draft| {
-        diff::count(&live.items, &draft.items) + usize::from(live.schema != draft.schema)
-    });
-    let in_use: Vec<&Content> = [&*live, &*rolling].into_iter().chain(&draft).collect();
-    Ok(SetCounts {
-        flags,
-        draft_changes,
-        old_key_secrets: old_key_secrets(at, set, vault, &in_use).await,
-    })
 }
 
 /// The number of keys that have a secret in `contents` which the first key does not decrypt.
@@ -220,7 +175,7 @@ mod tests {
         };
         let shop = |env: &str| Some(ConfigSet::parse(Namespace::default(), "shop", env).unwrap());
         assert_eq!(
-            found("/default/config/shop/prod/items/a/b"),
+            found("/default/config/shop/prod/secrets/a/b"),
             (shop("prod"), "/default/config/shop/prod0".to_owned())
         );
         assert_eq!(

@@ -26,8 +26,8 @@ pub(crate) struct ConfigState {
     /// The rendered releases that streams hold, by tenant, variant and release. The cache may have
     /// dropped them.
     pub(super) texts: SharedValues<(String, Arc<str>, ReleaseId), Bytes>,
-    /// The numbers of sets, by their prefixes.
-    pub(super) counts: Mutex<BTreeMap<Bytes, (CountedState, SetCounts)>>,
+    /// The numbers of sets, by their prefixes, with the live release and that of the rollout.
+    pub(super) counts: Mutex<BTreeMap<Bytes, ([ReleaseId; 2], SetCounts)>>,
 }
 
 /// The result of moving a stream to its next configuration. Streams with the same key share it, so
@@ -52,27 +52,12 @@ pub(super) struct TransitionKey {
     pub(super) version: Option<u64>,
 }
 
-/// The state of a set that was counted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct CountedState {
-    /// Revision of the last write or deletion in the draft.
-    pub(super) changed: Revision,
-    /// Number of items in the draft. Other clients can delete an item without raising `changed`.
-    pub(super) items: usize,
-    pub(super) live: Option<u64>,
-    /// The release of the active rollout.
-    pub(super) rolling: Option<u64>,
-}
-
 /// Numbers of a set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SetCounts {
     /// Flags of the live release.
     pub flags: usize,
-    /// Number of items that a release of the draft would change, plus one for the schema. `None`:
-    /// the draft cannot be published.
-    pub draft_changes: Option<usize>,
     /// Number of keys whose secret the member's first key does not decrypt: in the live release,
-    /// in the release of the active rollout, or in a draft that can be published.
+    /// or in the release of the active rollout.
     pub old_key_secrets: usize,
 }

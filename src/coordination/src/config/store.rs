@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use configuration::set::ConfigSet;
-use model::{Identity, KeyRange, KeyValue, Op, OpResponse, RangeRequest, Revision, TxnRequest};
-use recipes::config::ITEMS_MAX;
+use model::{Identity, KeyRange, KeyValue, RangeRequest, Revision};
 
 use crate::config::error::Error;
 use crate::coordinator::Coordinator;
@@ -29,42 +28,6 @@ pub(super) async fn read_part(
         .await
         .map_err(Error::Read)?;
     Ok((read.revision, read.kvs.pop()))
-}
-
-/// Reads ranges in one transaction at revision `at`, and returns the store revision. Zero is the
-/// newest. It reads at most `ITEMS_MAX + 1` keys of each range, so that the caller can detect an
-/// oversized set without reading all of it.
-pub(super) async fn read_together<const N: usize>(
-    coordinator: &Coordinator,
-    caller: &Identity,
-    ranges: [KeyRange; N],
-    at: Revision,
-) -> Result<(Revision, [Vec<KeyValue>; N]), Error> {
-    let limit = i64::try_from(ITEMS_MAX + 1).unwrap_or(i64::MAX);
-    let request = |range| RangeRequest::new(range).at(at).with_limit(limit);
-    let read = |range| {
-        Op::Range(RangeRequest {
-            serializable: at > Revision::ZERO,
-            ..request(range)
-        })
-    };
-    let txn = TxnRequest {
-        success: ranges.map(read).into(),
-        ..TxnRequest::default()
-    };
-    let done = coordinator
-        .handle
-        .txn(caller.clone(), txn)
-        .await
-        .map_err(Error::Read)?;
-    let mut found = done.responses.into_iter().map(|response| match response {
-        OpResponse::Range(range) => range.kvs,
-        OpResponse::Put(_) | OpResponse::Delete(_) | OpResponse::Txn(_) => Vec::new(),
-    });
-    Ok((
-        done.revision,
-        std::array::from_fn(|_| found.next().unwrap_or_default()),
-    ))
 }
 
 /// The keys of a folder, by their names below it.

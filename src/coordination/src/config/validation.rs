@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use configuration::flags::{self, InvalidFlag};
-use configuration::item::{check_depth, check_memory, plain, size};
+use configuration::item::{Items, check_depth, check_memory, plain, size};
 use configuration::schema::{Checker, Instance, Limits};
 use configuration::secret::is_sealed;
 use configuration::set::ConfigSet;
@@ -27,29 +27,52 @@ const INVALID_FLAGS_MAX: usize = 20;
 /// Longest duration of a schema check, and longest wait for its permit.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Checks the content of a new release: its memory, its depth, its flags and its schema.
+pub(super) async fn check_content(
+    coordinator: &Coordinator,
+    caller: &Identity,
+    set: &ConfigSet,
+    settings: &Settings,
+    content: &Content,
+) -> Result<(), Error> {
+    check_memory(&content.items)?;
+    coordinator
+        .render(caller, size(&content.items), || check_depth(&content.items))
+        .await?;
+    check_flags(coordinator, caller, set, &content.items).await?;
+    let Some(text) = content.schema.clone() else {
+        return Ok(());
+    };
+    let entry = |(key, item): (&String, &Item)| {
+        let value = (!is_sealed(&item.value)).then(|| plain(item));
+        (key.clone(), value)
+    };
+    let instance = || content.items.iter().map(entry).collect::<Instance>();
+    let instance = coordinator
+        .render(caller, size(&content.items), instance)
+        .await;
+    check_schema(coordinator, caller, settings, text.into(), instance).await
+}
+
 /// Checks the flags among `items`, which have their stored form.
 ///
 /// # Errors
 ///
 /// [`Error::InvalidFlags`] with the first 20 defects.
-pub async fn check_flags(
+async fn check_flags(
     coordinator: &Coordinator,
     caller: &Identity,
     set: &ConfigSet,
-    items: Vec<(&String, &Item)>,
+    items: &Items,
 ) -> Result<(), Error> {
-    let bytes = items.iter().map(|(_, item)| item.value.len()).sum();
     let find_invalid = || -> Vec<InvalidFlag> {
         items
-            .into_iter()
-            // Skip an item that is too large to parse safely. It needs no check here, because
-            // `check_content` refuses each release that has it.
-            .filter(|entry| check_memory([*entry]).is_ok())
+            .iter()
             .filter_map(|(key, item)| flags::check(key, item).err())
             .take(INVALID_FLAGS_MAX)
             .collect()
     };
-    let flags = coordinator.render(caller, bytes, find_invalid).await;
+    let flags = coordinator.render(caller, size(items), find_invalid).await;
     let Some(InvalidFlag { pointer, detail }) = flags.first() else {
         return Ok(());
     };
@@ -66,12 +89,12 @@ pub async fn check_flags(
 ///
 /// [`Error::Content`] with the violations, or with the failure of the checker. [`Error::Read`] if
 /// the caller gets no permit within 10 seconds.
-pub async fn check_schema(
+async fn check_schema(
     coordinator: &Coordinator,
     caller: &Identity,
     settings: &Settings,
     text: Bytes,
-    items: Option<Instance>,
+    items: Instance,
 ) -> Result<(), Error> {
     let Some(program) = settings.schema_program.clone() else {
         let detail = "the member has no schema checker".to_owned();
@@ -97,31 +120,4 @@ pub async fn check_schema(
         checker.check(&text, items)
     });
     Ok(node::output_of(checked.await).await?)
-}
-
-/// Checks the content of a new release: its memory, its depth, its flags and its schema.
-pub(super) async fn check_content(
-    coordinator: &Coordinator,
-    caller: &Identity,
-    set: &ConfigSet,
-    settings: &Settings,
-    content: &Content,
-) -> Result<(), Error> {
-    check_memory(&content.items)?;
-    coordinator
-        .render(caller, size(&content.items), || check_depth(&content.items))
-        .await?;
-    check_flags(coordinator, caller, set, content.items.iter().collect()).await?;
-    let Some(text) = content.schema.clone() else {
-        return Ok(());
-    };
-    let entry = |(key, item): (&String, &Item)| {
-        let value = (!is_sealed(&item.value)).then(|| plain(item));
-        (key.clone(), value)
-    };
-    let instance = || content.items.iter().map(entry).collect::<Instance>();
-    let instance = coordinator
-        .render(caller, size(&content.items), instance)
-        .await;
-    check_schema(coordinator, caller, settings, text.into(), Some(instance)).await
 }

@@ -19,6 +19,7 @@ use crate::size::byte_size;
 use crate::variables::{with_one_credential, with_own_variables};
 
 mod access;
+mod barriers;
 mod cluster;
 mod keys;
 mod positional;
@@ -27,6 +28,7 @@ mod recipes;
 pub(crate) use access::{
     Auth, Permission, Quota, QuotaLimit, QuotaSet, Role, Token, TokenCreate, User, UserAdd, UserGet,
 };
+pub(crate) use barriers::{Abort, Barrier, Latch};
 pub(crate) use cluster::{
     Alarm, Check, Completion, Defrag, Downgrade, Endpoint, EndpointTask, Member, MemberAdd,
     MemberList, Snapshot, Workload,
@@ -37,8 +39,8 @@ pub(crate) use keys::{
 };
 pub(crate) use positional::Positional;
 pub(crate) use recipes::{
-    Apply, Config, ConfigFormat, ConfigGet, Exec, Follow, Queue, Recipe, Release, Schedule,
-    Session, Take,
+    Apply, Config, ConfigFormat, ConfigGet, ConfigSet, Exec, Follow, Queue, Recipe, Release,
+    Schedule, Session, Take,
 };
 
 use keys::DEFAULT_TTL;
@@ -333,6 +335,7 @@ pub fn commands(name: &str) -> clap::Command {
     };
     let all = [
         "lock", "elect", "history", "list", "unlock", "config", "queue", "schedule", "session",
+        "barrier", "latch",
     ]
     .into_iter()
     .fold(all, add_flag);
@@ -352,6 +355,11 @@ impl Ctl {
         }
         if is_flag("endpoints") && !is_flag("discovery_srv") {
             global.discovery_srv.clear();
+        }
+        if matches!(matches.subcommand_name(), Some("barrier" | "latch"))
+            && matches.value_source("command_timeout") == Some(ValueSource::DefaultValue)
+        {
+            global.command_timeout = barriers::COMMAND_TIMEOUT;
         }
         let namespace = Namespace::given(matches);
         let claim_flags = match matches.subcommand() {

@@ -21,6 +21,9 @@ pub(super) const EXIT_CODES_WITH_COMMAND: &str = "Exit codes: that of COMMAND, o
 
 const CONFIG_SET: &str = "Application and environment, such as shop/prod";
 
+const SECRET: &str = "Stores the content of FILE encrypted, as the item KEY. Without =@FILE, the \
+    value comes from stdin. Can be repeated";
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum Recipe {
     /// Prints the cluster's health, its problems and its members
@@ -68,7 +71,13 @@ pub(crate) enum Recipe {
         #[arg(long, value_name = "TIME")]
         at: Option<String>,
     },
-    /// Reads, edits and publishes configurations
+    /// Makes jobs wait at a gate, or for each other in rounds
+    #[command(subcommand, after_help = super::barriers::HELP)]
+    Barrier(super::Barrier),
+    /// Makes jobs wait until a number of others are done
+    #[command(subcommand, after_help = super::barriers::HELP)]
+    Latch(super::Latch),
+    /// Reads and publishes configurations
     #[command(subcommand, after_help = EXIT_CODES)]
     Config(Config),
     /// Sends messages to work queues, and takes them
@@ -94,45 +103,10 @@ pub(crate) enum Config {
     Get(ConfigGet),
     /// Publishes the content of files as one release, if clients would get anything new
     ///
-    /// It keeps secrets, and publishes no edits of the draft
+    /// It keeps the secrets that --secret does not name
     Apply(Box<Apply>),
-    /// Edits the draft, which clients see after "publish"
-    Set {
-        #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
-        set: String,
-        /// The value is JSON, or else text; null deletes the item. An item that is a string stays a
-        /// string. A number that JSON would change, such as 1.10, becomes text. Without arguments,
-        /// stdin has the edits as a JSON object
-        #[arg(value_name = "KEY=VALUE")]
-        edits: Vec<String>,
-        /// Takes all values as text, also null
-        #[arg(long, requires = "edits")]
-        string: bool,
-        /// Reads the value of this item from stdin, and stores it encrypted
-        #[arg(long, value_name = "KEY", conflicts_with = "edits")]
-        secret: Option<String>,
-    },
-    /// Prints what a release of the draft would change, with old and new values
-    Diff {
-        #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
-        set: String,
-    },
-    /// Discards all edits of the draft, which then equals the live release
-    Discard {
-        #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
-        set: String,
-    },
-    /// Publishes the draft, if clients would get anything new
-    Publish {
-        #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
-        set: String,
-        /// Publishes only if the draft has not changed since this revision, which "diff -o json"
-        /// prints
-        #[arg(long)]
-        draft_revision: Option<i64>,
-        #[command(flatten)]
-        release: Release,
-    },
+    /// Publishes values as one release, and pushes it to the clients
+    Set(ConfigSet),
     /// Lists the releases, the newest first
     Releases {
         #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
@@ -165,17 +139,15 @@ pub(crate) enum Config {
     Rollout {
         #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
         set: String,
-        /// "promote" gives the release to all clients now; "abort" withdraws it from all; "pause"
-        /// stops the next steps; "resume" continues a paused or halted rollout, and forgives
-        /// earlier failures
+        /// "promote" gives the release to all clients now; "abort" withdraws it from all
         #[arg(
             value_name = "ACTION",
-            value_parser = ["promote", "abort", "pause", "resume"],
+            value_parser = ["promote", "abort"],
             hide_possible_values = true
         )]
         action: Option<String>,
         /// Prints the progress until the rollout ends or waits for "promote". The exit code is 1 if
-        /// it was halted, rolled back or aborted
+        /// it was rolled back or aborted
         #[arg(long)]
         wait: bool,
     },
@@ -187,6 +159,24 @@ pub(crate) enum Config {
         invalid argument; 125 any other error."
     )]
     Exec(Exec),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ConfigSet {
+    #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
+    pub(crate) set: String,
+    /// The value is JSON, or else text; null deletes the item. An item that is a string stays a
+    /// string. A number that JSON would change, such as 1.10, becomes text. Without arguments and
+    /// secrets, stdin has the changes as a JSON object
+    #[arg(value_name = "KEY=VALUE")]
+    pub(crate) edits: Vec<String>,
+    /// Takes all values as text, also null
+    #[arg(long, requires = "edits")]
+    pub(crate) string: bool,
+    #[arg(long, value_name = "KEY=@FILE", help = SECRET)]
+    pub(crate) secret: Vec<String>,
+    #[command(flatten)]
+    pub(crate) release: Release,
 }
 
 #[derive(Debug, Args)]
@@ -245,9 +235,8 @@ pub(crate) struct Apply {
     /// stay
     #[arg(long)]
     pub(crate) prune: bool,
-    /// Validates the release and prints its changes, but publishes nothing
-    #[arg(long)]
-    pub(crate) dry_run: bool,
+    #[arg(long, value_name = "KEY=@FILE", help = SECRET)]
+    pub(crate) secret: Vec<String>,
     #[command(flatten)]
     pub(crate) release: Release,
 }
@@ -258,7 +247,7 @@ pub(crate) struct Exec {
     #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
     pub(crate) set: String,
     /// Program and its arguments. The item db.host is its variable DB_HOST, unless that is set
-    /// already
+    /// already. A key that is a valid name, such as http_proxy, stays as it is
     #[arg(required = true, trailing_var_arg = true, value_name = "COMMAND")]
     pub(crate) exec: Vec<OsString>,
     /// Passes only the variables with these names, without the prefix. A star matches any text. A
@@ -344,7 +333,7 @@ pub(crate) struct Follow {
     )]
     pub(crate) health: Option<String>,
     /// Time for --check, COMMAND and the first success of --health. Then the release has failed, and
-    /// a running check or COMMAND is killed
+    /// a running check or COMMAND is killed. At the start, they may fail and be retried for this time
     #[arg(
         long,
         requires = "receiver",
@@ -376,20 +365,23 @@ pub(crate) struct Release {
     /// Purpose of the release
     #[arg(short, long, default_value = "", hide_default_value = true)]
     pub(crate) message: String,
-    /// Reaches clients in steps, each when enough clients of the step before have applied the
-    /// release. A step is a percentage of the clients, or the clients with a label:
+    /// Validates the release and prints its changes, but publishes nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Reaches clients in steps, and rolls the release back if the clients of a step fail with
+    /// it. A step is a percentage of the clients, or the clients with a label:
     /// tier=canary,10,100. If the last step is not 100, the other clients get the release with:
     /// config rollout APP/ENV promote
     #[arg(long, value_name = "STEP,...", value_delimiter = ',', value_parser = step)]
     pub(crate) steps: Vec<Value>,
-    /// Reaction to a client that cannot apply the release
-    #[arg(long, requires = "steps", default_value = "halt", value_parser = ["halt", "rollback"])]
-    pub(crate) on_failure: String,
-    /// Time for which enough clients must have the release before the next step begins. Keep it
-    /// above the TTL of their sessions [default: 60s]
+    /// Lets a bake continue although its clients restart, for workers that live shorter than it
+    #[arg(long, requires = "steps")]
+    pub(crate) allow_restarts: bool,
+    /// Time for which most clients of a step must run the release before the next step begins
+    /// [default: 60s]
     #[arg(long, requires = "steps", value_name = "DURATION", value_parser = rest_duration)]
     pub(crate) bake: Option<String>,
-    /// Time beyond the bake after which a step fails [default: 10m]
+    /// Time beyond two bakes after which a step fails [default: 10m]
     #[arg(long, requires = "steps", value_name = "DURATION", value_parser = rest_duration)]
     pub(crate) step_timeout: Option<String>,
     /// Number of clients that must apply the release in each step [default: follows the number of
@@ -400,7 +392,7 @@ pub(crate) struct Release {
     #[arg(long, requires = "steps", value_name = "N", value_parser = max_failures)]
     pub(crate) max_failures: Option<Value>,
     /// Prints the progress until the rollout ends or waits for "promote". The exit code is 1 if it
-    /// was halted, rolled back or aborted
+    /// was rolled back or aborted
     #[arg(long, requires = "steps")]
     pub(crate) wait: bool,
     /// Aborts the rollout that is under way, if there is one, and withdraws its changes
@@ -435,7 +427,7 @@ pub(crate) enum Queue {
         queue: String,
         /// Claim that "take" has printed
         claim: String,
-        /// Time until the message can be taken again, such as 10s
+        /// Time until the message can be taken again, such as 10s [default: a backoff of 1s to 5m]
         #[arg(long, value_parser = rest_duration)]
         delay: Option<String>,
     },
@@ -445,7 +437,8 @@ pub(crate) enum Queue {
 pub(crate) struct Take {
     pub(crate) queue: String,
     /// Command that gets the message on standard input. If it succeeds, the message is removed;
-    /// otherwise it can be taken again. Without a command, the claim and the message are printed
+    /// otherwise it can be taken again after a backoff. Without a command, the claim and the
+    /// message are printed
     #[arg(
         trailing_var_arg = true,
         allow_hyphen_values = true,
@@ -455,6 +448,9 @@ pub(crate) struct Take {
     /// Time until the message can be taken again if this program is killed, or has no command
     #[arg(long, default_value = "60s", value_parser = rest_duration)]
     pub(crate) ttl: String,
+    /// Number of attempts after which a message moves to QUEUE.dead [default: the queue's setting]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) max_attempts: Option<u32>,
     /// Maximum time to wait for a message, at most 10m
     #[arg(long, default_value = "0s", value_parser = rest_duration)]
     pub(crate) wait: String,
@@ -482,7 +478,7 @@ pub(crate) enum Schedule {
     Pause { name: String },
     /// Sends messages again, from the next time on
     Resume { name: String },
-    /// Deletes a schedule; a message that it has sent stays in the queue
+    /// Deletes a schedule with its open message
     Delete { name: String },
 }
 
@@ -525,7 +521,7 @@ fn variable_name(text: &str) -> Result<String, String> {
 
 fn variable_pattern(text: &str) -> Result<Regex, String> {
     variable_name(&text.replace('*', "_"))?;
-    let pattern = text.to_ascii_uppercase().replace('*', ".*");
+    let pattern = text.replace('*', ".*");
     Regex::new(&format!("^{pattern}$")).map_err(|error| error.to_string())
 }
 

@@ -1,5 +1,6 @@
 //! Requests to the REST API below the path of the namespace, and the output of their responses.
 
+use std::hash::{BuildHasher, RandomState};
 use std::slice::from_ref;
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use crate::show::{Show, Style, Table};
 
 /// Fields that a table of a list has, in this order, if an item has them.
 const COLUMNS: &str = "kind name owner state id ttl messages in_flight delayed cron time_zone \
-    queue next_at version status expected error released_at author labels message namespace \
+    queue next_at version status expected error released_at author live labels message namespace \
     scopes prefix created_by expires_at";
 
 /// A JSON document from the REST API, with a function that formats it for people. That function
@@ -162,6 +163,13 @@ pub(crate) async fn call(
         Some(body) => send(request.json(body)).await,
         None => send(request).await,
     }
+}
+
+/// As [`send`], but the SDK also retries a PUT or DELETE after an unknown outcome, because it has
+/// an idempotency key. The member refuses that key if a duplicate could still do harm.
+pub(crate) async fn send_with_key(request: RawRequest) -> Result<Value, Exit> {
+    let [high, low] = [0, 1].map(|half| RandomState::new().hash_one(half));
+    send(request.header("idempotency-key", &format!("{high:016x}{low:016x}"))).await
 }
 
 /// Returns the document of the response, or its text if it is not JSON.

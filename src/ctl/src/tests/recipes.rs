@@ -12,8 +12,9 @@ use tokio::time::sleep;
 use crate::context::Context;
 use crate::flags::{ClaimFlags, Ctl, commands};
 use crate::namespace::Namespace;
-use crate::recipes::config::draft::{changes, value_of};
+use crate::recipes::config::diff::changes;
 use crate::recipes::config::rollout;
+use crate::recipes::config::set::value_of;
 use crate::recipes::config::{clients, releases, script};
 use crate::recipes::resource::lines;
 use crate::recipes::rest::{Document, call};
@@ -106,19 +107,10 @@ async fn an_operator_breaks_locks_and_follows_rollouts() {
     );
     claim().await;
 
-    send_request(
-        &config,
-        Method::PATCH,
-        "configs/shop/prod/draft",
-        json!({"db/port": "5432"}),
-    )
-    .await;
     for line in [
-        "set shop/prod a=1 db/port=6432 b=null --string",
+        "set shop/prod a=1 db/port=6432 --string",
         "set shop/prod a=1 b=null",
-        "diff shop/prod",
-        "publish shop/prod",
-        "publish shop/prod",
+        "set shop/prod a=9 --dry-run",
         "rollback shop/prod 1",
         "releases shop/prod",
         "clients shop/prod",
@@ -135,20 +127,10 @@ async fn an_operator_breaks_locks_and_follows_rollouts() {
         "nothing has changed since the first release"
     );
     assert_eq!(
-        run(&config, "quorate config publish shop/prodd").await,
+        run(&config, "quorate config set shop/prodd a=null").await,
         Err(7),
         "the name is misspelt"
     );
-    assert_eq!(
-        run(&config, "quorate config set shop/prod a=9").await,
-        Ok(())
-    );
-    assert_eq!(
-        run(&config, "quorate config discard shop/prod").await,
-        Ok(())
-    );
-    let draft = send_request(&config, Method::GET, "configs/shop/prod/draft", Value::Null).await;
-    assert_eq!(draft["changes"], json!([]));
     let live = send_request(
         &config,
         Method::GET,
@@ -161,30 +143,32 @@ async fn an_operator_breaks_locks_and_follows_rollouts() {
         json!({"a": "1", "db/port": "6432"}),
         "strings stay strings"
     );
-    assert_eq!(
-        run(
-            &config,
-            "quorate config publish shop/prod --draft-revision 1"
-        )
-        .await,
-        Err(8)
-    );
 
-    Box::pin(roll_out(&config)).await;
+    let session = send_request(&config, Method::POST, "sessions", json!({"ttl": "10m"})).await;
+    let session = session["id"].as_str().expect("an id");
+    tokio::select! {
+        () = Box::pin(roll_out(&config, session)) => {}
+        () = Box::pin(keep_alive(&config, session)) => {}
+    }
     member.stop().await;
 }
 
+/// Renews a session for ever, because a step passes only after a keepalive.
+async fn keep_alive(config: &Config, session: &str) {
+    let path = format!("sessions/{session}/keepalive");
+    loop {
+        send_request(config, Method::POST, &path, json!({})).await;
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
 /// Publishes releases in steps, after the first release, whose item `a` is 1.
-async fn roll_out(config: &Config) {
-    let session =
-        send_request(config, Method::POST, "sessions", json!({"ttl": "10m"})).await["id"].clone();
+async fn roll_out(config: &Config, session: &str) {
     for (version, status, expected) in [(2, "applied", Ok(())), (3, "failed", Err(1))] {
-        assert_eq!(
-            run(config, &format!("quorate config set shop/prod a={version}")).await,
-            Ok(())
+        let publish = &format!(
+            "quorate config set shop/prod a={version} --steps 100 --bake 100ms --allow-restarts \
+            --min-acks 1 --step-timeout 5m --max-failures 0% --wait"
         );
-        let publish = "quorate config publish shop/prod --steps 100 --bake 100ms --on-failure \
-            rollback --min-acks 1 --step-timeout 5m --max-failures 0% --wait";
         let reported = async {
             while newest(config).await != version {
                 sleep(Duration::from_millis(20)).await;
@@ -214,18 +198,14 @@ async fn roll_out(config: &Config) {
         "it was rolled back"
     );
     assert_eq!(
-        run(config, "quorate config rollout shop/prod pause").await,
+        run(config, "quorate config rollout shop/prod abort").await,
         Err(8),
         "it has ended"
     );
     assert_eq!(
-        run(config, "quorate config set shop/prod a=4").await,
-        Ok(())
-    );
-    assert_eq!(
         run(
             config,
-            "quorate config publish shop/prod --steps zone=a --bake 0s"
+            "quorate config set shop/prod a=4 --steps zone=a --bake 0s"
         )
         .await,
         Ok(())
@@ -245,9 +225,9 @@ async fn roll_out(config: &Config) {
         "it is ready"
     );
     assert_eq!(
-        run(config, "quorate config publish shop/prod --abort-rollout").await,
+        run(config, "quorate config set shop/prod a=5").await,
         Err(8),
-        "that would withdraw it"
+        "the rollout is active"
     );
     assert_eq!(
         run(config, "quorate config rollout shop/prod promote").await,
@@ -341,7 +321,7 @@ fn changes_show_old_values_and_types() {
 #[test]
 fn operators_see_releases_and_failed_clients() {
     let listed = json!([{"version": 2, "message": "back", "author": "ann", "released_at": "2026-12-22T09:30:00.000Z",
-        "rollback_to": 1, "labels": ["live"]}, {"version": 1, "message": "", "labels": []}]);
+        "rollback_to": 1, "live": true}, {"version": 1, "message": "", "live": false}]);
     assert_eq!(
         releases(&listed),
         "version 2, 2026-12-22T09:30:00.000Z, ann, live, rollback to 1, back\nversion 1\n"
@@ -354,12 +334,11 @@ fn operators_see_releases_and_failed_clients() {
     let lines = "web-1, version 1 applied, should run version 3, version 2 failed: no memory\n\
         web-2, version 2 failed: no memory\n";
     assert_eq!(clients(&listed), lines);
-    let state = json!({"version": 2, "state": "halted", "step": 1, "applied": 2, "failed": 1, "steps": [{}],
-        "min_acks": 1, "lost_clients": ["web-3"],
+    let state = json!({"version": 2, "state": "rolled-back", "step": 1, "applied": 2, "failed": 2,
+        "steps": [{}], "detail": "The reason.", "lost_clients": ["web-3"],
         "failures": [{"name": "web-2", "error": "no memory"}]});
-    let lines = "version 2, halted, step 1 of 1, 2 applied, 1 required, 1 failed\nweb-2 failed: \
-        no memory\nweb-3 was lost: its session did not end cleanly\n\
-        To continue the rollout, resume it. To withdraw the release, abort it\n";
+    let lines = "version 2, rolled-back, step 1 of 1, 2 applied, 2 failed\nThe reason.\n\
+        web-2 failed: no memory\nweb-3 was lost: its session did not end cleanly\n";
     assert_eq!(rollout::lines(&state), lines);
 }
 

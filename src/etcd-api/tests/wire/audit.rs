@@ -250,7 +250,7 @@ async fn reads_are_written_down_if_wanted_and_responds_to_nobody_waited_for() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_scope_admin_has_range_deletes_and_raw_writes_to_configurations() {
-    const LIVE: &str = "/pay/config/shop/prod/labels/live";
+    const LIVE: &str = "/pay/config/shop/prod/live";
     let folder = tempfile::tempdir().expect("a folder");
     let (member, audit, path) = audited(folder.path(), AuditScope::Admin).await;
     let root = log_in(&member, "root").await;

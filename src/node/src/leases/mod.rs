@@ -18,7 +18,7 @@ use model::{
     Command, Identity, KeyRange, KeyValue, LeaseId, LogIndex, MemberId, RangeRequest, Rejection,
     Revision, Right, namespace_of,
 };
-use recipes::config::Expect;
+use recipes::Expect;
 use recipes::session::OpenSession;
 use recipes::{PutExpiring, PutExpiringOutcome};
 use state::{LeaseInfo, Outcome};
@@ -239,11 +239,12 @@ impl Leases<'_> {
         else {
             return Ok(());
         };
-        match self
-            .handle
-            .propose(identity.clone(), Command::LeaseTtl { id, ttl })
-            .await
-        {
+        let renew = Command::LeaseTtl {
+            id,
+            ttl,
+            may_shorten: false,
+        };
+        match self.handle.propose(identity.clone(), renew).await {
             Ok(_)
             | Err(Error::Rejected(Rejection::LeaseNotFound | Rejection::PermissionDenied)) => {
                 Ok(())
@@ -330,11 +331,27 @@ impl Leases<'_> {
     /// `outcome_unknown()` is true, the write may still commit. It may also commit after
     /// [`Error::Fault`].
     pub async fn change_ttl(self, identity: Identity, id: LeaseId, ttl: i64) -> Result<(), Error> {
-        let ttl = self.granted_ttl(ttl)?;
-        self.handle
-            .propose(identity, Command::LeaseTtl { id, ttl })
-            .await
-            .map(drop)
+        let change = Command::LeaseTtl {
+            id,
+            ttl: self.granted_ttl(ttl)?,
+            may_shorten: true,
+        };
+        self.handle.propose(identity, change).await.map(drop)
+    }
+
+    /// As [`Self::change_ttl`], but the lease keeps its TTL if that is higher when the entry is
+    /// applied.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::change_ttl`].
+    pub async fn raise_ttl(self, identity: Identity, id: LeaseId, ttl: i64) -> Result<(), Error> {
+        let raise = Command::LeaseTtl {
+            id,
+            ttl: self.granted_ttl(ttl)?,
+            may_shorten: false,
+        };
+        self.handle.propose(identity, raise).await.map(drop)
     }
 
     /// Returns a lease in the local state, or `None` if it does not exist.

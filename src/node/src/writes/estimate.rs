@@ -171,9 +171,6 @@ impl Estimator<'_> {
             Work::Short => Estimate::from_work(price::OPEN),
             Work::Measures(prefix, weight) => self.measure(prefix, weight),
             Work::Long => Estimate::from_work(UNNAMED_RANGES),
-            Work::Bulk(writes) => {
-                Estimate::from_work(UNNAMED_RANGES + writes as u64 * price::write(SMALL_KEY))
-            }
         };
         work + self.wait_queues(|| facts.ranges)
     }

@@ -12,7 +12,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::config::item::{ItemDocument, Plain, View, permit_secrets, shown};
-use crate::config::set::{LIVE, set_url};
+use crate::config::set::set_url;
 use crate::problem::Problem;
 use crate::state::Rest;
 
@@ -29,9 +29,6 @@ pub(crate) struct ConfigDocument {
     pub(crate) resource: String,
     /// The number of the release. It falls when a rollout is aborted.
     pub(crate) version: u64,
-    /// `live`; absent for a pinned version.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) label: Option<&'static str>,
     /// The items as plain JSON.
     #[serde(flatten)]
     pub(crate) plain: Plain,
@@ -60,7 +57,7 @@ pub(crate) async fn document_json(
         permit_secrets(rest, caller, &selection.set).await?;
     }
     let render = || document_start(rest, selection, view, reveals, release);
-    let variant = format!("{:?}", (selection.version, view, reveals));
+    let variant = format!("{:?}", (view, reveals));
     let set = &selection.set;
     let start = config::document(&rest.coordinator, caller, set, release, &variant, render).await?;
     let ending = match view {
@@ -128,7 +125,6 @@ impl ConfigDocument {
             namespace: set.namespace.as_str().to_owned(),
             resource: set_url(set),
             version: release.id.version.unwrap_or_default(),
-            label: selection.version.is_none().then_some(LIVE),
             plain,
             items,
             in_rollout: false,

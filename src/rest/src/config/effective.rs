@@ -233,8 +233,7 @@ async fn missing(rest: &Rest, caller: &Identity, set: &ConfigSet, version: Optio
     // command and each path names the namespace, even the default one.
     let namespace = set.namespace.as_str();
     let url = format!("/v1/ns/{namespace}/configs/{name}");
-    let publish = format!("quorate config publish {name} --ns {namespace}");
-    // A caller that may read releases may lack the right to read these keys. Then the response has
+    // A caller that may read releases may lack the right to read this key. Then the response has
     // less detail.
     let latest = RangeRequest::new(KeyRange::Single(set.key(part::LATEST)));
     let has_releases = rest
@@ -249,25 +248,10 @@ async fn missing(rest: &Rest, caller: &Identity, set: &ConfigSet, version: Optio
         None if has_releases => {
             format!("no release of {name} is live; see GET {url}/rollout")
         }
-        None => {
-            let count = RangeRequest {
-                count_only: true,
-                ..RangeRequest::new(set.folder(part::ITEMS))
-            };
-            let next = match rest
-                .handle()
-                .range(caller, count)
-                .await
-                .map_or(0, |read| read.count)
-            {
-                0 => format!(
-                    "add items with \"quorate config set {name} KEY=VALUE --ns {namespace}\" or \
-                     PATCH {url}/draft, then publish them with \"{publish}\""
-                ),
-                _ => format!("publish the draft with \"{publish}\" or POST {url}/releases"),
-            };
-            format!("nothing is published yet; {next}")
-        }
+        None => format!(
+            "nothing is published yet; publish a value with \"quorate config set {name} KEY=VALUE \
+             --ns {namespace}\" or POST {url}/releases"
+        ),
     };
     Problem::new(Kind::ConfigNotFound, detail)
 }

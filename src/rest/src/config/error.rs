@@ -5,7 +5,6 @@ use coordination::config::Error;
 
 use crate::problem::documents::Violation;
 use crate::problem::{Kind, Problem, ProblemExtensions};
-use crate::request::conditions::conflict;
 
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
@@ -22,12 +21,6 @@ impl From<Error> for Problem {
                 })
             }
             Error::NoRelease { .. } => problem(Kind::ConfigNotFound),
-            Error::KeyChanged {
-                key,
-                current,
-                revision,
-            } => conflict(&key, current, revision),
-            Error::DraftChanged { revision } => problem(Kind::VersionConflict).seen_at(revision),
             Error::LatestChanged { latest, revision } => {
                 let problem = match latest {
                     0 => Self::new(Kind::VersionConflict, "there is no release yet"),
@@ -40,7 +33,7 @@ impl From<Error> for Problem {
             }
             Error::NoClients => problem(Kind::NoClients),
             Error::LiveChanged => problem(Kind::VersionConflict),
-            Error::Contended => problem(Kind::DraftChanged),
+            Error::Contended => problem(Kind::ConfigContended),
         }
     }
 }

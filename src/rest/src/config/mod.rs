@@ -1,13 +1,11 @@
-//! Configuration over REST: drafts, releases and rollouts for operators; reads, streams and
-//! reports for clients.
+//! Configuration over REST: releases and rollouts for operators; reads, streams and reports for
+//! clients.
 //!
 //! A handler parses its request, calls `coordination::config`, and renders the response. Secrets
 //! are decrypted only for a response that asks for them.
 
 pub(crate) mod clients;
 pub(crate) mod document;
-pub(crate) mod draft_items;
-pub(crate) mod edits;
 pub(crate) mod effective;
 mod error;
 pub(crate) mod flags;
@@ -26,7 +24,7 @@ use crate::operation::Target;
 use crate::routes::{Route, routes};
 
 use flags::{events as flag_events, ofrep};
-use releases::{labels, publish, rollout};
+use releases::{publish, rollout};
 
 /// The operations on configurations. The audit log has the checks of releases beside the releases.
 pub(crate) fn table() -> Vec<Route> {
@@ -36,34 +34,27 @@ pub(crate) fn table() -> Vec<Route> {
             effective::show: Readers, Read, Waiter, scope "read", audit Read;
             effective::values: Readers, Read, Waiter, scope "read", audit Read;
             watch::watch: Readers, Read, Stream, scope "read", audit Read;
-            publish::publish: Publishers, Write, Nothing, scope "publish", audit Change;
+            publish::publish: Publishers, Write, Nothing, scope "publish", audit Change,
+                retry IdempotencyKey;
             publish::check: Readers, Read, Nothing, scope "read", audit Change;
-            edits::show: Readers, Read, Nothing, scope "read", audit Read;
-            edits::edit: Writers, Write, Nothing, scope "write", audit Change;
-            edits::reset: Writers, Write, Nothing, scope "write", audit Change;
-            draft_items::show: Readers, Read, Nothing, scope "read", audit Read;
-            draft_items::put: Writers, Write, Nothing, scope "write", audit Change;
-            draft_items::delete: Writers, Write, Nothing, scope "write", audit Change;
             schema::show: Readers, Read, Nothing, scope "read", audit Read;
-            schema::put: Writers, Write, Nothing, scope "write", audit Change;
-            schema::delete: Writers, Write, Nothing, scope "write", audit Change;
             releases::list: Readers, Read, Nothing, scope "read", audit Read;
             releases::show: Readers, Read, Nothing, scope "read", audit Read;
-            deletion::release: Publishers, Write, Nothing, scope "publish", audit Change;
+            deletion::release: Publishers, Write, Nothing, scope "publish", audit Change,
+                retry Never;
             releases::compare: Readers, Read, Nothing, scope "read", audit Read;
-            labels::show: Readers, Read, Nothing, scope "read", audit Read;
-            labels::put: Publishers, Write, Nothing, scope "publish", audit Change;
             rollout::show: Readers, Read, Nothing, scope "read", audit Read;
-            rollout::pause: Publishers, Write, Nothing, scope "publish", audit Change;
-            rollout::resume: Publishers, Write, Nothing, scope "publish", audit Change;
-            rollout::promote: Publishers, Write, Nothing, scope "publish", audit Change;
-            rollout::abort: Publishers, Write, Nothing, scope "publish", audit Change;
+            rollout::promote: Publishers, Write, Nothing, scope "publish", audit Change,
+                retry IdempotencyKey;
+            rollout::abort: Publishers, Write, Nothing, scope "publish", audit Change,
+                retry IdempotencyKey;
             clients::list: Readers, Read, Nothing, scope "read", audit Read;
-            clients::acknowledge: Owners, Write, Nothing, scope "read", audit Routine;
+            clients::acknowledge: Owners, Write, Nothing, scope "read", audit Routine,
+                retry Harmless;
             ofrep::evaluate_all: Readers, Read, Nothing, scope "read", audit Read;
             ofrep::evaluate_one: Readers, Read, Nothing, scope "read", audit Read;
             flag_events::follow: Readers, Read, Stream, scope "read", audit Read;
-            deletion::config: Writers, Write, Nothing, scope "admin", audit Change;
+            deletion::config: Writers, Write, Nothing, scope "admin", audit Change, retry Never;
         },
         routes! {
             Target::AllConfigs;

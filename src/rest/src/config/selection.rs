@@ -9,15 +9,11 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::problem::Problem;
-use crate::request::query::Positive;
 
 /// The parameters of a [`Selection`].
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct SelectionParams {
-    /// Pins this release. Old releases expire, so a client cannot keep a pin for ever
-    #[param(value_type = Option<i64>)]
-    version: Option<Positive>,
     /// Name of the client: decides which steps of a rollout include it
     client: Option<String>,
     /// Labels of the client: `zone:a,tier:web`
@@ -40,11 +36,7 @@ impl SelectionParams {
                 Some(Client { name, labels })
             }
         };
-        Ok(Selection {
-            set,
-            version: self.version.map(Positive::unsigned),
-            client,
-        })
+        Ok(Selection { set, client })
     }
 }
 

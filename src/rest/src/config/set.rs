@@ -3,14 +3,11 @@
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use configuration::set::{ConfigSet, check_client, check_item, parse_version};
-use recipes::names::{escape_in_path, namespace_url};
+use recipes::names::namespace_url;
 use utoipa::IntoParams;
 
 use crate::problem::Problem;
 use crate::request::path::Params;
-
-/// The name of the label that clients follow.
-pub(crate) const LIVE: &str = "live";
 
 /// The path parameters of a set, for the descriptions of operations.
 #[derive(IntoParams)]
@@ -28,8 +25,7 @@ pub(crate) struct SetParams {
 /// Path of a set: `…/configs/{app}/{env}`.
 pub(crate) struct SetPath(pub(crate) ConfigSet);
 
-/// Path of an item or a flag: `…/configs/{app}/{env}/draft/{key}`. The key is the rest of the path,
-/// slashes included.
+/// Path of a flag: `…/evaluate/flags/{key}`. The key is the rest of the path, slashes included.
 pub(crate) struct ItemPath {
     pub(crate) set: ConfigSet,
     pub(crate) key: String,
@@ -40,9 +36,6 @@ pub(crate) struct ReleasePath {
     pub(crate) set: ConfigSet,
     pub(crate) version: u64,
 }
-
-/// Path of the label: `…/configs/{app}/{env}/labels/live`.
-pub(crate) struct LabelPath(pub(crate) ConfigSet);
 
 /// Path of a client: `…/configs/{app}/{env}/clients/{client}`.
 pub(crate) struct ClientPath {
@@ -58,15 +51,6 @@ pub(crate) fn set_url(set: &ConfigSet) -> String {
         set.app,
         set.env
     )
-}
-
-/// The URL path of an item in a draft.
-pub(crate) fn item_url(set: &ConfigSet, key: &str) -> String {
-    let parts: Vec<String> = key
-        .split('/')
-        .map(|part| escape_in_path(part).to_string())
-        .collect();
-    format!("{}/draft/{}", set_url(set), parts.join("/"))
 }
 
 /// The set of a path.
@@ -112,21 +96,6 @@ impl<S: Send + Sync> FromRequestParts<S> for ReleasePath {
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for LabelPath {
-    type Rejection = Problem;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let params = Params::extract(parts, state).await?;
-        let label = params.part("label");
-        if label != LIVE {
-            return Err(Problem::invalid(format!(
-                "there is no label {label:?}; the only label is {LIVE:?}"
-            )));
-        }
-        set_of(&params).map(Self)
-    }
-}
-
 impl<S: Send + Sync> FromRequestParts<S> for ClientPath {
     type Rejection = Problem;
 
@@ -138,21 +107,5 @@ impl<S: Send + Sync> FromRequestParts<S> for ClientPath {
             set: set_of(&params)?,
             client: client.to_owned(),
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use recipes::names::Namespace;
-
-    use super::*;
-
-    #[test]
-    fn the_url_of_an_item_keeps_its_slashes() {
-        let set = ConfigSet::parse(Namespace::default(), "shop", "prod").unwrap();
-        assert_eq!(
-            item_url(&set, "pool/max size"),
-            "/v1/configs/shop/prod/draft/pool/max%20size"
-        );
     }
 }

@@ -54,20 +54,15 @@ pub(crate) struct ListedConfig {
     pub(crate) clients: i64,
     /// Number of flags in the live release.
     pub(crate) flags: usize,
-    /// Number of items that a release of the draft would change for clients now, plus one for a
-    /// changed schema. Absent if the draft cannot be published.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) draft_changes: Option<usize>,
     /// Number of secrets that the first key in this member's key file does not decrypt: in the live
-    /// release, in an active rollout, or in a draft that can be published. It must be 0 before you
-    /// remove an old key.
+    /// release or in an active rollout. It must be 0 before you remove an old key.
     pub(crate) old_key_secrets: usize,
-    /// The newest rollout, without `reverted` and `kept`.
+    /// The newest rollout.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) rollout: Option<RolloutDocument>,
 }
 
-/// List configurations. The list includes those that have only a draft.
+/// List configurations. Each has its live release and its newest rollout.
 #[utoipa::path(
     get,
     path = "/configs",
@@ -156,11 +151,7 @@ impl ListedConfig {
         let summary = sets::summary(rest.coordinator.at(caller, at), &set, vault).await?;
         let live = summarize(rest, caller, &set, summary.live).await?;
         let newest = summarize(rest, caller, &set, summary.newest).await?;
-        let rollout = summary.rollout.map(|rollout| RolloutDocument {
-            reverted: Vec::new(),
-            kept: Vec::new(),
-            ..RolloutDocument::from(&rollout)
-        });
+        let rollout = summary.rollout.as_ref().map(RolloutDocument::from);
         Ok(Self {
             resource: set_url(&set),
             namespace: set.namespace.as_str().to_owned(),
@@ -172,7 +163,6 @@ impl ListedConfig {
             newest,
             clients: summary.clients,
             flags: summary.counts.flags,
-            draft_changes: summary.counts.draft_changes,
             old_key_secrets: summary.counts.old_key_secrets,
             rollout,
         })

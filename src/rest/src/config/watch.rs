@@ -18,7 +18,7 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use bytes::Bytes;
 use configuration::selection::Selection;
-use coordination::config::{self, Changes, EventText, Follower, HeldRelease, Update};
+use coordination::config::{Changes, EventText, Follower, HeldRelease, Update};
 use futures::future::BoxFuture;
 use node::{Consistency, Freshness};
 use recipes::config::followed_range;
@@ -79,7 +79,6 @@ pub(crate) struct ConfigAbsent {
     ),
     responses(
         (status = 400, description = "`invalid-request`"),
-        (status = 404, description = "`config-not-found`: the pinned release does not exist"),
     )
 )]
 pub(crate) async fn watch(
@@ -151,7 +150,7 @@ impl WatchOptions {
     /// Names all options that [`Self::render`] uses, except the set. Streams with the same variant
     /// get the same bytes, so a missing option could show secrets to a client without the right.
     fn variant(&self) -> String {
-        let document = (self.selection.version, self.view, self.reveals);
+        let document = (self.view, self.reveals);
         format!("{:?}", (document, self.framing, self.freshness))
     }
 
@@ -190,10 +189,6 @@ impl ConfigStream {
             // A member without a quorum may just not have received the first release, so it must
             // refuse the request instead of reporting that there is none.
             require_current(stream.options.freshness)?;
-            if let Some(version) = stream.options.selection.version {
-                let set = Box::new(stream.options.selection.set);
-                return Err(config::Error::NoRelease { set, version }.into());
-            }
         }
         Ok(stream)
     }

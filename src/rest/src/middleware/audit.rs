@@ -22,12 +22,15 @@ const REASON_CHARS_MAX: usize = 1024;
 #[derive(Clone)]
 pub(crate) struct CreatedToken(pub(crate) serde_json::Value);
 
+/// An extension of the response to a release that ends the secrecy of a key.
+#[derive(Clone)]
+pub(crate) struct EndedSecrecy;
+
 /// The only parameters that reach the log. Others may be credentials or values.
 #[derive(Default, Deserialize)]
 struct AuditedParams {
     force: Option<bool>,
     reason: Option<String>,
-    secret: Option<bool>,
 }
 
 /// Begins the entry of a request, if there is an audit log. A request without an operation changes
@@ -47,7 +50,9 @@ pub(crate) fn begin(
     let category = if details.force || details.reveals_secrets || is_raw_config {
         Category::Change
     } else {
-        operation.map_or(Category::Read, |operation| operation.facts.audit)
+        operation.map_or(Category::Read, |operation| {
+            operation.facts_for(request.uri()).audit
+        })
     };
     let method = request.method().clone();
     Some(Entry::from_http(trail, method, path, category, details))
@@ -71,7 +76,6 @@ fn details(operation: &'static Operation, request: &Request) -> Details {
     Details {
         operation: Some(&operation.id),
         reveals_secrets: operation.takes("secrets") && SecretsParams::is_reveal_in(request.uri()),
-        secret: params.secret.filter(|_| operation.takes("secret")),
         force,
         force_reason: reason.map(|reason| reason.chars().take(REASON_CHARS_MAX).collect()),
         ..Details::default()
@@ -98,10 +102,10 @@ pub(crate) fn record_namespace(operation: Option<&Operation>, request: &Request)
 
 /// Logs a request with its outcome.
 pub(crate) fn end(mut entry: Entry, response: &Response) {
-    if let Some(CreatedToken(record)) = response.extensions().get()
-        && let Some(details) = entry.details_mut()
-    {
-        details.created_token = Some(record.clone());
+    if let Some(details) = entry.details_mut() {
+        let extensions = response.extensions();
+        details.created_token = extensions.get().map(|CreatedToken(record)| record.clone());
+        details.ends_secrecy = extensions.get::<EndedSecrecy>().is_some();
     }
     let revision = response
         .headers()

@@ -70,7 +70,7 @@ where
     let is_write = facts.effect == Effect::Write;
     if is_write && facts.holds == Holds::Waiter && quotas.limits_waiters() {
         // On the heap, so that the futures of all other requests stay small.
-        match Box::pin(wait::is_requested(request.body_mut())).await {
+        match Box::pin(wait::is_requested(&mut request)).await {
             Ok(true) => {}
             Ok(false) => facts.holds = Holds::Nothing,
             Err(problem) => return problem.into_response(),
@@ -124,7 +124,6 @@ fn may_use(rest: &Rest, subject: &Identity, namespace: &str, facts: Facts) -> bo
         Right::Write,
         Right::Participate,
         Right::Acknowledge,
-        Right::Edit,
         Right::Publish,
     ];
     let keys = KeyRange::prefix(format!("/{namespace}/").into());

@@ -315,10 +315,6 @@ mod tests {
             "config:admin /pay/config/shop/prod/",
         ),
         (
-            "PUT /v1/configs/shop/prod/draft/a",
-            "config:write /pay/config/shop/prod/",
-        ),
-        (
             "PUT /v1/configs/shop/prod/clients/a",
             "config:read /pay/config/shop/prod/",
         ),

@@ -45,6 +45,9 @@ const BEARER: &str = "bearer";
 /// The extension of an operation that names its [`Callers`].
 const CALLERS: &str = "x-callers";
 
+/// The extension of a write that names its [rule for retries](crate::operation::Retry).
+const RETRY: &str = "x-retry";
+
 /// The chapters of `/docs`. The text begins with a heading, because Scalar would otherwise fold
 /// them all into one entry of its sidebar. Its search finds only their headings.
 const INTRODUCTION: &str = include_str!("introduction.md");
@@ -67,8 +70,8 @@ const INTRODUCTION: &str = include_str!("introduction.md");
         ),
         (
             name = "configuration",
-            description = "Settings and feature flags of applications: drafts, immutable \
-                releases, staged rollouts, and streams of changes."
+            description = "Settings and feature flags of applications: immutable releases, \
+                staged rollouts, and streams of changes."
         ),
         (
             name = "namespaces",
@@ -171,6 +174,9 @@ fn describe(route: &Route) -> OpenApi {
             operation.security = Some(security(facts));
             let extensions = operation.extensions.get_or_insert_default();
             extensions.insert(CALLERS.to_owned(), format!("{:?}", facts.callers).into());
+            if facts.is_write() {
+                extensions.insert(RETRY.to_owned(), serde_json::json!(facts.retry));
+            }
         }
     }
     api

@@ -9,15 +9,6 @@ impl From<Error> for Problem {
     fn from(error: Error) -> Self {
         match error {
             Error::Invalid(detail) => Self::invalid(detail),
-            Error::Syntax {
-                detail,
-                line,
-                column,
-            } => Self::invalid(detail).with(ProblemExtensions {
-                line,
-                column,
-                ..ProblemExtensions::default()
-            }),
             Error::ConfigTooLarge(detail) => Self::new(Kind::ConfigTooLarge, detail),
             Error::ValueTooLarge(detail) => Self::new(Kind::ValueTooLarge, detail),
             Error::SecretUnreadable(detail) => Self::new(Kind::SecretUnreadable, detail),

@@ -338,7 +338,7 @@ mod tests {
         for (kind, is_retryable) in [
             (Kind::TooManyRequests, false),
             (Kind::LockHeld, false),
-            (Kind::DraftChanged, true),
+            (Kind::ConfigContended, true),
         ] {
             let problem = Problem::new(kind, "").into_document(String::new(), Revision::FIRST);
             assert_eq!(problem.retryable, is_retryable, "{kind:?}");

@@ -93,7 +93,8 @@ problems! {
          Try again with an open session, and send its keepalives also while you wait.";
     ClaimConflict("claim-conflict", CONFLICT, "Another claim has this id"):
         "The claim with this id has another mode, or another number of permits. Nothing was \
-         written. Neither can change, so release the claim, and acquire again with a new id.";
+         written. Neither can change, so release the claim, and acquire again with a new id. \
+         Likewise, a member of a group cannot change its value: leave, and join again.";
     SemaphoreNotFound("semaphore-not-found", NOT_FOUND, "The semaphore has no limit"):
         "A semaphore exists when it has a limit. Set one with PUT /semaphores/{name}.";
     PermitsExceedLimit(
@@ -111,7 +112,7 @@ problems! {
         "The queue has more waiting claims than `max_waiting` allows, or more than members can \
          follow. Nothing was written.";
     InUse("in-use", CONFLICT, "The resource is in use"):
-        "A semaphore with claims, a barrier with parties, and a configuration with clients cannot \
+        "A semaphore with claims and a configuration with clients cannot \
          be deleted. Neither can the newest release of a configuration, or the live one. GET \
          shows the users of the resource. Try again when they are gone.";
     RevisionCompacted("revision-compacted", GONE, "The revision was compacted"):
@@ -139,13 +140,23 @@ problems! {
     NotLeader("not-leader", PRECONDITION_FAILED, "The token is not that of the current leader"):
         "Another candidate leads, or none. `current_token` is the token of the leader. Nothing was \
          written. Stop all work as the leader.";
-    BarrierFull("barrier-full", CONFLICT, "The round has all its parties"):
-        "The round ends when all its parties have left, and then the next one begins. Nothing was \
-         written.";
-    BarrierMismatch("barrier-mismatch", CONFLICT, "The other parties expect other values"):
-        "All parties of a barrier must have the same number of parties and the same generation. \
-         The initial count of a latch cannot change. `detail` has the expected value. Nothing was \
-         written.";
+    WaitTimeout("wait-timeout", CONFLICT, "The barrier has not opened"):
+        "The barrier, latch or round was still closed at the end of `wait`. An arrival counts all \
+         the same. To wait longer, repeat the request with this problem's `create_revision` as a \
+         parameter.";
+    BarrierBroken("barrier-broken", CONFLICT, "The barrier was aborted"):
+        "A client has aborted the cyclic barrier or latch, and `detail` has its reason. This is \
+         permanent, so start the next run with a new name.";
+    BarrierFull("barrier-full", CONFLICT, "The barrier has all its parties"):
+        "The first `count` names are the parties of a cyclic barrier in all rounds. A party must \
+         keep its name after a restart, and each run needs a new barrier. Nothing was written.";
+    BarrierMismatch("barrier-mismatch", CONFLICT, "The count or the round does not fit"):
+        "All parties must send the same `count`. A party can repeat its `latest_round`, or arrive \
+         in the current round; with `create_revision`, it can only repeat. `detail` has the \
+         expected values. Nothing was written.";
+    BarrierNotFound("barrier-not-found", NOT_FOUND, "The barrier no longer exists"):
+        "The cyclic barrier or latch has expired or was deleted during the wait, so it is unknown \
+         whether all parties have arrived. Choose a `ttl` that outlasts the whole run.";
     CounterOutOfBounds("counter-out-of-bounds", CONFLICT, "The sum is out of bounds"):
         "The sum is below min, above max, or not a 64-bit number. The counter was not changed.";
     NotANumber("not-a-number", CONFLICT, "The value of the counter's key is not a number"):
@@ -210,19 +221,18 @@ problems! {
         "Its disk or its data is damaged, and the member is about to stop. With outcome=unknown a \
          write may have happened. The log of the member has details under the id of the request.";
     ConfigNotFound("config-not-found", NOT_FOUND, "This part of the configuration does not exist"):
-        "The set has no release, or the item, release, label, schema or rollout does not exist. \
+        "The set has no release, or the release, schema or rollout does not exist. \
          `detail` names it.";
     ConfigTooLarge("config-too-large", CONFLICT, "The configuration is too large"):
-        "A draft has at most 10,000 items and 16 MiB, because its publication delays other writes. \
-         Nothing was written. Delete items with PATCH …/draft and null values, or split the set. A \
-         rollout or a rollback changes at most 2,000 items.";
+        "A release has at most 10,000 items, because its publication delays other writes. `detail` \
+         names the limit. Nothing was written. Delete items, or split the configuration.";
     ClientConflict("client-conflict", CONFLICT, "Another process reports under this name"):
         "Rollouts count clients by name, so each process needs its own name. `detail` names the \
          other session. Nothing was written. After a restart, the name is free when the old \
          session has ended.";
-    DraftChanged("draft-changed", CONFLICT, "The draft changed during its publication"):
-        "Only the draft that was read and checked can be published, and other clients changed it \
-         in the meantime. Nothing was written. Try again.";
+    ConfigContended("config-contended", CONFLICT, "Too many releases at the same time"):
+        "Each release builds on the one before it, and other requests were first at each attempt. \
+         Nothing was written. Try again.";
     RolloutActive("rollout-active", CONFLICT, "A rollout is in progress"):
         "During a rollout, no other release may become live. `current_version` is the \
          release of the rollout. Wait, promote that release to give it to all clients, or abort \
@@ -241,11 +251,6 @@ problems! {
         "`errors` lists the violations, or the schema itself is invalid. Nothing was written.";
     InvalidFlag("invalid-flag", UNPROCESSABLE_ENTITY, "A feature flag is invalid"):
         "`errors` has a JSON Pointer to the first mistake of each flag. Nothing was written.";
-    SecretHidden("secret-hidden", FORBIDDEN, "The item is a secret"):
-        "Its value is shown only with the parameter secrets=reveal.";
-    SecretExposed("secret-exposed", CONFLICT, "The release shows a secret"):
-        "The release has a key in the clear that has become secret since. Publish it again with \
-         rollback_to, which encrypts the value.";
     SecretUnreadable("secret-unreadable", CONFLICT, "The secret cannot be encrypted or decrypted"):
         "The member was started without --config-secret-key-file or with another key, or the \
          secret was encrypted for another item. Nothing was written.";
@@ -290,7 +295,7 @@ impl Kind {
             | StatusCode::SERVICE_UNAVAILABLE
             | StatusCode::GATEWAY_TIMEOUT => true,
             StatusCode::TOO_MANY_REQUESTS => has_delay,
-            _ => self == Self::DraftChanged,
+            _ => self == Self::ConfigContended,
         }
     }
 }

@@ -86,7 +86,6 @@ async fn permit_change(
         return Ok(());
     }
     let right = match operation.facts_for(&parts.uri).callers {
-        Callers::Writers if is_config => Right::Edit,
         Callers::Owners if is_config => Right::Acknowledge,
         Callers::Writers => Right::Write,
         Callers::Participants | Callers::Owners => Right::Participate,

@@ -7,7 +7,7 @@
 use axum::http::header::{ACCEPT, IF_MATCH, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use model::Revision;
-use recipes::config::Expect;
+use recipes::Expect;
 use server::Effect;
 
 use crate::operation::Operation;
@@ -163,7 +163,7 @@ pub(crate) fn accepts(headers: &HeaderMap, media_type: &str) -> bool {
         .any(|essence| essence.trim().eq_ignore_ascii_case(media_type))
 }
 
-/// Conditions of `If-Match` and `If-None-Match` for an item of the configuration.
+/// Conditions of `If-Match` and `If-None-Match` for a key that expires.
 pub(crate) fn expectations(headers: &HeaderMap) -> Result<Vec<Expect>, Problem> {
     let matching = Tags::parse(headers, &IF_MATCH)?.map(|tags| match tags {
         Tags::Any => Expect::Present,

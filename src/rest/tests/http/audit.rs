@@ -21,7 +21,8 @@ async fn act(member: &RestMember) -> Value {
         .expect(200);
     member.handle().auth().ensure_root("password").await;
     let bearer = format!("Bearer {}", text_of(&created["token"]));
-    let secret = json!(SECRET).to_string();
+    let secret = json!({"changes": {"pin": SECRET}, "secret": ["pin"]}).to_string();
+    let not_secret = r#"{"changes":{"pin":1},"not_secret":["pin"]}"#;
     let session = "7";
     let claim = format!("locks/a/claims/{session}.0123456789abcdef");
     for (method, path, body) in [
@@ -39,16 +40,11 @@ async fn act(member: &RestMember) -> Value {
             &format!("{claim}?force=true&reason=it+hangs"),
             "",
         ),
-        (
-            Method::PUT,
-            "configs/a/b/draft/password?secret=true",
-            &secret,
-        ),
-        (Method::POST, "configs/a/b/release-checks", "{}"),
-        (Method::POST, "configs/a/b/releases", "{}"),
+        (Method::POST, "configs/a/b/release-checks", &secret),
+        (Method::POST, "configs/a/b/releases", &secret),
         (Method::GET, "configs/a/b", ""),
         (Method::GET, "configs/a/b?secrets=reveal", ""),
-        (Method::PUT, "configs/a/b/draft/password?secret=false", "1"),
+        (Method::POST, "configs/a/b/releases", not_secret),
     ] {
         let response = call(member.client, &bearer, method, &format!("/v1/{path}"), body).await;
         assert!(response.status < 300, "{path}: {response:?}");
@@ -82,7 +78,7 @@ async fn the_log_names_actions_and_omits_ordinary_writes() {
     let (created, text) = audited(act).await;
     assert!(!text.contains(SECRET) && !text.contains(&text_of(&created["token"])));
     let lines = lines_of(&text);
-    let [token, _quota, force, edit, check, publish, reveal, unmark] = &lines[..] else {
+    let [token, _quota, force, check, publish, reveal, unmark] = &lines[..] else {
         panic!("{text}");
     };
     for field in ["id", "name", "namespace", "scopes", "expires_at"] {
@@ -91,9 +87,8 @@ async fn the_log_names_actions_and_omits_ordinary_writes() {
     assert!(lines[1..].iter().all(|line| line["namespace"] == "pay"));
     assert_eq!(force["force"], true);
     assert_eq!(force["force_reason"], "it hangs");
-    assert_eq!(edit["operation"], "putConfigDraftItem");
-    assert_eq!(edit["secret"], true);
-    assert_eq!(unmark["secret"], false);
+    assert_eq!(publish.get("ends_secrecy"), None);
+    assert_eq!(unmark["ends_secrecy"], true);
     assert_eq!(check["operation"], "checkConfigRelease");
     assert_eq!(publish["operation"], "publishConfig");
     assert_eq!(reveal["reveals_secrets"], true);
@@ -101,7 +96,7 @@ async fn the_log_names_actions_and_omits_ordinary_writes() {
 
 #[tokio::test]
 async fn two_tokens_of_one_name_are_told_apart_also_after_a_revocation() {
-    const LIVE: &str = "/v1/kv/%2Fdefault/config/shop/prod/labels/live";
+    const LIVE: &str = "/v1/kv/%2Fdefault/config/shop/prod/live";
     let ([leaked, other], text) = audited(async |member: &RestMember| {
         let client = member.client;
         let request = r#"{"name": "deploy", "scopes": ["cluster:admin"]}"#;

@@ -19,22 +19,16 @@ async fn a_release_needs_the_base_that_its_client_has_read() {
     publish(0).await.expect(201);
     publish(0).await.problem(412, "version-conflict");
     publish(1).await.expect(201);
-    client
-        .put(&format!("{SET}/labels/live"), r#"{"version":1}"#)
-        .await
-        .expect(200);
-    publish(2).await.problem(412, "version-conflict");
+    publish(1).await.problem(412, "version-conflict");
     member.stop().await;
 }
 
 #[tokio::test]
-async fn a_file_is_part_of_the_release_and_of_the_draft() {
+async fn a_file_is_part_of_the_release() {
     let member = RestMember::start().await;
     let client = member.client;
     let before = member.handle().revision();
     for body in [
-        json!({"files": {"a": ""}}),
-        json!({"schema": null}),
         json!({"changes": {"b": 1}, "files": {"a": "?"}}),
         json!({"changes": {"a": 1}, "files": {"a": ""}}),
         json!({"changes": {}, "files": {"../a": ""}}),
@@ -44,12 +38,8 @@ async fn a_file_is_part_of_the_release_and_of_the_draft() {
     let body = json!({"changes": {"a": 1}, "files": {"b": "/w=="}});
     let released = client.post(RELEASES, &body.to_string()).await.expect(201);
     assert_eq!(released["revision"], before.get() + 1);
-    let draft = client
-        .get(&format!("{SET}/draft?view=full"))
-        .await
-        .expect(200);
-    assert_eq!(draft["changes"], json!([]));
-    assert_eq!(draft["items"]["b"]["encoding"], "base64");
+    let live = client.get(&format!("{SET}?view=full")).await.expect(200);
+    assert_eq!(live["items"]["b"]["encoding"], "base64");
     member.stop().await;
 }
 
@@ -59,10 +49,6 @@ async fn a_release_deletes_items_and_the_schema_without_null() {
     let client = member.client;
     let first = r#"{"changes":{"a":1,"b":2},"schema":{}}"#;
     client.post(RELEASES, first).await.expect(201);
-    client
-        .put(&format!("{SET}/draft/unreviewed"), "3")
-        .await
-        .expect(201);
     for body in [
         r#"{"delete":["a"],"changes":{"a":2}}"#,
         r#"{"delete":["a"],"files":{"a":"AA=="}}"#,
@@ -72,8 +58,6 @@ async fn a_release_deletes_items_and_the_schema_without_null() {
         let response = client.post(RELEASES, body).await;
         assert_eq!(response.status, 400, "{body}");
     }
-    let nothing = client.post(RELEASES, r#"{"delete":[]}"#).await.expect(201);
-    assert_eq!(nothing["changes"], json!([]), "it is not the draft");
     let deleted = client
         .post(RELEASES, r#"{"delete":["a"]}"#)
         .await
@@ -121,5 +105,61 @@ async fn concurrent_releases_of_different_keys_all_succeed() {
     let live = client.get(SET).await.expect(200);
     assert_eq!(live["version"], 30);
     assert_eq!(live["values"].as_object().expect("values").len(), 30);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_release_without_valid_content_is_refused() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let before = member.handle().revision();
+    for body in [
+        "",
+        "{}",
+        r#"{"message":"a","base":0,"abort_rollout":true}"#,
+        r#"{"changes":null,"delete":[],"files":{},"secret":[]}"#,
+        r#"{"changes":{"a":1,"a//b":1}}"#,
+        r#"{"changes":{"a":1},"rollback_to":1}"#,
+        r#"{"secret":["a"],"rollback_to":1}"#,
+        r#"{"changes":{"password":"a"},"secret":["pasword"]}"#,
+        r#"{"changes":{"a":1},"secret":["a"],"not_secret":["a"]}"#,
+        r#"{"not_secret":["a"],"rollout":{"steps":[{"percent":100,"min_acks":1}]}}"#,
+    ] {
+        for path in [RELEASES, &format!("{SET}/release-checks")] {
+            assert_eq!(client.post(path, body).await.status, 400, "{body}");
+        }
+    }
+    assert_eq!(member.handle().revision(), before);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_second_spelling_needs_a_request_that_names_both() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let values = json!({"max-size": 7, "db": {"pool-size": 1}, "log.level": "info", "pin": "1"});
+    let first = json!({"changes": values, "secret": ["pin"]});
+    client.post(RELEASES, &first.to_string()).await.expect(201);
+    for (body, other) in [
+        (r#"{"changes":{"maxSize":9}}"#, "max-size"),
+        (r#"{"files":{"MAX_SIZE":"OQ=="}}"#, "max-size"),
+        (r#"{"changes":{"db.poolSize":2}}"#, "db"),
+        (r#"{"changes":{"log":{"level":"debug"}}}"#, "log.level"),
+        // Accepting the right guess would confirm it.
+        (r#"{"changes":{"PIN":"1"}}"#, "pin"),
+    ] {
+        let refused = client.post(RELEASES, body).await;
+        let detail = refused.problem(400, "invalid-request")["detail"].to_string();
+        assert!(detail.contains(&format!("and {other} are two")), "{detail}");
+    }
+    for body in [
+        r#"{"changes":{"db.poolSize":1,"max.size":1}}"#,
+        r#"{"changes":{"maxSize":9,"max-size":7}}"#,
+        r#"{"changes":{"maxSize":10}}"#,
+        r#"{"changes":{"max_size":9},"delete":["maxSize","max-size"]}"#,
+        r#"{"rollback_to":3}"#,
+    ] {
+        assert_eq!(client.post(RELEASES, body).await.status, 201, "{body}");
+    }
     member.stop().await;
 }

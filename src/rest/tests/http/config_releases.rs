@@ -1,8 +1,9 @@
-//! Releases of a configuration: their content, their effect on the draft, and rollouts.
+//! Releases of a configuration: their content, their history, and rollouts.
 
 use http::Method;
 use serde_json::{Value, json};
 
+use crate::config_time::pass_step;
 use crate::support::{Client, RestMember, TestResponse};
 
 const SET: &str = "/v1/configs/shop/prod";
@@ -13,55 +14,32 @@ async fn publish(client: Client, request: Value) -> TestResponse {
         .await
 }
 
-async fn edit(client: Client, changes: Value) -> Value {
-    let json = [("content-type", "application/json")];
-    client
-        .call(
-            Method::PATCH,
-            &format!("{SET}/draft"),
-            &json,
-            changes.to_string(),
-        )
-        .await
-        .expect(200)
-}
-
 async fn live(client: Client) -> Value {
     client.get(&format!("{SET}/values")).await.expect(200)
 }
 
-async fn draft(client: Client) -> Value {
-    client.get(&format!("{SET}/draft")).await.expect(200)["values"].take()
-}
-
 /// Lines 14 to 18 of the acceptance test of the API.
 #[tokio::test]
-async fn a_configuration_is_edited_published_changed_and_taken_back() {
+async fn a_configuration_is_published_changed_and_taken_back() {
     let member = RestMember::start().await;
     let client = member.client;
-    let edited = edit(client, json!({"pool.size": 50, "colour": "red"})).await;
-    assert_eq!(
-        [&edited["created"], &edited["replaced"], &edited["deleted"]],
-        [2, 0, 0]
-    );
     let missing = client.get(SET).await.problem(404, "config-not-found");
-    let next_step = "nothing is published yet; publish the draft with \"quorate config publish \
-        shop/prod --ns default\" or POST /v1/ns/default/configs/shop/prod/releases";
+    let next_step = "nothing is published yet; publish a value with \"quorate config set shop/prod \
+        KEY=VALUE --ns default\" or POST /v1/ns/default/configs/shop/prod/releases";
     assert_eq!(missing["detail"], next_step);
 
-    let first = publish(client, json!({"message": "first"}))
-        .await
-        .expect(201);
-    assert_eq!(
-        (&first["version"], &first["label"]),
-        (&json!(1), &json!("live"))
-    );
+    let first = publish(
+        client,
+        json!({"changes": {"pool.size": 50, "colour": "red"}}),
+    )
+    .await
+    .expect(201);
+    assert_eq!(first["version"], 1);
     assert_eq!(
         live(client).await,
         json!({"colour": "red", "pool.size": 50})
     );
 
-    edit(client, json!({"pool.size": 999})).await;
     let second = publish(client, json!({"changes": {"colour": "blue"}}))
         .await
         .expect(201);
@@ -80,21 +58,17 @@ async fn a_configuration_is_edited_published_changed_and_taken_back() {
         (&json!(3), &json!(1))
     );
     assert_eq!(
-        draft(client).await,
-        json!({"colour": "red", "pool.size": 999}),
-        "the edit stays, the blue does not"
-    );
-    assert_eq!(
         live(client).await,
         json!({"colour": "red", "pool.size": 50})
     );
 
+    let rollout = r#"{"changes":{"a":1},"rollout":{"steps":[{"percent":100,"min_acks":1}]}}"#;
     client
-        .put("/v1/configs/shop/test/draft/a", "1")
+        .post("/v1/configs/shop/test/releases", rollout)
         .await
         .expect(201);
     client
-        .put("/v1/configs/other/prod/draft/a", "1")
+        .post("/v1/configs/other/prod/releases", rollout)
         .await
         .expect(201);
     let mut listed = Vec::new();
@@ -140,26 +114,17 @@ async fn the_list_has_counts_for_each_configuration() {
     let member = RestMember::start().await;
     let client = member.client;
     let listed = async || client.get("/v1/configs").await.expect(200)["items"][0].clone();
-    edit(client, json!({"a": 1, "b": 1})).await;
-    let unpublished = listed().await;
-    assert_eq!(
-        ["live", "newest", "rollout"].map(|field| unpublished.get(field)),
-        [None; 3]
-    );
-    assert_eq!(
-        (&unpublished["draft_changes"], &unpublished["flags"]),
-        (&json!(2), &json!(0))
-    );
-
     let flag = json!({
         "state": "ENABLED",
         "variants": {"on": true, "off": false},
         "defaultVariant": "off"
     });
-    edit(client, json!({"beta": flag})).await;
-    publish(client, json!({"message": "first"}))
-        .await
-        .expect(201);
+    publish(
+        client,
+        json!({"message": "first", "changes": {"beta": flag}}),
+    )
+    .await
+    .expect(201);
     let rollout = json!({"steps": [{"percent": 100, "min_acks": 9}]});
     publish(
         client,
@@ -182,14 +147,7 @@ async fn the_list_has_counts_for_each_configuration() {
         (&set["newest"]["version"], &set["newest"]["message"]),
         (&json!(2), &json!("try"))
     );
-    assert_eq!(
-        [&set["clients"], &set["flags"], &set["draft_changes"]],
-        [1, 1, 0]
-    );
-    edit(client, json!({"a": 7, "b": null, "c": 1})).await;
-    assert_eq!(listed().await["draft_changes"], 3);
-    edit(client, json!({"a": 1, "b": 1, "c": null})).await;
-    assert_eq!(listed().await["draft_changes"], 0);
+    assert_eq!([&set["clients"], &set["flags"]], [1, 1]);
     client
         .delete(&format!("/v1/sessions/{session}"))
         .await
@@ -215,10 +173,7 @@ async fn history_outlives_compaction() {
         .await
         .expect("a compaction");
     publish(client, json!({"rollback_to": 1})).await.expect(201);
-    assert_eq!(
-        (live(client).await, draft(client).await),
-        (json!({"a": "1"}), json!({"a": "1"}))
-    );
+    assert_eq!(live(client).await, json!({"a": "1"}));
     let list = client
         .get(&format!("{SET}/releases?limit=3"))
         .await
@@ -231,8 +186,8 @@ async fn history_outlives_compaction() {
         .collect();
     assert_eq!(versions, [4, 3, 2]);
     assert_eq!(
-        (&list["items"][0]["labels"], &list["items"][0]["item_count"]),
-        (&json!(["live"]), &json!(1))
+        (&list["items"][0]["live"], &list["items"][0]["item_count"]),
+        (&json!(true), &json!(1))
     );
     let token = list["next_page_token"].as_str().expect("there is more");
     let rest = client
@@ -310,7 +265,10 @@ async fn a_release_follows_the_one_that_was_meant() {
     let client = member.client;
     let path = format!("{SET}/releases");
     let publish_if = async |name: &str, value: &str| {
-        client.call(Method::POST, &path, &[(name, value)], "").await
+        let headers = [("content-type", "application/json"), (name, value)];
+        client
+            .call(Method::POST, &path, &headers, r#"{"changes":{}}"#)
+            .await
     };
     publish_if("if-none-match", "*").await.expect(201);
     let conflict = publish_if("if-none-match", "*")
@@ -328,118 +286,46 @@ async fn a_release_follows_the_one_that_was_meant() {
 }
 
 #[tokio::test]
-async fn exactly_the_reviewed_draft_is_published() {
+async fn a_failed_rollout_leaves_no_value_but_its_secret_key() {
     let member = RestMember::start().await;
     let client = member.client;
-    edit(client, json!({"a": 1, "b": 1})).await;
-    let review = async || client.get(&format!("{SET}/draft")).await.expect(200)["revision"].clone();
-    for change in [json!({"a": 2}), json!({"b": null})] {
-        let reviewed = review().await;
-        edit(client, change).await;
-        for path in ["releases", "release-checks"] {
-            let request = json!({"draft_revision": reviewed}).to_string();
-            client
-                .post(&format!("{SET}/{path}"), &request)
-                .await
-                .problem(412, "version-conflict");
-        }
-    }
-    let reviewed = review().await;
-    client
-        .put("/v1/counters/other", r#"{"value":1}"#)
-        .await
-        .expect(200);
-    publish(client, json!({"draft_revision": reviewed}))
+    publish(client, json!({"changes": {"timeout": 5, "pin": 1}}))
         .await
         .expect(201);
-    assert_eq!(live(client).await, json!({"a": 2}));
-    for request in [
-        json!({"changes": {}, "rollback_to": 1}),
-        json!({"items": {}}),
-        json!({"from": "draft"}),
-    ] {
-        publish(client, request)
-            .await
-            .problem(400, "invalid-request");
-    }
-    member.stop().await;
-}
-
-/// The third extra check of the acceptance test.
-#[tokio::test]
-async fn a_value_that_a_client_could_not_use_does_not_come_back() {
-    let member = RestMember::start().await;
-    let client = member.client;
-    edit(client, json!({"timeout": 5, "colour": "red"})).await;
-    publish(client, json!({})).await.expect(201);
-    edit(client, json!({"timeout": 0, "colour": "blue"})).await;
-    let steps = json!([{"percent": 100, "min_acks": 2}]);
-    publish(
-        client,
-        json!({"rollout": {"steps": steps, "on_failure": "rollback"}}),
-    )
-    .await
-    .expect(201);
-    edit(client, json!({"colour": "green"})).await;
-    let report =
-        json!({"session": client.session().await, "version": 2, "status": "failed"}).to_string();
+    let plan = json!({"steps": [{"percent": 100, "min_acks": 2}]});
+    let bad = json!({"changes": {"timeout": 0, "pin": 2}, "secret": ["pin"], "rollout": plan});
+    publish(client, bad).await.expect(201);
+    let report = json!({"session": client.session().await, "version": 2, "status": "failed"});
     client
-        .put(&format!("{SET}/clients/web-1"), &report)
+        .put(&format!("{SET}/clients/web-1"), &report.to_string())
         .await
         .expect(201);
     let rollout = client.get(&format!("{SET}/rollout")).await.expect(200);
     assert_eq!(rollout["state"], "rolled-back");
-    assert_eq!(
-        (&rollout["reverted"], &rollout["kept"]),
-        (&json!(["timeout"]), &json!(["colour"]))
-    );
-    edit(client, json!({"other": 1})).await;
-    publish(client, json!({})).await.expect(201);
-    assert_eq!(
-        live(client).await,
-        json!({"timeout": 5, "colour": "green", "other": 1})
-    );
-    let again = publish(client, json!({"rollback_to": 2})).await.expect(201);
-    assert_eq!(
-        again["version"], 4,
-        "a release that was taken back can be published again"
-    );
-    assert_eq!(live(client).await, json!({"timeout": 0, "colour": "blue"}));
+    publish(client, json!({"changes": {"pin": 3}}))
+        .await
+        .expect(201);
+    let next = client.get(SET).await.expect(200);
+    assert_eq!(next["values"], json!({"timeout": 5}));
+    assert_eq!(next["secrets"], json!(["pin"]));
+    publish(client, json!({"rollback_to": 2})).await.expect(201);
+    assert_eq!(live(client).await, json!({"timeout": 0}));
     member.stop().await;
 }
 
 #[tokio::test]
-async fn a_release_that_the_draft_may_lose_has_a_limit_for_its_changes() {
+async fn a_rollback_can_change_all_items_of_the_largest_release() {
     let member = RestMember::start().await;
     let client = member.client;
-    publish(client, json!({"changes": {"a": 1}}))
-        .await
-        .expect(201);
-    edit(
-        client,
-        (0..=2000).map(|number| (number.to_string(), 1)).collect(),
-    )
-    .await;
-    let rollout = json!({"rollout": {"steps": [{"percent": 100, "min_acks": 9}]}});
-    publish(client, rollout.clone())
-        .await
-        .problem(409, "config-too-large");
-    edit(client, json!({"0": null})).await;
-    publish(client, rollout).await.expect(201);
-    client
-        .post(&format!("{SET}/rollout/abort"), "")
-        .await
-        .expect(200);
-    assert_eq!(draft(client).await, json!({"a": 1}));
-    edit(
-        client,
-        (0..=2000).map(|number| (number.to_string(), 1)).collect(),
-    )
-    .await;
-    publish(client, json!({})).await.expect(201);
-    publish(client, json!({"rollback_to": 1}))
-        .await
-        .problem(409, "config-too-large");
+    publish(client, json!({"changes": {}})).await.expect(201);
+    let all: Value = (0..10_000).map(|number| (number.to_string(), 1)).collect();
+    publish(client, json!({"changes": all})).await.expect(201);
+    for (version, values) in [(1, json!({})), (2, all)] {
+        publish(client, json!({"rollback_to": version}))
+            .await
+            .expect(201);
+        assert_eq!(live(client).await, values);
+    }
     member.stop().await;
 }
 
@@ -447,45 +333,21 @@ async fn a_release_that_the_draft_may_lose_has_a_limit_for_its_changes() {
 async fn one_request_replaces_a_rollout() {
     let member = RestMember::start().await;
     let client = member.client;
-    edit(client, json!({"checkout": true, "pool": 1})).await;
-    publish(client, json!({})).await.expect(201);
-    edit(client, json!({"pool": 2})).await;
-    let rollout = json!({"rollout": {"steps": [{"percent": 100, "min_acks": 9}]}});
-    publish(client, rollout.clone()).await.expect(201);
-    let off = json!({"changes": {"checkout": false}});
-    assert_eq!(
-        publish(client, off.clone())
-            .await
-            .problem(409, "rollout-active")["current_version"],
-        2
-    );
-    let urgent = json!({"changes": {"checkout": false}, "abort_rollout": true});
-    let release = publish(client, urgent).await.expect(201);
-    assert_eq!(
-        (&release["version"], &release["base"]),
-        (&json!(3), &json!(1))
-    );
-    let aborted = client.get(&format!("{SET}/rollout")).await.expect(200);
-    assert_eq!(
-        (&aborted["state"], &aborted["reverted"]),
-        (&json!("aborted"), &json!(["pool"]))
-    );
-    let expected = json!({"checkout": false, "pool": 1});
-    assert_eq!(
-        (live(client).await, draft(client).await),
-        (expected.clone(), expected.clone())
-    );
-    // A release of the draft does not have the changes of the aborted rollout either.
-    edit(client, json!({"pool": 3})).await;
-    publish(client, rollout).await.expect(201);
-    edit(client, json!({"new": 1})).await;
-    publish(client, json!({"abort_rollout": true}))
+    publish(client, json!({"changes": {"checkout": true, "pool": 1}}))
         .await
         .expect(201);
-    assert_eq!(
-        live(client).await,
-        json!({"checkout": false, "pool": 1, "new": 1})
-    );
+    let plan = json!({"steps": [{"percent": 100, "min_acks": 9}]});
+    publish(client, json!({"changes": {"pool": 2}, "rollout": plan}))
+        .await
+        .expect(201);
+    let refused = publish(client, json!({"changes": {"checkout": false}})).await;
+    assert_eq!(refused.problem(409, "rollout-active")["current_version"], 2);
+    let urgent = json!({"changes": {"checkout": false}, "abort_rollout": true});
+    let release = publish(client, urgent).await.expect(201);
+    assert_eq!([&release["version"], &release["base"]], [3, 1]);
+    let aborted = client.get(&format!("{SET}/rollout")).await.expect(200);
+    assert_eq!(aborted["state"], "aborted");
+    assert_eq!(live(client).await, json!({"checkout": false, "pool": 1}));
     member.stop().await;
 }
 
@@ -501,13 +363,13 @@ async fn a_rollout_proceeds_by_the_reports_of_clients() {
         {"percent": 100, "min_acks": 2, "bake": "0s"}
     ]);
     let roll_out = async |value: &str| {
-        let plan = json!({"steps": steps, "on_failure": "rollback"});
+        let plan = json!({"steps": steps});
         publish(client, json!({"changes": {"a": value}, "rollout": plan}))
             .await
             .expect(201)
     };
     roll_out("2").await;
-    publish(client, json!({}))
+    publish(client, json!({"changes": {}}))
         .await
         .problem(409, "rollout-active");
     let read = async |query: &str| {
@@ -540,6 +402,9 @@ async fn a_rollout_proceeds_by_the_reports_of_clients() {
     let first = report("web-1", 2, "applied").await.expect(201);
     let again = report("web-1", 2, "applied").await.expect(200);
     assert_eq!(first, again, "a repetition changes nothing");
+    let late = report("web-1", 2, "applying").await.expect(200);
+    assert_eq!(first, late, "the response has the stored report");
+    pass_step(client, &session, 1).await;
     assert_eq!(read("client=web-2").await, json!({"a": "2"}));
     assert_eq!(read("").await, json!({"a": "1"}));
     let rollout = async || client.get(&format!("{SET}/rollout")).await.expect(200);
@@ -549,20 +414,16 @@ async fn a_rollout_proceeds_by_the_reports_of_clients() {
         (&json!("running"), &json!(2), &json!(1))
     );
     report("web-2", 2, "applied").await.expect(201);
-    assert_eq!(read("").await, json!({"a": "2"}), "the label has moved");
+    pass_step(client, &session, 2).await;
+    assert_eq!(read("").await, json!({"a": "2"}), "it is live");
     assert_eq!(rollout().await["state"], "completed");
     let control = async |action: &str| client.post(&format!("{SET}/rollout/{action}"), "").await;
-    control("pause").await.problem(409, "rollout-ended");
+    control("abort").await.problem(409, "rollout-ended");
 
     roll_out("3").await;
-    assert_eq!(
-        control("pause?version=3").await.expect(200)["state"],
-        "paused"
-    );
-    control("resume?version=2")
+    control("abort?version=2")
         .await
         .problem(412, "version-conflict");
-    assert_eq!(control("resume").await.expect(200)["state"], "running");
     assert_eq!(
         read("client=web-1&client_labels=zone:a").await,
         json!({"a": "3"})
@@ -580,8 +441,8 @@ async fn a_rollout_proceeds_by_the_reports_of_clients() {
 async fn the_refusal_of_a_large_release_names_the_limit() {
     let member = RestMember::start().await;
     for (items, bytes, status, limit) in [
-        (10_001, 1, 400, "10000 items"),
-        (10, 100_000, 413, "--max-request-bytes"),
+        (10_001, 1, 409, "10000 items"),
+        (18, 100_000, 413, "--max-request-bytes"),
     ] {
         let item = |number| (format!("k{number}"), json!("x".repeat(bytes)));
         let changes: serde_json::Map<_, _> = (0..items).map(item).collect();

@@ -19,16 +19,16 @@ async fn publish(client: Client, request: Value) -> TestResponse {
         .await
 }
 
-async fn put_pin(client: Client, query: &str, value: &str) -> TestResponse {
-    client.put(&format!("{SET}/draft/pin?{query}"), value).await
+async fn publish_pin(client: Client, value: i64) -> Value {
+    publish(
+        client,
+        json!({"changes": {"pin": value}, "secret": ["pin"]}),
+    )
+    .await
+    .expect(201)
 }
 
-async fn move_label(client: Client, version: u64) -> TestResponse {
-    let request = json!({"version": version}).to_string();
-    client.put(&format!("{SET}/labels/live"), &request).await
-}
-
-/// Checks that the live release and the draft have this value, and hide it.
+/// Checks that the live release has this value, and hides it.
 async fn assert_secret(client: Client, value: i64) {
     let get = async |path: &str| client.get(&format!("{SET}{path}")).await;
     assert_eq!(get("").await.expect(200)["secrets"], json!(["pin"]));
@@ -36,8 +36,6 @@ async fn assert_secret(client: Client, value: i64) {
         get("?secrets=reveal").await.expect(200)["values"]["pin"],
         value
     );
-    get("/draft/pin").await.problem(403, "secret-hidden");
-    assert_eq!(get("/draft/pin?secrets=reveal").await.expect(200), value);
 }
 
 async fn stored(member: &RestMember) -> Vec<KeyValue> {
@@ -76,35 +74,30 @@ async fn with_keys(old: RestMember, keys: &[u8]) -> RestMember {
 async fn only_an_explicit_request_ends_the_secrecy_of_a_key() {
     let member = RestMember::start().await;
     let client = member.client;
-    let item = format!("{SET}/draft/pin");
-    publish(client, json!({"changes": {"pin": 1}}))
-        .await
-        .expect(201);
-    let sealed = put_pin(client, "secret=true", "2").await.expect(200);
-    assert_eq!(sealed["shown_in"], json!([1]));
-    client.delete(&format!("{SET}/draft")).await.expect(204);
-    client.get(&item).await.problem(403, "secret-hidden");
-    client.delete(&item).await.expect(204);
-    put_pin(client, "", "3").await.expect(201);
-    publish(client, json!({})).await.expect(201);
-    assert_secret(client, 3).await;
-    for value in [Value::Null, json!(4)] {
-        publish(client, json!({"changes": {"pin": value}}))
-            .await
-            .expect(201);
-    }
-    assert_secret(client, 4).await;
-    move_label(client, 1).await.problem(409, "secret-exposed");
-    publish(client, json!({"rollback_to": 1})).await.expect(201);
+    let release = async |request| publish(client, request).await.expect(201);
+    let get = async |path: &str| client.get(&format!("{SET}/{path}")).await.expect(200);
+    release(json!({"changes": {"pin": 1}})).await;
+    assert_eq!(
+        release(json!({"secret": ["pin"]})).await["shown_in"],
+        json!([1])
+    );
     assert_secret(client, 1).await;
-    put_pin(client, "secret=false", "5").await.expect(200);
-    assert_eq!(put_pin(client, "", "6").await.expect(200)["value"], 6);
-    put_pin(client, "secret=true", "7").await.expect(200);
-    client
-        .delete(&format!("{item}?secret=false"))
+    release(json!({"delete": ["pin"]})).await;
+    assert_eq!(get("releases").await["secret_keys"], json!(["pin"]));
+    release(json!({"changes": {"pin": 4}})).await;
+    assert_secret(client, 4).await;
+    release(json!({"rollback_to": 1})).await;
+    assert_secret(client, 1).await;
+    publish(client, json!({"not_secret": ["pin"]}))
         .await
-        .expect(204);
-    assert_eq!(put_pin(client, "", "8").await.expect(201)["value"], 8);
+        .problem(400, "invalid-request");
+    for value in [json!(5), Value::Null] {
+        publish_pin(client, 7).await;
+        release(json!({"changes": {"pin": value}, "not_secret": ["pin"]})).await;
+        assert_eq!(get("releases").await["secret_keys"], json!([]));
+        release(json!({"changes": {"pin": 6}})).await;
+        assert_eq!(get("values").await, json!({"pin": 6}));
+    }
     member.stop().await;
 }
 
@@ -125,18 +118,15 @@ async fn a_user_needs_a_grant_for_secrets() {
             .call(Method::GET, &format!("{SET}{path}?secrets=reveal"), "")
             .await
     };
-    write(Method::PUT, "draft/pin?secret=true", "1")
-        .await
-        .expect(201);
-    write(Method::POST, "releases", "{}").await.expect(201);
-    write(Method::PUT, "draft/pin?secret=false", "2")
-        .await
-        .expect(403);
-    write(Method::DELETE, "draft/pin?secret=false", "")
-        .await
-        .expect(403);
+    for (body, status) in [
+        (r#"{"changes":{"pin":1},"secret":["pin"]}"#, 201),
+        (r#"{"changes":{"pin":2},"not_secret":["pin"]}"#, 403),
+        (r#"{"delete":["pin"],"not_secret":["pin"]}"#, 403),
+    ] {
+        write(Method::POST, "releases", body).await.expect(status);
+    }
     let folder = "/default/config/shop/prod/secrets/";
-    for path in ["", "/values", "/events", "/draft/pin"] {
+    for path in ["", "/values", "/events"] {
         let refused = reveal(path).await.problem(403, "permission-denied");
         assert!(refused["detail"].to_string().contains(folder), "{refused}");
     }
@@ -167,10 +157,7 @@ async fn a_user_needs_a_grant_for_secrets() {
 #[tokio::test]
 async fn a_rotation_fails_no_read_also_after_a_rollback() {
     let member = RestMember::start().await;
-    put_pin(member.client, "secret=true", "1").await.expect(201);
-    publish(member.client, json!({})).await.expect(201);
-    let unpublished = format!("{SET}/draft/other?secret=true");
-    member.client.put(&unpublished, "1").await.expect(201);
+    publish_pin(member.client, 1).await;
     let member = with_keys(member, &[8, 7]).await;
     assert_secret(member.client, 1).await;
     for request in [json!({"changes": {"pin": 2}}), json!({"rollback_to": 1})] {
@@ -178,65 +165,10 @@ async fn a_rotation_fails_no_read_also_after_a_rollback() {
     }
     let member = with_keys(member, &[8]).await;
     let client = member.client;
-    publish(client, json!({}))
-        .await
-        .problem(409, "secret-unreadable");
     publish(client, json!({"rollback_to": 1}))
         .await
         .problem(409, "secret-unreadable");
-    move_label(client, 1)
-        .await
-        .problem(409, "secret-unreadable");
     assert_secret(client, 1).await;
-    member.stop().await;
-}
-
-#[tokio::test]
-async fn a_rotation_keeps_the_unpublished_secrets_of_the_draft() {
-    for is_from_rollout in [false, true] {
-        let member = RestMember::start().await;
-        let client = member.client;
-        publish(client, json!({"changes": {"pin": 1}}))
-            .await
-            .expect(201);
-        put_pin(client, "secret=true", "2").await.expect(200);
-        if is_from_rollout {
-            let plan = json!({"steps": [{"percent": 100, "min_acks": 1}]});
-            publish(client, json!({"rollout": plan})).await.expect(201);
-            client
-                .post(&format!("{SET}/rollout/abort"), "")
-                .await
-                .expect(200);
-        }
-        let other = format!("{SET}/draft/other?secret=true");
-        client.put(&other, "3").await.expect(201);
-        let member = with_keys(member, &[8, 7]).await;
-        publish(member.client, json!({"rollback_to": 1}))
-            .await
-            .expect(201);
-        let member = with_keys(member, &[8]).await;
-        let live = member.client.get(&format!("{SET}?secrets=reveal")).await;
-        assert_eq!(live.expect(200)["values"], json!({"pin": 1}));
-        publish(member.client, json!({})).await.expect(201);
-        let live = member.client.get(&format!("{SET}?secrets=reveal")).await;
-        assert_eq!(live.expect(200)["values"], json!({"pin": 2, "other": 3}));
-        member.stop().await;
-    }
-}
-
-/// The command `rollback` publishes nothing if the check is `unchanged`.
-#[tokio::test]
-async fn a_new_key_for_the_draft_alone_is_a_change() {
-    let member = RestMember::start().await;
-    publish(member.client, json!({"changes": {"size": 1}}))
-        .await
-        .expect(201);
-    put_pin(member.client, "secret=true", "2").await.expect(201);
-    let member = with_keys(member, &[8, 7]).await;
-    let rollback = json!({"rollback_to": 1}).to_string();
-    let path = format!("{SET}/release-checks");
-    let planned = member.client.post(&path, &rollback).await.expect(200);
-    assert_ne!(planned["unchanged"], true);
     member.stop().await;
 }
 
@@ -246,7 +178,11 @@ async fn the_store_has_no_plain_hash_of_a_request_for_a_release() {
     let member = RestMember::start().await;
     let release = format!("{SET}/releases");
     for (path, body, is_plain) in [
-        (release.as_str(), r#"{"changes":{"pin":1}}"#, false),
+        (
+            release.as_str(),
+            r#"{"changes":{"pin":1},"secret":["pin"]}"#,
+            false,
+        ),
         ("/v1/queues/jobs/messages", "1", true),
     ] {
         let headers = [
@@ -292,8 +228,7 @@ async fn the_key_of_tickets_is_not_in_the_store_and_rotates_with_the_key_file() 
 async fn a_rollback_names_the_secrets_that_it_changes() {
     let member = RestMember::start().await;
     let client = member.client;
-    put_pin(client, "secret=true", "1").await.expect(201);
-    publish(client, json!({})).await.expect(201);
+    publish_pin(client, 1).await;
     let replaced = publish(client, json!({"changes": {"pin": 2}})).await;
     assert_eq!(replaced.expect(201)["changed_secrets"], Value::Null);
     let resized = publish(client, json!({"changes": {"size": 1}})).await;
@@ -318,10 +253,12 @@ async fn a_report_quotes_no_secret_and_confirms_no_guess() {
     let member = secured(issuer.access_tokens()).await;
     let user = |name: &str, scope: &str| User::with(&member, issuer.token(name, scope));
     let admin = user("admin", "config:admin");
-    let item = format!("{SET}/draft/pin?secret=true");
-    admin.call(Method::PUT, &item, "4711").await.expect(201);
+    let release = r#"{"changes":{"pin":4711},"secret":["pin"]}"#;
     let releases = format!("{SET}/releases");
-    admin.call(Method::POST, &releases, "{}").await.expect(201);
+    admin
+        .call(Method::POST, &releases, release)
+        .await
+        .expect(201);
     for (name, scope, expected) in [
         ("service", "config:read config:secrets", "bad pin [secret]"),
         ("guesser", "config:read", "bad pin 4711"),

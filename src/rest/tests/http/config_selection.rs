@@ -1,4 +1,4 @@
-//! A client gets one release of one set. A request for layers, for another label or for a later
+//! A client gets one release of one set. A request for layers, for a label or for a later
 //! time is refused, and is not served as if it had not asked.
 
 use http::Method;
@@ -98,30 +98,10 @@ async fn no_release_has_layers_a_label_or_a_time() {
 }
 
 #[tokio::test]
-async fn live_is_the_only_label_and_cannot_be_deleted() {
-    let member = published().await;
-    let client = member.client;
-    let before = member.handle().revision();
-    let stable = format!("{SET}/labels/stable");
-    assert_refuses(&client.get(&stable).await, "the only label");
-    assert_refuses(
-        &client.put(&stable, r#"{"version":1}"#).await,
-        "the only label",
-    );
-    client
-        .delete(&format!("{SET}/labels/live"))
-        .await
-        .expect(405);
-    client.get(&format!("{SET}/labels")).await.expect(404);
-    assert_eq!(member.handle().revision(), before);
-    member.stop().await;
-}
-
-#[tokio::test]
 async fn a_malformed_selection_is_refused() {
     let member = published().await;
     for (query, name) in [
-        ("version=0", "version"),
+        ("version=1", "version"),
         ("client=a/b", "client"),
         ("client_labels=a:b", "client_labels"),
         ("client=a&client_labels=ab", "labels"),

@@ -132,7 +132,7 @@ async fn a_release_with_the_number_of_a_deleted_one_has_its_own_values() {
         client.delete(SET).await.expect(204);
         events.expect("absent").await;
         client
-            .get(&format!("{SET}?version=1"))
+            .get(&format!("{SET}/releases/1"))
             .await
             .problem(404, "config-not-found");
         assert_eq!(
@@ -156,11 +156,10 @@ async fn each_client_gets_its_own_format_and_only_the_secrets_that_it_asks_for()
         .await;
     lines.line().await;
     client
-        .put(&format!("{SET}/draft/pin?secret=true"), "1234")
-        .await
-        .expect(201);
-    client
-        .post(&format!("{SET}/releases"), "{}")
+        .post(
+            &format!("{SET}/releases"),
+            r#"{"changes":{"pin":1234},"secret":["pin"]}"#,
+        )
         .await
         .expect(201);
     assert_eq!(
@@ -190,7 +189,6 @@ async fn each_client_gets_its_own_format_and_only_the_secrets_that_it_asks_for()
         let response = client.get(&format!("{SET}/values?{query}")).await;
         assert_eq!(response.expect(200), values);
     }
-    assert_eq!(get("version=1").await.get("label"), None);
     member.stop().await;
 }
 
@@ -198,7 +196,7 @@ async fn each_client_gets_its_own_format_and_only_the_secrets_that_it_asks_for()
 async fn a_cached_release_needs_the_right_to_its_key() {
     let member = secured(None).await;
     let handle = member.handle();
-    for pointer in ["prod/labels/", "prod/rollout"] {
+    for pointer in ["prod/live", "prod/rollout"] {
         let root = Identity::from_user(ROOT.to_owned(), handle.auth().current().revision());
         let grant = AuthCommand::RoleGrantPermission {
             role: "alice".to_owned(),

@@ -3,6 +3,7 @@
 use admission::Purpose;
 use serde_json::{Value, json};
 
+use crate::config_time::pass_step;
 use crate::support::{Client, Events, RestMember, seconds};
 
 const SET: &str = "/v1/configs/shop/prod";
@@ -105,16 +106,12 @@ async fn a_follower_keeps_no_item_of_a_deleted_configuration() {
 }
 
 #[tokio::test]
-async fn drafts_and_aborted_rollouts_cause_no_events() {
+async fn an_aborted_rollout_causes_no_event_for_other_clients() {
     let member = RestMember::start().await;
     let client = member.client;
     publish(client, json!({"a": "1"})).await;
     let mut events = watch(client, "", &[]).await;
     events.expect("message").await;
-    client
-        .call(http::Method::PUT, &format!("{SET}/draft/a"), &[], "draft")
-        .await
-        .expect(200);
     let rollout = json!({"steps": [{"percent": 100, "min_acks": 1}]});
     let kept = json!({"changes": {"a": "2"}, "rollout": rollout}).to_string();
     client
@@ -125,11 +122,11 @@ async fn drafts_and_aborted_rollouts_cause_no_events() {
         .post(&format!("{SET}/rollout/abort"), "")
         .await
         .expect(200);
-    let moved = client
-        .put(&format!("{SET}/labels/live"), r#"{"version":2}"#)
+    let published = client
+        .post(&format!("{SET}/releases"), r#"{"rollback_to":2}"#)
         .await;
     let data = release(&mut events).await;
-    assert_eq!(data["revision"].to_string(), moved.header("revision"));
+    assert_eq!(data["revision"].to_string(), published.header("revision"));
     assert_eq!(data["values"], json!({"a": "2"}));
     member.stop().await;
 }
@@ -155,12 +152,12 @@ async fn a_client_gets_a_release_with_its_step_of_the_rollout() {
     assert_eq!(first.expect("message").await.data["version"], 2);
     let session = client.session().await;
     let report = json!({"session": session, "version": 2, "status": "applied"}).to_string();
-    let acked = client.put(&format!("{SET}/clients/web-1"), &report).await;
-    assert_eq!(
-        release(&mut second).await["revision"].to_string(),
-        acked.header("revision"),
-        "the client's report has completed the step"
-    );
+    client
+        .put(&format!("{SET}/clients/web-1"), &report)
+        .await
+        .expect(201);
+    pass_step(client, &session, 1).await;
+    assert_eq!(release(&mut second).await["version"], 2);
     client
         .post(&format!("{SET}/rollout/abort"), "")
         .await
@@ -188,7 +185,7 @@ async fn the_clients_of_a_rollout_learn_that_their_release_is_live() {
         [&data["version"], &data["in_rollout"]],
         [&json!(2), &json!(true)]
     );
-    // One revision ends the rollout, and then moves the label.
+    // One revision ends the rollout, and then makes its release live.
     client
         .post(&format!("{SET}/rollout/promote"), "")
         .await

@@ -43,13 +43,13 @@ async fn deleted_resources_leave_no_key() {
         (Method::PUT, "semaphores/a/claims/ID.0123456789abcdef", "{}"),
         (
             Method::PUT,
-            "double-barriers/a/parties/ID",
-            r#"{"parties":1}"#,
+            "latches/a/parties/a",
+            r#"{"count":2,"ttl":"1h"}"#,
         ),
         (
             Method::PUT,
-            "cyclic-barriers/a/parties/ID",
-            r#"{"parties":2}"#,
+            "cyclic-barriers/a/parties/a",
+            r#"{"count":1,"round":1}"#,
         ),
         (Method::POST, "configs/shop/prod/releases", baking),
         (Method::PUT, "configs/shop/prod/clients/a", &report),
@@ -59,12 +59,7 @@ async fn deleted_resources_leave_no_key() {
         let response = client.call(method, &path, &json, body.to_owned()).await;
         assert!(response.status < 300, "{path}: {response:?}");
     }
-    let used = [
-        "/v1/semaphores/a",
-        "/v1/double-barriers/a",
-        "/v1/cyclic-barriers/a",
-        SET,
-    ];
+    let used = ["/v1/semaphores/a", SET];
     for path in used {
         client.delete(path).await.problem(409, "in-use");
     }
@@ -73,7 +68,12 @@ async fn deleted_resources_leave_no_key() {
         .await
         .expect(204);
     for _ in 0..2 {
-        for path in used.into_iter().chain(["/v1/counters/a", "/v1/queues/a"]) {
+        for path in used.into_iter().chain([
+            "/v1/counters/a",
+            "/v1/queues/a",
+            "/v1/latches/a",
+            "/v1/cyclic-barriers/a",
+        ]) {
             client.delete(path).await.expect(204);
         }
         assert_empty(&member).await;
@@ -104,8 +104,8 @@ async fn each_deletion_needs_its_scope() {
         ("/v1/semaphores/a", "sync:read", "sync:acquire"),
         ("/v1/schedules/a", "sync:read", "sync:acquire"),
         ("/v1/queues/a", "sync:acquire", "sync:admin"),
-        (&format!("{releases}/1"), "config:write", "config:publish"),
-        (SET, "config:write config:publish", "config:admin"),
+        (&format!("{releases}/1"), "config:schema", "config:publish"),
+        (SET, "config:schema config:publish", "config:admin"),
     ] {
         let refused = user(too_little).call(Method::DELETE, path, "").await;
         assert_eq!(
@@ -121,20 +121,20 @@ async fn each_deletion_needs_its_scope() {
 }
 
 #[tokio::test]
-async fn lists_and_streams_go_on_without_a_deleted_release() {
+async fn the_list_goes_on_without_a_deleted_release() {
     let member = RestMember::start().await;
     let client = member.client;
-    publish(client, SET, json!({"old": 1})).await;
-    let pinned = format!("{SET}/events?version=1");
-    let mut events = client.events(Method::GET, &pinned, &[]).await;
-    events.expect("message").await;
-    for version in 2..=4 {
-        publish(client, SET, json!({"old": null, "new": version})).await;
+    for version in 1..=2 {
+        publish(client, SET, json!({"a": version})).await;
     }
-    client
-        .put(&format!("{SET}/labels/live"), r#"{"version":2}"#)
-        .await
-        .expect(200);
+    let plan = json!({"steps": [{"percent": 100, "min_acks": 1}]});
+    let rollout = json!({"changes": {"a": 3}, "rollout": plan, "abort_rollout": true});
+    for _ in 3..=4 {
+        client
+            .post(&format!("{SET}/releases"), &rollout.to_string())
+            .await
+            .expect(201);
+    }
     for (version, status) in [(1, 204), (1, 204), (2, 409), (3, 204), (4, 409)] {
         client
             .delete(&format!("{SET}/releases/{version}"))
@@ -147,13 +147,6 @@ async fn lists_and_streams_go_on_without_a_deleted_release() {
         .expect(200);
     assert_eq!(page["items"][1]["version"], 2);
     assert_eq!(page["next_page_token"], Value::Null);
-
-    client
-        .put(&format!("{SET}/labels/live"), r#"{"version":4}"#)
-        .await
-        .expect(200);
-    events.expect("absent").await;
-    client.get(&pinned).await.problem(404, "config-not-found");
     member.stop().await;
 }
 

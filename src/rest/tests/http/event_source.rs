@@ -81,7 +81,6 @@ async fn a_lasting_problem_keeps_its_status() {
     for (path, status, code) in [
         ("/v1/watch?unknown=1", 400, "invalid-request"),
         ("/v1/watch?prefix=a&ticket=b", 401, "unauthenticated"),
-        ("/v1/configs/a/b/events?version=1", 404, "config-not-found"),
         ("/v1/ns/a/locks/l/events", 429, "quota-exceeded"),
     ] {
         let response = client.call(Method::GET, path, ACCEPT, "").await;

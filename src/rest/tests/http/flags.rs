@@ -22,8 +22,6 @@ async fn each_write_refuses_an_invalid_flag_with_its_pointer() {
     let release = json!({"changes": items});
     let revision = member.handle().revision();
     for (method, path, body) in [
-        (Method::PUT, "/shop/prod/draft/new/checkout", &invalid),
-        (Method::PATCH, "/shop/prod/draft", &items),
         (Method::POST, "/shop/prod/releases", &release),
         (Method::POST, "/shop/prod/release-checks", &release),
         (Method::POST, "/shop/default/releases", &release),
@@ -35,22 +33,6 @@ async fn each_write_refuses_an_invalid_flag_with_its_pointer() {
         assert_eq!(error["detail"], r#"there is no operator "regex""#);
     }
     assert_eq!(member.handle().revision(), revision, "nothing was written");
-    member.stop().await;
-}
-
-#[tokio::test]
-async fn a_release_checks_flags_that_were_written_as_keys() {
-    let member = RestMember::start().await;
-    let client = member.client;
-    client
-        .put(&format!("{SET}/draft/checkout"), "true")
-        .await
-        .expect(201);
-    let key = "/v1/kv/%2Fdefault%2Fconfig%2Fshop%2Fprod%2Fitems%2Fcheckout";
-    let invalid = flag(&json!({"regex": []}));
-    client.put(key, &invalid.to_string()).await.expect(200);
-    let response = client.post(&format!("{SET}/releases"), "{}").await;
-    response.problem(422, "invalid-flag");
     member.stop().await;
 }
 

@@ -176,25 +176,9 @@ async fn a_group_shows_a_part_of_its_large_members() {
 async fn json_that_needs_too_much_memory_is_not_parsed_at_once() {
     let member = RestMember::start().await;
     for key in ["a", "b"] {
-        forge(
-            &member,
-            &format!("config/shop/prod/items/{key}"),
-            &objects(100_000),
-        )
-        .await;
-        forge(
-            &member,
-            &format!("config/shop/prod/meta/{key}"),
-            r#"{"content_type":"application/json"}"#,
-        )
-        .await;
+        forge(&member, &format!("kv/{key}"), &objects(100_000)).await;
     }
-    member
-        .client
-        .get("/v1/configs/shop/prod/draft")
-        .await
-        .problem(409, "config-too-large");
-    let keys = "/v1/kv?prefix=/default/config/shop/prod/items/&encoding=json";
+    let keys = "/v1/kv?prefix=/default/kv/&encoding=json";
     for path in [keys, &format!("{keys}&delimiter=/")] {
         assert_eq!(pages(&member, path, "items").await, [1, 1]);
     }
@@ -206,9 +190,10 @@ async fn json_that_needs_too_much_memory_is_not_parsed_at_once() {
         &release.to_string(),
     )
     .await;
+    forge(&member, "config/shop/prod/live", "1").await;
     member
         .client
-        .get("/v1/configs/shop/prod?version=1")
+        .get("/v1/configs/shop/prod")
         .await
         .problem(409, "config-too-large");
     member.stop().await;
@@ -219,7 +204,8 @@ async fn forge_parties(member: &RestMember) {
     for part in 0..42 {
         let put = |number| {
             Op::Put(PutRequest {
-                key: format!("/default/_meta/latches/start/{part}.{number}").into(),
+                key: format!("/default/_meta/latches/start/parties/{part}.{number}").into(),
+                value: "1".into(),
                 ..PutRequest::default()
             })
         };
@@ -236,23 +222,22 @@ async fn forge_parties(member: &RestMember) {
 }
 
 #[tokio::test]
-async fn no_party_outlasts_the_deletion_or_the_setup_of_its_latch() {
+async fn forged_parties_neither_open_a_latch_nor_outlast_it() {
     let member = RestMember::start().await;
     let client = member.client;
     let latch = "/v1/latches/start";
     let parties = "/v1/kv?prefix=/default/_meta/latches/start/&limit=1";
-    forge_parties(&member).await;
-    assert_eq!(
-        client.put(latch, r#"{"count":2}"#).await.expect(201)["remaining"],
-        2
-    );
-    assert_eq!(client.get(parties).await.expect(200)["items"], json!([]));
     client
-        .post(&format!("{latch}/count-downs"), r#"{"by":"a"}"#)
+        .put(&format!("{latch}/parties/a"), r#"{"count":2}"#)
         .await
         .expect(200);
-    assert_eq!(length(&client.get(parties).await.expect(200)["items"]), 1);
     forge_parties(&member).await;
+    let state = client.get(latch).await.expect(200);
+    assert_eq!(state["open"], false);
+    assert_eq!(length(&state["arrived_parties"]), 100);
+    let long_reason = format!("2 1\n{}", "x".repeat(100_000));
+    forge(&member, "_meta/latches/start/barrier", &long_reason).await;
+    assert!(client.get(latch).await.expect(200)["abort_reason"].is_null());
     client.delete(latch).await.expect(204);
     assert_eq!(client.get(parties).await.expect(200)["items"], json!([]));
     member.stop().await;

@@ -329,26 +329,18 @@ async fn every_write_can_depend_on_a_lock() {
             Some(("if-match", leads.as_str())),
             "\"b\"",
         ),
-        (Method::PUT, "/v1/configs/shop/prod/draft/pool", None, "5"),
-        (
-            Method::PATCH,
-            "/v1/configs/shop/prod/draft",
-            None,
-            r#"{"a":"1"}"#,
-        ),
         (
             Method::POST,
             "/v1/configs/shop/prod/releases",
             None,
-            r#"{"message":"first"}"#,
+            r#"{"changes":{"a":1}}"#,
         ),
         (
             Method::PUT,
-            "/v1/configs/shop/prod/labels/live",
+            "/v1/latches/start/parties/a",
             None,
-            r#"{"version":1}"#,
+            r#"{"count":3}"#,
         ),
-        (Method::PUT, "/v1/latches/start", None, r#"{"count":3}"#),
     ] {
         let write = async |guard: &str| {
             let mut headers = vec![("content-type", "application/json"), ("if-lock", guard)];

@@ -115,24 +115,14 @@ async fn no_client_touches_the_lease_that_keeps_the_responses() {
 async fn a_repeated_request_has_one_effect_and_one_response() {
     let member = RestMember::start().await;
     let client = member.client;
-    client
-        .put("/v1/latches/start", r#"{"count":3}"#)
-        .await
-        .expect(201);
-    client
-        .put("/v1/configs/shop/prod/draft/a", "")
-        .await
-        .expect(201);
-    let plan = r#"{"rollout":{"steps":[{"percent":10,"min_acks":1}]}}"#;
+    let plan = r#"{"changes":{"a":1},"rollout":{"steps":[{"percent":10,"min_acks":1}]}}"#;
     let requests = [
         ("/v1/sessions", r#"{"name":"worker"}"#),
-        ("/v1/latches/start/count-downs", ""),
         ("/v1/counters/stock/increments", r#"{"by":5}"#),
         ("/v1/ns/shop/counters/stock/increments", r#"{"by":5}"#),
         ("/v1/queues/jobs/messages", "work"),
         ("/v1/queues/jobs/claims", r#"{"ttl":"60s","wait":"10s"}"#),
         ("/v1/configs/shop/prod/releases", plan),
-        ("/v1/configs/shop/prod/rollout/pause", ""),
         ("/v1/configs/shop/prod/rollout/abort", ""),
     ];
     for (path, document) in requests {
@@ -172,22 +162,13 @@ async fn a_repeated_request_has_one_effect_and_one_response() {
 async fn a_kept_response_that_does_not_fit_the_request_is_refused() {
     let member = RestMember::start().await;
     let client = member.client;
-    client
-        .put("/v1/latches/start", r#"{"count":9}"#)
-        .await
-        .expect(201);
-    client
-        .put("/v1/configs/shop/prod/draft/a", "")
-        .await
-        .expect(201);
     let requests = [
         ("/v1/sessions", ""),
-        ("/v1/latches/start/count-downs", ""),
         ("/v1/counters/stock/increments", ""),
         ("/v1/queues/jobs/messages", "work"),
         ("/v1/queues/other/messages", "work"),
         ("/v1/queues/jobs/claims", r#"{"ttl":"60s"}"#),
-        ("/v1/configs/shop/prod/releases", "{}"),
+        ("/v1/configs/shop/prod/releases", r#"{"changes":{"a":1}}"#),
     ];
     let mut kept: Vec<(String, Bytes)> = Vec::new();
     for (path, document) in requests {
@@ -426,24 +407,17 @@ async fn a_consumer_that_lost_the_response_finds_its_message() {
 async fn a_repetition_ignores_later_changes() {
     let member = RestMember::start().await;
     let client = member.client;
-    client
-        .call(Method::PUT, "/v1/configs/shop/prod/draft/a", &[], "1")
-        .await
-        .expect(201);
-    let publish = |key: &'static str| post(client, key, "/v1/configs/shop/prod/releases", "{}");
+    let path = "/v1/configs/shop/prod/releases";
+    let publish = |key: &'static str| post(client, key, path, r#"{"changes":{"a":1}}"#);
     let first = publish("release").await.expect(201);
-    client
-        .call(Method::PUT, "/v1/configs/shop/prod/draft/a", &[], "2")
-        .await
-        .expect(200);
-    let schema = r#"{"properties":{"a":{"const":"3"}}}"#;
-    client
-        .put("/v1/configs/shop/prod/schema", schema)
-        .await
-        .expect(204);
+    let later = r#"{"changes":{"a":2},"schema":{"properties":{"a":{"const":2}}}}"#;
+    client.post(path, later).await.expect(201);
     publish("another").await.problem(422, "schema-violation");
     assert_eq!(publish("release").await.expect(201), first);
-    assert_eq!(client.get("/v1/configs/shop/prod/draft/a").await.body, "2");
+    assert_eq!(
+        client.get("/v1/configs/shop/prod/values").await.expect(200)["a"],
+        2
+    );
     member.stop().await;
 }
 
@@ -466,28 +440,5 @@ async fn a_repeated_take_gets_no_other_message_after_its_delivery_has_ended() {
         (&queue["messages"], &queue["in_flight"]),
         (&json!(1), &json!(0))
     );
-    member.stop().await;
-}
-
-#[tokio::test]
-async fn a_repetition_does_not_bring_back_a_party_whose_session_has_ended() {
-    let member = RestMember::start().await;
-    let client = member.client;
-    for barrier in ["/v1/double-barriers/stage", "/v1/cyclic-barriers/step"] {
-        let parties = format!("{barrier}/parties");
-        let join = async || post(client, barrier, &parties, r#"{"ttl":"5m","parties":2}"#).await;
-        let party = join().await.expect(202);
-        let session = party["session"].as_str().expect("a session");
-        client
-            .delete(&format!("/v1/sessions/{session}"))
-            .await
-            .expect(204);
-        join().await.problem(409, "claim-lost");
-        assert_eq!(
-            client.get(barrier).await.expect(200)["arrived"],
-            0,
-            "{barrier}"
-        );
-    }
     member.stop().await;
 }

@@ -67,7 +67,7 @@ async fn fill(client: Client) -> String {
         .await
         .expect(201);
     client
-        .put("/v1/configs/shop/prod/draft/a", "1")
+        .post("/v1/configs/shop/prod/releases", r#"{"changes":{"a":1}}"#)
         .await
         .expect(201);
     client

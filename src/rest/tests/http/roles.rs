@@ -25,20 +25,15 @@ const REQUESTS: &[(Method, &str, &str, u16)] = &[
     ),
     (Method::GET, "/elections", "", 200),
     (Method::PUT, "/barriers/a", "", 201),
-    (Method::PUT, "/latches/a", r#"{"count":1}"#, 201),
+    (Method::PUT, "/latches/a/parties/a", r#"{"count":1}"#, 200),
     (Method::PUT, "/counters/a", r#"{"value":1}"#, 200),
+    (Method::GET, "/latches/a?wait=0s", "", 200),
+    (Method::GET, "/latches", "", 200),
     (
-        Method::POST,
-        "/double-barriers/a/parties",
-        r#"{"ttl":"1m","parties":1}"#,
-        200,
-    ),
-    (Method::GET, "/double-barriers/a", "", 200),
-    (
-        Method::POST,
-        "/cyclic-barriers/a/parties",
-        r#"{"ttl":"1m","parties":1}"#,
-        200,
+        Method::PUT,
+        "/cyclic-barriers/a/parties/a",
+        r#"{"count":2,"round":1,"ttl":"1h"}"#,
+        409,
     ),
     (Method::POST, "/groups/a/members", r#"{"ttl":"1m"}"#, 201),
     (Method::GET, "/groups", "", 200),
@@ -47,8 +42,13 @@ const REQUESTS: &[(Method, &str, &str, u16)] = &[
     (Method::GET, "/resources?kind=semaphores", "", 200),
     (Method::POST, "/sessions", "", 201),
     (Method::GET, "/sessions", "", 200),
-    (Method::PUT, "/configs/shop/prod/draft/a", "1", 201),
-    (Method::GET, "/configs/shop/prod/draft", "", 200),
+    (
+        Method::POST,
+        "/configs/shop/prod/releases",
+        r#"{"changes":{"a":1}}"#,
+        201,
+    ),
+    (Method::GET, "/configs/shop/prod/releases", "", 200),
 ];
 
 async fn call(

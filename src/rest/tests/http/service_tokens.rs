@@ -3,7 +3,7 @@
 use http::Method;
 use model::{AuthCommand, Identity, ServiceToken, TokenDigest};
 use serde_json::{Value, json};
-use testkit::TIMEOUT;
+use testkit::{Poller, TIMEOUT};
 use tokio::time::timeout;
 
 use crate::access::call;
@@ -100,11 +100,9 @@ async fn the_default_scopes_allow_the_calls_of_the_sdks() {
         r#"PUT groups/g/members/a1 {"value":"me"}"#,
         "PUT barriers/b",
         "DELETE barriers/b",
-        r#"PUT double-barriers/d/parties/a1 {"parties":1}"#,
-        "DELETE double-barriers/d/parties/a1",
-        r#"PUT cyclic-barriers/c/parties/a1 {"parties":1}"#,
-        r#"PUT latches/l {"count":1}"#,
-        "POST latches/l/count-downs",
+        r#"PUT cyclic-barriers/c/parties/a {"count":1,"round":1}"#,
+        r#"POST cyclic-barriers/c/abort {"reason":"failed"}"#,
+        r#"PUT latches/l/parties/a {"count":1,"ttl":"1h"}"#,
         "DELETE latches/l",
         r#"PUT counters/c {"value":1}"#,
         "POST counters/c/increments",
@@ -145,11 +143,10 @@ async fn the_default_scopes_allow_the_calls_of_the_sdks() {
 async fn secrets_need_their_own_scope() {
     let (member, admin) = start().await;
     admin
-        .succeeds("PUT configs/shop/prod/draft/pin?secret=true 1234")
+        .succeeds(r#"POST configs/shop/prod/releases {"changes":{"pin":1234},"secret":["pin"]}"#)
         .await;
-    admin.succeeds("POST configs/shop/prod/releases").await;
     let service = admin.create(json!({"name": "a"})).await;
-    for path in ["", "/values", "/events", "/draft/pin"] {
+    for path in ["", "/values", "/events"] {
         let request = format!("GET configs/shop/prod{path}?secrets=reveal");
         let problem = service
             .send(&request)
@@ -166,15 +163,15 @@ async fn secrets_need_their_own_scope() {
 }
 
 #[tokio::test]
-async fn an_editor_cannot_test_a_guess_of_a_secret() {
+async fn a_check_cannot_test_a_guess_of_a_secret() {
     const SET: &str = "configs/shop/prod";
     let (member, admin) = start().await;
+    let release = json!({"changes": {"db/pin": 1234}, "secret": ["db/pin"]});
     admin
-        .succeeds(&format!("PUT {SET}/draft/db/pin?secret=true 1234"))
+        .succeeds(&format!("POST {SET}/releases {release}"))
         .await;
-    admin.succeeds(&format!("POST {SET}/releases")).await;
     let editor = admin
-        .create(json!({"name": "editor", "scopes": ["config:write"]}))
+        .create(json!({"name": "editor", "scopes": ["config:schema"]}))
         .await;
     let check = format!("POST {SET}/release-checks");
     let responses_to = async |guess: u32| {
@@ -187,10 +184,9 @@ async fn an_editor_cannot_test_a_guess_of_a_secret() {
             (json!({"not": {"const": values}}), 200),
             (json!({"not": {"required": ["db/pin"]}}), 422),
         ] {
-            editor.succeeds(&format!("PUT {SET}/schema {schema}")).await;
-            responses.push(editor.send(&check).await.expect(status)["errors"].take());
+            let request = format!("{check} {}", json!({"schema": schema}));
+            responses.push(editor.send(&request).await.expect(status)["errors"].take());
         }
-        editor.succeeds(&format!("DELETE {SET}/schema")).await;
         let request = format!("{check} {}", json!({"changes": values}));
         responses.push(editor.send(&request).await.expect(200));
         responses
@@ -200,14 +196,14 @@ async fn an_editor_cannot_test_a_guess_of_a_secret() {
 }
 
 #[tokio::test]
-async fn a_publisher_cannot_remove_the_schema_without_the_right_to_edit() {
+async fn a_publisher_cannot_remove_the_schema_without_its_scope() {
     let (member, admin) = start().await;
     let publisher = admin
         .create(json!({"name": "publisher", "scopes": ["config:publish"]}))
         .await;
     let release = r#"POST configs/shop/prod/releases {"changes":{"a":1},"schema":null}"#;
     let problem = publisher.send(release).await.expect(403);
-    assert_eq!(problem["missing"]["scope"], "config:write");
+    assert_eq!(problem["missing"]["scope"], "config:schema");
     let deletion = r#"POST configs/shop/prod/releases {"delete_schema":true}"#;
     publisher.send(deletion).await.expect(403);
     admin.succeeds(release).await;
@@ -373,13 +369,13 @@ async fn a_service_account_of_kubernetes_has_the_rights_of_its_subject() {
 async fn a_prefix_covers_exactly_one_configuration() {
     let (member, admin) = start().await;
     for scopes in [
-        json!(["config:write", "config:publish"]),
+        json!(["config:schema", "config:publish"]),
         json!(["cluster:admin"]),
     ] {
         let request = json!({"name": "deploy", "scopes": scopes, "prefix": "shop/staging/"});
         let deploy = admin.create(request).await;
         for request in [
-            "PUT configs/SET/draft/size 1",
+            r#"POST configs/SET/releases {"delete_schema":true}"#,
             r#"POST configs/SET/releases {"changes":{"size":2}}"#,
             "GET configs/SET",
             "GET configs/SET/releases",
@@ -504,5 +500,39 @@ async fn quotes_and_a_second_scheme_are_named_in_the_refusal() {
     ] {
         external(&member, bearer).assert_refused("bare token").await;
     }
+    member.stop().await;
+}
+
+#[tokio::test]
+#[ignore = "slow: waits for the TTL of a lease"]
+async fn a_canary_whose_token_is_revoked_rolls_back_and_shows_in_the_metrics() {
+    let (member, admin) = start().await;
+    let request = json!({"name": "web", "namespace": "default"});
+    let canary = admin.create(request).await;
+    let step = json!({"percent": 100, "min_acks": 1, "bake": "0s"});
+    let release = json!({"changes": {}, "rollout": {"steps": [step]}});
+    admin
+        .succeeds(&format!("POST configs/a/b/releases {release}"))
+        .await;
+    let session = canary.send(r#"POST sessions {"ttl":"5s"}"#).await;
+    let id = text_of(&session.expect(201)["id"]);
+    let report = json!({"session": id, "version": 1, "status": "applied"});
+    canary
+        .succeeds(&format!("PUT configs/a/b/clients/web {report}"))
+        .await;
+    admin
+        .succeeds(&format!("DELETE tokens/{}", canary.id))
+        .await;
+    let keepalive = format!("POST sessions/{id}/keepalive");
+    let poller = Poller::start();
+    loop {
+        canary.send(&keepalive).await.expect(401);
+        let rollout = admin.send("GET configs/a/b/rollout").await.expect(200);
+        if rollout["state"] == "rolled-back" {
+            break;
+        }
+        poller.wait(&format!("a rollback, but: {rollout}")).await;
+    }
+    assert!(metrics(&member).await.contains(r#"code="401""#));
     member.stop().await;
 }

@@ -97,8 +97,11 @@ async fn an_admin_renews_another_clients_session_but_does_not_change_its_ttl() {
         "/v1/sessions/{}/keepalive",
         session["id"].as_str().expect("an id")
     );
+    let shorten = path.replace("/keepalive", "?after=2s");
+    let refused = admin.call(Method::DELETE, &shorten, "").await;
+    refused.problem(403, "permission-denied");
     let refused = admin
-        .call(Method::POST, &path, r#"{"ttl":"2s"}"#)
+        .call(Method::POST, &path, r#"{"ttl":"1h"}"#)
         .await
         .problem(403, "permission-denied");
     assert!(
@@ -338,25 +341,14 @@ async fn a_request_that_changes_nothing_needs_the_permission_too() {
         User::create(&member, "nobody").await,
     ];
     for (method, path, document) in [
-        (Method::PATCH, "configs/shop/prod/draft", "{}"),
-        (
-            Method::PATCH,
-            "configs/shop/prod/draft",
-            r#"{"absent":null}"#,
-        ),
-        (Method::DELETE, "configs/shop/prod/draft", ""),
         (
             Method::POST,
             "configs/shop/prod/releases",
             r#"{"changes":{"a":1}}"#,
         ),
-        (
-            Method::PUT,
-            "configs/shop/prod/labels/live",
-            r#"{"version":1}"#,
-        ),
+        (Method::DELETE, "configs/shop/prod/releases/9", ""),
         (Method::PUT, "barriers/b", ""),
-        (Method::PUT, "latches/l", r#"{"count":1}"#),
+        (Method::PUT, "latches/l/parties/a", r#"{"count":1}"#),
         (Method::PUT, "semaphores/s", r#"{"limit":1}"#),
         (Method::PUT, "schedules/s", r#"{"cron":"0 3 * * *"}"#),
         (Method::DELETE, "barriers/absent", ""),
@@ -379,11 +371,14 @@ async fn a_request_that_changes_nothing_needs_the_permission_too() {
     let check = "/v1/configs/shop/prod/release-checks";
     let [reader, alice, _] = &others;
     assert_eq!(
-        reader.call(Method::POST, check, "{}").await.expect(200)["unchanged"],
+        reader
+            .call(Method::POST, check, r#"{"changes":{}}"#)
+            .await
+            .expect(200)["unchanged"],
         true
     );
     alice
-        .call(Method::POST, check, "{}")
+        .call(Method::POST, check, r#"{"changes":{}}"#)
         .await
         .problem(403, "permission-denied");
     member.stop().await;
@@ -644,21 +639,10 @@ async fn no_response_shows_the_ttl_of_a_session_that_the_caller_only_names() {
             .expect(200);
         assert!(claim["ttl"].is_null(), "{claim}");
     }
-    let party = "/v1/ns/alice/double-barriers/d/parties";
     alice
         .call(Method::PUT, "/v1/ns/alice/sessions/2f", r#"{"ttl":"10m"}"#)
         .await
         .expect(201);
-    let own = alice
-        .call(Method::PUT, &format!("{party}/2f"), r#"{"parties":1}"#)
-        .await
-        .expect(200);
-    assert_eq!(own["ttl"], "600s");
-    let left = alice
-        .call(Method::DELETE, &format!("{party}/{id}"), "")
-        .await
-        .expect(202);
-    assert!(left["ttl"].is_null(), "{left}");
     let listed = alice
         .call(
             Method::GET,
@@ -809,7 +793,7 @@ async fn an_admin_of_a_prefix_removes_a_contender_whose_session_has_other_keys()
         .expect(201);
     for (path, document, status) in [
         ("/v1/elections/zz/candidates/1f.0123456789abcdef", "", 201),
-        ("/v1/double-barriers/zz/parties/1f", r#"{"parties":1}"#, 200),
+        ("/v1/groups/zz/members/1f", "", 201),
     ] {
         svc.call(Method::PUT, path, document).await.expect(status);
         participant

@@ -47,9 +47,9 @@ pub struct Details {
     /// Whether the request asks for secrets in the clear.
     #[serde(skip_serializing_if = "Not::not")]
     pub reveals_secrets: bool,
-    /// Whether it marks an item as secret, or removes that mark.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub secret: Option<bool>,
+    /// Whether it has published a release that ends the secrecy of a key.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub ends_secrecy: bool,
     /// Whether it overrides another client.
     #[serde(skip_serializing_if = "Not::not")]
     pub force: bool,

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! locks, elections, sync    read | acquire | admin          sync: all other coordination recipes
-//! config                    read | secrets | write | publish | admin
+//! config                    read | secrets | schema | publish | admin
 //! kv                        read | write                    keys below /<namespace>/kv/
 //! cluster                   admin                           everything (within its key scopes)
 //! ```
@@ -40,12 +40,12 @@ const ADMINISTER: RightSet =
     RightSet::from_rights(&[Right::Read, Right::Participate, Right::Write]);
 const FOLLOW: RightSet = RightSet::from_rights(&[Right::Read, Right::Acknowledge]);
 const REVEAL: RightSet = RightSet::from_rights(&[Right::Read, Right::Acknowledge, Right::Reveal]);
-const EDIT: RightSet = RightSet::from_rights(&[Right::Read, Right::Acknowledge, Right::Edit]);
+const SCHEMA: RightSet = RightSet::from_rights(&[Right::Read, Right::Acknowledge, Right::Schema]);
 const PUBLISH: RightSet = RightSet::from_rights(&[Right::Read, Right::Acknowledge, Right::Publish]);
 const CONFIGURE: RightSet = RightSet::from_rights(&[
     Right::Read,
     Right::Acknowledge,
-    Right::Edit,
+    Right::Schema,
     Right::Publish,
     Right::Reveal,
     Right::Write,
@@ -94,7 +94,7 @@ pub fn service_scopes(given: Option<&[String]>) -> Result<Vec<String>, String> {
         } else {
             return Err(format!(
                 "unknown scope {scope:?}; use default, locks|elections|sync:read|acquire|admin, \
-                 config:read|secrets|write|publish|admin, kv:read|write or {EVERYTHING}"
+                 config:read|secrets|schema|publish|admin, kv:read|write or {EVERYTHING}"
             ));
         }
     }
@@ -133,7 +133,7 @@ impl ScopeKind {
             (Self::Locks | Self::Elections | Self::Sync, "admin") => Some(ADMINISTER),
             (Self::Config, "read") => Some(FOLLOW),
             (Self::Config, "secrets") => Some(REVEAL),
-            (Self::Config, "write") => Some(EDIT),
+            (Self::Config, "schema") => Some(SCHEMA),
             (Self::Config, "publish") => Some(PUBLISH),
             (Self::Config, "admin") => Some(CONFIGURE),
             (Self::Kv, "write") => Some(CHANGE),

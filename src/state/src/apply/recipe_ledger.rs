@@ -16,7 +16,6 @@ use model::{
     FixedBound, Identity, KeyRange, KeyValue, LeaseId, PutRequest, Rejection, Revision, Right,
     Rights,
 };
-use recipes::lock::contender_key;
 use recipes::{Ledger, Owner, WaitQueue};
 
 use crate::access::{Caller, LeaseAction};
@@ -79,10 +78,6 @@ impl Ledger for BatchLedger<'_, '_> {
         Ok(self.batch.get(&Bytes::copy_from_slice(key))?)
     }
 
-    fn read_ahead(&self, keys: Vec<Bytes>) -> Result<(), ReadError> {
-        Ok(self.batch.read_ahead(keys)?)
-    }
-
     fn contenders(&mut self, prefix: &Bytes) -> Result<&WaitQueue, ReadError> {
         self.caller
             .rights
@@ -129,20 +124,7 @@ impl Ledger for BatchLedger<'_, '_> {
         let first;
         let key = match owner {
             Owner::Any => return Ok(()),
-            Owner::Contender {
-                prefix,
-                folder,
-                lease,
-            } if rights
-                .may_with_key(
-                    Right::Write,
-                    &contender_key(&[&prefix[..], folder].concat(), lease),
-                )
-                .is_ok() =>
-            {
-                return Ok(());
-            }
-            Owner::Contender { lease, .. } | Owner::Participant(lease) => {
+            Owner::Participant(lease) => {
                 return Ok(self.permit_lease(lease)?);
             }
             Owner::OfKey(key) => key,
@@ -226,6 +208,14 @@ impl Ledger for BatchLedger<'_, '_> {
         self.batch.mark_as_chosen(id);
     }
 
+    fn mark_as_timer(&mut self, id: LeaseId) {
+        self.batch.mark_as_timer(id);
+    }
+
+    fn bind_lease(&mut self, id: LeaseId, key: &Bytes) {
+        self.batch.bind_lease(id, key);
+    }
+
     fn is_foreign(&self, id: LeaseId) -> bool {
         self.batch
             .leases()
@@ -242,7 +232,7 @@ impl Ledger for BatchLedger<'_, '_> {
     }
 
     fn ends_with(&self, id: LeaseId, keys: &[Bytes]) -> bool {
-        let is_own_key = |key: &Bytes| self.batch.leases().read().is_granted_for(id, key);
+        let is_own_key = |key: &Bytes| self.batch.leases().read().ends_with(id, key);
         keys.iter().any(is_own_key) && self.may(LeaseAction::EndWithKey, id).is_ok()
     }
 

@@ -5,7 +5,6 @@
 //! once. The batch charges the entry's meter for each write, and for each read but a bare scan.
 
 use std::cell::{RefCell, RefMut};
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -22,7 +21,6 @@ use crate::metadata::lease::{Granted, LeaseTable, namespace_prefix};
 use crate::meter::Meter;
 use crate::read::count::count_by;
 use crate::read::key_counts;
-use crate::read::lookup;
 use crate::read::range::{Keys, cost};
 use crate::read::read_parts::{Piece, ReadParts, Recorder};
 use crate::read::scan::{self, Lane, Merge};
@@ -46,11 +44,10 @@ pub(crate) struct WriteBatch<'a> {
     deleted: ReadParts,
     /// The ranges of the wait queues whose scans have recorded nothing, as parts without keys.
     unrecorded: RefCell<ReadParts>,
-    /// Keys as they were before the command, if it [reads ahead](Self::read_ahead).
-    looked_up: RefCell<Option<BTreeMap<Bytes, Option<KeyValue>>>>,
     /// Whether scans record what they read.
     records_scans: bool,
     granted: Vec<Granted>,
+    bound: Option<(LeaseId, Bytes)>,
     ended: Vec<LeaseId>,
     /// The same leases, for searches.
     ending: BTreeSet<LeaseId>,
@@ -62,6 +59,8 @@ pub(crate) struct Written {
     pub(crate) events: Vec<Event>,
     /// Granted leases.
     pub(crate) granted: Vec<Granted>,
+    /// An existing lease that ends with this key from now on.
+    pub(crate) bound: Option<(LeaseId, Bytes)>,
     /// Leases that end with the command: they have no keys left.
     pub(crate) ended: Vec<LeaseId>,
     /// Leases of other clients that count towards the limit of the command's client from now on,
@@ -81,9 +80,9 @@ impl<'a> WriteBatch<'a> {
             parts: RefCell::default(),
             deleted: ReadParts::default(),
             unrecorded: RefCell::default(),
-            looked_up: RefCell::default(),
             records_scans: false,
             granted: Vec::new(),
+            bound: None,
             ended: Vec::new(),
             ending: BTreeSet::new(),
             now_ms: 0,
@@ -146,6 +145,7 @@ impl<'a> WriteBatch<'a> {
         Written {
             events: self.events,
             granted: self.granted,
+            bound: self.bound,
             ended: self.ended,
             charged: None,
         }
@@ -243,32 +243,8 @@ impl<'a> WriteBatch<'a> {
             Some(event) => Ok(Some(&event.kv)
                 .filter(|_| event.kind == EventKind::Put)
                 .cloned()),
-            None => self.look_up(key),
+            None => self.view.newest_to_keep(key),
         }
-    }
-
-    /// Reads keys that lie close together by scans, and keeps all later reads of single keys.
-    /// Results and costs stay the same.
-    pub(crate) fn read_ahead(&self, mut keys: Vec<Bytes>) -> Result<(), Fault> {
-        keys.sort_unstable();
-        keys.dedup();
-        self.looked_up
-            .replace(Some(lookup::close_together(self.view, &keys)?));
-        Ok(())
-    }
-
-    fn look_up(&self, key: &Bytes) -> Result<Option<KeyValue>, Fault> {
-        let found = match self
-            .looked_up
-            .borrow_mut()
-            .as_mut()
-            .map(|keys| keys.entry(key.clone()))
-        {
-            None => self.view.newest_to_keep(key)?,
-            Some(Entry::Occupied(known)) => known.get().clone(),
-            Some(Entry::Vacant(unknown)) => unknown.insert(self.view.newest_to_keep(key)?).clone(),
-        };
-        Ok(found)
     }
 
     pub(crate) fn lease_ttl(&self, id: LeaseId) -> Option<i64> {
@@ -289,6 +265,7 @@ impl<'a> WriteBatch<'a> {
             key,
             owner: owner.into(),
             is_chosen: false,
+            is_timer: false,
             namespace: Box::default(),
         });
     }
@@ -298,6 +275,19 @@ impl<'a> WriteBatch<'a> {
         if let Some(granted) = self.granted.iter_mut().find(|granted| granted.id == id) {
             granted.is_chosen = true;
         }
+    }
+
+    /// Records that nobody renews a lease, if the command grants the lease.
+    pub(crate) fn mark_as_timer(&mut self, id: LeaseId) {
+        if let Some(granted) = self.granted.iter_mut().find(|granted| granted.id == id) {
+            granted.is_timer = true;
+        }
+    }
+
+    /// Records that an existing lease ends with `key`.
+    pub(crate) fn bind_lease(&mut self, id: LeaseId, key: &[u8]) {
+        self.meter.record(price::LEASE);
+        self.bound = Some((id, Bytes::copy_from_slice(key)));
     }
 
     /// Records that a lease ends with the command.
@@ -316,7 +306,7 @@ impl<'a> WriteBatch<'a> {
         let without = |event: &Event| {
             let lease = event.previous.as_ref()?.lease;
             let is_taken = lease.is_some() && event.kv.lease != lease && !self.is_ending(lease);
-            (is_taken && self.leases().read().is_granted_for(lease, &event.kv.key)).then_some(lease)
+            (is_taken && self.leases().read().ends_with(lease, &event.kv.key)).then_some(lease)
         };
         self.events.iter().filter_map(without).collect()
     }
@@ -368,7 +358,7 @@ impl<'a> WriteBatch<'a> {
         if self.find(&put.key).is_some() {
             return Err(Rejection::DuplicateKey.into());
         }
-        let previous = self.look_up(&put.key)?;
+        let previous = self.view.newest_to_keep(&put.key)?;
         if previous.is_none() && (put.ignore_value || put.ignore_lease) {
             return Err(Rejection::KeyNotFound.into());
         }

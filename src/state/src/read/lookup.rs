@@ -1,9 +1,7 @@
-//! The present versions of many keys, for the end of a lease and for large edits.
+//! The present versions of many keys, for the end of a lease.
 //!
 //! Reading one key from the store takes as long as several steps of a scan. So keys that lie close
 //! together are found by one scan.
-
-use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use model::{KeyRange, KeyValue};
@@ -58,41 +56,6 @@ pub(crate) fn for_each<'k>(
             visit(kv.ok_or(Fault::Damaged("a lease has a key that does not exist"))?)?;
         }
     }
-}
-
-/// The newest versions of those `keys` that lie close together; `None` for a key that does not
-/// exist. The keys must ascend. Only for the machine, as [`ReadView::newest_to_keep`].
-pub(crate) fn close_together(
-    view: &ReadView,
-    keys: &[Bytes],
-) -> Result<BTreeMap<Bytes, Option<KeyValue>>, Fault> {
-    let mut versions = Vec::new();
-    let mut copies = Copies::default();
-    for part in keys.chunks(KEYS_PER_SCAN) {
-        let span = KeyRange::Span {
-            start: part[0].clone(),
-            end: after(&part[part.len() - 1]),
-        };
-        if !is_dense(view, &span, part.len()) {
-            continue;
-        }
-        let scan = Merge::new(vec![Box::new(stored::newest(&*view.store, &span))]);
-        let stored: Vec<KeyValue> = scan
-            .map(|found| found?.into_owned_kv(&mut copies))
-            .collect::<Result<_, _>>()?;
-        let mut stored = stored.into_iter().peekable();
-        for key in part {
-            while stored.next_if(|kv| kv.key < *key).is_some() {}
-            let stored = stored.next_if(|kv| kv.key == *key);
-            versions.push((
-                key.clone(),
-                view.layers
-                    .find(key, view.revision)
-                    .map_or(stored, |event| event.live().cloned()),
-            ));
-        }
-    }
-    Ok(versions.into_iter().collect())
 }
 
 /// Whether scanning a range is faster than reading this many of its keys one by one.

@@ -2,16 +2,15 @@
 //! budget.
 
 use model::{
-    Command, FixedBound, Identity, LeaseId, Op, OpResponse, Proposal, PutRequest, Rejection,
-    Revision,
+    Command, FixedBound, Identity, KeyRange, LeaseId, Op, OpResponse, Proposal, PutRequest,
+    Rejection, Revision,
 };
-use recipes::TrimResponses;
-use recipes::barrier::{Arrive, DropLatch, LATCH_COUNT_MAX};
-use recipes::config::{self, EditDraft, Publish, Write};
-use recipes::group::Join;
+use recipes::barrier::{Arrive, PARTIES_MAX};
+use recipes::config::{self, Publish};
 use recipes::lock::{Claim, ClaimTarget, Enqueue, Guard};
 use recipes::queue::{Send, SendOutcome};
-use recipes::session::Session;
+use recipes::session::{OpenSession, Session};
+use recipes::{Remove, TrimResponses};
 
 use super::grants::{ok, secured, writer_of};
 use super::harness::{
@@ -210,44 +209,39 @@ fn a_take_fits_with_100_000_messages_and_as_many_holds() {
 }
 
 #[test]
-fn the_trip_of_the_largest_barrier_fits() {
+fn the_largest_barrier_is_deleted_in_one_revision() {
     let mut harness = secured();
-    // This writes the keys of an arrival, without reading the earlier ones.
-    for lease in 1..4_000 {
-        let join = Join {
-            prefix: bytes("/a/cyclic-barriers/b/parties/"),
-            session: Session::New(session("a", lease)),
-            value: bytes(""),
+    let prefix = bytes("/a/_meta/cyclic-barriers/b/");
+    for party in 0..PARTIES_MAX {
+        let arrive = Arrive {
+            prefix: prefix.clone(),
+            party: party.to_string(),
+            count: PARTIES_MAX,
+            round: 1,
+            ttl: Some(OpenSession {
+                record: None,
+                ..session("a", 1)
+            }),
         };
-        ok(&mut harness, &user(), recipe(join));
+        fits(&mut harness, recipe(arrive));
     }
-    let last = Arrive {
-        prefix: bytes("/a/cyclic-barriers/b/"),
-        session: Session::New(session("a", 4_000)),
-        parties: 4_000,
-        generation: None,
+    let remove = Remove {
+        keys: vec![KeyRange::prefix(prefix)],
+        ..Remove::default()
     };
-    fits(&mut harness, recipe(last));
+    let removed = recipes::Outcome::Remove(recipes::RemoveOutcome::Removed);
+    let reply = harness.reply_within(price::DEFAULT_WORK_MAX, user(), recipe(remove));
+    assert_eq!(reply.result, Ok(Outcome::Recipe(removed)));
     assert_eq!(harness.reader().leases(), []);
 }
 
 #[test]
-fn the_deletion_of_the_largest_latch_and_of_old_responses_fits() {
+fn the_deletion_of_old_responses_fits() {
     let mut harness = secured();
-    for (prefix, size) in [
-        ("/a/parties/", LATCH_COUNT_MAX as usize),
-        ("/a/_requests/u/", 100_000),
-    ] {
-        let puts = (0..2_048).map(|number| Op::Put(put_request(&format!("{prefix}-{number}"), "")));
-        ok(&mut harness, &user(), Command::Txn(txn(puts.collect())));
-        fill(&mut harness, prefix, size - 2_048);
-    }
-    let latch = DropLatch {
-        key: bytes("/a/latches/l"),
-        parties: bytes("/a/parties/"),
-        is_continued: false,
-    };
-    fits(&mut harness, recipe(latch));
+    let prefix = "/a/_requests/u/";
+    let puts = (0..2_048).map(|number| Op::Put(put_request(&format!("{prefix}-{number}"), "")));
+    ok(&mut harness, &user(), Command::Txn(txn(puts.collect())));
+    fill(&mut harness, prefix, 100_000 - 2_048);
     let trim = TrimResponses {
         folder: bytes("/a/_requests/u/"),
         keep: 0,
@@ -256,44 +250,25 @@ fn the_deletion_of_the_largest_latch_and_of_old_responses_fits() {
 }
 
 #[test]
-#[ignore = "slow: writes as many items as a draft can have"]
-fn the_largest_draft_is_written_and_published() {
+#[ignore = "slow: writes as many items as a release can have"]
+fn the_largest_release_of_secrets_is_published() {
     let mut harness = secured();
     let set = bytes("/a/config/shop/prod/");
-    // Values just above a KiB have the highest price for their bytes.
-    let write = |number: usize| Write {
-        key: format!("{}/{number}", ["items", "meta"][number % 2]).into(),
-        value: Some(
-            vec![
-                0;
-                if number < config::BYTES_MAX / 1024 {
-                    1024
-                } else {
-                    0
-                }
-            ]
-            .into(),
-        ),
+    let secret = config::Item {
+        value: [config::SEALED, &[b'x'; 1024]].concat().into(),
+        content_type: None,
     };
-    let edit = EditDraft {
-        set: set.clone(),
-        writes: (0..config::WRITES_MAX).map(write).collect(),
-        conditions: Vec::new(),
-        draft: None,
-    };
-    fits(&mut harness, recipe(edit));
+    let items = (0..config::ITEMS_MAX).map(|number| (number.to_string(), secret.clone()));
     let content = config::Content {
-        schema: Some(" ".repeat(config::BYTES_MAX)),
-        ..config::Content::default()
+        items: items.collect(),
+        schema: None,
     };
     let publish = Publish {
         set,
         content: content.write(),
         about: bytes("{}"),
         base: None,
-        writes: Vec::new(),
-        rollback_to: None,
-        draft: Some(harness.reader().revision()),
+        not_secret: Vec::new(),
         expect: None,
         aborts: None,
         rollout: None,

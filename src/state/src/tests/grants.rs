@@ -9,7 +9,7 @@ use model::{
     RightSet,
 };
 use recipes::barrier::Arrive;
-use recipes::config::{EditDraft, Write};
+use recipes::config::{Content, Publish};
 use recipes::counter::Increment;
 use recipes::election::{Campaign, Proclaim};
 use recipes::lock::{
@@ -199,42 +199,85 @@ fn only_the_leader_proclaims() {
     ok(&mut harness, &a, proclaim);
 }
 
-/// A recipe may write the keys of other parties, if it acts for the subject's own session.
-#[test]
-fn the_last_to_arrive_lets_all_others_go() {
-    let mut harness = secured();
-    let arrive = |session| {
-        let arrive = Arrive {
-            prefix: bytes("/pay/cyclic-barriers/b/"),
-            session,
-            parties: 2,
-            generation: None,
-        };
-        recipe(&recipes::Command::Arrive(arrive))
+const LATCH: &str = "/pay/_meta/latches/l/";
+
+/// A count-down. The first one grants lease 1.
+fn count_down(party: &str) -> Command {
+    let arrive = Arrive {
+        prefix: bytes(LATCH),
+        party: party.to_owned(),
+        count: 3,
+        round: 1,
+        ttl: Some(OpenSession {
+            record: None,
+            ..session("pay", 1)
+        }),
     };
-    ok(&mut harness, &member("a"), arrive(new_session(1)));
-    ok(&mut harness, &member("b"), arrive(new_session(2)));
-    let parties = harness.reader().range(&super::harness::read(
-        "/pay/cyclic-barriers/b/parties/",
-        "/pay/cyclic-barriers/b/parties0",
-    ));
-    assert_eq!(parties.unwrap().count, 0, "it tripped");
+    recipe(&arrive.into())
+}
+
+#[test]
+fn the_lease_of_a_barrier_gives_a_party_no_right() {
+    let mut harness = secured();
+    let party = member("b");
+    ok(&mut harness, &member("a"), count_down("a"));
+    ok(&mut harness, &party, count_down("b"));
+    denied(&mut harness, &party, revoke(1));
+    denied(
+        &mut harness,
+        &party,
+        acquire(Session::Existing(LeaseId::new(1))),
+    );
+    let reader = subject("c", &[Right::Read], "/pay/");
+    denied(&mut harness, &reader, count_down("c"));
+}
+
+/// Otherwise arrivals would attach their keys to a lease that the forger has chosen.
+#[test]
+fn no_writer_forges_a_barrier_on_a_lease() {
+    let mut harness = secured();
+    let writer = writer_of("w", ["/pay/"]);
+    let key = |name| format!("{LATCH}{name}");
+    ok(&mut harness, &writer, grant(2));
+    denied(&mut harness, &writer, put_leased(&key("barrier"), 2));
+    ok(&mut harness, &member("a"), count_down("a"));
+    denied(&mut harness, &writer, put(&key("barrier"), "3 2"));
+    denied(&mut harness, &writer, put(&key("progress"), "2"));
+    denied(&mut harness, &writer, put_leased(&key("parties/b"), 1));
+}
+
+#[test]
+fn the_deletion_of_a_barrier_ends_no_lock_on_its_lease() {
+    let mut harness = secured();
+    let lease = LeaseId::new(1);
+    ok(&mut harness, &member("a"), count_down("a"));
+    ok(
+        &mut harness,
+        &member("a"),
+        acquire(Session::Existing(lease)),
+    );
+    let remove = recipes::Remove {
+        keys: vec![model::KeyRange::prefix(bytes(LATCH))],
+        is_for_participants: true,
+        ..recipes::Remove::default()
+    };
+    ok(&mut harness, &member("b"), recipe(&remove.into()));
+    assert_eq!(harness.keys_of(lease), [contender_key(&bytes(LOCK), lease)]);
 }
 
 #[test]
 fn each_recipe_has_its_right() {
     let mut harness = secured();
-    let write = Write {
-        key: bytes("items/a"),
-        value: Some(bytes("1")),
-    };
-    let edit = EditDraft {
+    let publish = recipe(&recipes::Command::Publish(Publish {
         set: bytes("/pay/config/a/b/"),
-        writes: vec![write],
-        conditions: Vec::new(),
-        draft: None,
-    };
-    let edit = recipe(&recipes::Command::EditDraft(edit));
+        content: Content::default().write(),
+        about: bytes("{}"),
+        base: None,
+        not_secret: Vec::new(),
+        expect: None,
+        aborts: None,
+        rollout: None,
+    }));
     let increment = Increment {
         key: bytes("/pay/counters/c"),
         by: 1,
@@ -242,13 +285,13 @@ fn each_recipe_has_its_right() {
         max: None,
     };
     let increment = recipe(&recipes::Command::Increment(increment));
-    let editor = subject("editor", &[Right::Read, Right::Edit], "/pay/");
-    denied(&mut harness, &member("a"), edit.clone());
-    denied(&mut harness, &editor, increment.clone());
-    ok(&mut harness, &editor, edit.clone());
+    let publisher = subject("publisher", &[Right::Read, Right::Publish], "/pay/");
+    denied(&mut harness, &member("a"), publish.clone());
+    denied(&mut harness, &publisher, increment.clone());
+    ok(&mut harness, &publisher, publish.clone());
     ok(&mut harness, &member("a"), increment.clone());
     let elsewhere = subject("admin", &[Right::Read, Right::Write], "/shop/");
-    denied(&mut harness, &elsewhere, edit);
+    denied(&mut harness, &elsewhere, publish);
     denied(&mut harness, &elsewhere, increment);
 }
 
@@ -578,40 +621,6 @@ fn a_user_who_may_report_uses_only_its_own_sessions() {
     ok(&mut harness, &a, revoke(1));
 }
 
-#[test]
-fn the_last_party_of_a_barrier_ends_no_lock_of_another_party() {
-    let mut harness = secured();
-    let arrive = |lease| {
-        let prefix = bytes("/pay/cyclic-barriers/b/");
-        recipe(
-            &Arrive {
-                prefix,
-                session: new_session(lease),
-                parties: 3,
-                generation: None,
-            }
-            .into(),
-        )
-    };
-    ok(&mut harness, &member("a"), arrive(1));
-    ok(
-        &mut harness,
-        &member("a"),
-        acquire(Session::Existing(LeaseId::new(1))),
-    );
-    ok(&mut harness, &member("b"), arrive(2));
-    ok(&mut harness, &member("c"), arrive(3));
-    assert!(
-        harness
-            .keys_of(LeaseId::new(1))
-            .contains(&contender_key(&bytes(LOCK), LeaseId::new(1)))
-    );
-    assert!(
-        !harness.reader().has_lease(LeaseId::new(2)),
-        "a session without further keys ends with the trip"
-    );
-}
-
 /// The expiry of lease 1, if it belongs to the subject with this name.
 fn expiry_for(name: &str) -> Command {
     Command::LeaseExpire {
@@ -888,9 +897,8 @@ fn the_right_to_participate_changes_no_key_without_a_lease_but_a_barrier() {
         &mut harness,
         &who,
         recipe(
-            &Unlock {
+            &recipes::barrier::ReleaseBarrier {
                 key: bytes("/pay/barriers/b"),
-                token: None,
             }
             .into(),
         ),
@@ -950,12 +958,7 @@ fn the_right_to_participate_ends_only_whole_claims() {
             ok(&mut harness, &who, command);
         }
     }
-    for key in [
-        "/pay/locks/a/1",
-        "/pay/elections/a/1",
-        "/pay/groups/a/1",
-        "/pay/cyclic-barriers/a/parties/1",
-    ] {
+    for key in ["/pay/locks/a/1", "/pay/elections/a/1", "/pay/groups/a/1"] {
         ok(&mut harness, &Identity::cluster(), put_leased(key, 1));
         let [release, ..] = commands(key);
         ok(&mut harness, &who, release);

@@ -1,4 +1,4 @@
-//! Command `config apply`: publishes the difference between files and the live release.
+//! Command `config apply`: publishes the content of files as one release.
 //!
 //! The release is one request. The member refuses it if the newest or the live release is no longer
 //! the one that this command has read.
@@ -7,15 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use client::Method;
 use serde_json::{Value, json};
 
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Apply;
+use crate::recipes::config::current::{self, Current};
 use crate::recipes::config::formats::{self, Values, is_below, is_flag};
-use crate::recipes::config::publish::Publication;
-use crate::recipes::rest::call;
+use crate::recipes::config::publish::{Publication, is_named};
+use crate::recipes::config::secrets;
 
 /// The media type of an item that `--file` has stored.
 const FILE: &str = "application/octet-stream";
@@ -29,35 +29,34 @@ struct Desired {
     schema: Option<Value>,
 }
 
-/// The state of the configuration. A version of 0 means that there is no such release.
-struct Current {
-    newest: u64,
-    live: u64,
-    /// The items of the live release, as `view=full` has them.
-    items: Values,
-    /// The schema of the live release, or null.
-    schema: Value,
-    secret_keys: Vec<String>,
-}
-
 pub(crate) async fn run(context: &Context, flags: &Apply) -> Result<(), Exit> {
     let desired = Desired::read(flags)?;
     let current = Current::read(context, &flags.set).await?;
     if let Some(key) = current.secret_keys.iter().find(|key| desired.has(key)) {
         return Err(Exit::invalid_input(format!(
-            "{key} is a secret; remove it from the files, and write it with \
-             \"config set --secret\" and the same --ns"
+            "{key} is a secret; remove it from the files, and give it with --secret {key}=@FILE"
         )));
     }
     check_flat_schema(&desired, &current, flags)?;
-    let body = difference(desired, &current, flags);
-    let publication =
-        Publication::new(context, &flags.set, &flags.release, body).after(current.newest);
-    if flags.dry_run {
-        publication.preview().await
-    } else {
-        publication.publish().await
+    let mut body =
+        json!({ "base": current.live, "changes": desired.values, "files": desired.files });
+    secrets::add(&mut body, &flags.secret)?;
+    // The request keeps its unchanged values, because two spellings of a key need to be named
+    // together. But it lacks an unchanged schema, which would need the right to change it.
+    if let Some(schema) = desired.schema.or(flags.prune.then_some(Value::Null))
+        && schema != current::get(context, &flags.set, "/schema").await?
+    {
+        body["schema"] = schema;
     }
+    for (key, item) in &current.items {
+        if !is_named(&body, key) && !current.secret_keys.contains(key) && is_deleted(item, flags) {
+            body["changes"][key] = Value::Null;
+        }
+    }
+    Publication::new(context, &flags.set, &flags.release, body)
+        .after(current.newest)
+        .run()
+        .await
 }
 
 impl Desired {
@@ -107,61 +106,6 @@ impl Desired {
     }
 }
 
-impl Current {
-    /// All reads are linearizable.
-    async fn read(context: &Context, set: &str) -> Result<Self, Exit> {
-        let get = async |path: &str| match call(
-            context,
-            Method::GET,
-            &format!("configs/{set}{path}"),
-            None,
-        )
-        .await
-        {
-            Err(exit) if exit.is_absent() => Ok(Value::Null),
-            response => response,
-        };
-        let releases = get("/releases?limit=1").await?;
-        let release = get("?view=full&consistency=linearizable").await?;
-        let live = release["version"].as_u64().unwrap_or(0);
-        let schema = match live {
-            0 => Value::Null,
-            _ => get(&format!("/schema?version={live}")).await?,
-        };
-        let draft = get("/draft?view=full").await?;
-        let secret_keys = draft["secret_keys"].as_array().into_iter().flatten();
-        Ok(Self {
-            newest: releases["items"][0]["version"].as_u64().unwrap_or(0),
-            live,
-            items: release["items"].as_object().cloned().unwrap_or_default(),
-            schema,
-            secret_keys: secret_keys
-                .filter_map(Value::as_str)
-                .map(str::to_owned)
-                .collect(),
-        })
-    }
-
-    fn has_value(&self, key: &str, value: &Value) -> bool {
-        let item = self.items.get(key);
-        item.is_some_and(|item| item["value"] == *value && item["content_type"] != FILE)
-    }
-
-    fn has_file(&self, key: &str, base64: &str) -> bool {
-        let Some(item) = self
-            .items
-            .get(key)
-            .filter(|item| item["content_type"] == FILE)
-        else {
-            return false;
-        };
-        match item["value"].as_str() {
-            Some(text) if item["encoding"] == "utf8" => STANDARD.encode(text) == base64,
-            encoded => encoded == Some(base64),
-        }
-    }
-}
-
 /// Refuses a schema that describes an object where the release has dotted keys. It would check
 /// none of them.
 fn check_flat_schema(desired: &Desired, current: &Current, flags: &Apply) -> Result<(), Exit> {
@@ -187,30 +131,6 @@ fn check_flat_schema(desired: &Desired, current: &Current, flags: &Apply) -> Res
         }
     }
     Ok(())
-}
-
-/// Returns the body of the release. It lacks equal items, so that their edits in the draft stay.
-fn difference(desired: Desired, current: &Current, flags: &Apply) -> Value {
-    let mut changes = Values::new();
-    for (key, item) in &current.items {
-        if !desired.has(key) && !current.secret_keys.contains(key) && is_deleted(item, flags) {
-            changes.insert(key.clone(), Value::Null);
-        }
-    }
-    let Desired {
-        mut values,
-        mut files,
-        schema,
-    } = desired;
-    values.retain(|key, value| !current.has_value(key, value));
-    files.retain(|key, base64| !current.has_file(key, base64));
-    changes.append(&mut values);
-    let mut body = json!({ "base": current.live, "changes": changes, "files": files });
-    let schema = schema.or(flags.prune.then_some(Value::Null));
-    if let Some(schema) = schema.filter(|schema| *schema != current.schema) {
-        body["schema"] = schema;
-    }
-    body
 }
 
 /// Whether the command deletes a live item that the files lack.

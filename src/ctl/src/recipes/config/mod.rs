@@ -1,28 +1,29 @@
 //! Command `config`: runs its subcommands. Those here print published values, releases and clients.
 
 mod apply;
-pub(crate) mod draft;
+mod current;
+pub(crate) mod diff;
 mod exec;
 mod folder;
 mod follow;
 mod formats;
-mod live;
+pub(super) mod live;
 mod publish;
 mod reencrypt;
 pub(crate) mod rollout;
 pub(crate) mod script;
+mod secrets;
+pub(crate) mod set;
 
-use client::Method;
 use serde_json::{Value, json};
 
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::{Config, ConfigGet};
-use crate::recipes::config::draft::changes;
 use crate::recipes::config::live::items;
 use crate::recipes::config::publish::Publication;
 use crate::recipes::config::rollout::reason;
-use crate::recipes::rest::{Document, Exact, call, effective_namespace, list, plain};
+use crate::recipes::rest::{Document, Exact, effective_namespace, list, plain};
 use crate::{printable, stdout};
 
 pub(crate) async fn run(context: &Context, task: &Config) -> Result<(), Exit> {
@@ -30,51 +31,7 @@ pub(crate) async fn run(context: &Context, task: &Config) -> Result<(), Exit> {
         Config::Get(flags) => get(context, flags).await,
         Config::Apply(flags) => apply::run(context, flags).await,
         Config::Exec(flags) => exec::run(context, flags).await,
-        Config::Set {
-            set,
-            secret: Some(key),
-            ..
-        } => draft::put_secret(context, set, key).await,
-        Config::Set {
-            set, edits, string, ..
-        } => draft::edit(context, set, edits, *string).await,
-        Config::Diff { set } => {
-            let draft = call(context, Method::GET, &format!("configs/{set}/draft"), None).await?;
-            let json = ["changes", "schema_change", "revision"]
-                .into_iter()
-                .filter_map(|field| Some((field, draft.get(field)?.clone())))
-                .collect();
-            context.out.show(&Exact(Document {
-                json,
-                lines: changes,
-            }))
-        }
-        Config::Discard { set } => {
-            call(
-                context,
-                Method::DELETE,
-                &format!("configs/{set}/draft"),
-                None,
-            )
-            .await?;
-            Ok(())
-        }
-        Config::Publish {
-            set,
-            draft_revision,
-            release,
-        } => {
-            let seen =
-                match draft_revision {
-                    Some(seen) => json!(seen),
-                    None => call(context, Method::GET, &format!("configs/{set}/draft"), None)
-                        .await?["revision"]
-                        .take(),
-                };
-            Publication::new(context, set, release, json!({ "draft_revision": seen }))
-                .publish()
-                .await
-        }
+        Config::Set(flags) => set::run(context, flags).await,
         Config::Releases { set } => {
             let json = list(context, &format!("configs/{set}/releases")).await?;
             context.out.show(&Document {
@@ -99,7 +56,7 @@ pub(crate) async fn run(context: &Context, task: &Config) -> Result<(), Exit> {
                 None => live_before(context, set).await?,
             };
             Publication::new(context, set, release, json!({ "rollback_to": version }))
-                .publish()
+                .run()
                 .await
         }
         Config::Reencrypt => reencrypt::run(context).await,
@@ -142,11 +99,7 @@ async fn get(context: &Context, flags: &ConfigGet) -> Result<(), Exit> {
 /// not undo the first.
 async fn live_before(context: &Context, set: &str) -> Result<Value, Exit> {
     let releases = list(context, &format!("configs/{set}/releases")).await?;
-    let is_live = |release: &&Value| {
-        release["labels"]
-            .as_array()
-            .is_some_and(|labels| labels.contains(&json!("live")))
-    };
+    let is_live = |release: &&Value| release["live"] == true;
     let live = releases.as_array().into_iter().flatten().find(is_live);
     if let Some(target) = live.and_then(|live| live.get("rollback_to")) {
         let namespace = effective_namespace(context).await?;
@@ -160,15 +113,11 @@ async fn live_before(context: &Context, set: &str) -> Result<Value, Exit> {
     before.ok_or_else(|| Exit::absent(format!("{set} has no release before the live one")))
 }
 
-/// Formats releases, one per line: the version, the time, the author, the labels and the message.
+/// Formats releases, one per line: the version, the time, the author, `live`, and the message.
 pub(crate) fn releases(releases: &Value) -> String {
     let line = |release: &Value| {
         let text = |field: &str| release[field].as_str().unwrap_or_default().to_owned();
-        let labels = release["labels"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .map(plain);
+        let live = (release["live"] == true).then(|| "live".to_owned());
         let copied = release
             .get("rollback_to")
             .map(|version| format!("rollback to {version}"));
@@ -179,7 +128,7 @@ pub(crate) fn releases(releases: &Value) -> String {
         ];
         let parts = parts
             .into_iter()
-            .chain(labels)
+            .chain(live)
             .chain(copied)
             .chain([text("message")]);
         parts

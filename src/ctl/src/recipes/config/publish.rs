@@ -1,4 +1,4 @@
-//! Publishes a release for the commands `publish`, `rollback` and `apply`, if it changes anything.
+//! Publishes a release for the commands `set`, `rollback` and `apply`, if it changes anything.
 
 use client::Method;
 use serde_json::{Value, json};
@@ -7,7 +7,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Release;
 use crate::printable;
-use crate::recipes::config::draft::changes;
+use crate::recipes::config::diff::changes;
 use crate::recipes::config::rollout;
 use crate::recipes::rest::{Document, Exact, effective_namespace, plain, request};
 
@@ -48,26 +48,23 @@ impl<'a> Publication<'a> {
         self
     }
 
-    /// Validates the release, and prints its changes.
-    pub(crate) async fn preview(&self) -> Result<(), Exit> {
+    /// Publishes the release, unless this is a dry run, and prints its changes.
+    pub(crate) async fn run(&self) -> Result<(), Exit> {
         let planned = self.check().await?;
         if planned["unchanged"] == true {
             return self.show_unchanged(&planned);
         }
-        self.context.out.show(&Exact(Document {
-            json: planned,
-            lines: changes,
-        }))
-    }
-
-    /// Publishes the release, and prints its changes.
-    pub(crate) async fn publish(&self) -> Result<(), Exit> {
-        let planned = self.check().await?;
-        if planned["unchanged"] == true {
-            return self.show_unchanged(&planned);
+        if planned["base"].is_null() && planned["changes"] == json!([]) {
+            return Err(Exit::absent(format!(
+                "the first release of {} needs at least one item",
+                self.set
+            )));
         }
-        if planned["changes"] == json!([]) {
-            self.check_without_changes(&planned)?;
+        if self.flags.dry_run {
+            return self.context.out.show(&Exact(Document {
+                json: planned,
+                lines: changes,
+            }));
         }
         let mut released = self.release().await?;
         released["namespace"] = planned["namespace"].clone();
@@ -85,27 +82,6 @@ impl<'a> Publication<'a> {
         }))?;
         if self.flags.wait {
             rollout::follow(self.context, self.set, &version).await?;
-        }
-        Ok(())
-    }
-
-    /// Refuses a release without changed items if it is most likely a mistake.
-    fn check_without_changes(&self, planned: &Value) -> Result<(), Exit> {
-        if planned["base"].is_null() {
-            return Err(Exit::absent(format!(
-                "{set} has no items to publish; add some with \"quorate config set {set} \
-                 KEY=VALUE --ns {namespace}\"",
-                set = self.set,
-                namespace = plain(&planned["namespace"])
-            )));
-        }
-        let is_of_draft = self.body.get("draft_revision").is_some();
-        if self.flags.abort_rollout && is_of_draft && planned["schema_change"].is_null() {
-            return Err(Exit::conflict(
-                "the draft has no other changes than those of the rollout; use \"config rollout\" \
-                 with the same --ns and the action \"promote\" to give them to all clients, or \
-                 \"abort\" to withdraw them",
-            ));
         }
         Ok(())
     }
@@ -141,8 +117,19 @@ impl<'a> Publication<'a> {
     }
 }
 
-/// Names the secrets that a rollback has changed. The diff cannot show that a value is an old one.
+/// Whether the body of a release changes the item `key`.
+pub(super) fn is_named(body: &Value, key: &str) -> bool {
+    body["changes"].get(key).is_some() || body["files"].get(key).is_some()
+}
+
+/// Warns of what the diff cannot show: that a secret was public before, or has an old value again.
 fn warn_of_secrets(released: &Value) {
+    if let Some(releases) = released.get("shown_in") {
+        eprintln!(
+            "warning: the releases {releases} still show an earlier value of a secret; do not use \
+             that value again"
+        );
+    }
     for key in released["changed_secrets"].as_array().into_iter().flatten() {
         eprintln!(
             "warning: the rollback has changed the secret {}; if its earlier value is revoked or \
@@ -166,7 +153,7 @@ fn plan(flags: &Release) -> Value {
             step[*name] = value.clone();
         }
     }
-    json!({ "steps": steps, "on_failure": flags.on_failure })
+    json!({ "steps": steps, "allow_restarts": flags.allow_restarts })
 }
 
 fn lines(released: &Value) -> String {

@@ -1,8 +1,8 @@
 //! Command `config reencrypt`: gives the secrets of all configurations the members' first key, and
 //! lists the configurations that still need another key.
 //!
-//! A rollback to the live release encrypts its secrets again, and those of the draft. Only the
-//! member's list decides whether a configuration is done.
+//! A rollback to the live release encrypts its secrets again. Only the member's list decides
+//! whether a configuration is done.
 
 use client::Method;
 use serde_json::{Value, json};
@@ -67,10 +67,6 @@ async fn reencrypt(context: &Context, sets: &str, set: &Value) -> Result<Option<
     let path = format!("{sets}/{}/{}", plain(&set["app"]), plain(&set["env"]));
     // Without `base`, this would undo a release that has become live since the list.
     let body = json!({"rollback_to": live, "base": live, "message": "encrypt with a new key"});
-    let check = format!("{path}/release-checks");
-    if call(context, Method::POST, &check, Some(&body)).await?["unchanged"] == true {
-        return Ok(None);
-    }
     let releases = format!("{path}/releases");
     let mut released = call(context, Method::POST, &releases, Some(&body)).await?;
     Ok(Some(released["version"].take()))
@@ -78,24 +74,17 @@ async fn reencrypt(context: &Context, sets: &str, set: &Value) -> Result<Option<
 
 /// The reason why a listed set may still need an old key, with the remedy.
 fn obstacle(set: &Value) -> Option<&'static str> {
-    if set["draft_changes"].is_null() {
-        Some("its draft is too large or invalid, so it was not checked; correct the draft")
-    } else if set["old_key_secrets"] == 0 {
+    if set["old_key_secrets"] == 0 {
         None
     } else if is_rolling_out(set) {
         Some("a rollout is active; wait for its end, or abort it")
-    } else if set["version"].is_null() {
-        Some("it has no live release; publish the draft, or write its secrets again")
     } else {
         Some("the member cannot decrypt a secret; put its key back, or write the secret again")
     }
 }
 
 fn is_rolling_out(set: &Value) -> bool {
-    matches!(
-        set["rollout"]["state"].as_str(),
-        Some("running" | "ready" | "paused" | "halted")
-    )
+    matches!(set["rollout"]["state"].as_str(), Some("running" | "ready"))
 }
 
 fn name(set: &Value) -> String {

@@ -1,11 +1,12 @@
 //! Releases: the history of a set, the items of each release, and the differences between two
 //! releases.
 
-pub(crate) mod labels;
 pub(crate) mod publish;
+mod request;
 pub(crate) mod rollout;
+mod rollout_detail;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::extract::State;
@@ -16,15 +17,14 @@ use configuration::diff::{PatchOperation, SchemaChange, diff};
 use configuration::item::size;
 use configuration::set::ConfigSet;
 use coordination::bytes_of;
-use coordination::config::{ReleaseMetadata, release};
+use coordination::config::{ReleaseMetadata, release, secrets};
 use model::{KeyRange, KeyValue, RangeRequest, RangeResponse, Revision};
 use recipes::config::{about_key, number, part, version_of_release};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::config::item::{ItemDocument, Plain, View, ViewParams, document};
-use crate::config::set::{LIVE, ReleasePath, SetParams, SetPath};
-use crate::lists::Listing;
+use crate::config::set::{ReleasePath, SetParams, SetPath};
 use crate::middleware::envelope::REVISION;
 use crate::problem::Problem;
 use crate::request::caller::Caller;
@@ -40,8 +40,6 @@ pub(crate) struct ReleasedDocument {
     /// The release.
     #[serde(flatten)]
     pub(crate) about: ReleaseSummary,
-    /// `live`: the label that names the release, at once or after its rollout.
-    pub(crate) label: &'static str,
     /// The changes against `base`, as a JSON Patch.
     pub(crate) changes: Vec<PatchOperation>,
     /// The change of the schema; absent if it stays.
@@ -52,6 +50,10 @@ pub(crate) struct ReleasedDocument {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(examples("db.password"))]
     pub(crate) changed_secrets: Vec<String>,
+    /// The earlier releases that still show a key of `secret` in the clear.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(examples(40))]
+    pub(crate) shown_in: Vec<u64>,
     /// A warning to show to the publisher. It is present if this release takes the configuration's
     /// event beyond about 64 KiB, at which some SSE libraries stop.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -99,6 +101,21 @@ pub(crate) struct ReleaseSummary {
     pub(crate) has_schema: bool,
 }
 
+/// A page of the list of releases.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct ReleaseList {
+    /// The releases of this page, the newest first.
+    pub(crate) items: Vec<ListedRelease>,
+    /// The keys whose values a new release would encrypt, also those without an item now.
+    #[schema(value_type = Vec<String>)]
+    pub(crate) secret_keys: BTreeSet<String>,
+    /// Send it as `page_token` to get the next page. Absent on the last page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) next_page_token: Option<String>,
+    /// The store revision at which all pages show the releases.
+    pub(crate) revision: i64,
+}
+
 /// A release of a list.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct ListedRelease {
@@ -107,8 +124,8 @@ pub(crate) struct ListedRelease {
     pub(crate) about: ReleaseSummary,
     /// Number of its items.
     pub(crate) item_count: usize,
-    /// `live` for the live release; empty for all others.
-    pub(crate) labels: Vec<&'static str>,
+    /// Whether it is the live release.
+    pub(crate) live: bool,
 }
 
 /// The parameter of a comparison.
@@ -143,7 +160,7 @@ impl ReleaseSummary {
     tag = "configuration",
     params(SetParams, PageParams),
     responses(
-        (status = 200, description = "A page of releases", body = Listing<ListedRelease>),
+        (status = 200, description = "A page of releases", body = ReleaseList),
         (status = 410, description = "`page-expired`"),
     )
 )]
@@ -156,13 +173,13 @@ pub(crate) async fn list(
     let folder = set.key(part::ABOUT);
     let page = Page::new(page, &folder)?;
     // The first read determines the revision of the page.
-    let label = KeyRange::Single(set.key(part::LIVE));
-    let label = read(&rest, &caller, &page, label, page.revision()).await?;
-    let live = label.kvs.first().and_then(|kv| number(&kv.value));
+    let first = KeyRange::Single(set.key(part::LIVE));
+    let first = read(&rest, &caller, &page, first, page.revision()).await?;
+    let live = first.kvs.first().and_then(|kv| number(&kv.value));
     let revision = page
         .from
         .as_ref()
-        .map_or(label.revision, |cursor| cursor.revision);
+        .map_or(first.revision, |cursor| cursor.revision);
     let end = end_of_page(&rest, &caller, &set, &page, revision).await?;
     let from = |start| KeyRange::Span {
         start: about_key(&set.prefix(), start),
@@ -189,6 +206,7 @@ pub(crate) async fn list(
     let limit = usize::try_from(page.limit).unwrap_or(usize::MAX);
     let start = versions().rev().take(limit).min().unwrap_or(1);
     let found = read(&rest, &caller, &page, from(start), revision).await?;
+    let secret_keys = secrets::keys(&rest.coordinator, &caller, &set).await?;
     let response = || {
         let mut items = Vec::new();
         let mut size = PageSize::default();
@@ -209,8 +227,9 @@ pub(crate) async fn list(
         let next_page_token = versions()
             .any(|version| version < oldest)
             .then(|| cursor.encode());
-        let listing = Listing {
+        let listing = ReleaseList {
             items,
+            secret_keys,
             next_page_token,
             revision: revision.get(),
         };
@@ -262,7 +281,7 @@ fn listed(record: &KeyValue, live: Option<u64>) -> Option<ListedRelease> {
     Some(ListedRelease {
         about: ReleaseSummary::new(version, &about),
         item_count: about.item_count,
-        labels: Vec::from_iter((live == Some(version)).then_some(LIVE)),
+        live: live == Some(version),
     })
 }
 

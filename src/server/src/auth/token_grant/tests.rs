@@ -102,7 +102,7 @@ fn each_verb_has_its_rights() {
         Right::Write,
         Right::Participate,
         Right::Acknowledge,
-        Right::Edit,
+        Right::Schema,
         Right::Publish,
     ];
     for (scope, key, rights) in [
@@ -142,13 +142,13 @@ fn each_verb_has_its_rights() {
             &[Right::Read, Right::Participate],
         ),
         (
-            "config:write",
-            "/a/config/x/y/items/z",
-            &[Right::Read, Right::Acknowledge, Right::Edit],
+            "config:schema",
+            "/a/config/x/y/live",
+            &[Right::Read, Right::Acknowledge, Right::Schema],
         ),
         (
             "config:publish",
-            "/a/config/x/y/items/z",
+            "/a/config/x/y/live",
             &[Right::Read, Right::Acknowledge, Right::Publish],
         ),
         (
@@ -307,7 +307,7 @@ fn scopes_kinds_and_verbs_narrow_a_raw_prefix() {
     ] {
         let grant = token_grant(scope, coord);
         assert!(may(&grant, Right::Read, "a/1"), "{coord}");
-        for right in [Right::Write, Right::Participate, Right::Edit] {
+        for right in [Right::Write, Right::Participate, Right::Schema] {
             assert!(!may(&grant, right, "a/1"), "{coord} {right:?}");
         }
     }

@@ -291,7 +291,8 @@ impl<'a> KeyTree<'a> {
 }
 
 /// Refuses an override in another spelling, such as `poolSize` over `pool-size`. Spring would let
-/// the later file win, but a release has both items and no order.
+/// the later file win, but a release has both items and no order. The member accepts a request that
+/// names both, because it cannot know that they come from different files.
 fn check_spellings(items: &Items<'_>) -> Result<(), Exit> {
     let mut spellings = BTreeMap::new();
     for (key, (value, origin)) in items {

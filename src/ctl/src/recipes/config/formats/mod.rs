@@ -64,8 +64,7 @@ pub(crate) fn read_values(paths: &[impl AsRef<Path>], profiles: &[String]) -> Re
     if let Some((key, (_, origin))) = items.iter().find(|(_, (value, _))| has_cipher(value)) {
         return Err(origin.error(format!(
             "{key} has a {{cipher}} value, which only Spring Cloud Config can decrypt; remove it \
-             from the files, and write its plain text with \"config set --secret\" and the same \
-             --ns"
+             from the files, and give its plain text with --secret {key}=@FILE"
         )));
     }
     expand_variables(items)

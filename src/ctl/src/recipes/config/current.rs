@@ -1,0 +1,43 @@
+//! Reads the state of a configuration, on which a new release builds.
+
+use std::collections::BTreeSet;
+
+use client::Method;
+use serde_json::Value;
+
+use crate::context::Context;
+use crate::exit::Exit;
+use crate::recipes::config::formats::Values;
+use crate::recipes::rest::{call, plain};
+
+/// The state of the configuration. A version of 0 means that there is no such release.
+pub(super) struct Current {
+    pub(super) newest: u64,
+    pub(super) live: u64,
+    /// The items of the live release, as `view=full` has them.
+    pub(super) items: Values,
+    pub(super) secret_keys: BTreeSet<String>,
+}
+
+impl Current {
+    /// All reads are linearizable.
+    pub(super) async fn read(context: &Context, set: &str) -> Result<Self, Exit> {
+        let releases = get(context, set, "/releases?limit=1").await?;
+        let release = get(context, set, "?view=full&consistency=linearizable").await?;
+        let secret_keys = releases["secret_keys"].as_array().into_iter().flatten();
+        Ok(Self {
+            newest: releases["items"][0]["version"].as_u64().unwrap_or(0),
+            live: release["version"].as_u64().unwrap_or(0),
+            items: release["items"].as_object().cloned().unwrap_or_default(),
+            secret_keys: secret_keys.map(plain).collect(),
+        })
+    }
+}
+
+/// Reads a path below a configuration. Returns null if it does not exist.
+pub(super) async fn get(context: &Context, set: &str, path: &str) -> Result<Value, Exit> {
+    match call(context, Method::GET, &format!("configs/{set}{path}"), None).await {
+        Err(exit) if exit.is_absent() => Ok(Value::Null),
+        response => response,
+    }
+}

@@ -1,0 +1,71 @@
+//! Formats the changes of a release for people.
+
+use serde_json::Value;
+use similar::TextDiff;
+
+use crate::printable;
+use crate::recipes::rest::plain;
+
+/// Formats the changes, one per line: the item, its old value and its new one, both as JSON, and
+/// the types if they differ. A text with several lines, and the schema, get a diff by lines.
+///
+/// It needs an `Exact` document, and escapes control characters also for a pipe, because an
+/// escape sequence could hide a change from the reviewer of a CI log.
+pub(crate) fn changes(document: &Value) -> String {
+    let line = |change: &Value| {
+        let key = plain(&change["path"])
+            .replacen('/', "", 1)
+            .replace("~1", "/")
+            .replace("~0", "~");
+        let [old, new] = ["old", "value"].map(|side| change.get(side));
+        if let [Some(old), Some(new)] = [old, new].map(|side| side.map_or(Some(""), Value::as_str))
+            && (old.contains('\n') || new.contains('\n'))
+        {
+            return line_diff(&key, old, new);
+        }
+        let types = match (old.and_then(type_of), new.and_then(type_of)) {
+            (Some(old), Some(new)) if old != new => format!(" ({old} becomes {new})"),
+            _ => String::new(),
+        };
+        printable::line(&format!("{key}: {} -> {}{types}", shown(old), shown(new))) + "\n"
+    };
+    let schema = document.get("schema_change").map(|change| {
+        let [old, new] =
+            ["old", "new"].map(|side| indented(change[side].as_str().unwrap_or_default()));
+        line_diff("(schema)", &old, &new)
+    });
+    let changes = document["changes"].as_array().into_iter().flatten();
+    changes.map(line).chain(schema).collect()
+}
+
+fn line_diff(title: &str, old: &str, new: &str) -> String {
+    let diff = TextDiff::from_lines(old, new).unified_diff().to_string();
+    let diff = printable::lines(&diff.replace("\r\n", "\n"));
+    format!("{}:\n{diff}", printable::line(title))
+}
+
+/// Formats JSON with one member on each line. Other text stays as it is.
+fn indented(text: &str) -> String {
+    serde_json::from_str::<Value>(text)
+        .map_or_else(|_| text.to_owned(), |json| format!("{json:#}\n"))
+}
+
+fn shown(value: Option<&Value>) -> String {
+    match value {
+        None => "none".to_owned(),
+        Some(Value::Null) => "secret".to_owned(),
+        Some(value) => value.to_string(),
+    }
+}
+
+/// Returns the name of a value's type. None: the value is a secret.
+const fn type_of(value: &Value) -> Option<&'static str> {
+    match value {
+        Value::Null => None,
+        Value::Bool(_) => Some("boolean"),
+        Value::Number(_) => Some("number"),
+        Value::String(_) => Some("string"),
+        Value::Array(_) => Some("array"),
+        Value::Object(_) => Some("object"),
+    }
+}

@@ -1,0 +1,65 @@
+//! Reads the values of `--secret`. They come from files or stdin, because other users of the
+//! machine could see an argument.
+
+use std::io::{IsTerminal, Read, stdin};
+use std::path::Path;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::Value;
+
+use crate::exit::Exit;
+use crate::recipes::config::formats::read_bytes;
+use crate::recipes::config::publish::is_named;
+
+/// Adds secrets to the `body` of a release. Each argument is `KEY=@FILE`, or `KEY` for stdin.
+pub(super) fn add(body: &mut Value, arguments: &[String]) -> Result<(), Exit> {
+    let mut keys = Vec::new();
+    for argument in arguments {
+        let (key, bytes) = read(argument)?;
+        if is_named(body, key) {
+            return Err(Exit::bad_args(format!("the key {key} is given twice")));
+        }
+        match str::from_utf8(&bytes).map(without_line_break) {
+            Ok("") => return Err(Exit::invalid_input(format!("the secret {key} is empty"))),
+            Ok(text) => body["changes"][key] = text.into(),
+            Err(_) => body["files"][key] = STANDARD.encode(&bytes).into(),
+        }
+        keys.push(key);
+    }
+    body["secret"] = keys.into();
+    Ok(())
+}
+
+fn read(argument: &str) -> Result<(&str, Vec<u8>), Exit> {
+    let Some((key, source)) = argument.split_once('=') else {
+        let bytes = read_stdin(argument).map_err(|error| Exit::io(&error))?;
+        return Ok((argument, bytes));
+    };
+    // The parser of the flags does not check this, because its error would print the value.
+    let path = source.strip_prefix('@').ok_or_else(|| {
+        Exit::bad_args(format!(
+            "other users could see a secret in an argument; use --secret {key}=@FILE, or --secret \
+             {key} to read it from stdin"
+        ))
+    })?;
+    Ok((key, read_bytes(Path::new(path))?))
+}
+
+fn read_stdin(key: &str) -> std::io::Result<Vec<u8>> {
+    if stdin().is_terminal() {
+        return rpassword::prompt_password(format!("Value of {key}: ")).map(String::into_bytes);
+    }
+    let mut value = Vec::new();
+    stdin().read_to_end(&mut value)?;
+    Ok(value)
+}
+
+/// A single line loses its line break, which `echo` and editors add. A text with several lines,
+/// such as a private key, stays as it is.
+fn without_line_break(text: &str) -> &str {
+    match text.lines().collect::<Vec<_>>()[..] {
+        [line] => line,
+        _ => text,
+    }
+}

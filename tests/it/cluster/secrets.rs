@@ -1,0 +1,64 @@
+//! A secret of a configuration reaches no disk in the clear.
+
+use std::fs;
+use std::path::Path;
+
+use serde_json::{Value, json};
+use testkit_process::Cluster;
+use testkit_process::http::request;
+
+const SET: &str = "/v1/configs/shop/prod";
+const SECRET: &str = "Zq8-swordfish-Xw3";
+const PUBLIC: &str = "Kj5-mackerel-Vb7";
+
+/// Each attempt encrypts the secret anew, so the two attempts would be different commands.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_release_with_secrets_is_made_once_across_a_failover() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let key = folder.path().join("key");
+    fs::write(&key, "5a".repeat(32)).expect("a file");
+    let flag = format!("--config-secret-key-file={}", key.display());
+    let mut cluster = Cluster::start(3, 0, &[&flag]).await;
+    let release = json!({"changes": {"password": SECRET, "user": PUBLIC}, "secret": ["password"]});
+    let release = release.to_string();
+    let leader = cluster.leader().await;
+    let first = send(&cluster, leader, "POST", "/releases", &release).await;
+    cluster.members[leader].kill();
+
+    let other = (leader + 1) % 3;
+    assert_eq!(
+        send(&cluster, other, "POST", "/releases", &release).await,
+        first
+    );
+    let live = send(&cluster, other, "GET", "?secrets=reveal", "").await;
+    assert_eq!(live["version"], 1);
+    assert_eq!(live["values"]["password"], SECRET);
+    cluster.members[other].kill();
+    assert!(
+        contains(&cluster.members[other].data, PUBLIC),
+        "the search can find a value"
+    );
+    for number in [leader, other] {
+        assert!(!contains(&cluster.members[number].data, SECRET));
+    }
+}
+
+/// Repeats a request until the member is available.
+async fn send(cluster: &Cluster, member: usize, method: &str, path: &str, body: &str) -> Value {
+    let url = &cluster.members[member].client_url;
+    let path = format!("{SET}{path}");
+    let attempt = async || {
+        let reply = request(url, method, &path, "Idempotency-Key: one\r\n", body).await;
+        reply.ok().filter(|reply| reply.status < 500)
+    };
+    cluster.until(&path, attempt).await.body
+}
+
+/// Whether a file, or any file below a folder, contains `text`.
+fn contains(path: &Path, text: &str) -> bool {
+    if path.is_dir() {
+        let mut entries = fs::read_dir(path).expect("a folder");
+        return entries.any(|entry| contains(&entry.expect("an entry").path(), text));
+    }
+    String::from_utf8_lossy(&fs::read(path).expect("a file")).contains(text)
+}
