@@ -27,7 +27,7 @@ const REQUESTS: &[(Method, &str, &str, u16)] = &[
     (Method::PUT, "/barriers/a", "", 201),
     (Method::PUT, "/latches/a/parties/a", r#"{"count":1}"#, 200),
     (Method::PUT, "/counters/a", r#"{"value":1}"#, 200),
-    (Method::GET, "/latches/a?wait=0s", "", 200),
+    (Method::GET, "/latches/a?wait=0s", "", 409),
     (Method::GET, "/latches", "", 200),
     (
         Method::PUT,
