@@ -1,12 +1,14 @@
 //! Tests with real processes and real clients. They start, kill, stop and restart the compiled
 //! program, and use it over the network.
 
+mod background;
 mod prerequisites;
 mod s3;
 mod small_disk;
 mod stalled_disk;
 
 mod backups;
+mod barrier_commands;
 mod binary_data;
 mod cluster;
 mod command_line;

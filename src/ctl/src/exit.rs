@@ -125,7 +125,7 @@ impl Exit {
         Self::new(BAD_ARGS, text)
     }
 
-    /// A lock was not free in time, or no message came in time.
+    /// A lock was not free, a barrier did not open, or no message came in time.
     pub(crate) fn too_late(text: impl Into<String>) -> Self {
         Self::new(TOO_LATE, text)
     }

@@ -23,7 +23,7 @@ use crate::flags::{
 use crate::interrupts::die_of_ctrl_c;
 use crate::keys::{get, lease, lock, mirror, put, txn, watch};
 use crate::printable;
-use crate::recipes::{config, history, queue, resource, schedule, session};
+use crate::recipes::{barrier, config, history, queue, resource, schedule, session};
 use crate::show::Printer;
 use crate::stdout::write;
 use crate::tls_advice;
@@ -248,6 +248,8 @@ pub(crate) async fn dispatch(context: Context, command: Command) -> Result<(), E
         Command::Recipe(Recipe::History { kind, name, at }) => {
             history::run(context, &kind, &name, at.as_deref()).await
         }
+        Command::Recipe(Recipe::Barrier(task)) => barrier::barrier(context, &task).await,
+        Command::Recipe(Recipe::Latch(task)) => barrier::latch(context, &task).await,
         Command::Recipe(Recipe::Config(task)) => config::run(context, &task).await,
         Command::Recipe(Recipe::Queue(task)) => queue::run(context, &task).await,
         Command::Recipe(Recipe::Schedule(task)) => schedule::run(context, &task).await,

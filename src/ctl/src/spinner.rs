@@ -9,8 +9,13 @@ const TICK: Duration = Duration::from_millis(100);
 
 /// Shows `message` and the elapsed time while `work` runs.
 pub(crate) async fn during<T>(message: &str, work: impl Future<Output = T>) -> T {
-    let _spinner = start("{spinner} {msg} ({elapsed})", message);
+    let _spinner = with_message(message);
     work.await
+}
+
+/// Shows a message that the caller can replace, and the elapsed time, until the result is dropped.
+pub(crate) fn with_message(message: &str) -> ProgressBar {
+    start("{spinner} {msg} ({elapsed})", message)
 }
 
 /// Shows a count that the caller raises, followed by `message`, until the result is dropped.

@@ -240,7 +240,7 @@ impl<'a> Hold<'a> {
 
 /// The result of a signal before the command's start. It is as if the signal had ended the command,
 /// because code 125 would suggest a lost lock.
-fn ended_by(signal: Signal) -> Result<(), Exit> {
+pub(super) fn ended_by(signal: Signal) -> Result<(), Exit> {
     Exit::from_status(ExitStatus::from_raw(signal.as_raw()))
 }
 

@@ -1,6 +1,7 @@
-//! Commands that use the REST API: lists, locks, elections, configurations, queues, schedules
-//! and sessions. etcdctl does not have them.
+//! Commands that use the REST API: lists, locks, elections, barriers, configurations, queues,
+//! schedules and sessions. etcdctl does not have them.
 
+pub(crate) mod barrier;
 pub(crate) mod config;
 pub(crate) mod election;
 pub(crate) mod history;

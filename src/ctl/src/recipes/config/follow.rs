@@ -136,13 +136,13 @@ async fn apply_each(quorate: &Quorate, flags: &Follow) -> Result<(), Exit> {
     if let Some(health) = flags.health.clone() {
         follow = follow.health(move || script::check_health(health.clone(), Variables::new()));
     }
-    let _settings = follow.retry().wait_for_release().await?;
+    let _settings = follow.retry().await?;
     pending().await
 }
 
 /// Returns the error of a small read that needs a quorum.
 async fn probe(quorate: &Quorate, set: &str) -> Option<Error> {
-    let path = format!("configs/{set}/labels/live");
+    let path = format!("configs/{set}/releases?limit=1");
     quorate.request(Method::GET, &path).await.err()
 }
 

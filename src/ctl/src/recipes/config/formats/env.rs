@@ -34,8 +34,11 @@ const LINE: &str = r#"(?x) \A [\ \t]*
 /// The values of environment variables by their names.
 pub(crate) type Variables = BTreeMap<String, String>;
 
-/// Converts the items whose variables `is_selected` accepts: `db.host` becomes `DB_HOST`. Fails if
-/// two of them get the same name, or if a value has a NUL.
+/// Converts the items whose variables `is_selected` accepts. Fails if two of them get the same name,
+/// or if a value has a NUL.
+///
+/// `db.host` becomes `DB_HOST`. A key that is a name already stays, because programs read
+/// `http_proxy` as it is written. It gets upper case only if that alone is selected.
 pub(crate) fn variables(
     values: &Map<String, Value>,
     is_selected: impl Fn(&str) -> bool,
@@ -43,9 +46,12 @@ pub(crate) fn variables(
     let mut keys = BTreeMap::new();
     let mut variables = Variables::new();
     for (key, value) in values {
-        let name = key
-            .replace(|character: char| !character.is_ascii_alphanumeric(), "_")
-            .to_ascii_uppercase();
+        let mut name = key.replace(|character: char| !character.is_ascii_alphanumeric(), "_");
+        let upper = name.to_ascii_uppercase();
+        let stays = name == *key && (is_selected(key) || values.contains_key(&upper));
+        if !stays {
+            name = upper;
+        }
         if !is_selected(&name) {
             continue;
         }

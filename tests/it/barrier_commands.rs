@@ -1,0 +1,166 @@
+//! The commands `barrier` and `latch`. Scripts rely on their exit codes.
+
+use std::fs::{self, File};
+use std::process::{Command, Stdio};
+
+use tempfile::TempDir;
+use testkit::free_port;
+use testkit_process::{Outcome, Server, fresh, quorate};
+
+use crate::background::{Background, wait_until};
+
+/// The address of a member, which commands can use before it starts.
+struct Site {
+    url: String,
+    folder: TempDir,
+}
+
+impl Site {
+    fn new() -> Self {
+        Self {
+            url: format!("http://127.0.0.1:{}", free_port()),
+            folder: fresh().0,
+        }
+    }
+
+    fn start_member(&self) -> Server {
+        let line = format!(
+            "--data-dir data --bcrypt-cost 4 --listen-client-urls {0} --advertise-client-urls {0}",
+            self.url
+        );
+        let folder = self.folder.path();
+        Server::start_by(quorate(folder, &line), &folder.join("data"))
+    }
+
+    fn run(&self, line: &str) -> Command {
+        let mut command = quorate(self.folder.path(), line);
+        command.env("QUORATE", &self.url);
+        command
+    }
+
+    /// Checks that a command fails. A slow machine can miss the deadline of a short wait.
+    #[track_caller]
+    fn expect(&self, line: &str, code: i32, reason: &str) {
+        let mut error = String::new();
+        wait_until("a response", || {
+            let output = self.run(line).output().expect("the program runs");
+            assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
+            error = String::from_utf8_lossy(&output.stderr).into_owned();
+            error.contains(reason) || !error.contains("no member served")
+        });
+        assert!(error.contains(reason), "{line}: {error}");
+    }
+
+    /// Starts a command, and waits until it has printed a text.
+    fn start_until(&self, command: &mut Command, text: &str) -> Background {
+        let log = tempfile::NamedTempFile::new_in(&self.folder).expect("a file");
+        let file = || File::options().append(true).open(&log).expect("a file");
+        let running = Background::start(command.stdout(file()).stderr(file()));
+        wait_until(text, || {
+            fs::read_to_string(&log).is_ok_and(|log| log.contains(text))
+        });
+        running
+    }
+}
+
+#[test]
+fn a_gate_blocks_only_while_it_is_held() {
+    let site = Site::new();
+    let _member = site.start_member();
+    site.run("barrier hold schema --ns shop").succeeds();
+    site.run("barrier wait schema").succeeds();
+    let mut waiter = Background::start(&mut site.run("barrier wait schema --ns shop"));
+    site.expect(
+        "barrier wait schema --ns shop --wait 100ms",
+        124,
+        "the wait is over",
+    );
+    site.run("barrier release schema --ns shop").succeeds();
+    assert_eq!(waiter.exit_code(), Some(0));
+}
+
+#[test]
+fn a_latch_counts_each_party_once() {
+    let site = Site::new();
+    let _member = site.start_member();
+    let count_down = "latch count-down build --count 2 --ttl 1h --party";
+    for _ in 0..2 {
+        site.run(count_down).arg("a").succeeds();
+    }
+    site.expect("latch wait build --wait 100ms", 124, "1 of 2 arrived: a");
+    site.run(count_down).arg("").fails_with("name is empty");
+    site.run(count_down).arg("b").succeeds();
+    site.run("latch wait build").succeeds();
+
+    site.run("latch abort next --reason no-disk").succeeds();
+    site.expect("latch wait next", 8, "no-disk");
+}
+
+#[test]
+fn a_round_opens_times_out_or_breaks() {
+    let site = Site::new();
+    let _member = site.start_member();
+    let arrive = |party: &str, round: u32, wait: &str| {
+        format!("barrier arrive job --count 2 --party {party} --round {round} --wait {wait}")
+    };
+    let mut first = Background::start(&mut site.run(&arrive("a", 1, "1m")));
+    site.run(&arrive("b", 1, "1m")).succeeds();
+    assert_eq!(first.exit_code(), Some(0));
+    site.expect(&arrive("a", 2, "100ms"), 124, "missing: b");
+    site.run("barrier abort job --reason no-disk").succeeds();
+    site.expect(&arrive("b", 2, "1m"), 8, "no-disk");
+}
+
+#[test]
+fn commands_outlast_an_outage_and_end_at_a_timeout_or_a_signal() {
+    let site = Site::new();
+    let start = |line| {
+        let mut command = site.run(line);
+        site.start_until(command.env_remove("ETCDCTL_COMMAND_TIMEOUT"), "refused")
+    };
+    let mut waiter = start("latch wait schema");
+    let mut migration = start("latch count-down schema --party migration --count 1");
+    let mut stopped = start("barrier wait schema");
+    stopped.terminate();
+    // A code shows that a handler ran, which the first process of a container needs.
+    assert_eq!(stopped.exit_code(), Some(128 + 15));
+    // This outlasts the default timeout of other commands.
+    site.expect("barrier wait schema --wait 5s", 124, "no member served");
+    let _member = site.start_member();
+    assert_eq!([migration.exit_code(), waiter.exit_code()], [Some(0); 2]);
+}
+
+#[test]
+fn an_open_gate_lets_nobody_pass_after_a_tls_error_or_a_refused_token() {
+    let site = Site::new();
+    let _member = site.start_member();
+    site.run("barrier wait schema --wait 5s --insecure-skip-tls-verify")
+        .env("QUORATE", site.url.replace("http", "https"))
+        .fails_with("https://");
+    site.run("user add root:secret").succeeds();
+    site.run("auth enable").succeeds();
+    site.expect("barrier wait schema --auth-jwt-token wrong", 1, "token");
+}
+
+#[test]
+#[ignore = "needs `script` of util-linux"]
+fn a_terminal_shows_the_progress() {
+    let probe = ["script", "-qec", "true", "/dev/null"];
+    if !crate::prerequisites::is_available(&probe, "install util-linux") {
+        return;
+    }
+    let site = Site::new();
+    let _member = site.start_member();
+    let count_down = "latch count-down build --count 2 --party";
+    site.run(count_down).arg("a").succeeds();
+    let mut script = Command::new("script");
+    script
+        .args(["-qec", r#"exec "$PROGRAM" latch wait build"#, "/dev/null"])
+        .env("PROGRAM", env!("CARGO_BIN_EXE_quorate"))
+        .envs([("QUORATE", site.url.as_str()), ("TERM", "xterm")])
+        .env_remove("NO_COLOR")
+        .stdin(Stdio::null());
+    let mut waiter = site.start_until(&mut script, "1 of 2 arrived");
+    site.run(count_down).arg("b").succeeds();
+    assert_eq!(waiter.exit_code(), Some(0));
+}
