@@ -10,12 +10,14 @@ curl() {
         ${QUORATE_CA_FILE:+--cacert "$QUORATE_CA_FILE" --proto-default https} "$@"
 }
 
-# call METHOD PATH [BODY [TYPE]]: prints the response. Asks until there is one: only for what does
-# no harm when it is done twice.
+# call METHOD PATH [BODY [TYPE]]: prints the response. Retries until there is one, with an
+# idempotency key. Writes that must not be resent, such as those of keys, refuse that with 400.
 call() {
-    local response
+    local response key
+    key=$(od -An -N16 -tx1 /dev/urandom | tr -d ' \n')
     response=$(curl -sS --fail-with-body --retry 99 --retry-delay 1 --retry-connrefused -X "$1" "$base$2" \
-        -H "Content-Type: ${4:-application/json}" ${3+--data-binary "$3"}) || { echo "$response" >&2 && return 1; }
+        -H "Idempotency-Key: $key" -H "Content-Type: ${4:-application/json}" ${3+--data-binary "$3"}) ||
+        { echo "$response" >&2 && return 1; }
     echo "$response"
 }
 

@@ -115,7 +115,7 @@ impl Increment {
     }
 }
 
-/// A counter that was increased. The key's value is the number itself.
+/// A counter that was changed. The key's value is the number itself.
 pub(crate) struct StoredCounter {
     value: i64,
     key: Bytes,
@@ -197,5 +197,26 @@ impl SetCounter {
             return Ok(CounterOutcome::Conflict { current });
         }
         changed(ledger, before.as_ref(), &self.key, self.value)
+    }
+}
+
+impl StoresOutcome for SetCounter {
+    type Outcome = CounterOutcome;
+    type Stored = StoredCounter;
+
+    fn store(outcome: &CounterOutcome) -> Option<StoredCounter> {
+        Increment::store(outcome)
+    }
+
+    fn restore<L: Ledger>(stored: StoredCounter, ledger: &L) -> Result<CounterOutcome, L::Fault> {
+        Increment::restore(stored, ledger)
+    }
+
+    fn fits(&self, _: &StoredCounter) -> bool {
+        true
+    }
+
+    fn lease(&self) -> Option<LeaseId> {
+        None
     }
 }

@@ -25,7 +25,9 @@ use crate::permission::{Owner, RequiredPermission};
 use crate::session::Session;
 use crate::{Ledger, ResourceKind};
 
-/// Makes a candidacy for a session, or changes the value of the candidacy with this id.
+/// Makes a candidacy for a session, or finds the one with this id. That one keeps its value,
+/// because a late duplicate must not undo a proclamation. Only a request without `about` replaces
+/// the value, as etcd's clients expect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Campaign {
     /// Prefix of the keys of candidates; not empty.
@@ -156,13 +158,10 @@ impl Campaign {
             .as_ref()
             .is_none_or(|candidacy| candidacy.lease == lease);
         ledger.permit_claim(&key, || is_own && ResourceKind::Elections.admits(&key))?;
-        let is_settled = match &present {
-            Some(candidacy) => {
-                (is_known(candidacy) || self.about.is_none())
-                    && self.has_value(candidacy, ledger)?
-            }
-            None => false,
-        };
+        let (value, about) = self.resulting_value(present.as_ref(), ledger)?;
+        let is_settled = present.as_ref().is_some_and(|candidacy| {
+            (is_known(candidacy) || about.is_none()) && candidacy.value == value
+        });
         let is_open = ledger.lease_ttl(lease).is_some();
         match (&self.session, &present) {
             (Session::New(_), None) if is_open => return Ok(ClaimOutcome::SessionConflict),
@@ -182,16 +181,14 @@ impl Campaign {
             self.session.open_for(&key, ledger)?;
         }
         if !is_settled {
-            ledger.put(key.clone(), self.value.clone(), lease)?;
-            self.about
-                .as_ref()
-                .map_or(Ok(()), |about| about.write(self.id(), ledger))?;
+            ledger.put(key.clone(), value.clone(), lease)?;
+            about.map_or(Ok(()), |about| about.write(self.id(), ledger))?;
         }
         let claim = Claimed {
             key,
             token,
             lease,
-            value: self.value.clone(),
+            value,
             status,
             holder,
         };
@@ -212,15 +209,19 @@ impl Campaign {
         }
     }
 
-    /// Whether a candidacy has this value and this record.
-    fn has_value<L: Ledger>(&self, candidacy: &KeyValue, ledger: &L) -> Result<bool, L::Fault> {
-        let Some(about) = &self.about else {
-            return Ok(candidacy.value == self.value);
+    /// The value of the candidacy after this command, and its metadata.
+    fn resulting_value<L: Ledger>(
+        &self,
+        present: Option<&KeyValue>,
+        ledger: &L,
+    ) -> Result<(Bytes, Option<ValueMetadata>), L::Fault> {
+        let (Some(candidacy), Some(mut about)) = (present, self.about.clone()) else {
+            return Ok((self.value.clone(), self.about.clone()));
         };
         let record = ledger.get(&self.id().key_in(&about.prefix))?;
         let record = record.filter(|record| record.mod_revision == candidacy.mod_revision);
-        let is_described = record.map(|record| record.value).unwrap_or_default() == about.value;
-        Ok(is_described && candidacy.value == self.value)
+        about.value = record.map(|record| record.value).unwrap_or_default();
+        Ok((candidacy.value.clone(), Some(about)))
     }
 }
 

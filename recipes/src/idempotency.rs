@@ -5,8 +5,9 @@
 //! - A refused command has changed nothing, so nothing is stored, and a repetition is executed
 //!   normally.
 //! - If a position was taken together with a new session, only the session is stored. A repeated
-//!   request then requests the position for that session, and gets its present state. This is safe
-//!   to repeat, like every command whose outcome is not stored.
+//!   request then requests the position for that session, and gets its present state.
+//! - A command that frees something runs unrecorded if there is no space for its record, because
+//!   other clients wait for it. An existing record still prevents its repetition.
 //! - A record counts only while it is on a lease of the cluster. Only root can write a key there,
 //!   so other clients cannot forge an outcome.
 //! - A new user does not get the outcomes of a deleted one with the same name.
@@ -19,9 +20,8 @@
 use bytes::{Bytes, BytesMut};
 use model::{CodecError, KeyValue, LeaseId, Revision, Right, Wire, wire};
 
-use crate::barrier::ArriveOutcome;
 use crate::command::StoredOutcome;
-use crate::facts::{Facts, Proposer, Records, Repeat, Work};
+use crate::facts::{Effect, Facts, Proposer, Records, Repeat, Work};
 use crate::invalid::{Invalid, TTL_SECONDS_MAX, check_key};
 use crate::lock::{Claim, contender_key};
 use crate::permission::RequiredPermission;
@@ -38,7 +38,8 @@ pub struct Idempotent {
     pub record: Bytes,
     /// Hash of the request. Another request under the same record is refused.
     pub fingerprint: [u8; 16],
-    /// The lease of the record, which is one of the cluster; granted if it does not exist.
+    /// The lease of the record, which is one of the cluster; granted if it does not exist. A
+    /// command that frees something may have none, and then stores no new record.
     pub lease: LeaseId,
     /// TTL of that lease in seconds.
     pub ttl: i64,
@@ -111,7 +112,7 @@ impl Idempotent {
         }
     }
 
-    /// Whether `command` needs an idempotency record. Other commands are safe to repeat.
+    /// Whether `command` needs an idempotency record.
     #[must_use]
     pub fn is_for(command: &Command) -> bool {
         leased_by(command).is_ok()
@@ -122,7 +123,7 @@ impl Idempotent {
         if !self.record.contains(&b'/') {
             return Err(Invalid::BadName);
         }
-        if self.lease.get() < 1 {
+        if self.lease.get() < 1 && !(self.lease == LeaseId::NONE && self.frees()) {
             return Err(Invalid::LeaseOutOfRange);
         }
         if !(1..=TTL_SECONDS_MAX).contains(&self.ttl) {
@@ -149,6 +150,10 @@ impl Idempotent {
         ledger: &mut L,
     ) -> Result<Box<IdempotentOutcome>, L::Fault> {
         self.execute(ledger).map(Box::new)
+    }
+
+    fn frees(&self) -> bool {
+        self.command.as_deref().map(Command::effect) == Some(Effect::Frees)
     }
 
     /// The current content of the record's key.
@@ -178,17 +183,12 @@ impl Idempotent {
                 return Ok(IdempotentOutcome::Reused);
             }
             let revision = known.map_or(Revision::ZERO, |kv| kv.mod_revision);
-            let generation = if let StoredOutcome::Arrival { generation, .. } = stored {
-                Some(generation)
-            } else {
-                None
-            };
             let outcome = stored.restore(ledger)?;
             if let (Some(command), Outcome::OpenSession(SessionOutcome::Opened { lease, .. })) =
                 (&self.command, &outcome)
             {
                 let lease = may_have_opened(command, *lease, ledger)?.then_some(*lease);
-                if let Some(command) = requested_again(command, lease, generation) {
+                if let Some(command) = requested_again(command, lease) {
                     ledger.permit(command.permission().owner)?;
                     return apply(&command, ledger).map(IdempotentOutcome::First);
                 }
@@ -203,10 +203,20 @@ impl Idempotent {
         let is_lease_there = ledger.lease_ttl(self.lease).is_some();
         let outcome = apply(command, ledger)?;
         let stored = match opened_beside(command) {
-            Some((open, record)) => stored_party(open, &outcome, ledger.has_written(record)),
+            Some((open, record)) => {
+                let session = StoredSession {
+                    lease: open.lease,
+                    ttl: open.ttl,
+                };
+                ledger
+                    .has_written(record)
+                    .then_some(StoredOutcome::OpenSession(session))
+            }
             None => StoredOutcome::from_outcome(&outcome),
         };
+        let has_space = self.lease.is_some() && ledger.has_space();
         if let Some(stored) = stored
+            && (has_space || !self.frees())
             && !ledger.has_written(&self.record)
         {
             ledger.as_member(|ledger| {
@@ -236,6 +246,18 @@ impl Idempotent {
 /// Whether the command in `encoded` is [`Idempotent`].
 fn is_once(encoded: &[u8]) -> bool {
     encoded.first() == Some(&Idempotent::TAG)
+}
+
+/// The tag of the command in `encoded`, or of the inner one if it is [`Idempotent`].
+pub(crate) fn executed_tag(encoded: &[u8]) -> Option<u8> {
+    /// Fingerprint, lease, TTL, and the presence and length of the inner command.
+    const BYTES_AFTER_RECORD: usize = 16 + 8 + 8 + 1 + 4;
+    let [Idempotent::TAG, fields @ ..] = encoded else {
+        return encoded.first().copied();
+    };
+    let (length, rest) = fields.split_first_chunk()?;
+    let after_record = rest.get(u32::from_le_bytes(*length) as usize..)?;
+    after_record.get(BYTES_AFTER_RECORD).copied()
 }
 
 /// Whether the request of the command in `encoded` was executed before. Then it writes nothing, so
@@ -284,33 +306,10 @@ fn fits(command: &Command, stored: &StoredOutcome) -> bool {
     match command.repeat() {
         Repeat::Safe => false,
         Repeat::Party => {
-            opened_beside(command).is_some()
-                && matches!(
-                    stored,
-                    StoredOutcome::OpenSession(_) | StoredOutcome::Arrival { .. }
-                )
+            opened_beside(command).is_some() && matches!(stored, StoredOutcome::OpenSession(_))
         }
         Repeat::Stored(_) => stored.fits(command),
     }
-}
-
-/// What to store for a party that came with a new session. The party that trips a barrier has
-/// arrived although its session is not opened.
-fn stored_party(open: &OpenSession, outcome: &Outcome, is_opened: bool) -> Option<StoredOutcome> {
-    let session = StoredSession {
-        lease: open.lease,
-        ttl: open.ttl,
-    };
-    if let Outcome::Arrive(
-        ArriveOutcome::Waiting { generation, .. } | ArriveOutcome::Tripped { generation },
-    ) = *outcome
-    {
-        return Some(StoredOutcome::Arrival {
-            session,
-            generation,
-        });
-    }
-    is_opened.then_some(StoredOutcome::OpenSession(session))
 }
 
 /// The session that a command opens together with a position, and the key of its record.
@@ -350,20 +349,12 @@ fn renamed(key: &Bytes, from: LeaseId, to: LeaseId) -> Bytes {
         .map_or_else(|| key.clone(), |folder| contender_key(folder, to))
 }
 
-/// The command that requests a position again, now for the existing session. At a cyclic barrier it
-/// names the generation at which the party arrived.
+/// The command that requests a position again, now for the existing session.
 ///
 /// `lease` is `None` if the stored id names another session. The command then names the session
 /// that it would have opened. That one does not exist, so the outcome is that of an ended session.
-fn requested_again(
-    command: &Command,
-    lease: Option<LeaseId>,
-    generation: Option<u64>,
-) -> Option<Command> {
+fn requested_again(command: &Command, lease: Option<LeaseId>) -> Option<Command> {
     let mut command = command.clone();
-    if let Command::Arrive(arrive) = &mut command {
-        arrive.generation = generation;
-    }
     let session = command.party_mut()?;
     let opened = session.lease();
     let lease = lease.unwrap_or(opened);

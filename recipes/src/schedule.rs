@@ -11,6 +11,7 @@
 //! - At most one message is open. While the last one waits for its first attempt, or is in flight,
 //!   further ones are skipped and counted. A message that has failed gets no further attempt once
 //!   the next one is due, so it cannot block the schedule.
+//! - After an outage, only the latest due time gets a message. The earlier ones count as skipped.
 //! - Only a client that may send to the queue can set the schedule. The queue is in the same
 //!   namespace. Other clients can rewrite the schedule but not its timer, so a schedule stops if it
 //!   names another queue than its timer.
@@ -25,6 +26,7 @@ use crate::invalid::{Invalid, check_key};
 use crate::keys::below;
 use crate::names::{META, folder_prefix};
 use crate::queue::{HOLDS, ID_BYTES, UNHANDLED, id, is_delay, times_taken};
+use crate::stored_outcome::StoresOutcome;
 use crate::{Ledger, RecordBound, ResourceKind};
 
 /// The folder of the queues that a schedule can name.
@@ -45,8 +47,8 @@ pub struct Schedule {
     pub next_at_ms: Option<u64>,
     /// Time of the last message.
     pub last_at_ms: Option<u64>,
-    /// Number of messages that were skipped because the previous one was still open, or that
-    /// were given up after a failure.
+    /// Number of due times without a message, because the previous one was still open or the
+    /// cluster was down, and of messages that were given up after a failure.
     pub skipped: u64,
     /// The id of the last message.
     pub message: Option<String>,
@@ -78,6 +80,9 @@ pub struct ScheduleSpec {
     pub queue: String,
     /// `None` keeps the present state.
     pub paused: Option<bool>,
+    /// Whether only `paused` may change. If no schedule with this definition exists, nothing is
+    /// written, and the outcome has no schedule.
+    pub keeps_definition: bool,
     /// Its next time in milliseconds since 1970. An active schedule with the same definition keeps
     /// the recorded one.
     pub next_at_ms: u64,
@@ -90,6 +95,7 @@ wire!(ScheduleSpec {
     time_zone,
     queue,
     paused,
+    keeps_definition,
     next_at_ms,
     now_ms
 });
@@ -106,7 +112,7 @@ pub struct SetSchedule {
 wire!(SetSchedule { key, spec });
 
 /// Records that a schedule was due.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tick {
     /// The key of the schedule.
     pub key: Bytes,
@@ -114,6 +120,10 @@ pub struct Tick {
     pub due_ms: u64,
     /// The present time. Before `due_ms`, the command only corrects the next time.
     pub now_ms: u64,
+    /// The latest due time that has come, for which the message is.
+    pub latest_ms: u64,
+    /// Number of the due times from `due_ms` on that lie before `latest_ms`.
+    pub missed: u64,
     /// The next time; `None` if there is none.
     pub next_ms: Option<u64>,
     /// The message.
@@ -124,6 +134,8 @@ wire!(Tick {
     key,
     due_ms,
     now_ms,
+    latest_ms,
+    missed,
     next_ms,
     value
 });
@@ -135,8 +147,8 @@ pub struct ScheduleOutcome {
     pub schedule: Option<Schedule>,
     /// Whether this command created it.
     pub is_new: bool,
-    /// Whether this command raised [`Schedule::skipped`].
-    pub has_skipped: bool,
+    /// Amount by which this command raised [`Schedule::skipped`].
+    pub skipped: u64,
 }
 
 /// The keys of a schedule's last message that still exist.
@@ -318,12 +330,16 @@ impl SetSchedule {
             paused,
             next_at_ms,
             now_ms,
+            keeps_definition,
         } = spec;
         if let Some(messages) = messages(&self.key, &queue) {
             ledger.permit_participation(&below(&messages, &[b'0'; ID_BYTES]))?;
         }
         let was = known.clone().unwrap_or_default();
         let is_on_time = was.cron == cron && was.time_zone == time_zone;
+        if keeps_definition && !(is_on_time && was.queue == queue) {
+            return Ok(ScheduleOutcome::default());
+        }
         let next_at_ms = was.next_at_ms.filter(|_| is_on_time).unwrap_or(next_at_ms);
         let since_ms = running
             .filter(|timer| timer.until_ms == next_at_ms)
@@ -350,7 +366,7 @@ impl SetSchedule {
         Ok(ScheduleOutcome {
             schedule: Some(schedule),
             is_new: known.is_none(),
-            has_skipped: false,
+            skipped: 0,
         })
     }
 
@@ -368,6 +384,42 @@ impl SetSchedule {
                 .as_member(|ledger| LastRun::read(ledger, &self.key, schedule)?.withdraw(ledger))?;
         }
         Ok(())
+    }
+}
+
+/// A schedule that was set, in JSON.
+pub(crate) struct StoredSchedule {
+    schedule: Bytes,
+    is_new: bool,
+}
+
+wire!(StoredSchedule { schedule, is_new });
+
+impl StoresOutcome for SetSchedule {
+    type Outcome = ScheduleOutcome;
+    type Stored = StoredSchedule;
+
+    fn store(outcome: &ScheduleOutcome) -> Option<StoredSchedule> {
+        Some(StoredSchedule {
+            schedule: outcome.schedule.as_ref()?.write(),
+            is_new: outcome.is_new,
+        })
+    }
+
+    fn restore<L: Ledger>(stored: StoredSchedule, _: &L) -> Result<ScheduleOutcome, L::Fault> {
+        Ok(ScheduleOutcome {
+            schedule: Schedule::read(&stored.schedule),
+            is_new: stored.is_new,
+            ..ScheduleOutcome::default()
+        })
+    }
+
+    fn fits(&self, stored: &StoredSchedule) -> bool {
+        Schedule::read(&stored.schedule).is_some()
+    }
+
+    fn lease(&self) -> Option<LeaseId> {
+        None
     }
 }
 
@@ -434,7 +486,7 @@ impl Tick {
             Some((&schedule, since_ms)),
         )?;
         Ok(ScheduleOutcome {
-            has_skipped: schedule.skipped > skipped,
+            skipped: schedule.skipped - skipped,
             schedule: Some(schedule),
             is_new: false,
         })
@@ -453,6 +505,7 @@ impl Tick {
         if has_failed {
             last.withdraw(ledger)?;
         }
+        schedule.skipped = schedule.skipped.saturating_add(self.missed);
         if has_failed || stays_open {
             schedule.skipped = schedule.skipped.saturating_add(1);
         }
@@ -463,7 +516,7 @@ impl Tick {
                 self.value.clone(),
                 LeaseId::NONE,
             )?;
-            schedule.last_at_ms = Some(self.due_ms);
+            schedule.last_at_ms = Some(self.latest_ms);
             schedule.message = Some(message);
         }
         Ok(())

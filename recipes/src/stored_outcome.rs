@@ -14,8 +14,8 @@ pub(crate) trait StoresOutcome {
     /// The part of the outcome that is stored. Keep it small.
     type Stored: Wire;
 
-    /// The part to store; `None` if the command changed nothing that a repetition would change
-    /// again.
+    /// The part to store; `None` for a refusal, so that a retry is executed anew. An overwrite
+    /// that changed nothing is no refusal: its duplicate could undo a later write.
     fn store(outcome: &Self::Outcome) -> Option<Self::Stored>;
 
     /// The outcome for a repeated request.
@@ -34,13 +34,10 @@ macro_rules! stored_outcomes {
         /// The stored outcome of any command.
         pub(crate) enum StoredOutcome {
             $($name(<$name as StoresOutcome>::Stored),)+
-            /// A party arrived at this generation of a cyclic barrier, with a new session.
-            Arrival { session: StoredSession, generation: u64 },
         }
 
         wire! { StoredOutcome:
             $($tag stored => $name(stored),)+
-            10 session generation => Arrival { session, generation },
         }
 
         impl StoredOutcome {
@@ -54,7 +51,6 @@ macro_rules! stored_outcomes {
             pub(crate) fn restore<L: Ledger>(self, ledger: &L) -> Result<Outcome, L::Fault> {
                 match self {
                     $(Self::$name(stored) => $name::restore(stored, ledger).map(Outcome::$name),)+
-                    Self::Arrival { session, .. } => Self::OpenSession(session).restore(ledger),
                 }
             }
 
@@ -64,7 +60,6 @@ macro_rules! stored_outcomes {
                     $(Self::$name(stored) => {
                         matches!(command, Command::$name(command) if command.fits(stored))
                     })+
-                    Self::Arrival { .. } => false,
                 }
             }
         }

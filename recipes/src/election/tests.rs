@@ -162,13 +162,15 @@ fn the_value_stays_raw_and_its_record_ends_with_the_next_value() {
     };
     assert_eq!(value_of(&ledger, &key_of(1)), "{}");
     assert!(holds(&ledger));
+    campaign(&mut ledger, described.clone());
+    assert!(holds(&ledger), "a repetition rewrites both");
     ledger.put_all([(key_of(1), "raw".into(), lease(1))]);
     assert!(
         !holds(&ledger),
         "etcd's own client proclaimed something that is not described"
     );
     campaign(&mut ledger, described);
-    assert!(holds(&ledger));
+    assert_eq!(value_of(&ledger, &key_of(1)), "raw");
     proclaim(&mut ledger, term, "plain");
     assert!(!holds(&ledger));
     ledger.revoke(lease(1));

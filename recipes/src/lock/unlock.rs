@@ -97,10 +97,9 @@ pub(super) fn delete_metadata<L: Ledger>(
 /// The check is needed because etcd's `Unlock` and `Resign` can name any key, including a session's
 /// record or one part of a larger claim. Deleting those needs the right to write.
 fn is_whole_claim(kv: &KeyValue) -> bool {
-    use ResourceKind::{Barriers, CyclicBarriers, Elections, Groups, Locks};
-    let is_target = [Locks, Elections, Groups, CyclicBarriers]
+    use ResourceKind::{Elections, Groups, Locks};
+    let is_target = [Locks, Elections, Groups]
         .iter()
         .any(|kind| kind.admits(&kv.key));
-    // A barrier has no session: every party may release it.
-    (kv.lease.is_some() && is_target) || Barriers.name_in(&kv.key).is_some()
+    kv.lease.is_some() && is_target
 }

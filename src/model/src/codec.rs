@@ -198,7 +198,7 @@ wire! { Command:
     AUTH change => Auth(change),
     LEASE_EXPIRE id stay owner => LeaseExpire { id, stay, owner },
     GUARDED guards command: unguarded => Guarded { guards, command },
-    13 id ttl => LeaseTtl { id, ttl },
+    13 id ttl may_shorten => LeaseTtl { id, ttl, may_shorten },
     14 id ttl => LeaseGrant { id, ttl, is_chosen: true },
     20 change => Alarm(change),
     21 target: downgrade => Downgrade { target },

@@ -43,6 +43,9 @@ pub enum Command {
         id: LeaseId,
         /// Seconds to live.
         ttl: i64,
+        /// Whether the TTL may fall. Otherwise a higher TTL stays, so that a late keepalive cannot
+        /// end a lease before the deadline that its client has computed.
+        may_shorten: bool,
     },
     /// End a lease: all its keys are deleted in one revision.
     LeaseRevoke {

@@ -28,7 +28,7 @@ pub(crate) fn table() -> Vec<Route> {
         Target::Cluster;
         show: Users, Read, Nothing, scope None, audit Read;
         traffic: Users, Read, Nothing, scope None, audit Read;
-        recovery::confirm: Admins, Write, Nothing, scope None, audit Change;
+        recovery::confirm: Admins, Write, Nothing, scope None, audit Change, retry Harmless;
     }
 }
 

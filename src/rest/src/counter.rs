@@ -14,7 +14,7 @@ use utoipa::ToSchema;
 
 use crate::deletion;
 use crate::lists::{Item, list_of};
-use crate::lock::if_lock::{Guarded, IfLock};
+use crate::lock::if_lock::IfLock;
 use crate::operation::Target;
 use crate::problem::{Kind, Problem};
 use crate::request::body::Json;
@@ -32,10 +32,12 @@ pub(crate) fn table() -> Vec<Route> {
     [
         routes! {
             Target::Resource(ResourceKind::Counters);
-            increment: Participants, Write, Nothing, scope "acquire", audit Routine;
+            increment: Participants, Write, Nothing, scope "acquire", audit Routine,
+                retry IdempotencyKey;
             show: Readers, Read, Nothing, scope "read", audit Read;
-            set: Participants, Write, Nothing, scope "acquire", audit Routine;
-            deletion::counter: Participants, Write, Nothing, scope "acquire", audit Change;
+            set: Participants, Write, Nothing, scope "acquire", audit Routine, retry IdempotencyKey;
+            deletion::counter: Participants, Write, Nothing, scope "acquire", audit Change,
+                retry Never;
         },
         list(),
     ]
@@ -209,7 +211,7 @@ pub(crate) async fn increment(
             Header,
             description = "`*`: only if the counter was never changed"
         ),
-        IfLock,
+        IfLock, IdempotencyKey,
     ),
     request_body = CounterRequest,
     responses(
@@ -218,10 +220,9 @@ pub(crate) async fn increment(
     )
 )]
 pub(crate) async fn set(
-    Guarded(rest): Guarded,
     Call(caller, counter): Call,
     headers: HeaderMap,
-    Json(request): Json<CounterRequest>,
+    Idempotent(rest, Json(request)): Idempotent<Json<CounterRequest>>,
 ) -> Result<Response, Problem> {
     let value = request
         .value

@@ -25,7 +25,7 @@ pub(crate) fn table() -> Vec<Route> {
     routes! {
         Target::Cluster;
         show: Users, Read, Nothing, scope None, audit Read;
-        sign_out: Users, Write, Nothing, scope None, audit Change;
+        sign_out: Users, Write, Nothing, scope None, audit Change, retry Harmless;
     }
 }
 

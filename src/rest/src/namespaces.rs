@@ -28,8 +28,8 @@ pub(crate) fn table() -> Vec<Route> {
         Target::Cluster;
         list: Admins, Read, Nothing, scope None, audit Read;
         show: Readers, Read, Nothing, scope None, audit Read;
-        set_quota: Admins, Write, Nothing, scope None, audit Change;
-        remove_quota: Admins, Write, Nothing, scope None, audit Change;
+        set_quota: Admins, Write, Nothing, scope None, audit Change, retry Never;
+        remove_quota: Admins, Write, Nothing, scope None, audit Change, retry Never;
     }
 }
 

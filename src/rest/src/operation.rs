@@ -12,7 +12,7 @@ use model::namespace_of;
 use percent_encoding::percent_decode_str;
 use recipes::ResourceKind;
 use recipes::names::{DEFAULT_NAMESPACE, Namespace};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use server::audit::Category;
 use server::{Callers, Effect, Holds, ScopeKind, TokenGrant};
 
@@ -49,6 +49,21 @@ pub(crate) enum Target {
     Page,
 }
 
+/// Whether a client may resend a request after an unknown outcome. The abandoned attempt can still
+/// arrive later, so the question is what a duplicate does after another client's write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Retry {
+    /// A duplicate undoes nothing. At worst it leaves an orphan, which its client removes or which
+    /// ends with its session. `Idempotency-Key` is ignored.
+    Harmless,
+    /// A duplicate with the same `Idempotency-Key` changes nothing.
+    IdempotencyKey,
+    /// A duplicate can undo a later write. `Idempotency-Key` is refused, so that a write with a key
+    /// is safe to resend whatever its operation.
+    Never,
+}
+
 /// A row of a route table.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Facts {
@@ -59,6 +74,7 @@ pub(crate) struct Facts {
     /// The verb of the scope that an access token needs, if it needs one of the target's kind.
     pub(crate) scope_verb: Option<&'static str>,
     pub(crate) audit: Category,
+    pub(crate) retry: Retry,
 }
 
 /// An operation: its row, and what the `#[utoipa::path]` of its handler declares.
@@ -85,6 +101,15 @@ struct KeyParams {
 struct Modifiers {
     force: Option<bool>,
     wait: Option<String>,
+    create_revision: Option<String>,
+}
+
+impl Facts {
+    /// Whether the operation can change something. A session's stream cannot, although limits treat
+    /// it as a keepalive.
+    pub(crate) fn is_write(self) -> bool {
+        self.effect != Effect::Read && self.holds != Holds::Stream
+    }
 }
 
 impl Target {
@@ -151,13 +176,17 @@ impl Operation {
         self.parameters.iter().any(|known| known == name)
     }
 
-    /// The facts for one request. `force` needs the verb `admin`, and a read without `wait` holds
-    /// nothing.
+    /// The facts for one request. `force` needs the verb `admin`, a wait that continues with
+    /// `create_revision` is a read, and a read without `wait` holds nothing.
     pub(crate) fn facts_for(&self, uri: &Uri) -> Facts {
         let modifiers: Modifiers = query::peek(uri).unwrap_or_default();
         let mut facts = self.facts;
         if modifiers.force == Some(true) && self.takes("force") {
             facts.scope_verb = Some("admin");
+        }
+        if modifiers.create_revision.is_some() && self.takes("create_revision") {
+            facts.effect = Effect::Read;
+            facts.audit = Category::Read;
         }
         if facts.effect == Effect::Read && facts.holds == Holds::Waiter && modifiers.wait.is_none()
         {

@@ -40,17 +40,20 @@ pub(crate) struct Route {
 /// ```text
 /// routes! {
 ///     Target::Resource(ResourceKind::Queues);
-///     take: Participants, Write, Waiter, scope "acquire", audit Routine;
+///     take: Participants, Write, Waiter, scope "acquire", audit Routine, retry IdempotencyKey;
 /// }
 /// ```
 ///
 /// A row has the handler, its [callers](server::Callers), its [effect](server::Effect), what it
 /// [holds](server::Holds), the verb of its scope or `None`, and its
-/// [category](server::audit::Category) in the audit log. No column has a default.
+/// [category](server::audit::Category) in the audit log. Unless it is a read, it ends with its
+/// [rule for retries](crate::operation::Retry). No column has a default.
 macro_rules! routes {
+    (@retry Read) => { $crate::operation::Retry::Harmless };
+    (@retry $effect:ident $retry:ident) => { $crate::operation::Retry::$retry };
     ($target:expr; $(
         $($handler:ident)::+: $callers:ident, $effect:ident, $holds:ident,
-        scope $verb:expr, audit $audit:ident;
+        scope $verb:expr, audit $audit:ident $(, retry $retry:ident)?;
     )+) => {
         vec![$({
             #[derive(::utoipa::OpenApi)]
@@ -65,6 +68,7 @@ macro_rules! routes {
                     holds: ::server::Holds::$holds,
                     scope_verb: Option::from($verb),
                     audit: ::server::audit::Category::$audit,
+                    retry: $crate::routes::routes!(@retry $effect $($retry)?),
                 },
                 |request, rest| ::axum::handler::Handler::call($($handler)::+, request, rest),
                 <Description as ::utoipa::OpenApi>::openapi,

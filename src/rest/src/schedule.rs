@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use coordination::ReadAt;
 use coordination::schedule::{Cron, CronError};
-use model::{KeyRange, RangeRequest, Revision};
+use model::{Identity, KeyRange, RangeRequest, Revision};
 use percent_encoding::percent_decode_str;
 use recipes::names::escape;
 use recipes::schedule::{ScheduleSpec, SetSchedule};
@@ -22,6 +22,7 @@ use crate::operation::Target;
 use crate::problem::{Kind, Problem};
 use crate::request::body::Json;
 use crate::request::call::Call;
+use crate::request::idempotency::{IdempotencyKey, Idempotent};
 use crate::request::reply::reply;
 use crate::request::resource::Named;
 use crate::request::timestamp::Timestamp;
@@ -33,9 +34,9 @@ pub(crate) fn table() -> Vec<Route> {
     [
         routes! {
             Target::Resource(ResourceKind::Schedules);
-            set: Participants, Write, Nothing, scope "acquire", audit Change;
+            set: Participants, Write, Nothing, scope "acquire", audit Change, retry IdempotencyKey;
             show: Readers, Read, Nothing, scope "read", audit Read;
-            delete: Participants, Write, Nothing, scope "acquire", audit Change;
+            delete: Participants, Write, Nothing, scope "acquire", audit Change, retry Never;
         },
         list(),
     ]
@@ -53,7 +54,7 @@ pub(crate) struct ScheduleRequest {
     /// Due times in the five fields of crontab(5): minute, hour, day of month, month, day
     /// of week. `L`, `W`, `#`, `?` and names such as `@daily` work too. With six fields, the first
     /// one is the second, and an expression with other days in Spring or Quartz is refused.
-    #[schema(value_type = String)]
+    /// Required unless `paused` is the only field.
     pub(crate) cron: Option<String>,
     /// IANA name of the time zone, such as `Europe/Berlin`, or an offset, such as `+02:00`. Default
     /// `UTC`.
@@ -61,7 +62,7 @@ pub(crate) struct ScheduleRequest {
     /// Queue for the messages. Default: the queue with the name of the schedule.
     pub(crate) queue: Option<String>,
     /// Whether the schedule is paused. It skips the due times of a pause. Without this field the
-    /// state stays as it is.
+    /// state stays as it is. Send it alone to pause or resume an existing schedule.
     pub(crate) paused: Option<bool>,
 }
 
@@ -83,8 +84,9 @@ pub(crate) struct Schedule {
     pub(crate) next_at: Option<Timestamp>,
     /// Due time of the last message; null before the first message.
     pub(crate) last_at: Option<Timestamp>,
-    /// Number of skipped messages, because the previous one was still in the queue or with a
-    /// worker, and of failed messages that the next one replaced.
+    /// Number of due times without a message, because the previous one was still open or the
+    /// cluster was down (up to 10,000 for each outage), and of failed messages that the next one
+    /// replaced.
     pub(crate) skipped: u64,
     /// Store revision of this response.
     pub(crate) revision: i64,
@@ -148,25 +150,34 @@ list_of!(
             description = "Its name; a slash in it is written %2F",
             example = "nightly"
         ),
-        IfLock
+        IfLock, IdempotencyKey,
     ),
     request_body = ScheduleRequest,
     responses(
         (status = 201, description = "The new schedule", body = Schedule),
         (status = 200, description = "The schedule existed already", body = Schedule),
+        (status = 404, description = "`not-found`: there is no schedule to pause or resume"),
+        (status = 412, description = "`version-conflict`: a pause or resumption met a change"),
     )
 )]
 pub(crate) async fn set(
-    Guarded(rest): Guarded,
     Call(caller, schedule): Call,
-    Json(request): Json<ScheduleRequest>,
+    Idempotent(rest, Json(request)): Idempotent<Json<ScheduleRequest>>,
 ) -> Result<Response, Problem> {
     let ScheduleRequest {
-        cron,
-        time_zone,
-        queue,
+        mut cron,
+        mut time_zone,
+        mut queue,
         paused,
     } = request;
+    let keeps_definition = matches!(
+        (&cron, &time_zone, &queue, paused),
+        (None, None, None, Some(_))
+    );
+    if keeps_definition {
+        let known = find(&rest, &caller, &schedule).await?;
+        (cron, time_zone, queue) = (Some(known.cron), Some(known.time_zone), Some(known.queue));
+    }
     let refusal = |error: CronError| Problem::invalid(error.to_string());
     let cron = cron.ok_or_else(|| refusal(CronError::Fields))?;
     let time_zone = time_zone.unwrap_or_else(|| TIME_ZONE_DEFAULT.to_owned());
@@ -183,6 +194,7 @@ pub(crate) async fn set(
         time_zone,
         queue,
         paused,
+        keeps_definition,
         next_at_ms,
         now_ms,
     });
@@ -200,7 +212,10 @@ pub(crate) async fn set(
     } else {
         StatusCode::OK
     };
-    let known = outcome.schedule.expect("the schedule was just set");
+    let known = outcome.schedule.ok_or_else(|| {
+        let detail = "another client has just changed the schedule; send a new request";
+        Problem::new(Kind::VersionConflict, detail)
+    })?;
     Ok(reply(
         status,
         revision,
@@ -225,10 +240,20 @@ pub(crate) async fn show(
     State(rest): State<Rest>,
     Call(caller, schedule): Call,
 ) -> Result<Response, Problem> {
+    let found = find(&rest, &caller, &schedule).await?;
+    Ok(reply(
+        StatusCode::OK,
+        Revision::new(found.revision),
+        [],
+        &found,
+    ))
+}
+
+async fn find(rest: &Rest, caller: &Identity, schedule: &Resource) -> Result<Schedule, Problem> {
     let range = RangeRequest::new(KeyRange::Single(schedule.etcd_name().into()));
     let read = rest
         .handle()
-        .range(&caller, range)
+        .range(caller, range)
         .await
         .map_err(Problem::from_read_error)?;
     let known = read
@@ -242,15 +267,10 @@ pub(crate) async fn show(
             )
             .seen_at(read.revision)
         })?;
-    Ok(reply(
-        StatusCode::OK,
-        read.revision,
-        [],
-        &Schedule::new(&schedule, known, read.revision),
-    ))
+    Ok(Schedule::new(schedule, known, read.revision))
 }
 
-/// Delete a schedule. This includes its open message. A repetition is safe.
+/// Delete a schedule. This includes its open message.
 #[utoipa::path(
     delete,
     path = "/schedules/{name}",

@@ -31,9 +31,9 @@ use crate::state::Rest;
 pub(crate) fn table() -> Vec<Route> {
     routes! {
         Target::Cluster;
-        create: Admins, Write, Nothing, scope None, audit Change;
+        create: Admins, Write, Nothing, scope None, audit Change, retry Never;
         list: Admins, Read, Nothing, scope None, audit Read;
-        revoke: Admins, Write, Nothing, scope None, audit Change;
+        revoke: Admins, Write, Nothing, scope None, audit Change, retry Harmless;
     }
 }
 

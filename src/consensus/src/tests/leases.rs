@@ -347,6 +347,7 @@ async fn a_leader_that_does_not_apply_renews_the_leases_that_its_backlog_leaves_
     let shorten = Command::LeaseTtl {
         id: LeaseId::new(5),
         ttl: 10,
+        may_shorten: true,
     };
     commit(&leader, put("k", "2")).await;
     commit(&leader, proposal(1001, revoke)).await;

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::{Token, TokenCreate};
-use crate::recipes::rest::{Document, call, plain};
+use crate::recipes::rest::{Document, call, plain, request, send_with_key};
 
 pub(crate) async fn run(context: &Context, task: &Token) -> Result<(), Exit> {
     match task {
@@ -16,7 +16,7 @@ pub(crate) async fn run(context: &Context, task: &Token) -> Result<(), Exit> {
             context.out.show(&Document { json, lines })
         }
         Token::Revoke { id } => {
-            call(context, Method::DELETE, &format!("tokens/{id}"), None).await?;
+            send_with_key(request(context, Method::DELETE, &format!("tokens/{id}"))?).await?;
             Ok(())
         }
     }

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::recipes::rest::{Document, send};
+use crate::recipes::rest::{Document, send_with_key};
 
 pub(crate) async fn confirm(context: &Context, former: u64) -> Result<(), Exit> {
     let path = format!("cluster/recoveries/{former:x}/confirmation");
@@ -18,7 +18,7 @@ pub(crate) async fn confirm(context: &Context, former: u64) -> Result<(), Exit> 
         .map(|_| config.request_timeout)
         .sum();
     let client = context.sdk_builder().timeout(timeout).build()?;
-    send(client.request(Method::PUT, &path)).await?;
+    send_with_key(client.request(Method::PUT, &path)).await?;
     context.out.show(&Document {
         json: json!({ "confirmed": true }),
         lines: |_| "the recovery is confirmed\n".to_owned(),

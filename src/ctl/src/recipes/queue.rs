@@ -20,7 +20,9 @@ use crate::child_process::{ChildProcess, Expiry, Leftovers};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::{Queue, Take};
-use crate::recipes::rest::{Document, Exact, call, escaped, list, plain, request, seconds, send};
+use crate::recipes::rest::{
+    Document, Exact, call, escaped, list, plain, request, seconds, send, send_with_key,
+};
 use crate::watchdog_link::Program;
 
 /// Backoff before a failed keepalive is repeated.
@@ -57,7 +59,7 @@ pub(crate) async fn run(context: &Context, task: &Queue) -> Result<(), Exit> {
             queue,
             claim,
             delay,
-        } => nack(context, queue, claim, delay.as_deref()).await,
+        } => nack(context, queue, claim, json!({ "delay": delay })).await,
     }
 }
 
@@ -76,7 +78,7 @@ fn content(word: Option<&OsStr>) -> Result<Vec<u8>, Exit> {
 
 async fn take(context: &Context, flags: &Take) -> Result<(), Exit> {
     let path = format!("queues/{}/claims", escaped(&flags.queue));
-    let body = json!({ "ttl": flags.ttl, "wait": flags.wait });
+    let body = json!({ "ttl": flags.ttl, "wait": flags.wait, "max_attempts": flags.max_attempts });
     let request = request(context, Method::POST, &path)?.json(&body);
     let delivery = send(request.long_poll(seconds(&body["wait"]))).await?;
     if delivery["claim"].is_null() {
@@ -107,19 +109,23 @@ async fn take(context: &Context, flags: &Take) -> Result<(), Exit> {
         ttl,
         remaining: Box::new(remaining.clone()),
     };
-    let (mut running, input) = start(Program::new(program, arguments), &delivery, expiry).await?;
-    let worked = tokio::select! {
-        worked = work(&mut running, input, &delivery) => worked,
-        lost = keep(context, &delivery, &renewals) => {
-            running.stop(remaining()).await;
-            return Err(lost);
-        }
+    let started = start(Program::new(program, arguments), &delivery, expiry).await;
+    let (worked, unhandled) = match started {
+        Ok((mut running, input)) => tokio::select! {
+            worked = work(&mut running, input, &delivery) => (worked, running.has_failed_to_start),
+            lost = keep(context, &delivery, &renewals) => {
+                running.stop(remaining()).await;
+                return Err(lost);
+            }
+        },
+        Err(failed) => (Err(failed), true),
     };
     match worked {
         Ok(()) => done(context, &flags.queue, &claim).await,
         Err(lost) if lost.is_loss => Err(lost),
         Err(failed) => {
-            nack(context, &flags.queue, &claim, None).await?;
+            let body = json!({ "unhandled": unhandled });
+            nack(context, &flags.queue, &claim, body).await?;
             Err(failed)
         }
     }
@@ -196,24 +202,13 @@ async fn renew(context: &Context, delivery: &Value, since: Duration) -> Result<D
 }
 
 async fn done(context: &Context, queue: &str, claim: &str) -> Result<(), Exit> {
-    call(
-        context,
-        Method::DELETE,
-        &format!("queues/{}/claims/{}", escaped(queue), escaped(claim)),
-        None,
-    )
-    .await?;
+    let path = format!("queues/{}/claims/{}", escaped(queue), escaped(claim));
+    send_with_key(request(context, Method::DELETE, &path)?).await?;
     Ok(())
 }
 
-async fn nack(
-    context: &Context,
-    queue: &str,
-    claim: &str,
-    delay: Option<&str>,
-) -> Result<(), Exit> {
+async fn nack(context: &Context, queue: &str, claim: &str, body: Value) -> Result<(), Exit> {
     let path = format!("queues/{}/claims/{}/nack", escaped(queue), escaped(claim));
-    let body = delay.map_or_else(|| json!({}), |delay| json!({ "delay": delay }));
     call(context, Method::POST, &path, Some(&body)).await?;
     Ok(())
 }

@@ -46,9 +46,8 @@ pub(crate) async fn unlock(
     );
     // Otherwise this could break a later claim with the same id.
     let token = format!("\"{}\"", holder["token"]);
-    request(context, Method::DELETE, &claim)?
-        .header("if-match", &token)
-        .await?;
+    let release = request(context, Method::DELETE, &claim)?.header("if-match", &token);
+    rest::send_with_key(release).await?;
     context.out.show(&Document {
         json: holder,
         lines: |holder| format!("the holder was: {}\n", summary(holder)),

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Schedule;
-use crate::recipes::rest::{Document, call, escaped, list, plain};
+use crate::recipes::rest::{Document, call, escaped, list, plain, request, send_with_key};
 
 pub(crate) async fn run(context: &Context, task: &Schedule) -> Result<(), Exit> {
     let path = |name: &str| format!("schedules/{}", escaped(name));
@@ -23,7 +23,7 @@ pub(crate) async fn run(context: &Context, task: &Schedule) -> Result<(), Exit> 
             if let Some(queue) = queue {
                 body["queue"] = json!(queue);
             }
-            call(context, Method::PUT, &path(name), Some(&body)).await?
+            send_with_key(request(context, Method::PUT, &path(name))?.json(&body)).await?
         }
         Schedule::Pause { name } => pause(context, &path(name), true).await?,
         Schedule::Resume { name } => pause(context, &path(name), false).await?,
@@ -36,12 +36,8 @@ pub(crate) async fn run(context: &Context, task: &Schedule) -> Result<(), Exit> 
 }
 
 async fn pause(context: &Context, path: &str, paused: bool) -> Result<Value, Exit> {
-    let known = call(context, Method::GET, path, None).await?;
-    let fields =
-        ["cron", "time_zone", "queue"].map(|field| (field.to_owned(), known[field].clone()));
-    let mut body = Value::Object(fields.into_iter().collect());
-    body["paused"] = json!(paused);
-    call(context, Method::PUT, path, Some(&body)).await
+    let body = json!({ "paused": paused });
+    send_with_key(request(context, Method::PUT, path)?.json(&body)).await
 }
 
 /// Formats a schedule or a list of schedules, one per line.

@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Session;
-use crate::recipes::rest::{Document, call, list, list_item};
+use crate::recipes::rest::{Document, list, list_item, request, send_with_key};
 
 pub(crate) async fn run(context: &Context, task: &Session) -> Result<(), Exit> {
     match task {
@@ -17,7 +17,7 @@ pub(crate) async fn run(context: &Context, task: &Session) -> Result<(), Exit> {
         }
         Session::End { ids } => {
             for id in ids {
-                call(context, Method::DELETE, &format!("sessions/{id}"), None).await?;
+                send_with_key(request(context, Method::DELETE, &format!("sessions/{id}"))?).await?;
             }
             Ok(())
         }

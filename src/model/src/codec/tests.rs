@@ -247,9 +247,10 @@ fn proposal() -> impl Strategy<Value = Proposal> {
             ttl,
             is_chosen
         }),
-        any::<[i64; 2]>().prop_map(|[id, ttl]| Command::LeaseTtl {
+        any::<(i64, i64, bool)>().prop_map(|(id, ttl, may_shorten)| Command::LeaseTtl {
             id: LeaseId::new(id),
-            ttl
+            ttl,
+            may_shorten
         }),
         any::<(i64, bool)>().prop_map(|(id, is_abandoned)| Command::LeaseRevoke {
             id: LeaseId::new(id),

@@ -33,13 +33,14 @@ pub(crate) fn table() -> Vec<Route> {
     [
         routes! {
             Target::Resource(ResourceKind::Elections);
-            create: Participants, Write, Waiter, scope "acquire", audit Routine;
-            resign: Owners, Free, Nothing, scope "acquire", audit Routine;
-            stand: Owners, Write, Waiter, scope "acquire", audit Routine;
+            create: Participants, Write, Waiter, scope "acquire", audit Routine,
+                retry IdempotencyKey;
+            resign: Owners, Free, Nothing, scope "acquire", audit Routine, retry Harmless;
+            stand: Owners, Write, Waiter, scope "acquire", audit Routine, retry Harmless;
             candidacy: Readers, Read, Waiter, scope "read", audit Read;
             show: Readers, Read, Nothing, scope "read", audit Read;
             follow: Readers, Read, Stream, scope "read", audit Read;
-            proclaim: Owners, Write, Nothing, scope "acquire", audit Routine;
+            proclaim: Owners, Write, Nothing, scope "acquire", audit Routine, retry Never;
             history::of_election: Readers, Read, Nothing, scope "read", audit Read;
         },
         list(),
@@ -124,7 +125,7 @@ pub(crate) async fn create(
 }
 
 /// Stand for election with an open session. Choose a new suffix for each candidacy. A repetition
-/// finds the same candidacy, and changes its value.
+/// finds the same candidacy, which keeps its value. A leader changes that with `PUT …/value`.
 #[utoipa::path(
     put,
     path = "/elections/{name}/candidates/{id}",
@@ -203,7 +204,7 @@ pub(crate) async fn candidacy(
 }
 
 /// Resign from an election. This ends the leadership, or withdraws a waiting candidacy. With
-/// `If-Match` only if the candidate leads under this token. A repetition is safe.
+/// `If-Match` only if the candidate leads under this token.
 #[utoipa::path(
     delete,
     path = "/elections/{name}/candidates/{id}",

@@ -13,11 +13,12 @@ macro_rules! claims {
     ($kind:ident, $claims:ident) => {
         routes! {
             Target::Resource(ResourceKind::$kind);
-            $claims::create: Participants, Write, Waiter, scope "acquire", audit Routine;
-            $claims::release: Owners, Free, Nothing, scope "acquire", audit Routine;
-            $claims::claim: Owners, Write, Waiter, scope "acquire", audit Routine;
+            $claims::create: Participants, Write, Waiter, scope "acquire", audit Routine,
+                retry IdempotencyKey;
+            $claims::release: Owners, Free, Nothing, scope "acquire", audit Routine, retry Harmless;
+            $claims::claim: Owners, Write, Waiter, scope "acquire", audit Routine, retry Harmless;
             $claims::show: Readers, Read, Waiter, scope "read", audit Read;
-            $claims::amend: Owners, Write, Nothing, scope "acquire", audit Routine;
+            $claims::amend: Owners, Write, Nothing, scope "acquire", audit Routine, retry Never;
         }
     };
 }
@@ -43,8 +44,10 @@ pub(crate) fn table() -> Vec<Route> {
         routes! {
             Target::Resource(ResourceKind::Semaphores);
             shared::show_semaphore: Readers, Read, Nothing, scope "read", audit Read;
-            shared::set_limit: Participants, Write, Nothing, scope "acquire", audit Change;
-            deletion::semaphore: Participants, Write, Nothing, scope "acquire", audit Change;
+            shared::set_limit: Participants, Write, Nothing, scope "acquire", audit Change,
+                retry Never;
+            deletion::semaphore: Participants, Write, Nothing, scope "acquire", audit Change,
+                retry Never;
         },
         shared::list_semaphores(),
     ]

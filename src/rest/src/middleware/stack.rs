@@ -26,6 +26,7 @@ use crate::middleware::{audit, authentication, envelope, namespace_quota, rate_l
 use crate::operation::{BASE, KEY_SEGMENT, Operation, Target};
 use crate::problem::{Kind, Problem};
 use crate::request::conditions::refuse_ignored;
+use crate::request::idempotency::refuse_useless_key;
 use crate::routes::{HandlerFn, Route};
 use crate::site::compression::compress;
 use crate::state::Rest;
@@ -214,7 +215,7 @@ async fn through_layers(endpoint: &Endpoint, mut request: Request) -> Response {
 }
 
 /// The checks before authentication: the origin of a page, memory, the rate of the address, the
-/// header with the namespace, and conditions that the operation lacks.
+/// header with the namespace, and headers that the operation cannot honour.
 fn admit(operation: Option<&Operation>, request: &Request) -> Result<(), Problem> {
     if let Some(RefusedPage(reason)) = request.extensions().get::<RefusedPage>() {
         return Err(Problem::new(Kind::OriginNotAllowed, *reason));
@@ -229,6 +230,7 @@ fn admit(operation: Option<&Operation>, request: &Request) -> Result<(), Problem
         return Err(Problem::invalid(reason.clone()));
     }
     operation.map_or(Ok(()), |operation| {
+        refuse_useless_key(operation, request.headers())?;
         refuse_ignored(operation, request.headers())
     })
 }

@@ -6,9 +6,10 @@
 use server::Callers;
 use utoipa::openapi::path::Operation;
 
-use crate::operation::Facts;
+use crate::operation::{Facts, Retry};
 
-/// Moves all but the first sentence to the description, and ends that with the required scope.
+/// Moves all but the first sentence to the description, and ends that with the rule for retries
+/// and the required scope.
 pub(super) fn finish(operation: &mut Operation, facts: Facts) {
     let mut paragraph = operation
         .summary
@@ -24,7 +25,7 @@ pub(super) fn finish(operation: &mut Operation, facts: Facts) {
     let (summary, rest) = paragraph.split_once(". ").unwrap_or((&paragraph, ""));
     let description = operation.description.take().unwrap_or_default();
     let scope = format!("**Scope:** {}.", scope(facts));
-    let mut paragraphs = vec![rest, &description, &scope];
+    let mut paragraphs = vec![rest, &description, retries(facts), &scope];
     paragraphs.retain(|paragraph| !paragraph.is_empty());
     operation.summary = Some(summary.trim_end_matches('.').to_owned());
     operation.description = Some(paragraphs.join("\n\n"));
@@ -35,6 +36,17 @@ fn plural(name: &str) -> String {
     let noun = name.split_once(' ').map_or(name, |(_, noun)| noun);
     let ending = if noun.ends_with("ch") { "es" } else { "s" };
     format!("{noun}{ending}")
+}
+
+fn retries(facts: Facts) -> &'static str {
+    match facts.retry {
+        Retry::Harmless if !facts.is_write() => "",
+        Retry::Harmless => "**Retries:** safe, because a duplicate is harmless.",
+        Retry::IdempotencyKey => "**Retries:** safe only with the same `Idempotency-Key`.",
+        Retry::Never => {
+            "**Retries:** never after an unknown outcome, because a duplicate takes effect again."
+        }
+    }
 }
 
 fn scope(facts: Facts) -> String {

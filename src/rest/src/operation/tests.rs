@@ -96,6 +96,17 @@ fn each_row_fits_its_description() {
         };
         assert_eq!(facts.holds, holds, "{operation:?}");
 
+        let takes_key = operation.takes("Idempotency-Key");
+        assert_eq!(
+            facts.retry == Retry::IdempotencyKey,
+            takes_key,
+            "{operation:?}"
+        );
+        // The SDKs send a key with each raw POST in a namespace.
+        if operation.method == Method::POST && facts.target.is_in_namespace() {
+            assert_ne!(facts.retry, Retry::Never, "{operation:?}");
+        }
+
         let changes = matches!(facts.effect, Effect::Write | Effect::Free);
         if operation.method != Method::POST {
             assert_eq!(changes, operation.method != Method::GET, "{operation:?}");
@@ -122,8 +133,6 @@ fn keepalives_and_releases_are_exempt_from_rates() {
         "DELETE /v1/semaphores/a/claims/1f",
         "DELETE /v1/elections/a/candidates/1f",
         "DELETE /v1/barriers/a",
-        "DELETE /v1/double-barriers/a/parties/1f",
-        "DELETE /v1/cyclic-barriers/a/parties/1f",
         "DELETE /v1/groups/a/members/1f",
         "DELETE /v1/queues/a/claims/7.8",
         "POST /v1/queues/a/claims/7.8/nack",
@@ -138,7 +147,7 @@ fn keepalives_and_releases_are_exempt_from_rates() {
         "POST /v1/sessions",
         "POST /v1/queues/a/claims",
         "DELETE /v1/kv/locks/a/claims/1f",
-        "DELETE /v1/configs/shop/claims/schema",
+        "DELETE /v1/configs/claims/prod",
         "PUT /v1/kv/sessions/1f/keepalive",
     ] {
         assert!(

@@ -6,8 +6,8 @@
 //! ```
 //!
 //! A handler supports the header by taking [`Idempotent`]. Writes through the handle in
-//! [`Idempotent`] happen once, and a repetition at any member gets the first response. PUT and
-//! DELETE need no key, because they are idempotent.
+//! [`Idempotent`] happen once, and a repetition at any member gets the first response. The row of
+//! its operation says [`Retry::IdempotencyKey`].
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use sha2::{Digest, Sha256};
 use utoipa::IntoParams;
 
 use crate::lock::if_lock::Guarded;
-use crate::operation::{Operation, Target};
+use crate::operation::{Operation, Retry, Target};
 use crate::problem::{Kind, Problem};
 use crate::request::body::{self, LARGE_JSON_BYTES_MAX};
 use crate::request::path::Params;
@@ -79,6 +79,20 @@ impl Rest {
     }
 }
 
+/// Refuses a key that would not protect its request, because the client relies on it to resend.
+pub(crate) fn refuse_useless_key(
+    operation: &Operation,
+    headers: &HeaderMap,
+) -> Result<(), Problem> {
+    if operation.facts.retry == Retry::Never && headers.contains_key(IDEMPOTENCY_KEY) {
+        return Err(Problem::invalid(
+            "this operation does not take Idempotency-Key, so nothing was done; send it without \
+             the header, and do not resend it after an unknown outcome",
+        ));
+    }
+    Ok(())
+}
+
 /// The key in the header, if there is one.
 fn name(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let mut values = headers.get_all(&IDEMPOTENCY_KEY).iter();
@@ -122,7 +136,7 @@ fn fingerprint(method: &Method, uri: &Uri, body: &[u8]) -> [u8; 16] {
 #[into_params(parameter_in = Header)]
 #[expect(dead_code, reason = "only the description of the API needs it")]
 pub(crate) struct IdempotencyKey {
-    /// A UUID that makes retries safe: for 24 hours, a repetition changes nothing
+    /// A UUID that makes retries safe: for up to 24 hours, a repetition changes nothing
     #[param(rename = "Idempotency-Key", required = false)]
     idempotency_key: String,
 }

@@ -119,8 +119,8 @@ pub(crate) struct RenewedSession {
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({}))]
 pub(crate) struct KeepaliveRequest {
-    /// New TTL, within the bounds for a new session. Without it the TTL stays as it is. Only the
-    /// owner of the session and root can change it.
+    /// A higher TTL, within the bounds for a new session. A lower one is ignored, so that a late
+    /// keepalive cannot end the session early. Only the session's owner and root can raise it.
     pub(crate) ttl: Option<ApiDuration>,
 }
 
@@ -205,7 +205,7 @@ pub(crate) async fn create(
     ))
 }
 
-/// Open a session with a given id. A repetition is safe.
+/// Open a session with a given id.
 #[utoipa::path(
     put,
     path = "/sessions/{id}",
@@ -350,8 +350,8 @@ pub(crate) async fn show(
     Ok(reply(StatusCode::OK, revision, [], &state))
 }
 
-/// Keep a session alive. This renews it for its whole TTL, or for a new one. The response lists the
-/// claims and deliveries that the session still has. A session that was opened together with a
+/// Keep a session alive. This renews it for its whole TTL, or for a higher one. The response lists
+/// the claims and deliveries that the session still has. A session that was opened together with a
 /// claim ends with that claim, so its client needs only the status.
 #[utoipa::path(
     post,
@@ -379,11 +379,7 @@ pub(crate) async fn keep_alive(
     ): Call<SessionPath>,
     Json(request): Json<KeepaliveRequest>,
 ) -> Result<Response, Problem> {
-    let ttl = request
-        .ttl
-        .map(ttl_seconds)
-        .transpose()?
-        .map(|ttl| ttl.max(rest.handle().config().lease_ttl_min()));
+    let ttl = request.ttl.map(ttl_seconds).transpose()?;
     let info = session::find_own(
         &rest.coordinator,
         &caller,
@@ -395,19 +391,12 @@ pub(crate) async fn keep_alive(
         .map_err(Problem::from_read_error)?
         .filter(|info| !session::has_outlived_its_claim(&rest.coordinator, id, info))
         .ok_or_else(|| not_found(id))?;
-    if let Some(ttl) = ttl.filter(|ttl| *ttl != info.ttl) {
+    if let Some(ttl) = ttl.filter(|ttl| *ttl > info.ttl) {
         rest.handle()
             .leases()
-            .change_ttl(caller.identity(), id.lease(), ttl)
+            .raise_ttl(caller.identity(), id.lease(), ttl)
             .await
-            .map_err(|error| match error {
-                Error::Rejected(Rejection::PermissionDenied) if !caller.owns(&info.owner) => {
-                    Problem::denied_because(
-                        "only the owner of a session and root can change its TTL",
-                    )
-                }
-                error => Problem::from_write_error(error),
-            })?;
+            .map_err(|error| ttl_problem(error, &caller, &info.owner))?;
     }
     let renewed = rest
         .handle()
@@ -431,6 +420,14 @@ pub(crate) async fn keep_alive(
     Ok(reply(StatusCode::OK, holdings.revision, [], &renewed))
 }
 
+/// The problem of a failed change of the TTL of `owner`'s session.
+fn ttl_problem(error: Error, caller: &Caller, owner: &str) -> Problem {
+    if error == Error::Rejected(Rejection::PermissionDenied) && !caller.owns(owner) {
+        return Problem::denied_because("only the owner of a session and root can change its TTL");
+    }
+    Problem::from_write_error(error)
+}
+
 /// Parameters of closing a session.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -438,9 +435,13 @@ pub(crate) struct CloseParams {
     /// Whether the client has given the session up, because no keepalive succeeded before its
     /// deadline. The history then shows its holds as `abandoned`, not as `closed`.
     lost: Option<bool>,
+    /// Let the session expire after this time, such as `5s`, instead of closing it now. This sets
+    /// its TTL, so send no more keepalives. Only the session's owner and root can do that.
+    #[param(value_type = Option<String>)]
+    after: Option<ApiDuration>,
 }
 
-/// Close a session. This deletes all its claims and keys in one revision. A repetition is safe.
+/// Close a session. This deletes all its claims and keys in one revision.
 #[utoipa::path(
     delete,
     path = "/sessions/{id}",
@@ -448,7 +449,7 @@ pub(crate) struct CloseParams {
     tag = "sessions",
     params(("id" = String, Path, description = "The session"), CloseParams),
     responses(
-        (status = 204, description = "The session does not exist"),
+        (status = 204, description = "The session does not exist, or will expire with `after`"),
         (status = 404, description = "`session-not-found`: the id belongs to another lease"),
     )
 )]
@@ -461,6 +462,11 @@ pub(crate) async fn close(
     }: SessionPath,
     Query(params): Query<CloseParams>,
 ) -> Result<Response, Problem> {
+    let after = params.after.map(ttl_seconds).transpose()?;
+    let is_lost = params.lost == Some(true);
+    if is_lost && after.is_some() {
+        return Err(Problem::invalid("send either lost or after, not both"));
+    }
     let found = session::find_to_close(
         &rest.coordinator,
         &caller,
@@ -468,8 +474,7 @@ pub(crate) async fn close(
         &namespace.session_record(id),
     )
     .await;
-    let found = found.map_err(Problem::from_read_error)?;
-    if found.is_none() {
+    let Some(info) = found.map_err(Problem::from_read_error)? else {
         // A session that has ended counts as closed, so that a retry is safe. But if the lease
         // exists, it is no session of this namespace, and 204 would wrongly say that it has ended.
         let is_another = rest.handle().leases().exists(id.lease());
@@ -478,17 +483,21 @@ pub(crate) async fn close(
         } else {
             Ok(StatusCode::NO_CONTENT.into_response())
         };
-    }
+    };
     let leases = rest.handle().leases();
-    let ended = if params.lost == Some(true) {
-        leases.abandon(caller.0, id.lease()).await
-    } else {
-        leases.revoke(caller.0, id.lease()).await
+    let ended = match after {
+        Some(ttl) => leases.change_ttl(caller.identity(), id.lease(), ttl).await,
+        None if is_lost => leases
+            .abandon(caller.identity(), id.lease())
+            .await
+            .map(drop),
+        None => leases.revoke(caller.identity(), id.lease()).await.map(drop),
     };
     match ended {
-        Ok(_) | Err(Error::Rejected(Rejection::LeaseNotFound)) => {
+        Ok(()) | Err(Error::Rejected(Rejection::LeaseNotFound)) => {
             Ok(StatusCode::NO_CONTENT.into_response())
         }
+        Err(error) if after.is_some() => Err(ttl_problem(error, &caller, &info.owner)),
         Err(error) => Err(Problem::from_write_error(error)),
     }
 }

@@ -30,19 +30,22 @@ const VARYING: [&str; 4] = [
 const ITEMS_MAX: usize = 3;
 
 /// A member with authentication, so that responses name owners and authors as in production.
-struct Tour {
+pub(crate) struct Tour {
     client: Client,
-    operations: Vec<Operation>,
+    pub(crate) operations: Vec<Operation>,
     /// The `Authorization` header for operations inside a namespace.
     service: String,
     /// The one for all other operations.
     root: String,
 }
 
-struct Request {
+#[derive(Clone, Debug)]
+pub(crate) struct Request {
+    /// The id of its operation.
+    pub(crate) id: String,
     method: Method,
     url: String,
-    headers: Vec<(String, String)>,
+    pub(crate) headers: Vec<(String, String)>,
     body: String,
     is_stream: bool,
 }
@@ -97,7 +100,7 @@ fn differences(recorded: &Value, real: &Value) -> Vec<String> {
 }
 
 impl Tour {
-    async fn begin(client: Client) -> Self {
+    pub(crate) async fn begin(client: Client) -> Self {
         let billing = r#"{"name":"billing","namespace":"payments",
             "scopes":["default","config:admin","sync:admin"]}"#;
         let service = client.post("/v1/tokens", billing).await.expect(201);
@@ -122,7 +125,6 @@ impl Tour {
 
     /// Sends all requests, and returns their responses in the form of the recording.
     async fn record(&self) -> Value {
-        let reference = Regex::new(r"\$([A-Za-z0-9_/]+)").expect("a pattern");
         let credential = Regex::new(r"(eyJ|ticket=)[A-Za-z0-9_.-]+").expect("a pattern");
         let requests = std::fs::read_to_string(REQUESTS).expect("a readable file");
         let mut recording = json!({});
@@ -130,13 +132,9 @@ impl Tour {
             .lines()
             .filter(|line| !line.is_empty() && !line.starts_with('#'))
         {
-            let line = reference.replace_all(line, |found: &Captures<'_>| {
-                text_of(recording.pointer(&format!("/{}", &found[1])).expect(line))
-            });
-            let (head, body) = line.split_at(line.find('{').unwrap_or(line.len()));
-            let words: Vec<_> = head.split_whitespace().collect();
-            let (status, id) = (words[0], words[1]);
-            let (real_status, text) = self.send(self.request(id, &words[2..], body)).await;
+            let (status, request) = self.parse(line, &recording);
+            let id = request.id.clone();
+            let (real_status, text) = self.send(request).await;
             assert_eq!(real_status.to_string(), status, "{line}: {text}");
 
             let text = credential.replace_all(&text, "${1}…");
@@ -152,6 +150,20 @@ impl Tour {
             }
         }
         recording
+    }
+
+    /// The expected status and the request of a line. `recording` has the earlier responses.
+    pub(crate) fn parse(&self, line: &str, recording: &Value) -> (String, Request) {
+        let reference = Regex::new(r"\$([A-Za-z0-9_/]+)").expect("a pattern");
+        let line = reference.replace_all(line, |found: &Captures<'_>| {
+            text_of(recording.pointer(&format!("/{}", &found[1])).expect(line))
+        });
+        let (head, body) = line.split_at(line.find('{').unwrap_or(line.len()));
+        let words: Vec<_> = head.split_whitespace().collect();
+        (
+            words[0].to_owned(),
+            self.request(words[1], &words[2..], body),
+        )
     }
 
     /// The request that the page fills in, with `arguments` and a `body` that the reader enters.
@@ -192,6 +204,7 @@ impl Tour {
             }
         }
         Request {
+            id: id.to_owned(),
             method: method.clone(),
             url,
             headers,
@@ -201,7 +214,7 @@ impl Tour {
     }
 
     /// Returns the status and the body; of a stream, the text of the first event.
-    async fn send(&self, request: Request) -> (u16, String) {
+    pub(crate) async fn send(&self, request: Request) -> (u16, String) {
         let headers = request.headers.iter();
         let headers: Vec<_> = headers
             .map(|(name, value)| (name.as_str(), value.as_str()))

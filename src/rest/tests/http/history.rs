@@ -64,11 +64,8 @@ async fn each_end_of_a_hold_has_its_cause() {
         ("delay", json!({"lock_delay": "60s"})),
     ] {
         let (session, _) = hold(&owner, name, settings).await;
-        let keepalive = format!("{session}/keepalive");
-        owner
-            .call(Method::POST, &keepalive, r#"{"ttl":"2s"}"#)
-            .await
-            .expect(200);
+        let close = format!("{session}?after=2s");
+        owner.call(Method::DELETE, &close, "").await.expect(204);
     }
 
     for (name, cause, by, reason) in [

@@ -13,11 +13,8 @@ async fn open(client: Client, document: &str) -> String {
 
 /// Lets a session expire soon, as if its client had died.
 async fn let_end(client: Client, session: &str) {
-    let keepalive = format!("/v1/sessions/{session}/keepalive");
-    client
-        .post(&keepalive, r#"{"ttl":"1ms"}"#)
-        .await
-        .expect(200);
+    let close = format!("/v1/sessions/{session}?after=1ms");
+    client.delete(&close).await.expect(204);
 }
 
 /// The event stream of a session with claims.

@@ -389,9 +389,9 @@ async fn a_stream_beats_faster_when_the_ttl_becomes_shorter() {
         .await;
     assert!(lines.line().await.contains(r#""event":"session""#));
     client
-        .post(&format!("{session}/keepalive"), r#"{"ttl":"3s"}"#)
+        .delete(&format!("{session}?after=3s"))
         .await
-        .expect(200);
+        .expect(204);
     assert_eq!(lines.line().await, "", "before the session ends");
     member.stop().await;
 }

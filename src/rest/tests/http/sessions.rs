@@ -40,7 +40,6 @@ async fn each_lifetime_has_its_times_as_durations_and_as_numbers() {
         ("locks/a/claims", &claim, "", 201),
         ("elections/a/candidates", &claim, "", 201),
         ("groups/a/members", &id, "", 201),
-        ("double-barriers/a/parties", &id, r#"{"parties":2}"#, 202),
     ] {
         let response = client.put(&format!("/v1/{path}/{name}"), body).await;
         documents.push(response.expect(status));
@@ -132,7 +131,24 @@ async fn a_session_needs_no_document() {
 }
 
 #[tokio::test]
-async fn a_keepalive_changes_the_ttl_permanently() {
+async fn closing_with_after_sets_the_ttl() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let session = format!("/v1/sessions/{}", open(client, r#"{"ttl":"1h"}"#).await);
+    for wrong in ["after=0s", "after=soon", "after=1m&lost=true"] {
+        let refused = client.delete(&format!("{session}?{wrong}")).await;
+        refused.problem(400, "invalid-request");
+    }
+    let close = format!("{session}?after=5m");
+    client.delete(&close).await.expect(204);
+    assert_eq!(client.get(&session).await.expect(200)["ttl"], "300s");
+    client.delete(&session).await.expect(204);
+    client.delete(&close).await.expect(204);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_keepalive_only_raises_the_ttl() {
     let member = RestMember::start().await;
     let client = member.client;
     let session = open(client, r#"{"ttl":"60s"}"#).await;
@@ -140,8 +156,8 @@ async fn a_keepalive_changes_the_ttl_permanently() {
     for (document, ttl) in [
         (r#"{"ttl":"5m"}"#, "300s"),
         ("", "300s"),
-        (r#"{"ttl":30}"#, "30s"),
-        (r#"{"ttl":"1ms"}"#, "2s"),
+        (r#"{"ttl":30}"#, "300s"),
+        (r#"{"ttl":600}"#, "600s"),
     ] {
         let revision = member.handle().revision();
         assert_eq!(

@@ -47,7 +47,7 @@ pub(crate) fn permit_command(
         Command::LeaseGrant { id, .. } if is_reserved(*id, identity) => Err(Rejection::LeaseExists),
         // Without a user the lease would have no owner.
         Command::LeaseGrant { .. } => auth.permit_user(identity),
-        Command::LeaseTtl { id, ttl } => {
+        Command::LeaseTtl { id, ttl, .. } => {
             caller()?.may(LeaseAction::SetTtl(*ttl), *id, leases, meter)
         }
         Command::LeaseRevoke { id, .. } => caller()?.may(LeaseAction::Manage, *id, leases, meter),

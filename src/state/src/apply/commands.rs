@@ -154,15 +154,22 @@ impl Machine {
                     key: None,
                     owner: identity.lease_owner().into(),
                     is_chosen,
+                    is_timer: false,
                     namespace: Box::default(),
                 };
                 let admitted = self.shared.leases.read().admit_leases(identity, 1);
                 admitted.or_else(|refusal| self.auth.permit_root(identity).map_err(|_| refusal))?;
                 self.grant(group, granted).map_err(ReadError::from)
             }
-            Command::LeaseTtl { id, ttl } => self
-                .change_ttl(group, identity, id, ttl)
-                .map_err(ReadError::from),
+            Command::LeaseTtl {
+                id,
+                ttl,
+                may_shorten,
+            } => {
+                let floor = self.shared.leases.read().ttl(id).filter(|_| !may_shorten);
+                let ttl = floor.map_or(ttl, |floor| floor.max(ttl));
+                Ok(self.change_ttl(group, identity, id, ttl)?)
+            }
             Command::LeaseRevoke { id, is_abandoned } => {
                 let cause = if is_abandoned {
                     LeaseEnd::Abandoned
@@ -305,6 +312,7 @@ impl Machine {
         let Written {
             events,
             granted,
+            bound,
             ended,
             charged,
         } = written;
@@ -316,6 +324,9 @@ impl Machine {
         }
         for granted in granted {
             self.grant(group, granted)?;
+        }
+        if let Some((id, key)) = bound {
+            self.shared.leases.write().bind(id, key);
         }
         if !ended.is_empty() || events.iter().any(Event::concerns_lease) {
             self.shared
@@ -515,7 +526,9 @@ impl Machine {
     }
 
     fn grant(&mut self, group: &mut Group, granted: Granted) -> Result<Outcome, Rejection> {
-        let Granted { id, ttl, .. } = granted;
+        let Granted {
+            id, ttl, is_timer, ..
+        } = granted;
         if ttl > LEASE_TTL_MAX {
             return Err(Rejection::LeaseTtlTooLarge);
         }
@@ -526,6 +539,9 @@ impl Machine {
         );
         self.shared.leases.write().grant(granted, index)?;
         group.leases.push(LeaseChange::Granted { id, ttl });
+        if is_timer {
+            self.checkpoint(group, &[LeaseCheckpoint { id, remaining: ttl }]);
+        }
         Ok(Outcome::LeaseGranted { id, ttl })
     }
 

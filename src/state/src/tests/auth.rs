@@ -569,7 +569,11 @@ fn only_its_owner_uses_a_lease_with_a_chosen_id() {
     for command in [
         put_leased("c", 1),
         in_txn,
-        Command::LeaseTtl { id, ttl: 20 },
+        Command::LeaseTtl {
+            id,
+            ttl: 20,
+            may_shorten: true,
+        },
         Command::Recipe(claim.encode()),
     ] {
         denied(&mut harness, ROOT, command.clone());

@@ -211,6 +211,7 @@ fn the_right_to_participate_replaces_no_key_of_another_lease() {
             prefix: bytes(prefix),
             session,
             value: bytes("mine"),
+            ends_session: false,
         };
         Command::Recipe(recipes::Command::from(join).encode())
     };
@@ -324,6 +325,7 @@ fn only_the_owner_and_root_change_the_ttl_of_a_session() {
     let change = |ttl| Command::LeaseTtl {
         id: LeaseId::new(1),
         ttl,
+        may_shorten: true,
     };
     for command in [change(2), change(3600)] {
         assert_eq!(
@@ -434,6 +436,7 @@ fn a_lease_counts_towards_the_limit_of_another_client_that_repeats_its_ttl() {
         let repeat = Command::LeaseTtl {
             id,
             ttl: harness.reader().lease_ttl(id).unwrap(),
+            may_shorten: true,
         };
         assert_eq!(
             run(&mut harness, &other, repeat).err(),

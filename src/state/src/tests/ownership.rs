@@ -359,7 +359,11 @@ fn root_is_not_told_that_a_foreign_lease_does_not_exist() {
     ok(&mut harness, &owner(), put_leased("/a/k", 1));
     for command in [
         put_leased("/a/k", 1),
-        Command::LeaseTtl { id, ttl: 10 },
+        Command::LeaseTtl {
+            id,
+            ttl: 10,
+            may_shorten: true,
+        },
         claim(),
     ] {
         denied(&mut harness, &root, command.clone());

@@ -320,7 +320,8 @@ fn command() -> impl Strategy<Value = Command> {
         3 => recipe().prop_map(|recipe| Command::Recipe(recipe.encode())),
         1 => revision().prop_map(|revision| Command::Compact { revision }),
         2 => lease().prop_map(|id| Command::LeaseGrant { id, ttl: 10, is_chosen: false }),
-        1 => (lease(), 1..20_i64).prop_map(|(id, ttl)| Command::LeaseTtl { id, ttl }),
+        1 => (lease(), 1..20_i64, any::<bool>())
+            .prop_map(|(id, ttl, may_shorten)| Command::LeaseTtl { id, ttl, may_shorten }),
         1 => lease().prop_map(|id| Command::LeaseRevoke { id, is_abandoned: false }),
         1 => (lease(), lease())
             .prop_map(|(id, stay)| Command::LeaseExpire {

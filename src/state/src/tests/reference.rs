@@ -117,9 +117,19 @@ impl Reference {
                 Some(_) => Err(Rejection::LeaseExists),
                 None => Ok(Outcome::LeaseGranted { id: *id, ttl: *ttl }),
             },
-            Command::LeaseTtl { id, ttl } => {
-                *self.leases.get_mut(id).ok_or(Rejection::LeaseNotFound)? = (*ttl, 0);
-                Ok(Outcome::LeaseGranted { id: *id, ttl: *ttl })
+            Command::LeaseTtl {
+                id,
+                ttl,
+                may_shorten,
+            } => {
+                let lease = self.leases.get_mut(id).ok_or(Rejection::LeaseNotFound)?;
+                let ttl = if *may_shorten {
+                    *ttl
+                } else {
+                    lease.0.max(*ttl)
+                };
+                *lease = (ttl, 0);
+                Ok(Outcome::LeaseGranted { id: *id, ttl })
             }
             // No session of the programs has a lock delay.
             Command::LeaseRevoke { id, .. } | Command::LeaseExpire { id, .. } => {

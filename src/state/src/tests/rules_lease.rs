@@ -422,6 +422,25 @@ fn a_member_knows_since_when_a_lock_is_held_until_it_restarts() {
 }
 
 #[test]
+fn a_ttl_falls_only_if_the_entry_allows_it() {
+    let mut harness = Harness::in_memory();
+    harness.ok(grant(1));
+    for (ttl, may_shorten, result) in [(300, false, 300), (60, false, 300), (5, true, 5)] {
+        let id = id(1);
+        let applied = harness.apply([Command::LeaseTtl {
+            id,
+            ttl,
+            may_shorten,
+        }]);
+        assert_eq!(
+            applied.batch.leases,
+            [LeaseChange::TtlChanged { id, ttl: result }]
+        );
+        assert_eq!(harness.reader().lease_ttl(id), Some(result));
+    }
+}
+
+#[test]
 fn a_changed_ttl_is_kept_and_resets_the_saved_remaining_lifetime() {
     for mut harness in Harness::both() {
         harness.apply([
@@ -434,6 +453,7 @@ fn a_changed_ttl_is_kept_and_resets_the_saved_remaining_lifetime() {
         let applied = harness.apply([Command::LeaseTtl {
             id: id(1),
             ttl: 300,
+            may_shorten: true,
         }]);
         assert_eq!(
             applied.batch.leases,
@@ -448,14 +468,16 @@ fn a_changed_ttl_is_kept_and_resets_the_saved_remaining_lifetime() {
         assert_eq!(
             harness.refused(Command::LeaseTtl {
                 id: id(9),
-                ttl: 300
+                ttl: 300,
+                may_shorten: true
             }),
             Rejection::LeaseNotFound
         );
         assert_eq!(
             harness.refused(Command::LeaseTtl {
                 id: id(1),
-                ttl: i64::MAX
+                ttl: i64::MAX,
+                may_shorten: true
             }),
             Rejection::LeaseTtlTooLarge
         );

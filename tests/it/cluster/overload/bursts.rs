@@ -97,10 +97,9 @@ async fn many_sessions_expire_together() -> Result<()> {
     let expiry = Instant::now() + time_for_all;
     let load = async {
         concurrently(sessions.len(), async |number| {
-            let path = format!("/v1/ns/a/sessions/{}/keepalive", sessions[number]);
             let seconds = (expiry - Instant::now()).as_secs() + 2;
-            let body = format!(r#"{{"ttl":"{seconds}s"}}"#);
-            alice[number % MEMBERS].rest("POST", &path, &body).await
+            let path = format!("/v1/ns/a/sessions/{}?after={seconds}s", sessions[number]);
+            alice[number % MEMBERS].rest("DELETE", &path, "").await
         })
         .await?;
         while alice[0].count("/a/_sessions/").await? > 0 {

@@ -221,8 +221,7 @@ macro_rules! claims_of {
 
             /// Release {kind}. This also withdraws a claim that waits. With `If-Match` it releases
             /// only a claim with this token, so that a repetition cannot release a newer claim.
-            /// With `force` it breaks the claim of another client, and notifies the session. A
-            /// repetition is safe.
+            /// With `force` it breaks the claim of another client, and notifies the session.
             #[utoipa::path(
                 delete,
                 path = concat!("/", $tag, "/{name}/claims/{id}"),
