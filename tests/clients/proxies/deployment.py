@@ -75,7 +75,8 @@ class Deployment:
         (self.work / "proxy.pem").write_text((member / "cert.pem").read_text() + (member / "key.pem").read_text())
         (self.work / "ca.pem").write_text(self.ca.read_text())
         self.install("nginx.conf", {"listen 2379": f"listen 127.0.0.1:{self.proxies['nginx']}", "/var/log/nginx": self.work})
-        self.install("haproxy.cfg", {"bind :2379": f"bind 127.0.0.1:{self.proxies['haproxy']}"})
+        port = self.proxies["haproxy"]
+        self.install("haproxy.cfg", {"bind :2379": f"bind 127.0.0.1:{port}", "abns@quorate": f"abns@quorate-{port}"})
         user = f"{getpass.getuser()} {grp.getgrgid(os.getgid()).gr_name}"
         (self.work / "main.conf").write_text(NGINX_MAIN.format(user=user))
         (self.work / "main.cfg").write_text(HAPROXY_MAIN)

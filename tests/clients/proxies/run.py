@@ -16,6 +16,7 @@ import grpc
 from aetcd import rpc
 from quorate_harness import TIMEOUT, Member, work_directory
 
+import resends
 from deployment import NAMES, ROOT, Deployment, eventually
 
 CONFIG = "/v1/configs/shop/prod"
@@ -25,6 +26,7 @@ WAIT_SECONDS = {"quick": 2, "long": 65}
 
 
 def main(length, program):
+    step(resends.writes_arrive_once, program)
     with work_directory() as work, closing(Deployment(program, work)) as site:
         step(Deployment.start, site)
         followers = step(Followers, site)
