@@ -503,7 +503,6 @@ fn only_recipes_spells_the_layout_of_keys() {
         "queues",
         "schedules",
         "groups",
-        "waiters",
         "parties",
         "holds",
         "unhandled",

@@ -24,47 +24,6 @@ pub(crate) fn absent<L: Ledger>(session: &Session, ledger: &L) -> Option<NoSessi
     }
 }
 
-/// Checks the right to replace or delete the key of a party. A client of etcd can have a key with
-/// this name on another lease, and the right to participate does not cover such a key.
-pub(crate) fn permit_party<L: Ledger>(
-    ledger: &L,
-    key: &[u8],
-    lease: LeaseId,
-) -> Result<(), L::Fault> {
-    if ledger.get(key)?.is_some_and(|kv| kv.lease != lease) {
-        ledger.permit_claim(key, || false)
-    } else {
-        Ok(())
-    }
-}
-
-/// Writes the key of a new party, after its session if that is new.
-pub(crate) fn write_party<L: Ledger>(
-    ledger: &mut L,
-    session: &Session,
-    key: Bytes,
-    value: Bytes,
-) -> Result<KeyValue, L::Fault> {
-    permit_party(ledger, &key, session.lease())?;
-    session.open_for(&key, ledger)?;
-    write(ledger, None, key, value, session.lease())
-}
-
-/// The party that a repeated request has found. The first repetition rewrites its key, so that
-/// [`crate::lock::Withdraw`] can detect that more than one request has returned the party.
-pub(crate) fn found<L: Ledger>(ledger: &mut L, party: KeyValue) -> Result<KeyValue, L::Fault> {
-    if party.version > 1 {
-        return Ok(party);
-    }
-    write(
-        ledger,
-        Some(&party),
-        party.key.clone(),
-        party.value.clone(),
-        party.lease,
-    )
-}
-
 /// Rewrites the key `before` and returns its new state.
 pub(crate) fn write<L: Ledger>(
     ledger: &mut L,

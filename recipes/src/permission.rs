@@ -26,15 +26,6 @@ pub struct RequiredPermission<'a> {
 pub enum Owner<'a> {
     /// No session: the right alone is sufficient.
     Any,
-    /// The session of a party. Its key is in `folder` below `prefix`.
-    Contender {
-        /// Prefix of the keys of the resource.
-        prefix: &'a Bytes,
-        /// The folder of the contenders.
-        folder: &'static [u8],
-        /// The session.
-        lease: LeaseId,
-    },
     /// This session, which the proposer uses as its own. So it must not be
     /// [foreign](crate::Ledger::is_foreign).
     Participant(LeaseId),

@@ -11,8 +11,9 @@ use crate::facts::{Facts, Proposer, Records, Work};
 use crate::invalid::{Invalid, check_key};
 use crate::permission::RequiredPermission;
 
-/// Maximum number of keys that one command deletes.
-const KEYS_AT_ONCE: usize = 2000;
+/// Maximum number of keys that one command deletes. The largest barrier fits, because its parties
+/// must never see only some of its keys.
+const KEYS_AT_ONCE: usize = 4096;
 
 /// Size in bytes of the values after which a command deletes no further key.
 const BYTES_AT_ONCE: usize = 4 << 20;

@@ -6,9 +6,9 @@
 //! semaphore          /<namespace>/semaphores/<name>/claims/<claim>                            /<namespace>/_meta/semaphores/<name>
 //! election           /<namespace>/elections/<name>/<claim>                                    /<namespace>/_meta/elections/<name>/<claim>
 //! barrier            /<namespace>/barriers/<name>
-//! double barrier     /<namespace>/double-barriers/<name>/{waiters/<session>, ready}
-//! cyclic barrier     /<namespace>/cyclic-barriers/<name>/{parties/<session>, generation}
-//! latch, counter     /<namespace>/{latches, counters}/<name>
+//! cyclic barrier     /<namespace>/_meta/cyclic-barriers/<name>/{barrier, parties/<party>, progress}
+//! latch              /<namespace>/_meta/latches/<name>/{barrier, parties/<party>, progress}
+//! counter            /<namespace>/counters/<name>
 //! group              /<namespace>/groups/<name>/<session>
 //! queue              /<namespace>/queues/<name>/<message>
 //! schedule           /<namespace>/schedules/<name>
@@ -108,7 +108,7 @@ impl Resource {
         permit_below("").or_else(|_| permit_below(META))
     }
 
-    /// Key of its record: the limit of a semaphore, or the last round of a double barrier.
+    /// Key of its record: the limit of a semaphore.
     #[must_use]
     pub fn record(&self) -> Bytes {
         self.key(META, "").into()

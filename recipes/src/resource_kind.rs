@@ -98,14 +98,10 @@ resource_kinds! {
     /// Barriers at which clients wait until another client opens the barrier.
     Barriers "barriers" NoClaims: "a barrier"
         for "many clients to wait for an event, such as a new schema",
-    /// Double barriers at which clients wait until all parties have entered, and again until all
-    /// have left.
-    DoubleBarriers "double-barriers" NoClaims: "a double barrier"
-        for "N clients to begin together and to end together",
     /// Cyclic barriers at which all parties wait for each other in every round.
     CyclicBarriers "cyclic-barriers" NoClaims: "a cyclic barrier"
-        for "N clients to meet again in each round",
-    /// Latches that count down. Clients wait until the count is 0.
+        for "N clients to begin and end together, or to meet in each round",
+    /// Latches that open when a number of named parties have counted down.
     Latches "latches" NoClaims: "a latch" for "to know when N things are done",
     /// Counters that change in one step, within bounds.
     Counters "counters" NoClaims: "a counter" for "a number that many clients change",
@@ -147,12 +143,17 @@ impl ResourceKind {
     /// Prefix of the keys that name a namespace's resources of this kind.
     #[must_use]
     pub fn names_in(self, namespace: &Namespace) -> String {
-        match self.layout() {
-            Layout::Semaphore => namespace.meta_folder(self.folder()),
-            Layout::Mutex | Layout::ReadWrite | Layout::Election | Layout::NoClaims => {
-                namespace.folder(self.folder())
-            }
+        if self.layout() == Layout::Semaphore || self.has_parties() {
+            namespace.meta_folder(self.folder())
+        } else {
+            namespace.folder(self.folder())
         }
+    }
+
+    /// Whether named parties arrive at its resources. All their keys are metadata.
+    #[must_use]
+    pub const fn has_parties(self) -> bool {
+        matches!(self, Self::CyclicBarriers | Self::Latches)
     }
 }
 

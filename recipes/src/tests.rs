@@ -3,7 +3,6 @@
 mod barriers;
 mod counters;
 mod groups;
-mod latches;
 mod queues;
 mod schedules;
 
@@ -114,7 +113,6 @@ fn command() -> impl Strategy<Value = Command> {
         barriers::commands(),
         counters::commands(),
         groups::commands(),
-        latches::commands(),
         queues::commands(),
         schedules::commands(),
     ]
@@ -161,25 +159,16 @@ fn the_binary_form_is_fixed() {
     let form = |command: Command| command.encode();
     let hold = Command::HoldBarrier(HoldBarrier { key: "b".into() });
     assert_eq!(form(hold).as_ref(), b"\x19\x01\0\0\0b");
-    let enter = Enter {
+    let arrive = Arrive {
         prefix: "d/".into(),
-        record: "r".into(),
-        session: existing(7),
+        party: "p".into(),
         count: 3,
+        round: 2,
+        ttl: None,
     };
     assert_eq!(
-        form(Command::Enter(enter)).as_ref(),
-        b"\x1a\x02\0\0\0d/\x01\0\0\0r\0\x07\0\0\0\0\0\0\0\x03\0\0\0"
-    );
-    let leave = Leave {
-        prefix: "d/".into(),
-        record: "r".into(),
-        lease: lease(7),
-        generation: Some(2),
-    };
-    assert_eq!(
-        form(Command::Leave(leave)).as_ref(),
-        b"\x1b\x02\0\0\0d/\x01\0\0\0r\x07\0\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0"
+        form(Command::Arrive(arrive)).as_ref(),
+        b"\x2d\x02\0\0\0d/\x01\0\0\0p\x03\0\0\0\x02\0\0\0\0\0\0\0\0"
     );
     let increment = Increment {
         key: "c".into(),

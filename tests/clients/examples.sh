@@ -92,27 +92,13 @@ leader_election() {
     soon responds "/v1/elections/post" '"leader":null'
 }
 
-# No client passes the barrier while the command runs, or if it has failed.
-barrier() {
-    start holder barrier "gate" sh -c "while [ ! -e '$work/go-on' ]; do sleep 0.1; done"
-    soon responds "/v1/barriers/gate" '"held":true'
-    start waiter barrier "gate"
-    local waiter=$!
-    kill -0 "$waiter" || failed "the barrier is open"
-    touch "$work/go-on"
-    wait "$waiter" || failed "the barrier did not open"
-    rm "$work/go-on"
-    ! run barrier "gate" false || failed "a failure is kept secret"
-    responds "/v1/barriers/gate" '"held":true' || failed "the barrier was released after a failure"
-}
-
 # A client receives the whole release.
 config_push() {
-    run config_push shop/prod size=small >/dev/null
+    run config_push shop/prod '{"size": "small"}' >/dev/null
     start follower config_push shop/prod
     local follower=$!
     soon said follower '^message.*small'
-    run config_push shop/prod size=large colour=red >/dev/null
+    run config_push shop/prod '{"size": "large", "colour": "red"}' >/dev/null
     soon said follower '^message.*red.*large'
     kill "$follower"
 }
@@ -128,7 +114,7 @@ watch_sse() {
     kill "$watcher"
 }
 
-for example in mutex broken_lock slow_stop leader_election barrier config_push watch_sse; do
+for example in mutex broken_lock slow_stop leader_election config_push watch_sse; do
     echo "$example"
     "$example"
 done

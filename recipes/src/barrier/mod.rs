@@ -1,14 +1,14 @@
-//! Barriers of all kinds, and the countdown latch.
+//! Barriers of all kinds, and latches.
 //!
-//! Parties are keys. Further state is a text of decimal numbers under a key of its own, for all to
-//! read. Keys and leases alone decide: a party whose session has ended no longer exists.
+//! A plain barrier, or gate, is one key (`simple`). Cyclic barriers and latches have named parties,
+//! and share one state machine (`state`, `arrival`).
 
-mod cyclic;
-mod double;
-pub(crate) mod latch;
+mod arrival;
 mod simple;
+mod state;
 
-pub use cyclic::{Arrive, ArriveOutcome, cycle, cyclic_parties, generation_key};
-pub use double::{Enter, EnterOutcome, Leave, LeaveOutcome, Round, ready_key, waiters};
-pub use latch::{CountDown, DropLatch, LATCH_COUNT_MAX, LatchOutcome, SetLatch, remaining};
-pub use simple::{HoldBarrier, HoldOutcome};
+pub use arrival::{AbortBarrier, Arrive, BarrierOutcome};
+pub use simple::{HoldBarrier, HoldOutcome, ReleaseBarrier};
+pub use state::{
+    Arrival, Barrier, BarrierKeys, PARTIES_MAX, REASON_BYTES_MAX, Refusal, party_name,
+};

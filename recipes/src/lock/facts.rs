@@ -44,7 +44,6 @@ impl Withdraw {
             WithdrawExtent::Broken(_) => (Vec::new(), Records::ClaimAndNotice),
             WithdrawExtent::Whole
             | WithdrawExtent::IfUnseen
-            | WithdrawExtent::IfUncounted(_)
             | WithdrawExtent::IfUnchangedSince(_) => (Vec::new(), Records::Claim),
         };
         Facts {

@@ -7,9 +7,7 @@
 //! *If unseen.* When a client disconnects, its request withdraws the claim that it has created.
 //! Another request with the same id, at any member, may have returned the claim by then; in that
 //! case the claim stays. Each repeated request rewrites the record (`claim.rs`), so the record's
-//! version shows it. The same applies to candidacies and positions in barriers. When a round of a
-//! double barrier is ready, its parties depend on each other, so positions are withdrawn only *if
-//! uncounted*.
+//! version shows it. The same applies to candidacies.
 //!
 //! *If waiting.* A request that stops waiting leaves the wait queue. If the claim already holds,
 //! another request with its id may have returned that before this request's member has applied
@@ -74,9 +72,6 @@ pub enum WithdrawExtent {
     Broken(Notice),
     /// The claim on this target, unless it holds.
     IfWaiting(ClaimTarget),
-    /// As [`Self::IfUnseen`], and only while this key does not exist. It marks a round in which all
-    /// positions are taken.
-    IfUncounted(Bytes),
     /// The record, unless it was written after this revision.
     IfUnchangedSince(Revision),
 }
@@ -86,7 +81,6 @@ wire! { WithdrawExtent:
     2 => IfUnseen,
     3 notice => Broken(notice),
     4 target => IfWaiting(target),
-    5 sign => IfUncounted(sign),
     6 revision => IfUnchangedSince(revision),
 }
 
@@ -126,7 +120,6 @@ impl Withdraw {
         match &self.extent {
             WithdrawExtent::Broken(notice) => notice.check(&self.record)?,
             WithdrawExtent::IfWaiting(target) => target.check(LeaseId::new(i64::MAX).into())?,
-            WithdrawExtent::IfUncounted(sign) => check_key(sign)?,
             WithdrawExtent::Whole
             | WithdrawExtent::IfUnseen
             | WithdrawExtent::IfUnchangedSince(_) => {}
@@ -141,7 +134,6 @@ impl Withdraw {
             WithdrawExtent::Whole
             | WithdrawExtent::IfUnseen
             | WithdrawExtent::IfWaiting(_)
-            | WithdrawExtent::IfUncounted(_)
             | WithdrawExtent::IfUnchangedSince(_) => {
                 RequiredPermission::new(Owner::OfKey(&self.record))
             }
@@ -164,18 +156,13 @@ impl Withdraw {
             #[cfg(feature = "seeded-bugs")]
             WithdrawExtent::IfUnseen
                 if model::seeded_bug("abandoned claim released despite a retry") => {}
-            WithdrawExtent::IfUnseen | WithdrawExtent::IfUncounted(_) if kv.version > 1 => {
-                return Ok(WithdrawOutcome::Stays);
-            }
-            WithdrawExtent::IfUncounted(sign) if ledger.get(sign)?.is_some() => {
+            WithdrawExtent::IfUnseen if kv.version > 1 => {
                 return Ok(WithdrawOutcome::Stays);
             }
             WithdrawExtent::IfUnchangedSince(revision) if kv.mod_revision > *revision => {
                 return Ok(WithdrawOutcome::Stays);
             }
-            WithdrawExtent::IfUnseen
-            | WithdrawExtent::IfUncounted(_)
-            | WithdrawExtent::IfUnchangedSince(_) => {}
+            WithdrawExtent::IfUnseen | WithdrawExtent::IfUnchangedSince(_) => {}
             WithdrawExtent::IfWaiting(target) => {
                 match waits(target, ClaimId::from_kv(&kv), ledger)? {
                     Some(true) => {}
@@ -323,7 +310,6 @@ fn belongs_to(listed: &KeyValue, record: &KeyValue) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::barrier::{Arrive, Enter};
     use crate::election::{Campaign, ValueMetadata};
     use crate::lock::Suffix;
     use crate::session::Session;
@@ -331,7 +317,7 @@ mod tests {
     use crate::{Command, Outcome};
 
     /// One command for each kind of position other than locks, and the key of the position.
-    fn positions(lease: LeaseId) -> [(Command, &'static str); 4] {
+    fn positions(lease: LeaseId) -> [(Command, &'static str); 2] {
         let session = || Session::Existing(lease);
         let campaign = |prefix: &'static str, media_type: &'static str| {
             let about = Some(ValueMetadata {
@@ -346,23 +332,9 @@ mod tests {
                 about,
             })
         };
-        let enter = Enter {
-            prefix: "d/".into(),
-            record: "rounds".into(),
-            session: session(),
-            count: 2,
-        };
-        let arrive = Arrive {
-            prefix: "c/".into(),
-            session: session(),
-            parties: 2,
-            generation: None,
-        };
         [
             (campaign("e/", "text/plain"), "e/7"),
             (campaign("plain/", ""), "plain/7"),
-            (Command::Enter(enter), "d/waiters/7"),
-            (Command::Arrive(arrive), "c/parties/7"),
         ]
     }
 

@@ -3,153 +3,70 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::Outcome;
-use crate::lock::{Withdraw, WithdrawExtent, WithdrawOutcome, contender_key};
 
-const DOUBLE: &str = "/ns/double-barriers/stage/";
-const ROUNDS: &str = "/ns/_meta/double-barriers/stage";
-const CYCLIC: &str = "/ns/cyclic-barriers/step/";
+const PREFIX: &str = "/ns/_meta/cyclic-barriers/step/";
+const KEYS: BarrierKeys<'_> = BarrierKeys(PREFIX.as_bytes());
 
 /// Commands with any content.
 pub(super) fn commands() -> impl Strategy<Value = Command> {
-    let enter =
-        (bytes(), bytes(), session(), any::<u32>()).prop_map(|(prefix, record, session, count)| {
-            Enter {
-                prefix,
-                record,
-                session,
-                count,
-            }
-        });
-    let leave = (bytes(), bytes(), any::<i64>(), option::of(any::<u64>())).prop_map(
-        |(prefix, record, id, generation)| Leave {
+    let prefix = || prop_oneof![bytes(), Just(Bytes::from(PREFIX))];
+    let ttl = || option::of(open_strategy());
+    let arrive = (prefix(), "[ab/]?", 0..3_u32, 0..3_u64, ttl()).prop_map(
+        |(prefix, party, count, round, ttl)| Arrive {
             prefix,
-            record,
-            lease: lease(id),
-            generation,
+            party,
+            count,
+            round,
+            ttl,
         },
     );
-    let arrive = (bytes(), session(), any::<u32>(), option::of(any::<u64>())).prop_map(
-        |(prefix, session, parties, generation)| Arrive {
-            prefix,
-            session,
-            parties,
-            generation,
-        },
-    );
+    let abort = (prefix(), ".{0,8}", ttl()).prop_map(|(prefix, reason, ttl)| AbortBarrier {
+        prefix,
+        reason,
+        ttl,
+    });
     prop_oneof![
         bytes().prop_map(|key| Command::HoldBarrier(HoldBarrier { key })),
-        enter.prop_map(Command::Enter),
-        leave.prop_map(Command::Leave),
+        bytes().prop_map(|key| Command::ReleaseBarrier(ReleaseBarrier { key })),
         arrive.prop_map(Command::Arrive),
+        abort.prop_map(Command::AbortBarrier),
     ]
 }
 
 fn hold(ledger: &mut MemoryLedger, key: &'static str) -> bool {
-    let HoldOutcome { barrier, is_new } = run(ledger, HoldBarrier { key: key.into() });
-    assert_eq!(barrier.key, key);
-    is_new
+    run(ledger, HoldBarrier { key: key.into() }).is_new
 }
 
-fn enter(ledger: &mut MemoryLedger, id: i64, count: u32) -> EnterOutcome {
-    let enter = Enter {
-        prefix: DOUBLE.into(),
-        record: ROUNDS.into(),
-        session: existing(id),
+fn arrival(party: &str, count: u32, round: u64) -> Arrive {
+    Arrive {
+        prefix: PREFIX.into(),
+        party: party.into(),
         count,
-    };
-    run(ledger, enter)
-}
-
-/// (number of parties that have not left, whether the round was ready)
-fn leave(ledger: &mut MemoryLedger, id: i64, generation: Option<u64>) -> (usize, bool) {
-    let leave = Leave {
-        prefix: DOUBLE.into(),
-        record: ROUNDS.into(),
-        lease: lease(id),
-        generation,
-    };
-    let LeaveOutcome {
-        remaining,
-        was_ready,
-        ..
-    } = run(ledger, leave);
-    (remaining, was_ready)
-}
-
-/// (generation, number of parties)
-#[track_caller]
-fn entering(outcome: &EnterOutcome) -> (u64, usize) {
-    match outcome {
-        EnterOutcome::Entering {
-            generation,
-            present,
-            ..
-        } => (*generation, *present),
-        other => panic!("{other:?}"),
+        round,
+        ttl: None,
     }
 }
 
-#[track_caller]
-fn ready(outcome: &EnterOutcome) -> u64 {
-    match outcome {
-        EnterOutcome::Ready { generation, .. } => *generation,
-        other => panic!("{other:?}"),
+/// Arrives at a barrier of two. Returns whether the round is open.
+fn arrive(ledger: &mut MemoryLedger, party: &str, round: u64) -> Result<bool, Refusal> {
+    run(ledger, arrival(party, 2, round))?.is_open(round)
+}
+
+fn abort(ledger: &mut MemoryLedger, reason: &str) {
+    let abort = AbortBarrier {
+        prefix: PREFIX.into(),
+        reason: reason.into(),
+        ttl: None,
+    };
+    run(ledger, abort).unwrap();
+}
+
+const fn mismatch(round: u64, latest_round: u64) -> Refusal {
+    Refusal::Mismatch {
+        count: 2,
+        round,
+        latest_round,
     }
-}
-
-fn arrive(
-    ledger: &mut MemoryLedger,
-    id: i64,
-    parties: u32,
-    generation: Option<u64>,
-) -> ArriveOutcome {
-    let arrive = Arrive {
-        prefix: CYCLIC.into(),
-        session: existing(id),
-        parties,
-        generation,
-    };
-    run(ledger, arrive)
-}
-
-/// The last party's client disconnects. The other parties may have read already that the round is
-/// ready.
-#[test]
-fn a_party_of_a_round_that_is_ready_is_not_taken_back() {
-    let mut ledger = with_leases(2);
-    let hang_up = |ledger: &mut MemoryLedger, id: i64| {
-        let record = contender_key(format!("{DOUBLE}waiters/").as_bytes(), lease(id));
-        let extent = WithdrawExtent::IfUncounted(format!("{DOUBLE}ready").into());
-        ledger.apply(&Command::Withdraw(Withdraw {
-            record,
-            token: None,
-            extent,
-        }))
-    };
-    entering(&enter(&mut ledger, 1, 2));
-    assert!(matches!(
-        hang_up(&mut ledger, 1),
-        Outcome::Withdraw(WithdrawOutcome::Gone { .. })
-    ));
-    entering(&enter(&mut ledger, 1, 2));
-    ready(&enter(&mut ledger, 2, 2));
-    assert_eq!(
-        hang_up(&mut ledger, 2),
-        Outcome::Withdraw(WithdrawOutcome::Stays)
-    );
-    ready(&enter(&mut ledger, 2, 2));
-}
-
-#[test]
-fn the_highest_generation_of_a_double_barrier_does_not_overflow() {
-    let mut ledger = with_leases(1);
-    ledger.put_all([(
-        ROUNDS.into(),
-        format!("{} 2 0", u64::MAX).into(),
-        LeaseId::NONE,
-    )]);
-    assert_eq!(entering(&enter(&mut ledger, 1, 2)), (0, 1));
 }
 
 #[test]
@@ -167,317 +84,129 @@ fn a_barrier_is_exactly_its_key() {
 }
 
 #[test]
-fn a_round_is_ready_when_all_are_there_and_over_when_all_have_left() {
-    let mut ledger = with_leases(3);
-    assert_eq!(entering(&enter(&mut ledger, 1, 3)), (1, 1));
-    assert_eq!(entering(&enter(&mut ledger, 1, 3)), (1, 1));
-    let before = ledger.clone();
-    assert_eq!(entering(&enter(&mut ledger, 1, 3)), (1, 1));
-    assert_eq!(
-        ledger, before,
-        "from the second time on entering again writes nothing"
-    );
-    assert_eq!(entering(&enter(&mut ledger, 2, 3)), (1, 2));
-    assert_eq!(ready(&enter(&mut ledger, 3, 3)), 1);
-    assert_eq!(
-        names(&ledger, DOUBLE),
-        ["ready", "waiters/1", "waiters/2", "waiters/3"],
-        "etcd's layout"
-    );
-    assert_eq!(leave(&mut ledger, 3, Some(1)), (2, true));
-    assert_eq!(
-        ready(&enter(&mut ledger, 1, 3)),
-        1,
-        "a slow party still finds it ready"
-    );
-    assert_eq!(leave(&mut ledger, 1, Some(1)), (1, true));
-    assert_eq!(
-        leave(&mut ledger, 1, Some(1)),
-        (1, true),
-        "leaving twice is safe"
-    );
-    assert_eq!(leave(&mut ledger, 2, Some(1)), (0, true));
-    assert!(names(&ledger, DOUBLE).is_empty());
-    assert_eq!(
-        entering(&enter(&mut ledger, 1, 2)),
-        (2, 1),
-        "the next round, of any number of parties"
-    );
-    assert_eq!(
-        leave(&mut ledger, 3, Some(1)),
-        (0, true),
-        "all parties have left a former round"
-    );
-}
-
-#[test]
-fn one_party_too_many_is_refused_until_all_have_left() {
-    let mut ledger = with_leases(3);
-    enter(&mut ledger, 1, 2);
-    assert_eq!(ready(&enter(&mut ledger, 2, 2)), 1);
-    let before = ledger.clone();
-    assert_eq!(
-        enter(&mut ledger, 3, 2),
-        EnterOutcome::Full { generation: 1 }
-    );
-    assert_eq!(ledger, before);
-    leave(&mut ledger, 1, None);
-    assert_eq!(
-        enter(&mut ledger, 1, 2),
-        EnterOutcome::Full { generation: 1 },
-        "the key `ready` of an earlier round admits no party"
-    );
-    leave(&mut ledger, 2, None);
-    assert_eq!(entering(&enter(&mut ledger, 3, 2)), (2, 1));
-}
-
-#[test]
-fn a_party_that_dies_before_ready_is_missing_and_after_it_has_left() {
-    let mut ledger = with_leases(4);
-    enter(&mut ledger, 1, 2);
-    ledger.revoke(lease(1));
-    assert_eq!(
-        entering(&enter(&mut ledger, 2, 2)),
-        (2, 1),
-        "the barrier was empty, so another round begins"
-    );
-    assert_eq!(ready(&enter(&mut ledger, 3, 2)), 2);
-    ledger.revoke(lease(2));
-    ledger.revoke(lease(3));
-    assert_eq!(
-        names(&ledger, DOUBLE),
-        ["ready"],
-        "no party was left to delete it"
-    );
-    assert_eq!(
-        entering(&enter(&mut ledger, 4, 2)),
-        (3, 1),
-        "so the next party deletes it"
-    );
-    assert_eq!(names(&ledger, DOUBLE), ["waiters/4"]);
-    assert_eq!(
-        enter(&mut ledger, 1, 2),
-        EnterOutcome::NoSession(NoSession::Expired)
-    );
-}
-
-#[test]
-fn parties_of_a_round_agree_on_their_number() {
-    let mut ledger = with_leases(2);
-    enter(&mut ledger, 1, 3);
-    assert_eq!(
-        enter(&mut ledger, 2, 2),
-        EnterOutcome::Mismatch { count: 3 }
-    );
-    assert_eq!(
-        entering(&enter(&mut ledger, 1, 2)),
-        (1, 1),
-        "a single party may change the number"
-    );
-    assert_eq!(ready(&enter(&mut ledger, 2, 2)), 1);
-}
-
-#[test]
-fn the_only_party_makes_its_round_ready_by_lowering_the_number_to_one() {
-    let mut ledger = with_leases(2);
-    assert_eq!(entering(&enter(&mut ledger, 1, 3)), (1, 1));
-    assert_eq!(ready(&enter(&mut ledger, 1, 1)), 1);
-    assert_eq!(names(&ledger, DOUBLE), ["ready", "waiters/1"]);
-    assert_eq!(
-        enter(&mut ledger, 2, 3),
-        EnterOutcome::Mismatch { count: 1 }
-    );
-    assert_eq!(leave(&mut ledger, 1, Some(1)), (0, true));
-}
-
-#[test]
-fn the_records_of_rounds_and_of_a_new_session_are_apart_and_outside_the_barrier() {
-    let check = |rounds: &'static str, session: &str| {
-        let enter = Enter {
-            prefix: DOUBLE.into(),
-            record: rounds.into(),
-            session: with_record(1, session),
-            count: 2,
-        };
-        enter.check()
-    };
-    let inside = "/ns/double-barriers/stage/ready";
-    let outside = "/ns/_sessions/1";
-    assert_eq!(check(ROUNDS, outside), Ok(()));
-    for (rounds, session) in [(inside, outside), (ROUNDS, inside), (ROUNDS, ROUNDS)] {
+fn a_party_can_only_repeat_its_latest_round_or_arrive_in_the_current_one() {
+    let mut ledger = MemoryLedger::default();
+    assert_eq!(arrive(&mut ledger, "a", 2), Err(mismatch(1, 0)));
+    assert_eq!(ledger, MemoryLedger::default());
+    for (party, round, expected) in [
+        ("a", 1, Ok(false)),
+        ("a", 1, Ok(false)),
+        ("a", 2, Err(mismatch(1, 1))),
+        ("b", 1, Ok(true)),
+        ("b", 2, Ok(false)),
+        ("a", 1, Ok(true)),
+        ("b", 1, Err(mismatch(2, 2))),
+        ("a", 2, Ok(true)),
+    ] {
         assert_eq!(
-            check(rounds, session),
-            Err(Invalid::RecordContends),
-            "{rounds} {session}"
+            arrive(&mut ledger, party, round),
+            expected,
+            "{party} {round}"
         );
     }
 }
 
 #[test]
-fn a_party_of_etcds_own_recipe_counts() {
-    let mut ledger = with_leases(2);
-    ledger.put_all([(
-        format!("{DOUBLE}waiters/1700000000000000000").into(),
-        Bytes::new(),
-        lease(1),
-    )]);
-    assert_eq!(ready(&enter(&mut ledger, 2, 2)), 1);
-    assert_eq!(leave(&mut ledger, 2, None), (1, true));
+fn refusals_come_in_a_fixed_order() {
+    let mut ledger = MemoryLedger::default();
+    arrive(&mut ledger, "a", 1).unwrap();
+    arrive(&mut ledger, "b", 1).unwrap();
+    assert!(matches!(arrive(&mut ledger, "c", 9), Err(Refusal::Full(_))));
+    assert_eq!(run(&mut ledger, arrival("c", 3, 9)), Err(mismatch(2, 0)));
+    abort(&mut ledger, "two\nlines");
+    abort(&mut ledger, "later");
+    let broken = Refusal::Broken("two\nlines".into());
+    assert_eq!(run(&mut ledger, arrival("c", 3, 9)), Err(broken));
 }
 
 #[test]
-fn the_last_party_trips_a_cyclic_barrier_and_it_stands_again() {
-    let mut ledger = with_leases(3);
-    let ArriveOutcome::Waiting {
-        is_new: true,
-        generation: 1,
-        arrived: 1,
-        ..
-    } = arrive(&mut ledger, 1, 2, None)
-    else {
-        panic!("the first of two parties has to wait")
-    };
-    let found = arrive(&mut ledger, 1, 2, Some(1));
-    assert!(matches!(
-        found,
-        ArriveOutcome::Waiting {
-            is_new: false,
-            arrived: 1,
-            ..
-        }
-    ));
-    let before = ledger.clone();
-    assert_eq!(arrive(&mut ledger, 1, 2, Some(1)), found);
-    assert_eq!(
-        ledger, before,
-        "from the second time on arriving again writes nothing"
-    );
-    assert_eq!(
-        arrive(&mut ledger, 3, 3, None),
-        ArriveOutcome::Mismatch { parties: 2 }
-    );
-    assert_eq!(
-        arrive(&mut ledger, 3, 2, Some(2)),
-        ArriveOutcome::NotYet { generation: 1 }
-    );
-    assert_eq!(
-        arrive(&mut ledger, 2, 2, None),
-        ArriveOutcome::Tripped { generation: 1 }
-    );
-    assert!(names(&ledger, "/ns/cyclic-barriers/step/parties/").is_empty());
-    let before = ledger.clone();
-    assert_eq!(
-        arrive(&mut ledger, 2, 2, Some(1)),
-        ArriveOutcome::Tripped { generation: 1 },
-        "its reply was lost"
-    );
-    assert_eq!(ledger, before);
-    assert!(matches!(
-        arrive(&mut ledger, 1, 3, None),
-        ArriveOutcome::Waiting {
-            generation: 2,
-            arrived: 1,
-            ..
-        }
-    ));
-}
-
-#[test]
-fn a_cyclic_barrier_has_a_bounded_number_of_parties() {
-    let with = |parties| Arrive {
-        prefix: CYCLIC.into(),
-        session: existing(1),
-        parties,
-        generation: None,
-    };
-    assert_eq!(with(4_000).check(), Ok(()));
-    for parties in [0, 4_001] {
-        assert_eq!(with(parties).check(), Err(Invalid::CountOutOfRange));
+fn an_abort_breaks_a_barrier_before_its_first_arrival_whatever_its_reason() {
+    for (reason, kept) in [
+        (String::new(), String::new()),
+        ("€".repeat(999), "€".repeat(341)),
+    ] {
+        let mut ledger = MemoryLedger::default();
+        abort(&mut ledger, &reason);
+        assert_eq!(arrive(&mut ledger, "a", 1), Err(Refusal::Broken(kept)));
     }
 }
 
 #[test]
-fn a_party_that_dies_has_not_arrived() {
-    let mut ledger = with_leases(3);
-    arrive(&mut ledger, 1, 2, None);
-    ledger.revoke(lease(1));
-    assert!(matches!(
-        arrive(&mut ledger, 2, 2, None),
-        ArriveOutcome::Waiting {
-            generation: 1,
-            arrived: 1,
-            ..
-        }
-    ));
+fn all_keys_expire_with_the_ttl_of_the_first_arrival() {
+    let mut ledger = with_leases(1);
+    let with_ttl = |party, id| Arrive {
+        ttl: Some(opening(id)),
+        ..arrival(party, 3, 1)
+    };
     assert_eq!(
-        arrive(&mut ledger, 1, 2, None),
-        ArriveOutcome::NoSession(NoSession::Expired)
+        run(&mut ledger, with_ttl("a", 1)),
+        Err(Refusal::LeaseConflict)
     );
-    assert_eq!(
-        arrive(&mut ledger, 3, 2, None),
-        ArriveOutcome::Tripped { generation: 1 }
-    );
+    for arrive in [with_ttl("a", 2), with_ttl("b", 3), arrival("c", 3, 1)] {
+        run(&mut ledger, arrive).unwrap();
+    }
+    abort(&mut ledger, "failed");
+    assert_eq!(ledger.lease_ttl(lease(3)), None);
+    ledger.revoke(lease(2));
+    assert!(names(&ledger, PREFIX).is_empty());
 }
 
-/// A double barrier without keys: its parties, and whether it has become ready.
-#[derive(Debug, Default)]
-struct Model {
-    inside: BTreeSet<i64>,
-    is_ready: bool,
-    generation: u64,
+#[test]
+fn the_remains_of_an_earlier_barrier_do_not_count() {
+    let mut ledger = MemoryLedger::default();
+    arrive(&mut ledger, "a", 1).unwrap();
+    ledger.delete_all(&[KEYS.barrier()]);
+    assert_eq!(arrive(&mut ledger, "b", 1), Ok(false));
+    assert_eq!(arrive(&mut ledger, "a", 1), Ok(true));
 }
 
-const COUNT: usize = 3;
+#[test]
+fn forged_numbers_do_not_overflow() {
+    let mut ledger = MemoryLedger::default();
+    let forged = [
+        (KEYS.barrier(), format!("2 {}", u64::MAX)),
+        (KEYS.progress(), u64::MAX.to_string()),
+        (KEYS.party("a"), "1".to_owned()),
+    ];
+    ledger.put_all(forged.map(|(key, value)| (key, value.into(), LeaseId::NONE)));
+    assert_eq!(arrive(&mut ledger, "a", u64::MAX), Ok(false));
+}
 
-impl Model {
-    fn enter(&mut self, id: i64) -> &'static str {
-        if !self.inside.contains(&id) {
-            if self.inside.is_empty() {
-                (self.is_ready, self.generation) = (false, self.generation + 1);
-            }
-            if self.is_ready {
-                return "full";
-            }
-            self.inside.insert(id);
-            self.is_ready = self.inside.len() == COUNT;
-        }
-        if self.is_ready { "ready" } else { "entering" }
+#[test]
+fn an_arrival_has_bounds_and_stays_in_the_metadata_of_barriers() {
+    for (count, round) in [(0, 1), (PARTIES_MAX + 1, 1), (1, 0)] {
+        assert_eq!(
+            arrival("a", count, round).check(),
+            Err(Invalid::CountOutOfRange)
+        );
+    }
+    for prefix in ["/ns/latches/a/", "/ns/_meta/queues/a/"] {
+        let elsewhere = Arrive {
+            prefix: prefix.into(),
+            ..arrival("a", 1, 1)
+        };
+        assert_eq!(elsewhere.check(), Err(Invalid::BadName));
     }
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 300, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default()
-    })]
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
-    fn a_double_barrier_is_its_model(steps in vec((0..4_u8, 1..=5_i64), 1..60)) {
-        let mut ledger = with_leases(5);
-        let mut model = Model::default();
-        for (kind, id) in steps {
-            match kind {
-                0 | 1 => {
-                    let expected = model.enter(id);
-                    let got = enter(&mut ledger, id, 3);
-                    let (reported, generation) = match got {
-                        EnterOutcome::Entering { generation, .. } => ("entering", generation),
-                        EnterOutcome::Ready { generation, .. } => ("ready", generation),
-                        EnterOutcome::Full { generation } => ("full", generation),
-                        EnterOutcome::Mismatch { .. } | EnterOutcome::NoSession(_) =>
-                            panic!("{got:?}"),
-                    };
-                    prop_assert_eq!((reported, generation), (expected, model.generation));
-                }
-                2 => {
-                    model.inside.remove(&id);
-                    prop_assert_eq!(leave(&mut ledger, id, None).0, model.inside.len());
-                }
-                _ => {
-                    model.inside.remove(&id);
-                    ledger.revoke(lease(id));
-                    ledger.grant(lease(id), 10);
-                }
-            }
+    fn a_round_opens_with_its_last_name(steps in vec(("[a-d]", 1..4_u64), 1..80)) {
+        let mut ledger = MemoryLedger::default();
+        let mut arrivals = BTreeSet::new();
+        for (party, round) in steps {
+            let before = ledger.latest();
+            let outcome = run(&mut ledger, arrival(&party, 3, round));
+            let is_new = outcome.is_ok() && arrivals.insert((round, party));
+            prop_assert_eq!(ledger.latest() > before, is_new);
+            let Ok(barrier) = outcome else { continue };
+            let arrived = arrivals.iter().filter(|(of, _)| *of == round).count();
+            prop_assert_eq!(barrier.is_open(round), Ok(arrived == 3));
+            // Only the creation and the openings wake the waiters.
+            let followed = ledger.get(&KEYS.barrier()).unwrap().unwrap();
+            prop_assert_eq!(followed.version.cast_unsigned(), barrier.round);
         }
     }
 }

@@ -7,6 +7,7 @@ use node::privileged::{Job, LargeValues, Privileged, Source};
 use node::{Error, Handle, KeyedSemaphore, MemoryReservation, Node};
 use state::Reader;
 
+use crate::barrier::SharedNames;
 use crate::census;
 use crate::config::state::ConfigState;
 use crate::history::recorder::{self, Recorded};
@@ -36,6 +37,7 @@ pub(crate) struct Shared {
     pub(crate) history: Arc<Recorded>,
     pub(crate) withdrawals: Withdrawals,
     pub(crate) followed_keys: FollowedKeys,
+    pub(crate) party_names: SharedNames,
     /// One permit for each queue whose consumers wait at this member. The consumer that has it
     /// watches the queue.
     pub(crate) take_permits: KeyedSemaphore,
@@ -71,6 +73,7 @@ impl Coordinator {
             history: recorder::start(node),
             withdrawals: Withdrawals::default(),
             followed_keys: FollowedKeys::default(),
+            party_names: SharedNames::default(),
             take_permits: KeyedSemaphore::new(1),
             woken_consumers: Source::default(),
             configs: ConfigState::default(),

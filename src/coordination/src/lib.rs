@@ -18,7 +18,6 @@
 //! | history | holds of locks and elections | it reads all claims again, and reports a gap |
 //! | census | the last count of messages, and of clients of configurations | further requests count as one |
 //! | job of a due timer | its command, until the term ends | |
-//! | shared follower of a barrier | its keys, the conditions of requests | requests wait |
 //! | feed of a configuration | its newest change | a slow follower skips older ones |
 //! | withdrawal | one abandoned claim | the claim ends with its session |
 //! | take | one attempt; it returns the message if the consumer has left | |

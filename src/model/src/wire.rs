@@ -73,7 +73,7 @@ pub trait Wire: Sized {
     }
 }
 
-/// Implements [`Wire`] for a type: `wire!(SetLatch { key, parties, count })` puts the fields of a
+/// Implements [`Wire`] for a type: `wire!(Unlock { key, token })` puts the fields of a
 /// struct in this order. Of an enum, each row is a tag, the fields behind it, and the value that
 /// they make:
 ///

@@ -673,10 +673,6 @@ fn the_binary_forms_are_fixed() {
         withdraw(WithdrawExtent::IfWaiting(mutex("m/"))),
         &b"\x05\x01\0\0\0r\0\x04\0\x02\0\0\0m/"[..]
     );
-    assert_eq!(
-        withdraw(WithdrawExtent::IfUncounted("s".into())),
-        &b"\x05\x01\0\0\0r\0\x05\x01\0\0\0s"[..]
-    );
     let limit = SetLimit {
         prefix: "s/".into(),
         key: "l".into(),

@@ -1,9 +1,10 @@
-//! Barriers of every kind, and latches.
+//! The waits at barriers of every kind, and at latches.
 
-mod latch;
-mod parties;
+mod party_names;
 mod plain;
+mod rounds;
 
-pub use latch::{drop_latch, set_latch, wait_for_latch};
-pub use parties::{LeaveStatus, WaitOutcome, arrive, enter, leave, round};
-pub use plain::wait_until_free;
+pub(crate) use party_names::SharedNames;
+pub use party_names::{PartyNames, party_names};
+pub use plain::{GateWait, wait_until_free};
+pub use rounds::{Seen, Waited, arrive, read, wait_again, wait_for_latch};

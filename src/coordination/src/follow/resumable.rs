@@ -9,9 +9,8 @@
 //!
 //! It checks no rights, because the needed right differs between its owners.
 
-use admission::MemoryAccount;
 use model::{Identity, KeyRange, Revision};
-use node::{ReaderId, Selection, WatchEvents, WatchMessage, WatchRequest, WatchStream};
+use node::{Selection, WatchEvents, WatchMessage, WatchRequest, WatchStream};
 use parking_lot::Mutex;
 
 use crate::coordinator::Coordinator;
@@ -65,11 +64,6 @@ impl ResumableWatch {
         let start = self.delivered.lock().next();
         let request = WatchRequest::new(range).starting_at(start);
         self.stream.create(request).await;
-    }
-
-    /// Counts the changes that come from the history for another tenant.
-    pub(crate) fn set_tenant(&self, tenant: &str, memory: MemoryAccount) {
-        self.stream.set_reader(ReaderId::from_user(tenant), memory);
     }
 
     /// Requests a [`WatchUpdate::Progress`]. None follows while the watch is behind.

@@ -15,75 +15,9 @@ use consensus::{spawn, uncancelled};
 use futures::future::BoxFuture;
 use model::{Identity, LeaseId, Revision};
 use node::Error;
-use recipes::barrier::{ArriveOutcome, EnterOutcome};
 use recipes::lock::{CancelClaim, ClaimId, ClaimOutcome, Suffix, Withdraw, WithdrawExtent};
 
 use crate::coordinator::Coordinator;
-
-/// Outcome of a command that may have made a claim, or a position at a barrier.
-pub(crate) trait ClaimingOutcome {
-    /// The session of the new claim, and its token: the create revision of its key.
-    fn new_claim(&self) -> Option<(LeaseId, Revision)>;
-}
-
-impl ClaimingOutcome for ClaimOutcome {
-    fn new_claim(&self) -> Option<(LeaseId, Revision)> {
-        match self {
-            Self::Claimed {
-                claim,
-                is_new: true,
-            } => Some((claim.lease, claim.token)),
-            Self::Claimed { is_new: false, .. }
-            | Self::Busy { .. }
-            | Self::WaitQueueFull { .. }
-            | Self::SessionExpired
-            | Self::SessionConflict
-            | Self::OtherClaim
-            | Self::Broken
-            | Self::LimitExceeded { .. }
-            | Self::NoLimit => None,
-        }
-    }
-}
-
-impl ClaimingOutcome for EnterOutcome {
-    fn new_claim(&self) -> Option<(LeaseId, Revision)> {
-        match self {
-            Self::Entering {
-                party,
-                is_new: true,
-                ..
-            }
-            | Self::Ready {
-                party,
-                is_new: true,
-                ..
-            } => Some((party.lease, party.create_revision)),
-            Self::Entering { .. }
-            | Self::Ready { .. }
-            | Self::Full { .. }
-            | Self::Mismatch { .. }
-            | Self::NoSession(_) => None,
-        }
-    }
-}
-
-impl ClaimingOutcome for ArriveOutcome {
-    fn new_claim(&self) -> Option<(LeaseId, Revision)> {
-        match self {
-            Self::Waiting {
-                party,
-                is_new: true,
-                ..
-            } => Some((party.lease, party.create_revision)),
-            Self::Waiting { .. }
-            | Self::Tripped { .. }
-            | Self::Mismatch { .. }
-            | Self::NotYet { .. }
-            | Self::NoSession(_) => None,
-        }
-    }
-}
 
 /// Key and condition with which a claim is withdrawn.
 #[derive(Clone, Debug)]
@@ -110,32 +44,32 @@ impl ClaimGuard {
     fn new(
         coordinator: &Coordinator,
         withdraws: Option<ClaimCleanup>,
-        outcome: &impl ClaimingOutcome,
+        outcome: &ClaimOutcome,
     ) -> Self {
-        let made = withdraws.zip(outcome.new_claim()).map(
-            |(
-                ClaimCleanup {
-                    identity,
-                    records,
-                    suffix,
-                    extent,
-                },
-                (lease, token),
-            )| {
-                let record = ClaimId::new(lease, suffix).key_in(&records);
-                Box::new((
-                    coordinator.detached(),
-                    identity,
-                    lease,
-                    Withdraw {
-                        record,
-                        token: Some(token),
-                        extent,
-                    },
-                ))
+        let (
+            Some(cleanup),
+            ClaimOutcome::Claimed {
+                claim,
+                is_new: true,
             },
+        ) = (withdraws, outcome)
+        else {
+            return Self { made: None };
+        };
+        let withdraw = Withdraw {
+            record: ClaimId::new(claim.lease, cleanup.suffix).key_in(&cleanup.records),
+            token: Some(claim.token),
+            extent: cleanup.extent,
+        };
+        let made = (
+            coordinator.detached(),
+            cleanup.identity,
+            claim.lease,
+            withdraw,
         );
-        Self { made }
+        Self {
+            made: Some(Box::new(made)),
+        }
     }
 
     /// Keeps the claim for the client, and returns its `reply`.
@@ -219,11 +153,11 @@ impl Coordinator {
 /// # Cancel safety
 ///
 /// Dropping the future withdraws the new claim under the condition in `withdraws`.
-pub(crate) async fn guarded<O: ClaimingOutcome + Send + 'static>(
+pub(crate) async fn guarded(
     coordinator: &Coordinator,
     withdraws: Option<ClaimCleanup>,
-    proposed: BoxFuture<'static, Result<(Revision, O), Error>>,
-) -> Result<(Revision, O, ClaimGuard), Error> {
+    proposed: BoxFuture<'static, Result<(Revision, ClaimOutcome), Error>>,
+) -> Result<(Revision, ClaimOutcome, ClaimGuard), Error> {
     // A request with an idempotency key keeps its claim, because its client can retry with that
     // key, and then gets the same session and claim.
     let withdraws = withdraws.filter(|_| coordinator.handle.request().is_none());

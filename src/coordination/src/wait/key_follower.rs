@@ -15,7 +15,7 @@ use bytes::Bytes;
 use consensus::block_in_place;
 use model::{
     Event, EventKind, Identity, KeyRange, KeyValue, RangeRequest, Rejection, Revision, Right,
-    Rights, namespace_of,
+    Rights,
 };
 use node::privileged::{KEYS_AT_ONCE, SHARED_BYTES_MIN, followed_memory};
 use node::{Error, PermissionWatch, Selection, Unavailable, namespace_or_folder};
@@ -306,45 +306,8 @@ impl KeyFollower {
         &self.keys
     }
 
-    /// Makes the follower independent of its client. It then has the rights of the member, and its
-    /// memory counts for the namespace of its keys. Outside the namespaces, it counts with the
-    /// other shared followers that the client's tenant has started.
-    pub(crate) fn for_member(self) -> Result<Self, Error> {
-        let start = self.range.start();
-        let tenant = self.permission.identity().tenant();
-        let account = match namespace_of(start) {
-            Some((namespace, _)) => format!("/{}/", String::from_utf8_lossy(namespace)),
-            None => format!("//{tenant}"),
-        };
-        let mut memory = followed_memory(
-            self.coordinator.handle.memory(),
-            &account,
-            namespace_or_folder(start),
-        );
-        memory.grow(bytes_of_range(&self.range) + self.keys.bytes)?;
-        if let Some(watch) = &self.watch {
-            watch.set_tenant(&account, self.coordinator.handle.memory().tenant(&account));
-        }
-        let permission = self
-            .coordinator
-            .handle
-            .auth()
-            .watch_permission(&Identity::cluster());
-        Ok(Self {
-            coordinator: self.coordinator.detached(),
-            permission,
-            memory,
-            ..self
-        })
-    }
-
-    /// Whether the next update reads all keys again.
-    pub(crate) const fn must_reload(&self) -> bool {
-        self.watch.is_none()
-    }
-
     /// Follows until `decide` returns a value; `None` as [`Coordinator::wait_until`].
-    async fn wait_until<T>(
+    pub(crate) async fn wait_until<T>(
         mut self,
         wait: Duration,
         mut decide: impl FnMut(&Keys) -> Option<T>,

@@ -7,7 +7,6 @@ pub(crate) mod client_wait;
 pub(crate) mod followed_keys;
 pub(crate) mod key_follower;
 pub(crate) mod local_contenders;
-pub(crate) mod shared_follower;
 mod step;
 pub(crate) mod waiters;
 pub(crate) mod withdrawals;

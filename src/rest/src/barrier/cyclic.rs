@@ -1,223 +1,140 @@
-//! Cyclic barriers: parties wait for each other in every generation.
+//! Cyclic barriers: named parties wait for each other in every round.
 
 use axum::extract::State;
-use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
-use coordination::barrier::{self, WaitOutcome};
-use coordination::session;
-use recipes::barrier::{Arrive, ArriveOutcome};
-use recipes::session::Session;
+use axum::response::Response;
+use coordination::barrier;
+use recipes::barrier::Arrive;
+use serde::Deserialize;
+use utoipa::ToSchema;
 
-use crate::barrier::parties::{Party, Phase, RoundState, check_parties, mismatch, parties_of};
-use crate::lock::if_lock::IfLock;
-use crate::problem::{Kind, Problem};
+use crate::barrier::parties::{self, BarrierAbortRequest, PartyBarrier};
+use crate::lists::list_of;
+use crate::lock::if_lock::{Guarded, IfLock};
+use crate::problem::Problem;
+use crate::request::body::Json;
 use crate::request::call::Call;
+use crate::request::caller::Caller;
 use crate::request::duration::ApiDuration;
-use crate::request::idempotency::IdempotencyKey;
-use crate::request::path::MemberPath;
-use crate::request::wait;
-use crate::session::new_session::bodies;
-use crate::session::participation::{Participation, WithNewSession, WithOpenSession};
+use crate::request::path::PartyPath;
+use crate::request::query::Query;
+use crate::request::wait::BarrierWaitParams;
 use crate::state::Rest;
 
-bodies! {
-    /// The arrival of a party with an open session.
-    #[schema(example = json!({"parties": 3}))]
-    ArrivalRequest,
-    /// The arrival of a party with a new session.
-    #[schema(example = json!({"ttl": "60s", "parties": 3}))]
-    ArrivalWithSession,
-    {
-        /// Number of parties that trip the barrier. 1 to 4000, and the same for all
-        /// parties of a generation.
-        #[schema(value_type = u32)]
-        parties: Option<u32>,
-        /// Longest wait for the other parties: up to `10m`. Default `0s`. The party stays after the
-        /// wait.
-        wait: Option<ApiDuration>,
-        /// Number of the generation, so that a repeated request does not count as an arrival in the
-        /// next generation. Default: the current generation.
-        generation: Option<u64>,
-    }
+/// The arrival of a party.
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({"count": 2, "round": 1, "ttl": "24h"}))]
+pub(crate) struct ArrivalRequest {
+    /// Number of parties: 1 to 4000, and the same in all arrivals.
+    #[schema(value_type = u32)]
+    count: Option<u32>,
+    /// The round that the party has reached, counted from 1.
+    #[schema(value_type = u64)]
+    round: Option<u64>,
+    /// Time until the barrier is deleted, if this request creates it: `1s` to `720h`. Default: it
+    /// stays.
+    ttl: Option<ApiDuration>,
 }
 
-/// Arrive at a cyclic barrier. The request opens a new session. The session ends when all parties
-/// have arrived.
-#[utoipa::path(
-    post,
-    path = "/cyclic-barriers/{name}/parties",
-    operation_id = "createCyclicBarrierParty",
-    tag = "barriers",
-    params(
-        (
-            "name" = String,
-            Path,
-            description = "Its name; a slash in it is written %2F",
-            example = "step"
-        ),
-        IfLock, IdempotencyKey,
-    ),
-    request_body = ArrivalWithSession,
-    responses(
-        (
-            status = 200,
-            description = "All parties have arrived, and the next generation begins",
-            body = Party
-        ),
-        (
-            status = 202,
-            description = "Parties are missing at the end of the wait; this party stays",
-            body = Party
-        ),
-        (
-            status = 409,
-            description = "`barrier-mismatch`: another number of parties, or a generation that has \
-                not begun; or `claim-lost`"
-        ),
-    )
-)]
-pub(crate) async fn create(
-    WithNewSession(request): WithNewSession<ArrivalWithSession>,
-) -> Result<Response, Problem> {
-    meet(request).await
-}
+list_of!(
+    list,
+    "/cyclic-barriers",
+    "listCyclicBarriers",
+    "barriers",
+    CyclicBarriers,
+    PartyBarrier
+);
 
-/// Arrive at a cyclic barrier with an open session. It waits for the other parties. A repetition is
-/// safe if the request names the generation.
+/// Arrive at a cyclic barrier. The request succeeds when all parties have arrived in its round.
+///
+/// The first arrival creates the barrier, and the first `count` names are its parties. An arrival
+/// counts once, and still counts after `wait-timeout`.
 #[utoipa::path(
     put,
-    path = "/cyclic-barriers/{name}/parties/{session}",
+    path = "/cyclic-barriers/{name}/parties/{party}",
     operation_id = "arriveAtCyclicBarrier",
     tag = "barriers",
     params(
+        ("name" = String, Path, description = "Its name; use one for each run", example = "step"),
         (
-            "name" = String,
+            "party" = String,
             Path,
-            description = "Its name; a slash in it is written %2F",
-            example = "step"
+            description = "The party's name, which must stay the same after a restart",
+            example = "worker-1"
         ),
-        ("session" = String, Path, description = "An open session"),
+        BarrierWaitParams,
         IfLock,
     ),
     request_body = ArrivalRequest,
     responses(
-        (
-            status = 200,
-            description = "All parties have arrived, and the next generation begins",
-            body = Party
-        ),
-        (
-            status = 202,
-            description = "Parties are missing at the end of the wait; this party stays",
-            body = Party
-        ),
-        (status = 404, description = "`session-not-found`"),
+        (status = 200, description = "The round has opened", body = PartyBarrier),
+        (status = 404, description = "`barrier-not-found`: it has expired, or was deleted"),
         (
             status = 409,
-            description = "`barrier-mismatch`: another number of parties, or a generation that has \
-                not begun; or `claim-lost`"
+            description = "`wait-timeout`: parties are missing; or `barrier-broken`, \
+                `barrier-full`, `barrier-mismatch`"
         ),
     )
 )]
 pub(crate) async fn arrive(
-    WithOpenSession(request): WithOpenSession<ArrivalRequest>,
+    Guarded(rest): Guarded,
+    caller: Caller,
+    PartyPath { resource, party }: PartyPath,
+    Query(params): Query<BarrierWaitParams>,
+    Json(request): Json<ArrivalRequest>,
 ) -> Result<Response, Problem> {
-    meet(request).await
-}
-
-async fn meet(request: Participation<ArrivalRequest>) -> Result<Response, Problem> {
-    let Participation {
-        rest,
-        caller,
-        resource: barrier,
-        session,
-        body,
-    } = request;
-    let parties = check_parties(body.parties)?;
-    let wait = wait::in_body(body.wait)?;
-    let session =
-        session::resolve(&rest.coordinator, session).map_err(Problem::from_write_error)?;
-    let generation = body.generation;
+    let wait = params.duration()?;
+    let round = request.round.filter(|round| *round > 0);
     let arrive = Arrive {
-        prefix: barrier.prefix(),
-        session: session.clone(),
-        parties,
-        generation,
+        prefix: resource.meta(),
+        party,
+        count: parties::check_count(request.count)?,
+        round: round.ok_or_else(|| Problem::invalid("round must be at least 1"))?,
+        ttl: parties::lease(&rest, request.ttl)?,
     };
-    let arrived = rest
-        .unless_stopping(barrier::arrive(
-            &rest.coordinator,
-            caller.identity(),
-            arrive,
-            wait,
-        ))
-        .await?;
-    let (revision, outcome) = arrived.map_err(Problem::from_write_error)?;
-    let name = &barrier.name;
-    let (state, lease, generation, arrived) = match outcome {
-        WaitOutcome::Decided(ArriveOutcome::Tripped { generation }) => {
-            // A session that belongs to this request has ended with the generation, or was never
-            // opened.
-            let lease = matches!(session, Session::Existing(_)).then(|| session.lease());
-            (Phase::Ready, lease, generation, parties as usize)
+    let waited = async {
+        match params.create_revision() {
+            Some(created) => barrier::wait_again(&rest.coordinator, &caller, arrive, created, wait)
+                .await
+                .map_err(Problem::from_read_error),
+            None => barrier::arrive(&rest.coordinator, &caller, arrive, wait)
+                .await
+                .map_err(Problem::from_write_error),
         }
-        WaitOutcome::Decided(ArriveOutcome::Waiting {
-            party,
-            generation,
-            arrived,
-            ..
-        }) => (Phase::Entering, Some(party.lease), generation, arrived),
-        WaitOutcome::Decided(ArriveOutcome::Mismatch { parties }) => {
-            return Err(mismatch(&barrier, parties));
-        }
-        WaitOutcome::Decided(ArriveOutcome::NotYet { generation }) => {
-            return Err(Problem::new(
-                Kind::BarrierMismatch,
-                format!("{name}: the current generation is {generation}"),
-            ));
-        }
-        WaitOutcome::Decided(ArriveOutcome::NoSession(why)) => {
-            return Err(wait::absent(&session, why));
-        }
-        WaitOutcome::Lost => return Err(wait::lost(&barrier.name)),
     };
-    let round = RoundState {
-        state,
-        generation,
-        parties: parties.into(),
-        arrived,
-    };
-    Ok(Party::respond(
-        &rest, &caller, &barrier, lease, round, revision,
-    ))
+    parties::respond(&resource, rest.unless_stopping(waited).await??)
 }
 
-/// Withdraw from a cyclic barrier. It removes a party that waits. A repetition is safe.
+/// Get a cyclic barrier. The response names the parties that have arrived, and the missing ones.
 #[utoipa::path(
-    delete,
-    path = "/cyclic-barriers/{name}/parties/{session}",
-    operation_id = "withdrawFromCyclicBarrier",
+    get,
+    path = "/cyclic-barriers/{name}",
+    operation_id = "getCyclicBarrier",
     tag = "barriers",
-    params(
-        ("name" = String, Path, description = "Its name", example = "step"),
-        ("session" = String, Path, description = "The session"),
-    ),
-    responses((status = 204, description = "The session has no party at the barrier"))
+    params(("name" = String, Path, description = "Its name", example = "step")),
+    responses((status = 200, description = "The barrier, also an absent one", body = PartyBarrier))
 )]
-pub(crate) async fn withdraw(
+pub(crate) async fn show(
     State(rest): State<Rest>,
-    Call(
-        caller,
-        MemberPath {
-            resource: barrier,
-            session,
-        },
-    ): Call<MemberPath>,
+    Call(caller, barrier): Call,
 ) -> Result<Response, Problem> {
-    let key = recipes::lock::contender_key(&parties_of(&barrier), session.lease());
-    rest.handle()
-        .run(caller.0, recipes::lock::Unlock { key, token: None })
-        .await
-        .map_err(Problem::from_write_error)?;
-    Ok(StatusCode::NO_CONTENT.into_response())
+    parties::show(&rest, &caller, &barrier).await
+}
+
+/// Abort a cyclic barrier. Each round that has not opened fails with `barrier-broken` from now on.
+#[utoipa::path(
+    post,
+    path = "/cyclic-barriers/{name}/abort",
+    operation_id = "abortCyclicBarrier",
+    tag = "barriers",
+    params(("name" = String, Path, description = "Its name", example = "step"), IfLock),
+    request_body = BarrierAbortRequest,
+    responses((status = 200, description = "The broken barrier", body = PartyBarrier))
+)]
+pub(crate) async fn abort(
+    Guarded(rest): Guarded,
+    Call(caller, barrier): Call,
+    Json(request): Json<BarrierAbortRequest>,
+) -> Result<Response, Problem> {
+    parties::abort(&rest, caller.0, &barrier, request).await
 }

@@ -1,223 +1,93 @@
-//! Countdown latches: parties count down, and clients wait until the count is 0. An open latch
-//! stays open.
+//! Countdown latches: named parties count down, and any client can wait until all have done so.
 
 use axum::extract::State;
-use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
-use coordination::{ReadAt, barrier};
-use model::Revision;
+use axum::response::Response;
+use coordination::barrier;
 use recipes::Resource;
-use recipes::barrier::{CountDown, LATCH_COUNT_MAX, LatchOutcome, SetLatch};
-use recipes::names::check_name;
-use serde::{Deserialize, Serialize};
+use recipes::barrier::{Arrive, Refusal};
+use serde::Deserialize;
 use utoipa::ToSchema;
 
-use crate::lists::{Item, list_of};
+use crate::barrier::parties::{self, BarrierAbortRequest, PartyBarrier};
+use crate::lists::list_of;
 use crate::lock::if_lock::{Guarded, IfLock};
-use crate::problem::{Kind, Problem};
+use crate::problem::Problem;
 use crate::request::body::Json;
 use crate::request::call::Call;
 use crate::request::caller::Caller;
-use crate::request::idempotency::{IdempotencyKey, Idempotent};
+use crate::request::duration::ApiDuration;
+use crate::request::path::PartyPath;
 use crate::request::query::Query;
-use crate::request::reply::reply;
-use crate::request::resource::Named;
-use crate::request::wait::WaitParams;
+use crate::request::wait::BarrierWaitParams;
 use crate::state::Rest;
 
-/// A new latch.
+/// The count-down of a party.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(example = json!({"count": 3}))]
-pub(crate) struct LatchRequest {
-    /// Initial count: 1 to 65536.
-    #[schema(value_type = u32)]
-    pub(crate) count: Option<u32>,
-}
-
-/// A count-down of a party.
-#[derive(Debug, Default, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[schema(example = json!({"by": "worker-7"}))]
+#[schema(example = json!({"count": 3, "ttl": "24h"}))]
 pub(crate) struct CountDownRequest {
-    /// Name of the party. A party with a name counts only once. Without a name every request
-    /// counts.
-    pub(crate) by: Option<String>,
+    /// Number of parties that open the latch: 1 to 4000, and the same in all count-downs.
+    #[schema(value_type = u32)]
+    count: Option<u32>,
+    /// Time until the latch is deleted, if this request creates it: `1s` to `720h`. Default: it
+    /// stays.
+    ttl: Option<ApiDuration>,
 }
 
-/// A latch.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Latch {
-    /// Its name, namespace and path.
-    #[serde(flatten)]
-    pub(crate) named: Named,
-    /// Remaining count. It stays 0 once the latch is open.
-    pub(crate) remaining: u64,
-    /// Initial count.
-    pub(crate) count: u64,
-    /// Whether this request changed the count. Only in responses to `count-downs`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) counted: Option<bool>,
-    /// Store revision of this response.
-    pub(crate) revision: i64,
-}
+list_of!(
+    list,
+    "/latches",
+    "listLatches",
+    "latches",
+    Latches,
+    PartyBarrier
+);
 
-impl Latch {
-    fn new(latch: &Resource, remaining: u64, count: u64, revision: Revision) -> Self {
-        Self {
-            named: Named::new(latch),
-            remaining,
-            count,
-            counted: None,
-            revision: revision.get(),
-        }
-    }
-}
-
-impl Item for Latch {
-    async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
-        let known = at.key(key(&resource)).await?;
-        let known = known.and_then(|kv| recipes::barrier::remaining(&kv.value));
-        Ok(known.map(|(remaining, count)| Self::new(&resource, remaining, count, at.revision)))
-    }
-}
-
-list_of!(list, "/latches", "listLatches", "latches", Latches, Latch);
-
-fn key(latch: &Resource) -> Bytes {
-    latch.etcd_name().into()
-}
-
-fn missing(name: &str) -> Problem {
-    Problem::new(Kind::NotFound, format!("there is no latch {name}"))
-}
-
-/// Set up a latch. A repetition is safe. The initial count cannot be changed.
+/// Count a latch down. Each party counts once, and the first one creates the latch.
 #[utoipa::path(
     put,
-    path = "/latches/{name}",
-    operation_id = "setLatch",
-    tag = "latches",
-    params(
-        (
-            "name" = String,
-            Path,
-            description = "Its name; a slash in it is written %2F",
-            example = "start"
-        ),
-        IfLock
-    ),
-    request_body = LatchRequest,
-    responses(
-        (status = 201, description = "The new latch", body = Latch),
-        (status = 200, description = "The latch existed already", body = Latch),
-        (status = 409, description = "`barrier-mismatch`: the latch has another initial count"),
-    )
-)]
-pub(crate) async fn set(
-    Guarded(rest): Guarded,
-    Call(caller, latch): Call,
-    Json(request): Json<LatchRequest>,
-) -> Result<Response, Problem> {
-    let count = request
-        .count
-        .filter(|count| (1..=LATCH_COUNT_MAX).contains(count));
-    let count = count.ok_or_else(|| {
-        Problem::invalid(format!("count must be between 1 and {LATCH_COUNT_MAX}"))
-    })?;
-    let parties = latch.meta();
-    let recipe = SetLatch {
-        key: key(&latch),
-        parties,
-        count,
-    };
-    let set = barrier::set_latch(&rest.coordinator, &caller, recipe).await;
-    match set.map_err(Problem::from_write_error)? {
-        (
-            revision,
-            LatchOutcome::Counted {
-                remaining,
-                count,
-                is_changed,
-            },
-        ) => {
-            let status = if is_changed {
-                StatusCode::CREATED
-            } else {
-                StatusCode::OK
-            };
-            Ok(reply(
-                status,
-                revision,
-                [],
-                &Latch::new(&latch, remaining, count, revision),
-            ))
-        }
-        (_, LatchOutcome::Mismatch { count }) => Err(Problem::new(
-            Kind::BarrierMismatch,
-            format!("{}: the initial count is {count}", latch.name),
-        )),
-        (_, LatchOutcome::Missing | LatchOutcome::PartiesRemain) => {
-            unreachable!("the latch was just set up")
-        }
-    }
-}
-
-/// Count a latch down. The count falls by one. A party with a name counts only once.
-#[utoipa::path(
-    post,
-    path = "/latches/{name}/count-downs",
+    path = "/latches/{name}/parties/{party}",
     operation_id = "countDown",
     tag = "latches",
     params(
-        ("name" = String, Path, description = "Its name", example = "start"),
+        ("name" = String, Path, description = "Its name; use one for each run", example = "start"),
+        (
+            "party" = String,
+            Path,
+            description = "The party's name, which must stay the same after a restart",
+            example = "shard-1"
+        ),
         IfLock,
-        IdempotencyKey
     ),
     request_body = CountDownRequest,
     responses(
-        (status = 200, description = "The latch with its remaining count", body = Latch),
-        (status = 404, description = "`not-found`: there is no such latch"),
+        (status = 200, description = "The latch, open or closed", body = PartyBarrier),
+        (status = 409, description = "`barrier-broken`; or `barrier-mismatch`: another count"),
     )
 )]
 pub(crate) async fn count_down(
-    Call(caller, latch): Call,
-    Idempotent(rest, Json(request)): Idempotent<Json<CountDownRequest>>,
+    Guarded(rest): Guarded,
+    Call(caller, PartyPath { resource, party }): Call<PartyPath>,
+    Json(request): Json<CountDownRequest>,
 ) -> Result<Response, Problem> {
-    request.by.as_deref().map_or(Ok(()), check_name)?;
-    let by = request.by.map(Bytes::from);
-    let recipe = CountDown {
-        key: key(&latch),
-        parties: latch.meta(),
-        by,
+    let arrive = Arrive {
+        prefix: resource.meta(),
+        party,
+        count: parties::check_count(request.count)?,
+        round: 1,
+        ttl: parties::lease(&rest, request.ttl)?,
     };
-    match rest
-        .handle()
-        .run(caller.0, recipe)
-        .await
-        .map_err(Problem::from_write_error)?
-    {
-        (
-            revision,
-            LatchOutcome::Counted {
-                remaining,
-                count,
-                is_changed,
-            },
-        ) => {
-            let state = Latch {
-                counted: Some(is_changed),
-                ..Latch::new(&latch, remaining, count, revision)
-            };
-            Ok(reply(StatusCode::OK, revision, [], &state))
+    let counted = rest.handle().run(caller.0, arrive).await;
+    match counted.map_err(Problem::from_write_error)? {
+        // A surplus party is no mistake here, because a latch can wait for the first few of many.
+        (revision, Ok(latch) | Err(Refusal::Full(latch))) => {
+            Ok(parties::success(&resource, Some(&latch), revision))
         }
-        (_, LatchOutcome::Missing | LatchOutcome::PartiesRemain) => Err(missing(&latch.name)),
-        (_, LatchOutcome::Mismatch { .. }) => unreachable!("a count-down has no initial count"),
+        (_, Err(refusal)) => Err(parties::refused(&resource, refusal)),
     }
 }
 
-/// Get a latch. With `wait` the response comes as soon as the latch is open.
+/// Get a latch. With `wait`, the request succeeds only if the latch opens. An absent one is closed.
 #[utoipa::path(
     get,
     path = "/latches/{name}",
@@ -225,54 +95,43 @@ pub(crate) async fn count_down(
     tag = "latches",
     params(
         ("name" = String, Path, description = "Its name", example = "start"),
-        WaitParams,
+        BarrierWaitParams,
     ),
     responses(
-        (status = 200, description = "The latch with its remaining count", body = Latch),
-        (
-            status = 404,
-            description = "`not-found`: the latch does not exist, or was deleted during the wait"
-        ),
+        (status = 200, description = "The latch; with `wait`, it is open", body = PartyBarrier),
+        (status = 404, description = "`barrier-not-found`: it has expired, or was deleted"),
+        (status = 409, description = "`wait-timeout`: parties are missing; or `barrier-broken`"),
     )
 )]
 pub(crate) async fn show(
     State(rest): State<Rest>,
     caller: Caller,
     latch: Resource,
-    Query(wait): Query<WaitParams>,
+    Query(params): Query<BarrierWaitParams>,
 ) -> Result<Response, Problem> {
-    let wait = wait.duration()?;
-    let open = barrier::wait_for_latch(&rest.coordinator, &caller, &latch, wait);
-    let seen = rest
-        .unless_stopping(open)
-        .await?
-        .map_err(Problem::from_read_error)?;
-    let (revision, Some((remaining, count))) = seen else {
-        return Err(missing(&latch.name));
+    let Some(wait) = params.of_read()? else {
+        return parties::show(&rest, &caller, &latch).await;
     };
-    Ok(reply(
-        StatusCode::OK,
-        revision,
-        [],
-        &Latch::new(&latch, remaining, count, revision),
-    ))
+    let created = params.create_revision();
+    let waited = barrier::wait_for_latch(&rest.coordinator, &caller, latch.meta(), created, wait);
+    let waited = rest.unless_stopping(waited).await?;
+    parties::respond(&latch, waited.map_err(Problem::from_read_error)?)
 }
 
-/// Delete a latch. Waiting clients get `not-found`. A repetition is safe.
+/// Abort a latch. Unless it is open, waits and count-downs fail with `barrier-broken` from now on.
 #[utoipa::path(
-    delete,
-    path = "/latches/{name}",
-    operation_id = "dropLatch",
+    post,
+    path = "/latches/{name}/abort",
+    operation_id = "abortLatch",
     tag = "latches",
     params(("name" = String, Path, description = "Its name", example = "start"), IfLock),
-    responses((status = 204, description = "The latch does not exist"))
+    request_body = BarrierAbortRequest,
+    responses((status = 200, description = "The latch, broken or open", body = PartyBarrier))
 )]
-pub(crate) async fn drop_latch(
+pub(crate) async fn abort(
     Guarded(rest): Guarded,
     Call(caller, latch): Call,
+    Json(request): Json<BarrierAbortRequest>,
 ) -> Result<Response, Problem> {
-    barrier::drop_latch(&rest.coordinator, &caller, &latch)
-        .await
-        .map_err(Problem::from_write_error)?;
-    Ok(StatusCode::NO_CONTENT.into_response())
+    parties::abort(&rest, caller.0, &latch, request).await
 }

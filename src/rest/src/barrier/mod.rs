@@ -4,30 +4,31 @@
 //! until a client releases it.
 
 pub(crate) mod cyclic;
-pub(crate) mod double;
 pub(crate) mod latch;
 pub(crate) mod parties;
 pub(crate) mod routes;
 
+use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use coordination::{ReadAt, barrier};
-use model::{KeyValue, Revision};
+use model::Revision;
 use recipes::Resource;
-use recipes::barrier::{HoldBarrier, HoldOutcome};
+use recipes::barrier::{HoldBarrier, HoldOutcome, ReleaseBarrier};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::lists::{Item, list_of};
-use crate::lock::if_lock::{Guarded, IfLock};
-use crate::problem::Problem;
+use crate::lock::if_lock::IfLock;
+use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::call::Call;
 use crate::request::caller::Caller;
+use crate::request::idempotency::{IdempotencyKey, Idempotent};
 use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::request::resource::Named;
-use crate::request::wait::WaitParams;
+use crate::request::wait::BarrierWaitParams;
 use crate::state::Rest;
 
 /// A barrier.
@@ -50,12 +51,12 @@ pub(crate) struct Barrier {
 }
 
 impl Barrier {
-    /// The barrier with the key `kv`.
-    fn new(barrier: &Resource, kv: Option<&KeyValue>, revision: Revision) -> Self {
+    /// The barrier, held since `create_revision` or free.
+    fn new(barrier: &Resource, create_revision: Option<Revision>, revision: Revision) -> Self {
         Self {
             named: Named::new(barrier),
-            held: kv.is_some(),
-            create_revision: kv.map(|kv| kv.create_revision.get()),
+            held: create_revision.is_some(),
+            create_revision: create_revision.map(Revision::get),
             etcd_key: barrier.etcd_name(),
             revision: revision.get(),
         }
@@ -65,7 +66,7 @@ impl Barrier {
 impl Item for Barrier {
     async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
         let held = at.key(resource.etcd_name().into()).await?;
-        Ok(held.map(|kv| Self::new(&resource, Some(&kv), at.revision)))
+        Ok(held.map(|kv| Self::new(&resource, Some(kv.create_revision), at.revision)))
     }
 }
 
@@ -78,8 +79,7 @@ list_of!(
     Barrier
 );
 
-/// Set up a barrier. From now on, clients that wait for it wait until its release. A repetition is
-/// safe.
+/// Set up a barrier. From now on, clients that wait for it wait until its release.
 #[utoipa::path(
     put,
     path = "/barriers/{name}",
@@ -92,7 +92,7 @@ list_of!(
             description = "Its name; a slash in it is written %2F",
             example = "migration"
         ),
-        IfLock
+        IfLock, IdempotencyKey,
     ),
     responses(
         (status = 201, description = "Held since this request", body = Barrier),
@@ -100,8 +100,8 @@ list_of!(
     )
 )]
 pub(crate) async fn hold(
-    Guarded(rest): Guarded,
     Call(caller, barrier): Call,
+    Idempotent(rest, _): Idempotent<Body>,
 ) -> Result<Response, Problem> {
     let hold = HoldBarrier {
         key: barrier.etcd_name().into(),
@@ -112,7 +112,7 @@ pub(crate) async fn hold(
         .await
         .map_err(Problem::from_write_error)?;
     let HoldOutcome {
-        barrier: kv,
+        create_revision,
         is_new,
     } = outcome;
     let status = if is_new {
@@ -124,11 +124,11 @@ pub(crate) async fn hold(
         status,
         revision,
         [],
-        &Barrier::new(&barrier, Some(&kv), revision),
+        &Barrier::new(&barrier, Some(create_revision), revision),
     ))
 }
 
-/// Get a barrier. With `wait` the response comes as soon as the barrier is free.
+/// Get a barrier. With `wait`, the request succeeds only if the barrier is or becomes free.
 #[utoipa::path(
     get,
     path = "/barriers/{name}",
@@ -136,46 +136,61 @@ pub(crate) async fn hold(
     tag = "barriers",
     params(
         ("name" = String, Path, description = "Its name", example = "migration"),
-        WaitParams,
+        BarrierWaitParams,
     ),
-    responses((status = 200, description = "The barrier, held or free", body = Barrier))
+    responses(
+        (status = 200, description = "The barrier; with `wait`, it has been free", body = Barrier),
+        (status = 409, description = "`wait-timeout`: the barrier is still held"),
+    )
 )]
 pub(crate) async fn show(
     State(rest): State<Rest>,
     caller: Caller,
     barrier: Resource,
-    Query(wait): Query<WaitParams>,
+    Query(params): Query<BarrierWaitParams>,
 ) -> Result<Response, Problem> {
-    let wait = wait.duration()?;
-    let free = barrier::wait_until_free(&rest.coordinator, &caller, &barrier, wait);
-    let (revision, held) = rest
+    let wait = params.of_read()?;
+    let free = barrier::wait_until_free(
+        &rest.coordinator,
+        &caller,
+        &barrier,
+        params.create_revision(),
+        wait.unwrap_or_default(),
+    );
+    let seen = rest
         .unless_stopping(free)
         .await?
         .map_err(Problem::from_read_error)?;
-    Ok(reply(
-        StatusCode::OK,
-        revision,
-        [],
-        &Barrier::new(&barrier, held.as_ref(), revision),
-    ))
+    let state = Barrier::new(&barrier, seen.held_since, seen.revision);
+    if wait.is_some() && !seen.has_passed {
+        let timeout = Problem::new(Kind::WaitTimeout, "the barrier is still held");
+        return Err(timeout.seen_at(seen.revision).with(ProblemExtensions {
+            create_revision: state.create_revision,
+            ..ProblemExtensions::default()
+        }));
+    }
+    Ok(reply(StatusCode::OK, seen.revision, [], &state))
 }
 
-/// Release a barrier. All waiting clients continue. A repetition is safe.
+/// Release a barrier. All waiting clients continue.
 #[utoipa::path(
     delete,
     path = "/barriers/{name}",
     operation_id = "releaseBarrier",
     tag = "barriers",
-    params(("name" = String, Path, description = "Its name", example = "migration"), IfLock),
+    params(
+        ("name" = String, Path, description = "Its name", example = "migration"),
+        IfLock, IdempotencyKey,
+    ),
     responses((status = 204, description = "The barrier is free"))
 )]
 pub(crate) async fn release(
-    Guarded(rest): Guarded,
     Call(caller, barrier): Call,
+    Idempotent(rest, _): Idempotent<Body>,
 ) -> Result<Response, Problem> {
     let key = barrier.etcd_name().into();
     rest.handle()
-        .run(caller.0, recipes::lock::Unlock { key, token: None })
+        .run(caller.0, ReleaseBarrier { key })
         .await
         .map_err(Problem::from_write_error)?;
     Ok(StatusCode::NO_CONTENT.into_response())

@@ -1,307 +1,241 @@
-//! Documents and reads that double and cyclic barriers share. `double_barriers` and
-//! `cyclic_barriers` have the operations of parties.
+//! The document, the problems and the operations that cyclic barriers and latches share.
 
-use axum::extract::State;
+use std::time::Duration;
+
 use axum::http::StatusCode;
-use axum::http::header::RETRY_AFTER;
 use axum::response::Response;
-use bytes::Bytes;
 use coordination::ReadAt;
-use model::{Identity, LeaseId, Revision};
-use recipes::barrier::{Round, cyclic_parties, generation_key, ready_key, waiters};
-use recipes::names::SessionId;
+use coordination::barrier::{self, PartyNames, Seen, Waited};
+use model::{Identity, Revision};
+use recipes::barrier::{AbortBarrier, Barrier, BarrierKeys, PARTIES_MAX, Refusal};
+use recipes::session::OpenSession;
 use recipes::{Resource, ResourceKind};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::lists::{Item, list_of};
-use crate::lock::by_creation;
-use crate::lock::claim::QUEUED_RETRY_AFTER_S;
-use crate::lock::holder::session_of;
-use crate::problem::{Kind, Problem};
-use crate::request::call::Call;
+use crate::lists::Item;
+use crate::problem::{Kind, Problem, ProblemExtensions};
+use crate::request::duration::ApiDuration;
 use crate::request::reply::reply;
 use crate::request::resource::Named;
-use crate::session::lifetime::Lifetime;
 use crate::state::Rest;
 
-/// Maximum number of sessions in the document of a barrier.
-const SESSIONS_MAX: i64 = 1000;
+/// Longest TTL of a barrier.
+const TTL_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// State of a round.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Phase {
-    /// No party has arrived.
-    Idle,
-    /// Parties are missing.
-    Entering,
-    /// All parties have arrived.
-    Ready,
-    /// This party has left, and other parties have not.
-    Leaving,
+/// Maximum number of names of each list in the text of a timeout.
+const NAMES_IN_DETAIL_MAX: usize = 10;
+
+/// The abort of a cyclic barrier or a latch.
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({"reason": "the input is corrupt"}))]
+pub(crate) struct BarrierAbortRequest {
+    /// What the other clients are told. It is cut to 1024 bytes.
+    #[schema(value_type = String)]
+    reason: Option<String>,
+    /// Time until the resource is deleted, if this request creates it: `1s` to `720h`. Default: it
+    /// stays.
+    ttl: Option<ApiDuration>,
 }
 
-/// A party of a barrier.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Party {
-    /// Name of the barrier.
-    pub(crate) barrier: String,
-    /// State of the round.
-    pub(crate) state: Phase,
-    /// Number of the round, counted from 1.
-    pub(crate) generation: u64,
-    /// Number of parties of the round.
-    pub(crate) parties: u64,
-    /// Number of parties that have arrived. In state `leaving`: number of parties that have not
-    /// left.
-    pub(crate) arrived: usize,
-    /// Session of the party. Absent if this request opened the session, and it has ended with the
-    /// round.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) session: Option<String>,
-    /// Lifetime of the session.
-    #[serde(flatten)]
-    pub(crate) lifetime: Lifetime,
-    /// Path of the barrier.
-    pub(crate) resource: String,
-    /// Store revision of this response.
-    pub(crate) revision: i64,
-}
-
-/// State of a round for the response to one party.
-pub(crate) struct RoundState {
-    pub(crate) state: Phase,
-    pub(crate) generation: u64,
-    pub(crate) parties: u64,
-    pub(crate) arrived: usize,
-}
-
-/// A barrier at which parties wait for each other.
+/// A cyclic barrier or a latch.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct PartyBarrier {
     /// Its name, namespace and path.
     #[serde(flatten)]
-    pub(crate) named: Named,
-    /// State of the current round.
-    pub(crate) state: Phase,
-    /// Number of the current round, counted from 1. For a double barrier without parties: the last
-    /// round, or 0.
-    pub(crate) generation: u64,
-    /// Number of parties of the round. Absent while no party has arrived.
+    named: Named,
+    /// Number of parties. Absent before the first arrival.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(examples(3))]
-    pub(crate) parties: Option<u64>,
-    /// Number of parties that have arrived.
-    #[schema(examples(1))]
-    pub(crate) arrived: i64,
+    count: Option<u64>,
+    /// Number of parties that have arrived in the current round, or at the latch.
+    arrived: u64,
+    /// The current round of a cyclic barrier, counted from 1. All earlier rounds have opened.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    round: Option<u64>,
+    /// Whether a latch is open.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    open: Option<bool>,
+    /// The reason, if an abort has broken it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    abort_reason: Option<String>,
+    /// Up to 100 parties that have arrived. Only in a GET of one resource without `wait`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    arrived_parties: Option<Vec<String>>,
+    /// Up to 100 parties of the round before that are missing. Only beside `arrived_parties`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    missing_parties: Option<Vec<String>>,
+    /// Store revision of its creation. Absent if it does not exist.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    create_revision: Option<i64>,
     /// Store revision of this response.
-    pub(crate) revision: i64,
-}
-
-/// A barrier at which parties wait for each other, with the sessions of its parties.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct PartyBarrierState {
-    /// The barrier.
-    #[serde(flatten)]
-    pub(crate) barrier: PartyBarrier,
-    /// Sessions of the parties in the order of their arrival; at most 1000 of them.
-    pub(crate) sessions: Vec<String>,
-}
-
-list_of!(
-    list_double,
-    "/double-barriers",
-    "listDoubleBarriers",
-    "barriers",
-    DoubleBarriers,
-    PartyBarrier
-);
-list_of!(
-    list_cyclic,
-    "/cyclic-barriers",
-    "listCyclicBarriers",
-    "barriers",
-    CyclicBarriers,
-    PartyBarrier
-);
-
-/// Get a double barrier. The response lists its parties.
-#[utoipa::path(
-    get,
-    path = "/double-barriers/{name}",
-    operation_id = "getDoubleBarrier",
-    tag = "barriers",
-    params((
-        "name" = String,
-        Path,
-        description = "Its name; a slash in it is written %2F",
-        example = "stage"
-    )),
-    responses((
-        status = 200,
-        description = "The barrier, with or without parties",
-        body = PartyBarrierState
-    ))
-)]
-pub(crate) async fn show_double(
-    State(rest): State<Rest>,
-    Call(caller, barrier): Call,
-) -> Result<Response, Problem> {
-    show(&rest, &caller, &barrier).await
-}
-
-/// Get a cyclic barrier. The response lists its parties.
-#[utoipa::path(
-    get,
-    path = "/cyclic-barriers/{name}",
-    operation_id = "getCyclicBarrier",
-    tag = "barriers",
-    params((
-        "name" = String,
-        Path,
-        description = "Its name; a slash in it is written %2F",
-        example = "step"
-    )),
-    responses((
-        status = 200,
-        description = "The barrier, with or without parties",
-        body = PartyBarrierState
-    ))
-)]
-pub(crate) async fn show_cyclic(
-    State(rest): State<Rest>,
-    Call(caller, barrier): Call,
-) -> Result<Response, Problem> {
-    show(&rest, &caller, &barrier).await
-}
-
-async fn show(rest: &Rest, caller: &Identity, barrier: &Resource) -> Result<Response, Problem> {
-    let wait_queue = by_creation(&parties_of(barrier)).with_limit(SESSIONS_MAX);
-    let read = rest
-        .handle()
-        .range(caller, wait_queue)
-        .await
-        .map_err(Problem::from_read_error)?;
-    let found = PartyBarrier::read(
-        rest.coordinator.at(caller, read.revision),
-        barrier,
-        read.count,
-    )
-    .await
-    .map_err(Problem::from_read_error)?;
-    let state = PartyBarrierState {
-        barrier: found,
-        sessions: read.kvs.iter().map(session_of).collect(),
-    };
-    Ok(reply(StatusCode::OK, read.revision, [], &state))
-}
-
-/// Prefix of the keys of a barrier's parties. The rest of each key is the session.
-pub(crate) fn parties_of(barrier: &Resource) -> Bytes {
-    if barrier.kind == ResourceKind::DoubleBarriers {
-        waiters(&barrier.prefix())
-    } else {
-        cyclic_parties(&barrier.prefix())
-    }
-}
-
-/// Checks the number of parties in a request.
-pub(crate) fn check_parties(parties: Option<u32>) -> Result<u32, Problem> {
-    let parties = parties.filter(|parties| *parties > 0);
-    parties.ok_or_else(|| {
-        Problem::invalid("parties must be at least 1: the number of parties of a round")
-    })
-}
-
-/// The problem of a party that expects another number of parties than the others.
-pub(crate) fn mismatch(barrier: &Resource, parties: u64) -> Problem {
-    Problem::new(
-        Kind::BarrierMismatch,
-        format!(
-            "{}: the other parties expect {parties} parties",
-            barrier.name
-        ),
-    )
-}
-
-impl Party {
-    /// The response to a party: 200 when all parties have arrived, else 202.
-    pub(crate) fn respond(
-        rest: &Rest,
-        caller: &Identity,
-        barrier: &Resource,
-        session: Option<LeaseId>,
-        round: RoundState,
-        revision: Revision,
-    ) -> Response {
-        let RoundState {
-            state,
-            generation,
-            parties,
-            arrived,
-        } = round;
-        let party = Self {
-            barrier: barrier.name.clone(),
-            state,
-            generation,
-            parties,
-            arrived,
-            session: session.map(|lease| SessionId::from_lease(lease).to_string()),
-            lifetime: session
-                .map(|lease| Lifetime::from_lease(rest, caller, lease))
-                .unwrap_or_default(),
-            resource: barrier.url(),
-            revision: revision.get(),
-        };
-        if state == Phase::Ready {
-            return reply(StatusCode::OK, revision, [], &party);
-        }
-        reply(
-            StatusCode::ACCEPTED,
-            revision,
-            [(RETRY_AFTER, QUEUED_RETRY_AFTER_S.to_owned())],
-            &party,
-        )
-    }
+    revision: i64,
 }
 
 impl PartyBarrier {
-    /// The barrier at `revision`, with `arrived` parties.
-    async fn read(at: ReadAt<'_>, barrier: &Resource, arrived: i64) -> Result<Self, node::Error> {
-        let prefix = barrier.prefix();
-        let (generation, parties, is_ready) = if barrier.kind == ResourceKind::DoubleBarriers {
-            let known = at.key(barrier.record()).await?;
-            let round = known.map_or_else(Round::default, |kv| Round::read(&kv.value));
-            let ready = at.key(ready_key(&prefix)).await?;
-            (round.generation, round.count, ready.is_some())
-        } else {
-            let known = at.key(generation_key(&prefix)).await?;
-            let (generation, parties) = known
-                .and_then(|kv| recipes::barrier::cycle(&kv.value))
-                .unwrap_or((1, 0));
-            (generation, parties, false)
-        };
-        let state = match (arrived, is_ready) {
-            (0, _) => Phase::Idle,
-            (_, false) => Phase::Entering,
-            (_, true) => Phase::Ready,
-        };
-        let parties = Some(parties).filter(|parties| *parties > 0 && arrived > 0);
-        Ok(Self {
-            named: Named::new(barrier),
-            state,
-            generation,
-            parties,
-            arrived,
-            revision: at.revision.get(),
-        })
+    fn new(resource: &Resource, barrier: Option<&Barrier>, revision: Revision) -> Self {
+        let is_latch = resource.kind == ResourceKind::Latches;
+        let round = barrier.map_or(1, |barrier| barrier.round);
+        let count = barrier.map_or(0, |barrier| barrier.count);
+        let is_open = is_latch && round > 1;
+        // An open latch has no further round, which an abort could break.
+        let unfinished = barrier.filter(|_| !is_open);
+        Self {
+            named: Named::new(resource),
+            count: (count > 0).then_some(count),
+            arrived: unfinished.map_or(count, |barrier| barrier.arrived),
+            round: (!is_latch).then_some(round),
+            open: is_latch.then_some(is_open),
+            abort_reason: unfinished.and_then(|barrier| barrier.abort_reason.clone()),
+            arrived_parties: None,
+            missing_parties: None,
+            create_revision: barrier.map(|barrier| barrier.create_revision.get()),
+            revision: revision.get(),
+        }
     }
 }
 
 impl Item for PartyBarrier {
     async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
-        let arrived = at.count(parties_of(&resource)).await?;
-        Self::read(at, &resource, arrived).await.map(Some)
+        let prefix = resource.meta();
+        let barrier = at.key(BarrierKeys(&prefix).barrier()).await?;
+        let progress = at.key(BarrierKeys(&prefix).progress()).await?;
+        let barrier = Barrier::parse(barrier.as_ref(), progress.as_ref());
+        Ok(barrier.map(|barrier| Self::new(&resource, Some(&barrier), at.revision)))
+    }
+}
+
+/// Responds with the state and the names of the parties.
+pub(super) async fn show(
+    rest: &Rest,
+    caller: &Identity,
+    resource: &Resource,
+) -> Result<Response, Problem> {
+    let seen = barrier::read(&rest.coordinator, caller, resource.meta())
+        .await
+        .map_err(Problem::from_read_error)?;
+    let mut state = PartyBarrier::new(resource, seen.barrier.as_ref(), seen.revision);
+    let names = barrier::party_names(&rest.coordinator, caller, &seen, state.round.unwrap_or(1))
+        .await
+        .map_err(Problem::from_read_error)?;
+    state.arrived_parties = Some(names.arrived);
+    state.missing_parties = Some(names.missing);
+    Ok(reply(StatusCode::OK, seen.revision, [], &state))
+}
+
+/// Aborts a cyclic barrier or a latch.
+pub(super) async fn abort(
+    rest: &Rest,
+    caller: Identity,
+    resource: &Resource,
+    request: BarrierAbortRequest,
+) -> Result<Response, Problem> {
+    let missing = || Problem::invalid("reason is required: it tells the others why they fail");
+    let abort = AbortBarrier {
+        prefix: resource.meta(),
+        reason: request.reason.ok_or_else(missing)?,
+        ttl: lease(rest, request.ttl)?,
+    };
+    let aborted = rest.handle().run(caller, abort).await;
+    let (revision, outcome) = aborted.map_err(Problem::from_write_error)?;
+    let barrier = outcome.map_err(|refusal| refused(resource, refusal))?;
+    Ok(success(resource, Some(&barrier), revision))
+}
+
+/// Checks the field `count`.
+pub(super) fn check_count(count: Option<u32>) -> Result<u32, Problem> {
+    let count = count.filter(|count| (1..=PARTIES_MAX).contains(count));
+    count.ok_or_else(|| Problem::invalid(format!("count must be between 1 and {PARTIES_MAX}")))
+}
+
+/// The lease for the field `ttl`, rounded up to whole seconds.
+pub(super) fn lease(rest: &Rest, ttl: Option<ApiDuration>) -> Result<Option<OpenSession>, Problem> {
+    let Some(ttl) = ttl else { return Ok(None) };
+    let ttl = ttl.within("ttl", Duration::from_secs(1), TTL_MAX)?;
+    let seconds = ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0);
+    let lease = rest.handle().leases().new_lease(seconds.cast_signed());
+    lease.map(Some).map_err(Problem::from_write_error)
+}
+
+/// The response to a wait. Only an opening is a success.
+pub(super) fn respond(resource: &Resource, waited: Waited) -> Result<Response, Problem> {
+    match waited {
+        Waited::Open(seen) => Ok(success(resource, seen.barrier.as_ref(), seen.revision)),
+        Waited::Timeout(seen, names) => Err(timeout(resource, &seen, names)),
+        Waited::Refused(refusal) => Err(refused(resource, refusal)),
+    }
+}
+
+pub(super) fn success(resource: &Resource, barrier: Option<&Barrier>, at: Revision) -> Response {
+    let state = PartyBarrier::new(resource, barrier, at);
+    reply(StatusCode::OK, at, [], &state)
+}
+
+pub(super) fn refused(resource: &Resource, refusal: Refusal) -> Problem {
+    let name = &resource.name;
+    match refusal {
+        Refusal::Broken(reason) => {
+            Problem::new(Kind::BarrierBroken, format!("{name} was aborted: {reason}"))
+        }
+        Refusal::Full(Barrier { count, .. }) => Problem::new(
+            Kind::BarrierFull,
+            format!("{name} has the count {count}, and as many other parties"),
+        ),
+        Refusal::Mismatch {
+            count,
+            round,
+            latest_round,
+        } => {
+            let mut detail = format!("{name} has the count {count}");
+            if resource.kind != ResourceKind::Latches {
+                detail += &format!(
+                    " and is in round {round}; the latest round of this party is {latest_round}"
+                );
+            }
+            Problem::new(Kind::BarrierMismatch, detail).with(ProblemExtensions {
+                latest_round: Some(latest_round),
+                ..ProblemExtensions::default()
+            })
+        }
+        Refusal::Gone => Problem::new(
+            Kind::BarrierNotFound,
+            format!("{name} has expired, or was deleted"),
+        ),
+        Refusal::LeaseConflict => Problem::new(
+            Kind::NotReady,
+            "the random id of the lease for ttl is in use; nothing was written",
+        ),
+    }
+}
+
+fn timeout(resource: &Resource, seen: &Seen, names: PartyNames) -> Problem {
+    let state = PartyBarrier::new(resource, seen.barrier.as_ref(), seen.revision);
+    let arrived = state.arrived;
+    let detail = match state.count {
+        Some(count) => format!(
+            "{arrived} of {count} arrived{}{}",
+            listed(": ", &names.arrived, arrived),
+            listed("; missing: ", &names.missing, count.saturating_sub(arrived)),
+        ),
+        None => "no party has arrived".to_owned(),
+    };
+    let problem = Problem::new(Kind::WaitTimeout, detail).seen_at(seen.revision);
+    problem.with(ProblemExtensions {
+        create_revision: state.create_revision,
+        count: state.count,
+        arrived: Some(arrived),
+        arrived_parties: Some(names.arrived),
+        missing_parties: Some(names.missing),
+        ..ProblemExtensions::default()
+    })
+}
+
+/// The first of `total` names after `label`; nothing if no name is known.
+fn listed(label: &str, names: &[String], total: u64) -> String {
+    let shown = &names[..names.len().min(NAMES_IN_DETAIL_MAX)];
+    match total.saturating_sub(shown.len() as u64) {
+        _ if shown.is_empty() => String::new(),
+        0 => format!("{label}{}", shown.join(", ")),
+        more => format!("{label}{} and {more} more", shown.join(", ")),
     }
 }

@@ -2,7 +2,7 @@
 
 use recipes::ResourceKind;
 
-use crate::barrier::{self, cyclic, double, latch, parties};
+use crate::barrier::{self, cyclic, latch};
 use crate::deletion;
 use crate::operation::Target;
 use crate::routes::{Route, routes};
@@ -12,35 +12,33 @@ pub(crate) fn table() -> Vec<Route> {
     [
         routes! {
             Target::Resource(ResourceKind::Barriers);
-            barrier::hold: Participants, Write, Nothing, scope "acquire", audit Routine;
+            barrier::hold: Participants, Write, Nothing, scope "acquire", audit Routine,
+                retry IdempotencyKey;
             barrier::show: Readers, Read, Waiter, scope "read", audit Read;
-            barrier::release: Participants, Free, Nothing, scope "acquire", audit Routine;
+            barrier::release: Participants, Free, Nothing, scope "acquire", audit Routine,
+                retry IdempotencyKey;
         },
         barrier::list(),
         routes! {
-            Target::Resource(ResourceKind::DoubleBarriers);
-            double::create: Participants, Write, Waiter, scope "acquire", audit Routine;
-            double::enter: Owners, Write, Waiter, scope "acquire", audit Routine;
-            double::leave: Owners, Free, Waiter, scope "acquire", audit Routine;
-            parties::show_double: Readers, Read, Nothing, scope "read", audit Read;
-            deletion::double_barrier: Participants, Write, Nothing, scope "acquire", audit Change;
-        },
-        parties::list_double(),
-        routes! {
             Target::Resource(ResourceKind::CyclicBarriers);
-            cyclic::create: Participants, Write, Waiter, scope "acquire", audit Routine;
-            cyclic::arrive: Owners, Write, Waiter, scope "acquire", audit Routine;
-            cyclic::withdraw: Owners, Free, Nothing, scope "acquire", audit Routine;
-            parties::show_cyclic: Readers, Read, Nothing, scope "read", audit Read;
-            deletion::cyclic_barrier: Participants, Write, Nothing, scope "acquire", audit Change;
+            cyclic::arrive: Participants, Write, Waiter, scope "acquire", audit Routine,
+                retry Harmless;
+            cyclic::show: Readers, Read, Nothing, scope "read", audit Read;
+            cyclic::abort: Participants, Write, Nothing, scope "acquire", audit Change,
+                retry Harmless;
+            deletion::cyclic_barrier: Participants, Write, Nothing, scope "acquire", audit Change,
+                retry Never;
         },
-        parties::list_cyclic(),
+        cyclic::list(),
         routes! {
             Target::Resource(ResourceKind::Latches);
-            latch::set: Participants, Write, Nothing, scope "acquire", audit Routine;
+            latch::count_down: Participants, Write, Nothing, scope "acquire", audit Routine,
+                retry Harmless;
             latch::show: Readers, Read, Waiter, scope "read", audit Read;
-            latch::drop_latch: Participants, Write, Nothing, scope "acquire", audit Change;
-            latch::count_down: Participants, Write, Nothing, scope "acquire", audit Routine;
+            latch::abort: Participants, Write, Nothing, scope "acquire", audit Change,
+                retry Harmless;
+            deletion::latch: Participants, Write, Nothing, scope "acquire", audit Change,
+                retry Never;
         },
         latch::list(),
     ]

@@ -82,7 +82,6 @@ mod tests {
             let (page, anchor) = match kind {
                 ResourceKind::RwLocks => ("lock/read-write", ""),
                 ResourceKind::Semaphores => ("lock/semaphore", ""),
-                ResourceKind::DoubleBarriers => ("barrier", "#double-barrier"),
                 ResourceKind::CyclicBarriers => ("barrier", "#cyclic-barrier"),
                 ResourceKind::Latches => ("barrier", "#countdown-latch"),
                 _ => (name, ""),

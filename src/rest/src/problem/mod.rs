@@ -73,6 +73,24 @@ pub(crate) struct ProblemExtensions {
     /// Version of the current release; 0 when there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) current_version: Option<u64>,
+    /// Identifies the barrier, latch or hold of an unfinished wait. Send it to continue the wait.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) create_revision: Option<i64>,
+    /// Number of parties of the barrier or latch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) count: Option<u64>,
+    /// Number of parties that have arrived.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) arrived: Option<u64>,
+    /// Up to 100 parties that have arrived.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) arrived_parties: Option<Vec<String>>,
+    /// Up to 100 parties that are known to be missing, because they took part in the round before.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) missing_parties: Option<Vec<String>>,
+    /// The latest round in which the party has arrived; 0 before its first arrival.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) latest_round: Option<u64>,
     /// Violations of the schema, or mistakes in flags.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) errors: Option<Vec<Violation>>,

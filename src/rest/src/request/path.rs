@@ -6,7 +6,7 @@ use axum::http::request::Parts;
 use bytes::Bytes;
 use model::{KEY_BYTES_MAX, Revision};
 use recipes::lock::ClaimId;
-use recipes::names::{Namespace, SessionId};
+use recipes::names::{Namespace, SessionId, check_name};
 use recipes::{Resource, ResourceKind};
 
 use crate::operation::{Operation, home_of};
@@ -24,11 +24,17 @@ pub(crate) struct SessionPath {
     pub(crate) session: SessionId,
 }
 
-/// `…/{kind}/{name}/{members}/{session}`: a member of a group, or a party of a barrier.
+/// `…/{kind}/{name}/{members}/{session}`: a member of a group.
 /// [`Resource`] is `…/{kind}/{name}`.
 pub(crate) struct MemberPath {
     pub(crate) resource: Resource,
     pub(crate) session: SessionId,
+}
+
+/// `…/{kind}/{name}/parties/{party}`: a party of a cyclic barrier or a latch.
+pub(crate) struct PartyPath {
+    pub(crate) resource: Resource,
+    pub(crate) party: String,
 }
 
 /// `…/{kind}/{name}/{claims or candidates}/{id}`: a claim on a lock, or a candidacy.
@@ -161,6 +167,18 @@ impl<S: Send + Sync> FromRequestParts<S> for MemberPath {
             resource: params.resource()?,
             session: SessionId::parse(params.participant("session")?)?,
         })
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for PartyPath {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
+        let params = Params::extract(parts, state).await?;
+        let party = params.part("party").to_owned();
+        check_name(&party)?;
+        let resource = params.resource()?;
+        Ok(Self { resource, party })
     }
 }
 

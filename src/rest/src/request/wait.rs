@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::extract::Request;
+use model::Revision;
 use recipes::names::SessionId;
 use recipes::session::NoSession;
 use recipes::session::Session;
@@ -12,6 +13,7 @@ use utoipa::IntoParams;
 use crate::problem::{Kind, Problem};
 use crate::request::body::{JSON_BYTES_MAX, read};
 use crate::request::duration::ApiDuration;
+use crate::request::query::{self, Positive};
 
 /// Longest wait of a request. Proxies rarely allow more than a minute; a client behind a proxy
 /// repeats its request.
@@ -24,13 +26,16 @@ pub(crate) fn in_body(wait: Option<ApiDuration>) -> Result<Duration, Problem> {
     })
 }
 
-/// Whether a JSON body asks to wait. The body stays in place for the handler. One that does not
-/// parse counts as waiting, so that no spelling evades a quota.
-pub(crate) async fn is_requested(body: &mut Body) -> Result<bool, Problem> {
+/// Whether a write asks to wait, in its query or its JSON body. The body stays in place for the
+/// handler. One that does not parse counts as waiting, so that no spelling evades a quota.
+pub(crate) async fn is_requested(request: &mut Request) -> Result<bool, Problem> {
+    let is_zero = |params: WaitParams| params.duration().is_ok_and(|wait| wait.is_zero());
+    if !query::peek(request.uri()).is_some_and(is_zero) {
+        return Ok(true);
+    }
+    let body = request.body_mut();
     let text = read(std::mem::take(body), JSON_BYTES_MAX, Kind::RequestTooLarge).await?;
-    let returns_at_once = text.is_empty()
-        || serde_json::from_slice::<WaitParams>(&text)
-            .is_ok_and(|params| params.duration().is_ok_and(|wait| wait.is_zero()));
+    let returns_at_once = text.is_empty() || serde_json::from_slice(&text).is_ok_and(is_zero);
     *body = text.into();
     Ok(!returns_at_once)
 }
@@ -51,11 +56,45 @@ impl WaitParams {
     }
 }
 
+/// The parameters of a wait at a barrier or a latch.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct BarrierWaitParams {
+    /// Longest wait, such as `10s`: `0s` to `10m`. An unfinished wait gets 409 `wait-timeout`
+    #[param(value_type = Option<String>)]
+    wait: Option<ApiDuration>,
+    /// To continue a wait: the `create_revision` of its first `wait-timeout`. The request then only
+    /// reads, and notices a release or a deletion in the meantime
+    #[param(value_type = Option<i64>)]
+    create_revision: Option<Positive>,
+}
+
+impl BarrierWaitParams {
+    /// The checked duration. Zero if the request does not wait.
+    pub(crate) fn duration(&self) -> Result<Duration, Problem> {
+        in_body(self.wait)
+    }
+
+    /// The checked duration of a GET; `None` if it only shows the state.
+    pub(crate) fn of_read(&self) -> Result<Option<Duration>, Problem> {
+        match (self.wait, self.create_revision) {
+            (Some(_), _) => self.duration().map(Some),
+            (None, None) => Ok(None),
+            // This client means to wait, and would take 200 for an opening.
+            (None, Some(_)) => Err(Problem::invalid("create_revision needs the parameter wait")),
+        }
+    }
+
+    pub(crate) fn create_revision(&self) -> Option<Revision> {
+        self.create_revision.map(|number| Revision::new(number.0))
+    }
+}
+
 /// The usual reason for which a wait finds its session gone.
 pub(crate) const NEEDS_KEEPALIVES: &str =
     "a session expires if its keepalives are missing, so send them also while you wait";
 
-/// The problem of a wait whose claim, candidacy or party on the resource `name` is gone.
+/// The problem of a wait whose claim or candidacy on the resource `name` is gone.
 pub(crate) fn lost(name: &str) -> Problem {
     let detail = format!(
         "{name}: the session has ended, or another request released the claim; {NEEDS_KEEPALIVES}"

@@ -1,4 +1,4 @@
-//! The session of a claim, a candidacy, a party or a member: a PUT names an open session, and a
+//! The session of a claim, a candidacy or a member: a PUT names an open session, and a
 //! POST opens a new one in the same step.
 
 use coordination::session::{self, SessionRequest as OwnerSession};

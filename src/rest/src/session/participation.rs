@@ -1,5 +1,5 @@
-//! Requests that take part in something with a session: a claim on a lock, a candidacy, a party of
-//! a barrier, a member of a group.
+//! Requests that take part in something with a session: a claim on a lock, a candidacy, a member of
+//! a group.
 //!
 //! Each of them has two forms. A PUT names an open session, or a claim of one. A POST opens a
 //! session in the same step, and may have an `Idempotency-Key`. All extractors make the same
@@ -26,7 +26,7 @@ pub(crate) struct Participation<B> {
     /// Its writes depend on `If-Lock` and `Idempotency-Key`.
     pub(crate) rest: Rest,
     pub(crate) caller: Caller,
-    /// The lock, the election, the barrier or the group.
+    /// The lock, the election or the group.
     pub(crate) resource: Resource,
     pub(crate) session: OwnerSession,
     /// The body without the settings of the session.

@@ -1,37 +1,47 @@
-//! Barriers of all kinds: hold, wait, enter, leave and trip.
+//! Barriers of all kinds and latches, with parties that restart, repeat and fail.
 
-use std::pin::pin;
-
-use coordination::barrier::{self, WaitOutcome};
+use futures::future::join_all;
 use http::Method;
-use model::{Identity, KeyRange, LeaseId};
-use recipes::barrier::{Arrive, ArriveOutcome, Enter};
-use recipes::session::Session;
-use serde_json::json;
-use testkit::{Poller, TIMEOUT};
+use model::{Identity, KeyRange};
+use serde_json::{Value, json};
 
-use crate::support::{Client, RestMember, joined, until_written};
+use crate::support::{Client, Issuer, RestMember, TestResponse, joined, secured};
+use crate::tenants::User;
 
-const STAGE: &str = "/v1/double-barriers/stage";
 const STEP: &str = "/v1/cyclic-barriers/step";
+const LATCH: &str = "/v1/latches/start";
 
-/// Returns when a field of a resource fulfils the condition.
-async fn until(client: Client, path: &str, is_so: impl Fn(&serde_json::Value) -> bool) {
-    let poller = Poller::start();
-    loop {
-        let state = client.get(path).await.expect(200);
-        if is_so(&state) {
-            return;
-        }
-        poller.wait(&state.to_string()).await;
-    }
+/// `party` can end with a query.
+async fn arrive(client: Client, party: &str, count: u32, round: u64) -> TestResponse {
+    let body = json!({"count": count, "round": round}).to_string();
+    client.put(&format!("{STEP}/parties/{party}"), &body).await
 }
 
-/// The number of parties at a barrier.
-fn parties(state: &serde_json::Value) -> usize {
-    let sessions = state["sessions"].as_array().map_or(0, Vec::len);
-    assert_eq!(state["arrived"], sessions);
-    sessions
+async fn count_down(client: Client, party: &str) -> TestResponse {
+    client
+        .put(&format!("{LATCH}/parties/{party}"), r#"{"count":2}"#)
+        .await
+}
+
+async fn abort(client: Client, path: &str) -> Value {
+    client
+        .post(&format!("{path}/abort"), r#"{"reason":"no disk"}"#)
+        .await
+        .expect(200)
+}
+
+#[track_caller]
+fn timed_out(response: &TestResponse) -> Value {
+    let problem = response.problem(409, "wait-timeout");
+    assert_eq!(problem["retryable"], false);
+    problem
+}
+
+/// `path` with the query that continues the wait of `response`.
+#[track_caller]
+fn continued(path: &str, response: &TestResponse) -> String {
+    let created = &timed_out(response)["create_revision"];
+    format!("{path}?wait=1ms&create_revision={created}")
 }
 
 #[tokio::test]
@@ -54,10 +64,8 @@ async fn a_released_barrier_lets_waiting_clients_continue() {
         held["create_revision"]
     );
     client.put("/v1/barriers/a0", "").await.expect(201);
-    assert_eq!(
-        client.get(&format!("{path}?wait=20ms")).await.expect(200)["held"],
-        true
-    );
+    timed_out(&client.get(&format!("{path}?wait=20ms")).await);
+    assert_eq!(client.get(path).await.expect(200)["held"], true);
     let waiting = member
         .long_poll(async move { client.get(&format!("{path}?wait=1m")).await })
         .await;
@@ -93,317 +101,284 @@ async fn waiting_ends_unmet_when_the_member_stops_and_is_not_met_by_compaction()
 }
 
 #[tokio::test]
-async fn parties_begin_together_and_end_together() {
+async fn a_waiter_misses_no_release_between_its_requests() {
     let member = RestMember::start().await;
     let client = member.client;
-    let first = client.session().await;
-    let second = client.session().await;
-    let third = client.session().await;
-    let of = |session: &str| format!("{STAGE}/parties/{session}");
-    let path = of(&first);
-    let waiting =
-        tokio::spawn(async move { client.put(&path, r#"{"parties":2,"wait":"1m"}"#).await });
-    until(client, STAGE, |state| parties(state) == 1).await;
-    client
-        .put(&of(&second), r#"{"parties":3}"#)
-        .await
-        .problem(409, "barrier-mismatch");
-    let ready = client
-        .put(&of(&second), r#"{"parties":2}"#)
-        .await
-        .expect(200);
-    assert_eq!(
-        (&ready["state"], &ready["generation"]),
-        (&"ready".into(), &1.into())
-    );
-    assert_eq!(joined(waiting).await.expect(200)["state"], "ready");
-    client
-        .put(&of(&third), r#"{"parties":2}"#)
-        .await
-        .problem(409, "barrier-full");
+    let gate = "/v1/barriers/a";
+    client.put(gate, "").await.expect(201);
+    let again = continued(gate, &client.get(&format!("{gate}?wait=0s")).await);
+    timed_out(&client.get(&again).await);
+    client.delete(gate).await.expect(204);
+    client.put(gate, "").await.expect(201);
+    client.get(&again).await.expect(200);
+    member.stop().await;
+}
 
-    let leaving = client
-        .delete(&format!("{}?generation=1", of(&second)))
-        .await
-        .expect(202);
-    assert_eq!(
-        (&leaving["state"], &leaving["arrived"]),
-        (&"leaving".into(), &1.into())
-    );
-    let late = client
-        .put(&of(&first), r#"{"parties":2}"#)
-        .await
-        .expect(200);
-    assert_eq!(late["state"], "ready", "a slow party still finds it ready");
-    client
-        .put(&of(&second), r#"{"parties":2}"#)
-        .await
-        .problem(409, "barrier-full");
-    let path = format!("{}?generation=1&wait=1m", of(&second));
-    let waiting = member
-        .long_poll(async move { client.delete(&path).await })
+#[tokio::test]
+async fn a_restarted_party_counts_once() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let crashed = member
+        .long_poll(arrive(client, "a%2F1?wait=5m", 3, 1))
         .await;
-    client
-        .delete(&format!("{}?generation=1", of(&first)))
+    crashed.abort();
+    let again = continued("b", &arrive(client, "b", 3, 1).await);
+    let problem = timed_out(&arrive(client, "a%2F1?wait=1ms", 3, 1).await);
+    assert_eq!(problem["detail"], "2 of 3 arrived: a/1, b");
+    assert_eq!([&problem["arrived"], &problem["count"]], [2, 3]);
+    assert_eq!(arrive(client, "c", 3, 1).await.expect(200)["round"], 2);
+
+    // The round has opened between two requests of b, and its history is gone.
+    timed_out(&arrive(client, "c", 3, 2).await);
+    let handle = member.handle();
+    handle
+        .maintenance()
+        .compact(Identity::default(), handle.revision(), true)
         .await
-        .expect(204);
-    joined(waiting).await.expect(204);
+        .unwrap();
+    arrive(client, &again, 3, 1).await.expect(200);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_barrier_of_two_lets_two_of_nine_callers_pass() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let call = |party| async move { arrive(client, &format!("{party}?wait=5m"), 2, 1).await };
+    let mut responses = join_all((0..9).map(call)).await;
+    responses.retain(|response| response.status != 200);
+    assert_eq!(responses.len(), 7);
+    for response in responses {
+        response.problem(409, "barrier-full");
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_timeout_names_a_dead_party_and_its_restart_may_finish() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    timed_out(&arrive(client, "a", 2, 1).await);
+    arrive(client, "b", 2, 1).await.expect(200);
+    let leaving = member.long_poll(arrive(client, "a?wait=5m", 2, 2)).await;
+    let problem = timed_out(&arrive(client, "a?wait=1ms", 2, 2).await);
+    assert_eq!(problem["detail"], "1 of 2 arrived: a; missing: b");
+    for document in [problem, client.get(STEP).await.expect(200)] {
+        assert_eq!(document["arrived_parties"], json!(["a"]));
+        assert_eq!(document["missing_parties"], json!(["b"]));
+    }
     assert_eq!(
-        client
-            .put(&of(&second), r#"{"parties":2}"#)
-            .await
-            .expect(202)["generation"],
+        client.get("/v1/sessions").await.expect(200)["items"],
+        json!([]),
+        "an outage has nothing to end"
+    );
+    for round in [1, 2] {
+        arrive(client, "b", 2, round).await.expect(200);
+    }
+    joined(leaving).await.expect(200);
+    let reentered = arrive(client, "b", 2, 1).await;
+    assert_eq!(
+        reentered.problem(409, "barrier-mismatch")["latest_round"],
         2
     );
-    client
-        .delete(&format!("{}?generation=1", of(&second)))
-        .await
-        .expect(204);
-    assert_eq!(
-        parties(&client.get(STAGE).await.expect(200)),
-        1,
-        "no party of the former round is left"
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_timeout_finds_the_missing_party_among_hundreds() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let handle = member.handle();
+    for (round, end) in [(1, 400), (2, 398)] {
+        let arrivals = (100..end).map(|party: u32| {
+            let arrive = recipes::barrier::Arrive {
+                prefix: "/default/_meta/cyclic-barriers/step/".into(),
+                party: party.to_string(),
+                count: 300,
+                round,
+                ttl: None,
+            };
+            handle.run(Identity::default(), arrive)
+        });
+        assert!(join_all(arrivals).await.iter().all(Result::is_ok));
+    }
+    // This request keeps the shared names in memory, which must not hide the next arrival.
+    let waiting = member
+        .long_poll(arrive(client, "100?wait=5m", 300, 2))
+        .await;
+    let problem = timed_out(&arrive(client, "101", 300, 2).await);
+    assert_eq!(problem["missing_parties"], json!(["398", "399"]));
+    let problem = timed_out(&arrive(client, "398", 300, 2).await);
+    assert_eq!(problem["arrived_parties"].as_array().unwrap().len(), 100);
+    let detail = problem["detail"].as_str().unwrap();
+    assert!(
+        detail.ends_with("109 and 289 more; missing: 399"),
+        "{detail}"
     );
-    client.delete(&of(&second)).await.expect(204);
-    assert_eq!(client.get(STAGE).await.expect(200)["state"], "idle");
+    arrive(client, "399", 300, 2).await.expect(200);
+    joined(waiting).await.expect(200);
     member.stop().await;
 }
 
 #[tokio::test]
-async fn a_party_whose_session_ends_leaves_and_gets_an_error() {
+async fn an_abort_breaks_only_unfinished_rounds() {
     let member = RestMember::start().await;
     let client = member.client;
-    let document = r#"{"parties":2,"wait":"1m"}"#;
-    for path in [STAGE, STEP] {
-        let session = client.session().await;
-        let mine = format!("{path}/parties/{session}");
-        let request = mine.clone();
-        let waiting = tokio::spawn(async move { client.put(&request, document).await });
-        until(client, path, |state| parties(state) == 1).await;
-        client
-            .delete(&format!("/v1/sessions/{session}"))
-            .await
-            .expect(204);
-        joined(waiting).await.problem(409, "claim-lost");
-        until(client, path, |state| parties(state) == 0).await;
-        client
-            .put(&mine, document)
-            .await
-            .problem(404, "session-not-found");
-    }
+    let again = continued("a", &arrive(client, "a", 2, 1).await);
+    arrive(client, "b", 2, 1).await.expect(200);
+    let waiting = member.long_poll(arrive(client, "b?wait=5m", 2, 2)).await;
+    assert_eq!(abort(client, STEP).await["abort_reason"], "no disk");
+    let problem = joined(waiting).await.problem(409, "barrier-broken");
+    assert_eq!(problem["detail"], "step was aborted: no disk");
+    arrive(client, &again, 2, 1).await.expect(200);
+    arrive(client, "a", 2, 2)
+        .await
+        .problem(409, "barrier-broken");
+
+    abort(client, LATCH).await;
+    count_down(client, "a").await.problem(409, "barrier-broken");
+    client
+        .get(&format!("{LATCH}?wait=5m"))
+        .await
+        .problem(409, "barrier-broken");
     member.stop().await;
 }
 
 #[tokio::test]
-async fn a_party_that_hangs_up_is_taken_back() {
+async fn a_deleted_or_replaced_barrier_is_not_found() {
     let member = RestMember::start().await;
     let client = member.client;
-    let document = r#"{"parties":2,"wait":"1m"}"#;
-    for path in [STAGE, STEP] {
-        let mine = format!("{path}/parties/{}", client.session().await);
-        let waiting = tokio::spawn(async move { client.put(&mine, document).await });
-        until(client, path, |state| parties(state) == 1).await;
-        waiting.abort();
-        until(client, path, |state| parties(state) == 0).await;
-    }
+    let again = continued("a", &arrive(client, "a", 2, 1).await);
+    let waiting = member.long_poll(arrive(client, "a?wait=5m", 2, 1)).await;
+    client.delete(STEP).await.expect(204);
+    joined(waiting).await.problem(404, "barrier-not-found");
+    arrive(client, &again, 2, 1)
+        .await
+        .problem(404, "barrier-not-found");
+    assert!(client.get(STEP).await.expect(200)["create_revision"].is_null());
+    arrive(client, "a", 1, 1).await.expect(200);
+    arrive(client, &again, 2, 1)
+        .await
+        .problem(404, "barrier-not-found");
     member.stop().await;
 }
 
 #[tokio::test]
-async fn a_cyclic_barrier_trips_and_stands_again() {
+#[ignore = "slow: waits for the TTL of a lease"]
+async fn an_expired_latch_is_not_found() {
     let member = RestMember::start().await;
     let client = member.client;
-    let first = client.session().await;
-    let second = client.session().await;
-    let of = |session: &str| format!("{STEP}/parties/{session}");
-    for generation in 1..=2 {
-        let path = of(&first);
-        let waiting =
-            tokio::spawn(async move { client.put(&path, r#"{"parties":2,"wait":"1m"}"#).await });
-        until(client, STEP, |state| parties(state) == 1).await;
-        let tripped = client
-            .put(&of(&second), r#"{"parties":2}"#)
-            .await
-            .expect(200);
-        assert_eq!(
-            (&tripped["state"], &tripped["generation"]),
-            (&"ready".into(), &generation.into())
-        );
-        assert_eq!(joined(waiting).await.expect(200)["generation"], generation);
-    }
-    let again = client
-        .put(&of(&second), r#"{"parties":2,"generation":2}"#)
+    let latch = client
+        .put(&format!("{LATCH}/parties/a"), r#"{"count":2,"ttl":"1s"}"#)
         .await
         .expect(200);
-    assert_eq!(
-        again["state"], "ready",
-        "a repeated request is no arrival at the next one"
+    let wait = format!(
+        "{LATCH}?wait=5m&create_revision={}",
+        latch["create_revision"]
     );
+    for _ in 0..2 {
+        client.get(&wait).await.problem(404, "barrier-not-found");
+    }
+    assert_eq!(
+        client.get("/v1/kv?prefix=/default/").await.expect(200)["items"],
+        json!([])
+    );
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_latch_is_closed_while_absent_and_stays_open() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let poll = format!("{LATCH}?wait=0s");
+    assert!(timed_out(&client.get(&poll).await)["create_revision"].is_null());
+    let waiting = member
+        .long_poll(async move { client.get(&format!("{LATCH}?wait=5m")).await })
+        .await;
+    assert_eq!(
+        client.get("/v1/latches").await.expect(200)["items"],
+        json!([])
+    );
+    for _ in 0..2 {
+        assert_eq!(count_down(client, "a").await.expect(200)["open"], false);
+    }
     client
-        .put(&of(&second), r#"{"parties":2,"generation":4}"#)
+        .put(&format!("{LATCH}/parties/b"), r#"{"count":3}"#)
         .await
         .problem(409, "barrier-mismatch");
-    let waiting = client
-        .put(&of(&second), r#"{"parties":2}"#)
-        .await
-        .expect(202);
+    let again = continued(LATCH, &client.get(&poll).await);
+    count_down(client, "b").await.expect(200);
+    assert_eq!(joined(waiting).await.expect(200)["open"], true);
+    assert!(abort(client, LATCH).await["abort_reason"].is_null());
     assert_eq!(
-        (&waiting["generation"], &waiting["arrived"]),
-        (&3.into(), &1.into())
+        count_down(client, "surplus").await.expect(200)["arrived"],
+        2
     );
-    client
-        .put(&of(&first), r#"{"parties":3}"#)
+    client.get(&again).await.expect(200);
+    assert_eq!(
+        client.get(LATCH).await.expect(200)["arrived_parties"],
+        json!(["a", "b"])
+    );
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn quotas_count_arrivals_as_writes_and_continued_waits_as_reads() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let limit = async |quota| {
+        client
+            .put("/v1/namespaces/default/quota", quota)
+            .await
+            .expect(200)
+    };
+    limit(r#"{"waiters":0,"keys":3}"#).await;
+    let first = arrive(client, "a?wait=0s", 2, 1).await;
+    let again = continued("a", &first);
+    for (party, policy) in [("a?wait=1s", "waiters"), (&again, "waiters"), ("b", "keys")] {
+        let refused = arrive(client, party, 2, 1)
+            .await
+            .problem(429, "quota-exceeded");
+        assert_eq!(refused["violated-policies"], json!([policy]));
+    }
+    limit(r#"{"writes_per_second":1}"#).await;
+    for _ in 0..10 {
+        timed_out(&arrive(client, &again, 2, 1).await);
+    }
+    arrive(client, &continued("b", &first), 2, 1)
         .await
         .problem(409, "barrier-mismatch");
-    client.delete(&of(&second)).await.expect(204);
-    assert_eq!(parties(&client.get(STEP).await.expect(200)), 0);
+    assert_eq!(client.get(STEP).await.expect(200)["arrived"], 1);
     member.stop().await;
 }
 
+/// The lease belongs to the first user, and an ordinary lease takes only 500 keys of others.
 #[tokio::test]
-async fn a_party_that_sees_a_trip_late_passes_only_if_it_was_present() {
-    let member = RestMember::start().await;
-    let client = member.client;
-    let handle = member.handle();
-    let coordinator = member.coordinator();
-    let anyone = Identity::default;
-    let prefix = "/default/cyclic-barriers/step/";
-    let other = format!("{STEP}/parties");
-    let cases = [
-        (false, 0, false),
-        (false, 20, false),
-        (true, 0, false),
-        (true, 20, false),
-        (true, 0, true),
-    ];
-    for (id, (leaves, later_trips, is_compacted)) in (1..).zip(cases) {
-        let lease = LeaseId::new(id);
-        handle.leases().grant(anyone(), lease, 600).await.unwrap();
-        let arrive = Arrive {
-            prefix: prefix.into(),
-            session: Session::Existing(lease),
-            parties: 2,
-            generation: None,
-        };
-        let mut late = pin!(barrier::arrive(&coordinator, anyone(), arrive, TIMEOUT));
-        until_written(&handle, &format!("{prefix}parties/"), late.as_mut()).await;
-        if leaves {
-            handle.leases().revoke(anyone(), lease).await.unwrap();
-            client
-                .post(&other, r#"{"ttl":"1m","parties":2}"#)
-                .await
-                .expect(202);
-        }
-        client
-            .post(&other, r#"{"ttl":"1m","parties":2}"#)
-            .await
-            .expect(200);
-        for _ in 0..later_trips {
-            client
-                .post(&other, r#"{"ttl":"1m","parties":1}"#)
-                .await
-                .expect(200);
-        }
-        if is_compacted {
-            handle
-                .maintenance()
-                .compact(anyone(), handle.revision(), false)
-                .await
-                .unwrap();
-        }
-        match late.await.unwrap().1 {
-            WaitOutcome::Lost if leaves => {}
-            WaitOutcome::Decided(ArriveOutcome::Tripped { .. }) if !leaves => {}
-            outcome => panic!("case {id}: {outcome:?}"),
-        }
-    }
-    member.stop().await;
-}
-
-#[tokio::test]
-async fn a_party_that_was_gone_before_its_round_became_ready_is_lost() {
-    let member = RestMember::start().await;
-    let client = member.client;
-    let handle = member.handle();
-    let coordinator = member.coordinator();
-    let lease = LeaseId::new(1);
-    let other = async || {
-        client
-            .post(&format!("{STAGE}/parties"), r#"{"ttl":"1m","parties":3}"#)
+#[ignore = "slow: signs and checks 600 tokens"]
+async fn six_hundred_users_arrive_at_a_latch_with_a_ttl() {
+    let issuer = Issuer::new("pay");
+    let member = secured(issuer.access_tokens()).await;
+    let count_down = async |party: u32, scope| {
+        let user = User::with(&member, issuer.token(&format!("user-{party}"), scope));
+        let path = format!("/v1/ns/pay/latches/start/parties/{party}");
+        user.call(Method::PUT, &path, r#"{"count":600,"ttl":"1h"}"#)
             .await
     };
-    other().await.expect(202);
-    let prefix = "/default/double-barriers/stage/";
-    let record = "/default/_meta/double-barriers/stage".into();
-    handle
-        .leases()
-        .grant(Identity::default(), lease, 600)
-        .await
-        .unwrap();
-    let enter = Enter {
-        prefix: prefix.into(),
-        record,
-        session: Session::Existing(lease),
-        count: 3,
-    };
-    let mut late = pin!(barrier::enter(
-        &coordinator,
-        Identity::default(),
-        enter,
-        TIMEOUT
-    ));
-    until_written(&handle, &format!("{prefix}waiters/"), late.as_mut()).await;
-    handle
-        .leases()
-        .revoke(Identity::default(), lease)
-        .await
-        .unwrap();
-    other().await.expect(202);
-    other().await.expect(200);
-    assert_eq!(late.await.unwrap().1, WaitOutcome::Lost);
-    member.stop().await;
-}
-
-#[tokio::test]
-async fn a_party_needs_no_session_of_its_own() {
-    let member = RestMember::start().await;
-    let client = member.client;
-    let document = r#"{"ttl":"1m","parties":2}"#;
-    for barrier in [STAGE, STEP] {
-        let parties = format!("{barrier}/parties");
-        client
-            .post(&parties, r#"{"parties":2}"#)
-            .await
-            .problem(400, "invalid-request");
-        let first = client.post(&parties, document).await.expect(202);
+    for party in 1..600 {
         assert_eq!(
-            (&first["state"], &first["generation"]),
-            (&"entering".into(), &1.into())
+            count_down(party, "sync:acquire").await.expect(200)["arrived"],
+            party
         );
-        assert_eq!(
-            (&first["parties"], &first["arrived"]),
-            (&2.into(), &1.into())
-        );
-        assert_eq!(
-            (&first["ttl"], &first["resource"]),
-            (&"60s".into(), &barrier.into())
-        );
-        let session = first["session"].as_str().expect("a session");
-        assert_eq!(
-            client.get(barrier).await.expect(200)["sessions"],
-            json!([session])
-        );
-        let second = client.post(&parties, document).await.expect(200);
-        assert_eq!(
-            (&second["state"], &second["arrived"]),
-            (&"ready".into(), &2.into())
-        );
-        client.delete(&format!("{parties}/{session}")).await;
-        client
-            .get(&format!("/v1/sessions/{session}"))
-            .await
-            .problem(404, "session-not-found");
     }
+    for party in [1, 600] {
+        count_down(party, "sync:read")
+            .await
+            .problem(403, "permission-denied");
+    }
+    assert_eq!(
+        count_down(600, "sync:acquire").await.expect(200)["open"],
+        true
+    );
     member.stop().await;
 }
 
@@ -413,7 +388,6 @@ async fn every_kind_of_synchroniser_can_be_listed() {
     let client = member.client;
     for kind in [
         "barriers",
-        "double-barriers",
         "cyclic-barriers",
         "latches",
         "counters",
@@ -428,23 +402,16 @@ async fn every_kind_of_synchroniser_can_be_listed() {
     }
     client.put("/v1/barriers/a%2Fb", "").await.expect(201);
     client
-        .post(
-            "/v1/double-barriers/a%2Fb/parties",
-            r#"{"ttl":"1m","parties":3}"#,
+        .put(
+            "/v1/cyclic-barriers/a%2Fb/parties/a",
+            r#"{"count":1,"round":1}"#,
         )
         .await
-        .expect(202);
+        .expect(200);
     client
-        .post(
-            "/v1/cyclic-barriers/a%2Fb/parties",
-            r#"{"ttl":"1m","parties":3}"#,
-        )
+        .put("/v1/latches/a%2Fb/parties/a", r#"{"count":2}"#)
         .await
-        .expect(202);
-    client
-        .put("/v1/latches/a%2Fb", r#"{"count":2}"#)
-        .await
-        .expect(201);
+        .expect(200);
     client
         .put("/v1/counters/a%2Fb", r#"{"value":7}"#)
         .await
@@ -459,7 +426,6 @@ async fn every_kind_of_synchroniser_can_be_listed() {
         .expect(201);
     for kind in [
         "barriers",
-        "double-barriers",
         "cyclic-barriers",
         "latches",
         "counters",
@@ -498,19 +464,32 @@ async fn every_kind_of_synchroniser_can_be_listed() {
 async fn invalid_requests_are_refused() {
     let member = RestMember::start().await;
     let client = member.client;
-    let session = client.session().await;
+    for path in [LATCH, "/v1/barriers/a"] {
+        client
+            .get(&format!("{path}?create_revision=1"))
+            .await
+            .problem(400, "invalid-request");
+    }
+    client
+        .get(&format!("{STEP}?wait=1s"))
+        .await
+        .problem(400, "invalid-request");
+    client
+        .post(&format!("{STEP}/abort"), "{}")
+        .await
+        .problem(400, "invalid-request");
     for (path, document) in [
-        (format!("{STAGE}/parties/{session}"), "{}"),
-        (format!("{STAGE}/parties/{session}"), r#"{"parties":0}"#),
+        (format!("{STEP}/parties/a"), r#"{"count":1}"#),
+        (format!("{STEP}/parties/a"), r#"{"count":1,"round":0}"#),
         (
-            format!("{STAGE}/parties/{session}"),
-            r#"{"parties":1,"ttl":"10s"}"#,
+            format!("{STEP}/parties/a?wait=1h"),
+            r#"{"count":1,"round":1}"#,
         ),
-        (format!("{STEP}/parties/{session}"), r#"{"parties":0}"#),
-        (
-            format!("{STEP}/parties/{session}"),
-            r#"{"parties":1,"wait":"1h"}"#,
-        ),
+        (format!("{LATCH}/parties/a"), "{}"),
+        (format!("{LATCH}/parties/a"), r#"{"count":4001}"#),
+        (format!("{LATCH}/parties/a"), r#"{"count":1,"ttl":"0s"}"#),
+        (format!("{LATCH}/parties/a?wait=1s"), r#"{"count":1}"#),
+        (format!("{LATCH}/parties/%0A"), r#"{"count":1}"#),
         ("/v1/ns/-/barriers/a".to_owned(), ""),
     ] {
         client
@@ -524,60 +503,6 @@ async fn invalid_requests_are_refused() {
         .keys(&Identity::default(), below)
         .await
         .unwrap();
-    assert_eq!(left.len(), 1, "the session, and nothing else");
-    member.stop().await;
-}
-
-#[tokio::test]
-async fn a_party_that_leaves_waits_until_the_others_have_left() {
-    let member = RestMember::start().await;
-    let client = member.client;
-    let first = format!("{STAGE}/parties/{}", client.session().await);
-    let second = format!("{STAGE}/parties/{}", client.session().await);
-    client.put(&first, r#"{"parties":2}"#).await.expect(202);
-    client.put(&second, r#"{"parties":2}"#).await.expect(200);
-    assert_eq!(client.get(STAGE).await.expect(200)["state"], "ready");
-    let leaving = client
-        .delete(&format!("{first}?generation=1&wait=20ms"))
-        .await
-        .expect(202);
-    assert_eq!(
-        (&leaving["state"], &leaving["arrived"]),
-        (&json!("leaving"), &json!(1))
-    );
-    client.delete(&second).await.expect(204);
-
-    client.put(&first, r#"{"parties":2}"#).await.expect(202);
-    client.put(&second, r#"{"parties":2}"#).await.expect(200);
-    let waiting = tokio::spawn(async move { client.delete(&format!("{first}?wait=5m")).await });
-    until(client, STAGE, |state| parties(state) == 1).await;
-    assert!(!waiting.is_finished());
-    client.delete(&second).await.expect(204);
-    joined(waiting).await.expect(204);
-    member.stop().await;
-}
-
-#[tokio::test]
-async fn a_party_stays_when_its_wait_ends() {
-    let member = RestMember::start().await;
-    let client = member.client;
-    for barrier in [STAGE, STEP] {
-        let first = format!("{barrier}/parties/{}", client.session().await);
-        let second = format!("{barrier}/parties/{}", client.session().await);
-        let party = client
-            .put(&first, r#"{"parties":2,"wait":"20ms"}"#)
-            .await
-            .expect(202);
-        assert_eq!(
-            (&party["state"], &party["arrived"]),
-            (&json!("entering"), &json!(1)),
-            "{barrier}"
-        );
-        assert_eq!(
-            client.put(&second, r#"{"parties":2}"#).await.expect(200)["state"],
-            "ready",
-            "{barrier}"
-        );
-    }
+    assert!(left.is_empty());
     member.stop().await;
 }

@@ -66,7 +66,7 @@ async fn a_condition_that_would_be_ignored_is_refused() {
     let member = RestMember::start().await;
     let client = member.client;
     for name in ["If-Match", "If-None-Match"] {
-        for kind in ["barriers", "latches", "queues", "schedules", "sessions"] {
+        for kind in ["barriers", "queues", "schedules", "sessions"] {
             for method in [Method::PUT, Method::DELETE] {
                 let path = format!("/v1/{kind}/a");
                 let response = client.call(method, &path, &[(name, "*")], "").await;

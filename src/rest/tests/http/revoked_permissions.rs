@@ -184,20 +184,16 @@ async fn every_wait_is_refused(deletes: bool) {
     for (path, document) in [
         ("/v1/semaphores/s", r#"{"limit":1}"#),
         ("/v1/barriers/b", ""),
-        ("/v1/latches/l", r#"{"count":1}"#),
+        ("/v1/latches/l/parties/a", r#"{"count":2}"#),
     ] {
         let made = svc.call(Method::PUT, path, document).await;
         assert!((200..300).contains(&made.status), "{path}: {made:?}");
     }
     let lines = [
-        ("/v1/rw-locks/r/claims", ""),
-        ("/v1/semaphores/s/claims", ""),
-        ("/v1/locks/a/claims", ""),
-        ("/v1/elections/e/candidates", ""),
-    ];
-    let parties = [
-        ("/v1/double-barriers/d/parties", r#","parties":2"#),
-        ("/v1/cyclic-barriers/c/parties", r#","parties":2"#),
+        "/v1/rw-locks/r/claims",
+        "/v1/semaphores/s/claims",
+        "/v1/locks/a/claims",
+        "/v1/elections/e/candidates",
     ];
     let mut waiting = Vec::new();
     let mut wait = |method: Method, path: &'static str, document: String| {
@@ -207,22 +203,24 @@ async fn every_wait_is_refused(deletes: bool) {
             tokio::spawn(async move { guest.call(method, path, &document).await }),
         ));
     };
-    for (path, rest) in lines {
-        svc.call(Method::POST, path, &format!(r#"{{"ttl":"10m"{rest}}}"#))
+    for path in lines {
+        svc.call(Method::POST, path, r#"{"ttl":"10m"}"#)
             .await
             .expect(201);
     }
-    for (path, rest) in lines
-        .into_iter()
-        .chain(parties)
-        .chain([("/v1/queues/q/claims", "")])
-    {
+    for path in lines.into_iter().chain(["/v1/queues/q/claims"]) {
         wait(
             Method::POST,
             path,
-            format!(r#"{{"ttl":"10m","wait":"10m"{rest}}}"#),
+            r#"{"ttl":"10m","wait":"10m"}"#.to_owned(),
         );
     }
+    let arrival = r#"{"count":2,"round":1}"#.to_owned();
+    wait(
+        Method::PUT,
+        "/v1/cyclic-barriers/c/parties/a?wait=10m",
+        arrival,
+    );
     for path in [
         "/v1/barriers/b?wait=10m",
         "/v1/latches/l?wait=10m",

@@ -9,8 +9,6 @@ use crate::support::{Client, KEEP, RestMember, SUFFIX, TestResponse, joined};
 
 const LOCK: &str = "/v1/locks/busy/claims";
 const ELECTION: &str = "/v1/elections/busy/candidates";
-const DOUBLE: &str = "/v1/double-barriers/b/parties";
-const CYCLIC: &str = "/v1/cyclic-barriers/b/parties";
 
 #[tokio::test]
 #[ignore = "slow: waits for the TTL of a lease"]
@@ -36,10 +34,6 @@ async fn no_wait_keeps_the_session_of_a_silent_client_alive() {
         let other = format!("{path}0");
         puts.push(start_put(&member, other, r#"{"wait":"10m"}"#).await);
     }
-    for collection in [DOUBLE, CYCLIC] {
-        let path = format!("{collection}/{silent}");
-        puts.push(start_put(&member, path, r#"{"parties":2,"wait":"10m"}"#).await);
-    }
 
     for (waits, status, code) in [(puts, 409, "claim-lost"), (polls, 404, "claim-not-found")] {
         for wait in waits {
@@ -59,13 +53,7 @@ async fn a_request_and_its_retry_renew_the_session_that_it_has_opened() {
     let client = member.client;
     occupy(client).await;
     let claim = r#"{"ttl":"5s","wait":"7s","keep_position":true}"#;
-    let party = r#"{"ttl":"5s","wait":"7s","parties":2}"#;
-    let requests = [
-        ("lock", LOCK, claim),
-        ("election", ELECTION, claim),
-        ("double", DOUBLE, party),
-        ("cyclic", CYCLIC, party),
-    ];
+    let requests = [("lock", LOCK, claim), ("election", ELECTION, claim)];
     let waits = requests.map(|(key, path, body)| async move {
         let headers = [
             ("content-type", "application/json"),

@@ -38,20 +38,26 @@ pub(crate) fn admit(
 ) -> Result<(), Rejection> {
     let mut growth = BTreeMap::<LeaseId, DataSize>::new();
     let mut charged = BTreeSet::new();
+    // The lease of a barrier belongs to its first party, but takes the keys of all parties.
+    let mut of_barriers = BTreeSet::new();
     for event in &written.events {
         let Event { kv, .. } = event;
         if event.is_create() && model::stored_key_bytes(&kv.key) > USER_KEY_BYTES_MAX {
             return Err(Rejection::TooLarge(FixedBound::KeySize));
         }
+        let role = Role::from_kv(kv);
         // Notices and stored responses do not count, because the members attach them, whichever
         // client causes them.
-        if !kv.lease.is_some() || matches!(Role::from_kv(kv), Role::Notice | Role::Response) {
+        if !kv.lease.is_some() || matches!(role, Role::Notice | Role::Response) {
             continue;
+        }
+        if matches!(role, Role::Metadata(kind) if kind.has_parties()) {
+            of_barriers.insert(kv.lease);
         }
         let sum = growth.entry(kv.lease).or_default();
         if attaches_key(event) {
             *sum = *sum + DataSize::from_kv(kv);
-            if leases.needs_charge(kv.lease, client) {
+            if !of_barriers.contains(&kv.lease) && leases.needs_charge(kv.lease, client) {
                 charged.insert(kv.lease);
             }
         } else {
@@ -63,22 +69,23 @@ pub(crate) fn admit(
         .iter()
         .filter(|granted| !granted.owner.is_empty());
     leases.admit_leases(client, owned.count() + charged.len())?;
-    if !growth
-        .into_iter()
-        .all(|(id, added)| may_grow(client, id, added, leases))
-    {
-        return Err(Rejection::TooLarge(FixedBound::LeaseKeys));
+    for (id, added) in growth {
+        let max = match leases.get(id) {
+            Some(lease) if lease.is_of_another(client) && !of_barriers.contains(&id) => {
+                SIZE_FOR_OTHERS_MAX
+            }
+            Some(_) | None => SIZE_FOR_OWNER_MAX,
+        };
+        if !may_grow(leases.size(id), added, max) {
+            return Err(Rejection::TooLarge(FixedBound::LeaseKeys));
+        }
     }
     written.charged = (!charged.is_empty()).then(|| (charged, client.owner().into_owned()));
     Ok(())
 }
 
 /// Only growth is refused, so a client can still overwrite the keys of a full lease.
-fn may_grow(client: &Identity, id: LeaseId, added: DataSize, leases: &LeaseTable) -> bool {
-    let max = match leases.get(id) {
-        Some(lease) if lease.is_of_another(client) => SIZE_FOR_OTHERS_MAX,
-        Some(_) | None => SIZE_FOR_OWNER_MAX,
-    };
-    let size = leases.size(id) + added;
+fn may_grow(before: DataSize, added: DataSize, max: DataSize) -> bool {
+    let size = before + added;
     (added.keys <= 0 || size.keys <= max.keys) && (added.kib <= 0 || size.kib <= max.kib)
 }

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use model::{Command, FixedBound, Identity, LeaseId, PutRequest, Rejection};
 use recipes::PutExpiring;
-use recipes::barrier::DropLatch;
+use recipes::Remove;
 use recipes::config::{EndWait, TimerKind};
 use recipes::schedule::Tick;
 use recipes::session::OpenSession;
@@ -21,9 +21,9 @@ fn as_cluster(harness: &mut Harness, command: Command) -> Result<(), Rejection> 
         .map(drop)
 }
 
-/// Writes an item that expires with its own lease.
-fn put_item(harness: &mut Harness, name: &str, lease: i64) {
-    let key = format!("{SET}items/{name}");
+/// Writes a failure of an earlier rollout that expires with its own lease.
+fn put_failure(harness: &mut Harness, name: &str, lease: i64) {
+    let key = format!("{SET}acks/0000000000000001/{name}");
     let lease = OpenSession {
         lease: LeaseId::new(lease),
         ttl: 60,
@@ -41,21 +41,15 @@ fn put_item(harness: &mut Harness, name: &str, lease: i64) {
     .unwrap();
 }
 
-/// Forges a rollout whose timer deletes the items `a` and `b`, and ends its wait.
+/// Forges a rollout whose timer deletes the failures `a` and `b`, and ends its wait.
 fn roll_back(harness: &mut Harness) -> Result<(), Rejection> {
-    let rollout = r#"{"version":2,"base":1,"state":"running","step":0,
-        "is_ending":true,"tally":{"failed":1},"on_failure":"rollback",
+    let rollout = r#"{"version":2,"base":1,"state":"running","step":0,"tally":{},
         "steps":[{"percent":50,"bake_ms":7,"timeout_ms":7,"max_failures":{"count":0}}]}"#;
     for (key, value) in [
-        (format!("{SET}releases/0000000000000001"), r#"{"items":{}}"#),
-        (
-            format!("{SET}releases/0000000000000002"),
-            r#"{"items":{"a":{"value":"1"},"b":{"value":"1"}}}"#,
-        ),
         (format!("{SET}rollout"), rollout),
         (
-            format!("/_timers{SET}"),
-            r#"{"version":2,"step":0,"for_ms":0}"#,
+            format!("/_timers{SET}timeout"),
+            r#"{"version":2,"step":0,"for_ms":21}"#,
         ),
     ] {
         as_cluster(harness, put(&key, value)).unwrap();
@@ -65,7 +59,7 @@ fn roll_back(harness: &mut Harness) -> Result<(), Rejection> {
         harness,
         recipe(EndWait {
             set: bytes(SET),
-            kind: TimerKind::Bake,
+            kind: TimerKind::Timeout,
             written,
         }),
     )
@@ -73,7 +67,7 @@ fn roll_back(harness: &mut Harness) -> Result<(), Rejection> {
 
 #[test]
 fn a_lease_ends_although_it_has_a_key_that_its_rollout_would_write() {
-    let rollout = r#"{"version":2,"state":"running","step":0,"tally":{},"on_failure":"rollback",
+    let rollout = r#"{"version":2,"state":"running","step":0,"tally":{},
         "steps":[{"percent":100,"bake_ms":7,"timeout_ms":7,"max_failures":{"count":0}}]}"#;
     let id = LeaseId::new(1);
     let leased = |key: &str, value: &str| {
@@ -116,8 +110,8 @@ fn a_lease_ends_although_it_has_a_key_that_its_rollout_would_write() {
 #[test]
 fn a_timer_ends_no_lease_with_keys_of_others() {
     let mut harness = secured();
-    put_item(&mut harness, "a", 1);
-    put_item(&mut harness, "b", 2);
+    put_failure(&mut harness, "a", 1);
+    put_failure(&mut harness, "b", 2);
     as_cluster(&mut harness, put_leased("/other/key", 1)).unwrap();
     assert_eq!(roll_back(&mut harness), Ok(()));
     assert_eq!(harness.keys_of(LeaseId::new(1)), ["/other/key"]);
@@ -149,19 +143,13 @@ fn a_timer_creates_no_very_long_key() {
             key: bytes(key),
             due_ms: 7,
             now_ms: 7,
+            latest_ms: 7,
+            missed: 0,
             next_ms: Some(8),
             value: bytes("now"),
         };
         assert_eq!(as_cluster(&mut harness, recipe(tick)), expected);
     }
-}
-
-fn drop_latch() -> Command {
-    recipe(DropLatch {
-        key: bytes("/pay/latches/l"),
-        parties: bytes("/pay/parties/l/"),
-        is_continued: false,
-    })
 }
 
 #[test]
@@ -172,8 +160,11 @@ fn a_recipe_that_deletes_a_range_is_long_work() {
         RUNS.set(RUNS.get() + 1);
         work();
     });
-    put_item(&mut harness, "a", 1);
+    put_failure(&mut harness, "a", 1);
     assert_eq!(RUNS.get(), 0);
-    harness.ok(drop_latch());
+    harness.ok(recipe(Remove {
+        keys: vec![model::KeyRange::prefix(bytes("/pay/_meta/latches/l/"))],
+        ..Remove::default()
+    }));
     assert_eq!(RUNS.get(), 1);
 }

@@ -122,7 +122,7 @@ impl Client {
     }
 
     /// As a proxy can, delivers one request in `one_in` during the failures late, at any member.
-    pub(super) fn send_late(&self, one_in: u64, request: Request) {
+    pub(crate) fn send_late(&self, one_in: u64, request: Request) {
         if Instant::now() < self.until && self.rng().once_in(one_in) {
             let proxy = self.elsewhere();
             tokio::spawn(async move {

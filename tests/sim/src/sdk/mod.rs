@@ -13,5 +13,5 @@ mod session;
 pub(crate) use claim::Claim;
 pub(crate) use client::Client;
 pub(crate) use events::{Connection, Event, Events};
-pub(crate) use request::{Request, number, text};
+pub(crate) use request::{Request, Response, number, text};
 pub(crate) use session::Session;

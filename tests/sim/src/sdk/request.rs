@@ -7,6 +7,7 @@ use axum::http::{self, Method};
 use serde_json::Value;
 
 /// A request that a client can send many times.
+#[derive(Clone)]
 pub(crate) struct Request {
     method: Method,
     /// Path below `/v1`, with the query.

@@ -1,22 +1,20 @@
-//! No client passes a barrier or a latch before all parties have sent their requests, however often
-//! they repeat them. Each round has a new name, so a late request cannot disturb the next one.
+//! A latch or a round opens only after all parties have sent their arrivals, although parties
+//! crash, restart and repeat. No arrival is lost, and a waiter misses no release of a gate: either
+//! would block the workload, which then fails the check of liveness.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::time::Duration;
 
-use futures::future::{join_all, try_join_all};
+use futures::future::join_all;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::context::{Context, ensure};
-use crate::sdk::{Client, Request, Session, number};
+use crate::sdk::{Client, Request, Response, number};
 
 const PARTIES: i64 = 3;
-
-/// Time after which the parties give a round up. A party that has lost a response can miss its
-/// round of a double barrier, and wait alone in the next one.
-const ROUND_TIMEOUT: Duration = Duration::from_secs(20);
+const ROUNDS: usize = 3;
 
 /// The kind of barrier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,155 +22,169 @@ pub(crate) enum Kind {
     Simple,
     Latch,
     Cyclic,
-    Double,
+    /// A cyclic barrier that a client aborts at any moment.
+    Aborted,
 }
 
-/// One use of a barrier.
-struct Round<'a> {
+/// One use of a barrier, with a name of its own.
+struct Run<'a> {
     context: &'a Context,
     name: String,
-    /// Number of parties that have begun to arrive, in the first and the second generation.
-    arrived: [AtomicI64; 2],
-    /// Number of parties that have passed a double barrier, and not begun to leave.
-    working: AtomicI64,
+    /// Longer than the simulation, if there is one.
+    ttl: Option<&'static str>,
+    /// Number of parties that have begun to arrive in each round.
+    arrived: [AtomicI64; ROUNDS],
 }
 
 pub(super) async fn run(context: &Context, kind: Kind) {
     context.add_goals(&["rounds"]);
-    let [waiter, parties @ ..] = context.clients::<4>();
+    let [other, parties @ ..] = context.clients::<4>();
     while !context.is_done() {
-        let round = Round {
+        let ttl = other.rng().once_in(2).then_some("24h");
+        let run = Run {
             context,
-            name: waiter.unique(),
+            name: other.unique(),
+            ttl,
             arrived: Default::default(),
-            working: AtomicI64::new(0),
         };
-        let is_complete = match kind {
-            Kind::Simple => round.simple(&parties[0], &waiter).await,
-            Kind::Latch => round.latch(&parties, &waiter).await,
-            Kind::Cyclic | Kind::Double => round.with_sessions(&parties, kind).await,
-        };
-        if is_complete {
-            context.reach("rounds");
+        match kind {
+            Kind::Simple => run.gate(&parties[0], &other).await,
+            Kind::Latch => run.latch(&parties, &other).await,
+            Kind::Cyclic => run.cyclic(&parties, None).await,
+            Kind::Aborted => run.cyclic(&parties, Some(&other)).await,
         }
+        context.reach("rounds");
     }
 }
 
-impl Round<'_> {
-    async fn simple(&self, owner: &Client, waiter: &Client) -> bool {
+impl Run<'_> {
+    /// The owner releases the gate only for a moment.
+    async fn gate(&self, owner: &Client, waiter: &Client) {
         let path = format!("/barriers/{}", self.name);
-        owner.send(&Request::put(&path), &[200, 201]).await;
+        let hold = || Request::put(&path).idempotency_key(owner.unique());
+        owner.send(&hold(), &[200, 201]).await;
+        let request = |query: &str| Request::get(&format!("{path}?{query}"));
+        let first = waiter.send(&request("wait=0s"), &[200, 409]).await;
         let is_released = AtomicBool::new(false);
         let release = async {
-            owner.sleep_ms(0, 1500).await;
+            owner.sleep_ms(1, 1500).await;
             is_released.store(true, Relaxed);
-            owner.send(&Request::delete(&path), &[204]).await;
+            let release = Request::delete(&path).idempotency_key(owner.unique());
+            owner.send(&release, &[204]).await;
+            owner.send(&hold(), &[200, 201]).await;
         };
         let wait = async {
-            let is_open = waiter.get(&format!("{path}?wait=2s")).await["held"] == false;
-            let may_open = is_released.load(Relaxed);
-            ensure!(self.context, may_open || !is_open, "{path} opens early");
-            is_open
+            let end = wait_on(waiter, first, request).await;
+            let is_right = end.status == 200 && is_released.load(Relaxed);
+            ensure!(self.context, is_right, "{path} ends early with {end}");
         };
-        tokio::join!(release, wait).1
+        tokio::join!(release, wait);
     }
 
-    async fn latch(&self, parties: &[Client], waiter: &Client) -> bool {
+    async fn latch(&self, parties: &[Client], waiter: &Client) {
         let path = &format!("/latches/{}", self.name);
-        let create = Request::put(path).json(&json!({"count": PARTIES}));
-        waiter.send(&create, &[200, 201]).await;
-        let remaining = &|latch: Value| {
-            let remaining = number(&latch["remaining"]);
-            let missing = PARTIES - self.arrived[0].load(Relaxed);
-            ensure!(
-                self.context,
-                remaining >= missing,
-                "{missing} parties are missing at {latch}"
-            );
-            remaining
-        };
         let count_downs = parties.iter().map(|party| async move {
             party.sleep_ms(0, 1000).await;
-            let request = Request::post(&format!("{path}/count-downs"));
-            let request = if party.rng().once_in(2) {
-                request.json(&json!({"by": party.name}))
-            } else {
-                request.idempotency_key(party.unique())
-            };
+            let request = Request::put(&format!("{path}/parties/{}", party.name))
+                .json(&json!({"count": PARTIES, "ttl": self.ttl}));
             self.arrived[0].fetch_add(1, Relaxed);
-            remaining(party.send(&request, &[200]).await.body);
+            party.send_late(2, request.clone());
+            let latch = with_crashes(party, || party.send(&request, &[200])).await;
+            self.check_arrivals(1, number(&latch.body["arrived"]));
         });
-        let wait = async { remaining(waiter.get(&format!("{path}?wait=2s")).await) == 0 };
-        let (_, has_passed) = tokio::join!(join_all(count_downs), wait);
-        let left = remaining(waiter.get(path).await);
-        ensure!(self.context, left == 0, "{path} has lost a count-down");
-        has_passed
-    }
-
-    /// All parties stop at the first deadline, so no session ends during the round.
-    async fn with_sessions(&self, clients: &[Client], kind: Kind) -> bool {
-        let sessions = join_all(clients.iter().map(Session::open)).await;
-        let parties = sessions.iter().map(|session| async move {
-            let passed = if kind == Kind::Cyclic {
-                session.run(self.cyclic(session)).await
-            } else {
-                session.run(self.double(session)).await
-            };
-            passed.flatten().ok_or(())
-        });
-        let result = timeout(ROUND_TIMEOUT, try_join_all(parties)).await;
-        join_all(sessions.into_iter().map(Session::close)).await;
-        matches!(result, Ok(Ok(_)))
-    }
-
-    async fn cyclic(&self, session: &Session) -> Option<()> {
-        let path = format!("/cyclic-barriers/{}/parties/{}", self.name, session.id);
-        for (arrived, generation) in self.arrived.iter().zip(1..) {
-            let body = json!({"parties": PARTIES, "generation": generation, "wait": "500ms"});
-            let request = Request::put(&path).json(&body);
-            self.pass(session.client(), &request, arrived).await?;
-        }
-        Some(())
-    }
-
-    async fn double(&self, session: &Session) -> Option<()> {
-        let client = session.client();
-        let path = format!("/double-barriers/{}/parties/{}", self.name, session.id);
-        let enter = Request::put(&path).json(&json!({"parties": PARTIES, "wait": "500ms"}));
-        let party = self.pass(client, &enter, &self.arrived[0]).await?;
-        self.working.fetch_add(1, Relaxed);
-        client.sleep_ms(0, 1000).await;
-        self.working.fetch_sub(1, Relaxed);
-        let generation = &party["generation"];
-        let leave = Request::delete(&format!("{path}?generation={generation}&wait=500ms"));
-        while client.send(&leave, &[202, 204]).await.status == 202 {}
-        let working = self.working.load(Relaxed);
-        ensure!(
-            self.context,
-            working == 0,
-            "{path} leaves while {working} parties work"
-        );
-        Some(())
-    }
-
-    /// Arrives until the barrier opens. Returns `None` if the party has lost its place.
-    async fn pass(&self, client: &Client, request: &Request, arrived: &AtomicI64) -> Option<Value> {
-        client.sleep_ms(0, 1200).await;
-        arrived.fetch_add(1, Relaxed);
-        let party = loop {
-            let response = client.send(request, &[200, 202, 409]).await;
-            match response.status {
-                200 => break response.body,
-                202 => {}
-                _ => return None,
-            }
+        let wait = async {
+            let request = |query: &str| Request::get(&format!("{path}?{query}"));
+            let end = with_crashes(waiter, || wait(waiter, request)).await;
+            ensure!(self.context, end.status == 200, "{path} ends with {end}");
+            self.check_arrivals(1, PARTIES);
         };
-        let arrived = arrived.load(Relaxed);
+        tokio::join!(join_all(count_downs), wait);
+        let latch = waiter.get(path).await;
+        ensure!(self.context, latch["open"] == true, "{latch} has closed");
+    }
+
+    /// All parties pass exactly the rounds that have opened before the abort.
+    async fn cyclic(&self, parties: &[Client], aborter: Option<&Client>) {
+        let path = format!("/cyclic-barriers/{}", self.name);
+        let abort = async {
+            let Some(client) = aborter else { return ROUNDS };
+            client.sleep_ms(0, 4000).await;
+            let abort = Request::post(&format!("{path}/abort")).json(&json!({"reason": "failed"}));
+            let barrier = client.send(&abort, &[200]).await.body;
+            usize::try_from(number(&barrier["round"]) - 1).expect("rounds begin at 1")
+        };
+        let work = join_all(parties.iter().map(|party| self.pass_rounds(&path, party)));
+        let (opened, passed) = tokio::join!(abort, work);
         ensure!(
             self.context,
-            arrived == PARTIES,
-            "{request} passes with {arrived} parties"
+            passed.iter().all(|rounds| *rounds == opened),
+            "{path} has opened {opened} rounds, but its parties have passed {passed:?}"
         );
-        Some(party)
     }
+
+    /// Returns the number of rounds that the party has passed.
+    async fn pass_rounds(&self, path: &str, party: &Client) -> usize {
+        for round in 1..=ROUNDS {
+            party.sleep_ms(0, 1200).await;
+            let request = |query: &str| {
+                Request::put(&format!("{path}/parties/{}?{query}", party.name))
+                    .json(&json!({"count": PARTIES, "round": round, "ttl": self.ttl}))
+            };
+            self.arrived[round - 1].fetch_add(1, Relaxed);
+            party.send_late(2, request("wait=0s"));
+            let end = with_crashes(party, || wait(party, request)).await;
+            if end.status != 200 {
+                let is_broken = end.body["code"] == "barrier-broken";
+                ensure!(self.context, is_broken, "round {round} of {path}: {end}");
+                return round - 1;
+            }
+            self.check_arrivals(round, PARTIES);
+        }
+        ROUNDS
+    }
+
+    fn check_arrivals(&self, round: usize, counted: i64) {
+        let sent = self.arrived[round - 1].load(Relaxed);
+        ensure!(
+            self.context,
+            counted <= sent,
+            "{} counts {counted} parties in round {round}, but {sent} have arrived",
+            self.name
+        );
+    }
+}
+
+/// Runs a step of a process that can crash during or after it. A restart begins the step again.
+async fn with_crashes<F: Future>(client: &Client, step: impl Fn() -> F) -> F::Output {
+    while client.rng().once_in(3) {
+        let lifetime = Duration::from_millis(client.rng().between(0, 700));
+        drop(timeout(lifetime, step()).await);
+        client.sleep_ms(0, 500).await;
+    }
+    step().await
+}
+
+/// Waits as the SDKs do. `request` takes the query.
+async fn wait(client: &Client, request: impl Fn(&str) -> Request) -> Response {
+    let first = client.send(&request("wait=0s"), &[200, 409]).await;
+    wait_on(client, first, request).await
+}
+
+async fn wait_on(
+    client: &Client,
+    mut last: Response,
+    request: impl Fn(&str) -> Request,
+) -> Response {
+    let mut created = None;
+    while last.body["code"] == "wait-timeout" {
+        created = created.or_else(|| last.body.get("create_revision").and_then(Value::as_i64));
+        let query = match created {
+            Some(created) => format!("wait=500ms&create_revision={created}"),
+            None => "wait=500ms".to_owned(),
+        };
+        // So that openings also fall between two requests.
+        client.sleep_ms(0, 200).await;
+        last = client.send(&request(&query), &[200, 409]).await;
+    }
+    last
 }

@@ -1,9 +1,8 @@
 //! A follower on a running member: it returns every revision once, and its end is never a change.
 
 use std::path::Path;
-use std::sync::Arc;
 
-use model::{DeleteRequest, Grant, Identity, PutRequest, Rejection, RightSet};
+use model::{DeleteRequest, Identity, PutRequest, Rejection};
 use node::Node;
 use node::testing::start;
 
@@ -212,51 +211,6 @@ async fn a_user_follows_so_many_keys_at_a_time() {
     node.stop().await.unwrap();
 }
 
-/// A copy of the keys for each request would exceed the limit.
-#[tokio::test]
-async fn requests_that_wait_together_share_the_keys_and_their_summaries() {
-    let folder = tempfile::tempdir().unwrap();
-    let (node, coordinator) = started(folder.path()).await;
-    let _others = leave_one_mib(&coordinator);
-    for key in ["/ns/a", "/ns/b"] {
-        let put = PutRequest {
-            key: key.into(),
-            value: vec![7; 300_000].into(),
-            ..PutRequest::default()
-        };
-        coordinator
-            .handle
-            .put(Identity::default(), put)
-            .await
-            .unwrap();
-    }
-    let caller = Identity::default();
-    let prefix = Bytes::from_static(BELOW);
-    let wait = |since, wait| {
-        coordinator.wait_together(&caller, &prefix, since, wait, Keys::len, |keys| *keys == 3)
-    };
-    let waiting =
-        futures::future::join_all((0..50).map(|_| wait(Revision::ZERO, Duration::from_secs(60))));
-    let changes = async {
-        wait(Revision::ZERO, Duration::ZERO).await.unwrap();
-        let elsewhere = put(&coordinator, "/elsewhere").await;
-        let (revision, keys) = wait(elsewhere, Duration::ZERO).await.unwrap();
-        assert_eq!(
-            (revision, *keys),
-            (elsewhere, 2),
-            "the summary is as new as the request needs"
-        );
-        put(&coordinator, "/ns/c").await
-    };
-    let (responses, third) = tokio::join!(waiting, changes);
-    let (_, first) = responses[0].clone().unwrap();
-    for (revision, keys) in responses.into_iter().map(Result::unwrap) {
-        assert_eq!((revision, *keys), (third, 3));
-        assert!(Arc::ptr_eq(&keys, &first));
-    }
-    node.stop().await.unwrap();
-}
-
 #[test]
 fn followed_keys_do_not_keep_the_message_of_an_event() {
     let message = Bytes::from(b"key and value".to_vec());
@@ -276,43 +230,4 @@ fn followed_keys_do_not_keep_the_message_of_an_event() {
         previous: None,
     });
     assert!(message.is_unique() && keys.get(b"key").unwrap().value == "value");
-}
-
-#[tokio::test]
-async fn the_shared_followers_of_two_tenants_without_a_namespace_have_separate_limits() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut node = start(directory.path().join("a")).await;
-    let coordinator = Coordinator::start(&mut node);
-    let mut followers = Vec::new();
-    for prefix in ["a-", "b-"] {
-        let grant =
-            Grant::new(vec![(RightSet::from_rights(&[Right::Read]), prefix.into())]).unwrap();
-        let tenant = Identity::from_subject(
-            prefix.to_owned(),
-            grant.with_tenant("issuer", prefix).into(),
-        );
-        for number in 0..22 {
-            let key = format!("{prefix}{number}").into();
-            let value = vec![0; 50_000].into();
-            coordinator
-                .handle
-                .put(
-                    Identity::default(),
-                    PutRequest {
-                        key,
-                        value,
-                        ..PutRequest::default()
-                    },
-                )
-                .await
-                .unwrap();
-        }
-        let follower = coordinator
-            .follow_keys(&tenant, KeyRange::prefix(prefix.into()))
-            .await
-            .unwrap();
-        followers.push(follower.for_member().unwrap());
-    }
-    drop((coordinator, followers));
-    node.stop().await.unwrap();
 }

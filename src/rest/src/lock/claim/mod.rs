@@ -37,7 +37,7 @@ use crate::session::participation::Participation;
 use crate::state::Rest;
 
 /// `Retry-After` of a claim that waits: the pace for clients that poll without `wait`.
-pub(crate) const QUEUED_RETRY_AFTER_S: &str = "1";
+const QUEUED_RETRY_AFTER_S: &str = "1";
 
 /// Makes a claim, or finds it.
 pub(crate) async fn claim(

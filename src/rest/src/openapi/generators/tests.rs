@@ -190,8 +190,7 @@ fn a_required_field_is_required_in_its_schema() {
     for (name, required) in [
         ("ClaimWithSession", json!(["ttl"])),
         ("PermitClaimWithSession", json!(["ttl"])),
-        ("ArrivalWithSession", json!(["ttl", "parties"])),
-        ("ScheduleRequest", json!(["cron"])),
+        ("ArrivalRequest", json!(["count", "round"])),
         ("SessionRequest", Value::Null),
     ] {
         assert_eq!(schemas[name]["required"], required, "{name}");

@@ -1,86 +1,10 @@
-//! Latches and counters.
+//! Counters.
 
 use http::Method;
 
 use crate::support::{RestMember, joined};
 
-const LATCH: &str = "/v1/latches/start";
 const COUNTER: &str = "/v1/counters/stock";
-
-#[tokio::test]
-async fn an_open_latch_lets_waiting_clients_continue() {
-    let member = RestMember::start().await;
-    let client = member.client;
-    client.get(LATCH).await.problem(404, "not-found");
-    client
-        .post(&format!("{LATCH}/count-downs"), "")
-        .await
-        .problem(404, "not-found");
-    assert_eq!(
-        client.put(LATCH, r#"{"count":2}"#).await.expect(201)["remaining"],
-        2
-    );
-    client.put(LATCH, r#"{"count":2}"#).await.expect(200);
-    client
-        .put(LATCH, r#"{"count":3}"#)
-        .await
-        .problem(409, "barrier-mismatch");
-    let waiting = member
-        .long_poll(async move { client.get(&format!("{LATCH}?wait=1m")).await })
-        .await;
-    let count_down = move |document: &'static str| async move {
-        client
-            .post(&format!("{LATCH}/count-downs"), document)
-            .await
-            .expect(200)
-    };
-    let counted = count_down(r#"{"by":"a"}"#).await;
-    assert_eq!(
-        (&counted["remaining"], &counted["counted"]),
-        (&1.into(), &true.into())
-    );
-    let again = count_down(r#"{"by":"a"}"#).await;
-    assert_eq!(
-        (&again["remaining"], &again["counted"]),
-        (&1.into(), &false.into())
-    );
-    assert_eq!(
-        client.get(&format!("{LATCH}?wait=20ms")).await.expect(200)["remaining"],
-        1
-    );
-    count_down("").await;
-    assert_eq!(joined(waiting).await.expect(200)["remaining"], 0);
-    assert_eq!(
-        count_down("").await["counted"],
-        false,
-        "an open latch stays open"
-    );
-    member.stop().await;
-}
-
-#[tokio::test]
-async fn a_latch_that_is_taken_away_is_not_an_open_one() {
-    let member = RestMember::start().await;
-    let client = member.client;
-    client.put(LATCH, r#"{"count":1}"#).await.expect(201);
-    let waiting = member
-        .long_poll(async move { client.get(&format!("{LATCH}?wait=1m")).await })
-        .await;
-    client.delete(LATCH).await.expect(204);
-    client.delete(LATCH).await.expect(204);
-    joined(waiting).await.problem(404, "not-found");
-    for document in ["", r#"{"count":0}"#, r#"{"count":65537}"#] {
-        client
-            .put(LATCH, document)
-            .await
-            .problem(400, "invalid-request");
-    }
-    client
-        .post(&format!("{LATCH}/count-downs"), r#"{"by":""}"#)
-        .await
-        .problem(400, "invalid-request");
-    member.stop().await;
-}
 
 #[tokio::test]
 async fn a_counter_is_added_to_within_bounds() {

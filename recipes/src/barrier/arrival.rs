@@ -1,0 +1,195 @@
+//! The commands of cyclic barriers and latches. Each touches at most three keys, however many
+//! parties there are, and the first one creates the barrier.
+//!
+//! An arrival states that a named party has reached a round. That stays true after the party has
+//! crashed, so parties have no sessions, and a duplicate changes nothing.
+
+use bytes::Bytes;
+use model::{LeaseId, wire};
+
+use crate::barrier::{Arrival, Barrier, BarrierKeys, PARTIES_MAX, REASON_BYTES_MAX, Refusal};
+use crate::facts::{Facts, Proposer, Records, Work};
+use crate::invalid::{Invalid, check_key};
+use crate::session::OpenSession;
+use crate::{Ledger, ResourceKind, numbers};
+
+/// Records that a party has reached a round. The last party opens the round.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Arrive {
+    /// Prefix of the barrier's keys: its [metadata](crate::Resource::meta).
+    pub prefix: Bytes,
+    /// The party's name.
+    pub party: String,
+    /// Number of parties: 1 to [`PARTIES_MAX`].
+    pub count: u32,
+    /// The round, counted from 1.
+    pub round: u64,
+    /// The lease with which the barrier expires, if this command creates it.
+    pub ttl: Option<OpenSession>,
+}
+
+wire!(Arrive {
+    prefix,
+    party,
+    count,
+    round,
+    ttl
+});
+
+/// Breaks all rounds that have not opened, permanently.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AbortBarrier {
+    /// Prefix of the barrier's keys: its [metadata](crate::Resource::meta).
+    pub prefix: Bytes,
+    /// What the parties are told. It is cut to [`REASON_BYTES_MAX`].
+    pub reason: String,
+    /// The lease with which the barrier expires, if this command creates it.
+    pub ttl: Option<OpenSession>,
+}
+
+wire!(AbortBarrier {
+    prefix,
+    reason,
+    ttl
+});
+
+/// The barrier after a command.
+pub type BarrierOutcome = Result<Barrier, Refusal>;
+
+impl Arrive {
+    pub(crate) fn facts(&self) -> Facts<'_> {
+        facts(&self.prefix)
+    }
+
+    pub(crate) fn check(&self) -> Result<(), Invalid> {
+        if !(1..=PARTIES_MAX).contains(&self.count) || self.round == 0 {
+            return Err(Invalid::CountOutOfRange);
+        }
+        check_key(&BarrierKeys(&self.prefix).party(&self.party))?;
+        check(&self.prefix, self.ttl.as_ref())
+    }
+
+    pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<BarrierOutcome, L::Fault> {
+        let keys = BarrierKeys(&self.prefix);
+        let party = keys.party(&self.party);
+        let known = load(ledger, keys)?;
+        let is_new = known.is_none();
+        let mut barrier = known.unwrap_or_else(|| new(ledger, self.count, self.ttl.as_ref()));
+        match barrier.admit(self.count, self.round, ledger.get(&party)?.as_ref()) {
+            Ok(Arrival::New) => {}
+            #[cfg(feature = "seeded-bugs")]
+            Ok(Arrival::Repeated) if model::seeded_bug("barrier that opens early") => {}
+            Ok(Arrival::Repeated) => return Ok(Ok(barrier)),
+            Err(refusal) => return Ok(Err(refusal)),
+        }
+        if is_new && let Err(refusal) = start_ttl(ledger, keys, self.ttl.as_ref()) {
+            return Ok(Err(refusal));
+        }
+        barrier.arrived = barrier.arrived.saturating_add(1);
+        let opens = barrier.arrived >= barrier.count;
+        if opens {
+            barrier.round = barrier.round.saturating_add(1);
+            barrier.arrived = 0;
+        }
+        if is_new || opens {
+            put(ledger, keys.barrier(), barrier.value(), barrier.lease)?;
+        }
+        for (key, number) in [(party, self.round), (keys.progress(), barrier.arrived)] {
+            put(ledger, key, numbers::write([number]), barrier.lease)?;
+        }
+        Ok(Ok(barrier))
+    }
+}
+
+impl AbortBarrier {
+    pub(crate) fn facts(&self) -> Facts<'_> {
+        facts(&self.prefix)
+    }
+
+    pub(crate) fn check(&self) -> Result<(), Invalid> {
+        check(&self.prefix, self.ttl.as_ref())
+    }
+
+    pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<BarrierOutcome, L::Fault> {
+        let keys = BarrierKeys(&self.prefix);
+        let mut barrier = match load(ledger, keys)? {
+            Some(barrier) => barrier,
+            None => match start_ttl(ledger, keys, self.ttl.as_ref()) {
+                Ok(()) => new(ledger, 0, self.ttl.as_ref()),
+                Err(refusal) => return Ok(Err(refusal)),
+            },
+        };
+        if barrier.abort_reason.is_none() {
+            // A reason is often the text of an error. Refusing a long one would lose the abort.
+            let end = self.reason.floor_char_boundary(REASON_BYTES_MAX);
+            barrier.abort_reason = Some(self.reason[..end].to_owned());
+            put(ledger, keys.barrier(), barrier.value(), barrier.lease)?;
+        }
+        Ok(Ok(barrier))
+    }
+}
+
+fn kind_of(prefix: &[u8]) -> Option<ResourceKind> {
+    ResourceKind::from_metadata_key(prefix).filter(|kind| kind.has_parties())
+}
+
+fn facts(prefix: &Bytes) -> Facts<'_> {
+    Facts {
+        work: Work::Short,
+        ranges: Vec::new(),
+        wait_queues: Vec::new(),
+        records: kind_of(prefix).map_or(Records::None, |kind| Records::Metadata(kind, prefix)),
+        proposer: Proposer::Client,
+    }
+}
+
+fn check(prefix: &[u8], ttl: Option<&OpenSession>) -> Result<(), Invalid> {
+    kind_of(prefix).ok_or(Invalid::BadName)?;
+    check_key(&BarrierKeys(prefix).progress())?;
+    ttl.map_or(Ok(()), OpenSession::check)
+}
+
+fn load<L: Ledger>(ledger: &L, keys: BarrierKeys<'_>) -> Result<Option<Barrier>, L::Fault> {
+    let barrier = ledger.get(&keys.barrier())?;
+    let progress = ledger.get(&keys.progress())?;
+    Ok(Barrier::parse(barrier.as_ref(), progress.as_ref()))
+}
+
+fn new(ledger: &impl Ledger, count: u32, ttl: Option<&OpenSession>) -> Barrier {
+    Barrier {
+        count: count.into(),
+        round: 1,
+        arrived: 0,
+        abort_reason: None,
+        create_revision: ledger.revision(),
+        lease: ttl.map_or(LeaseId::NONE, |open| open.lease),
+    }
+}
+
+/// Grants the lease of a new barrier, if it has a TTL.
+fn start_ttl(
+    ledger: &mut impl Ledger,
+    keys: BarrierKeys<'_>,
+    ttl: Option<&OpenSession>,
+) -> Result<(), Refusal> {
+    let Some(open) = ttl else { return Ok(()) };
+    if ledger.lease_ttl(open.lease).is_some() {
+        return Err(Refusal::LeaseConflict);
+    }
+    ledger.grant_lease(open.lease, open.ttl, Some(&keys.barrier()));
+    ledger.mark_as_timer(open.lease);
+    Ok(())
+}
+
+/// Checks the client's right to the key, but not to the lease, which belongs to the first party.
+/// No client can name another lease here, because only these commands attach the key `barrier` to
+/// one.
+fn put<L: Ledger>(
+    ledger: &mut L,
+    key: Bytes,
+    value: Bytes,
+    lease: LeaseId,
+) -> Result<(), L::Fault> {
+    ledger.permit_claim(&key, || true)?;
+    ledger.as_member(|ledger| ledger.put(key, value, lease))
+}
