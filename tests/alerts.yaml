@@ -43,3 +43,24 @@ tests:
               summary: 3 clients in the namespace pay of quorate do not run the release that they should.
               description: They have failed to apply a configuration, or hang. Find them with "quorate config clients APP/ENV --namespace pay".
               runbook: docs/runbooks/QuorateConfigClientsBehind.md
+  - name: one locked-out client alerts in a busy cluster, also if it changes its member; a burst of denials does not
+    interval: 1m
+    input_series:
+      - series: quorate_rest_requests_total{job="quorate", instance="a", code="200"}
+        values: 0+600000x20
+      - series: quorate_rest_requests_total{job="quorate", instance="a", code="401"}
+        values: 0+1x8 8x11
+      - series: quorate_rest_requests_total{job="quorate", instance="b", code="401"}
+        values: 0x8 1+1x11
+      - series: quorate_rest_requests_total{job="quorate", instance="a", code="403"}
+        values: 0+1000x5 5000x14
+    alert_rule_test:
+      - { eval_time: 14m, alertname: QuorateRESTRequestsDenied, exp_alerts: [] }
+      - eval_time: 17m
+        alertname: QuorateRESTRequestsDenied
+        exp_alerts:
+          - exp_labels: { job: quorate, code: "401", severity: warning }
+            exp_annotations:
+              summary: Clients of quorate keep getting the status 401.
+              description: A service may have lost its access, and run on with an old configuration. Find it in the audit log.
+              runbook: docs/runbooks/QuorateRESTRequestsDenied.md

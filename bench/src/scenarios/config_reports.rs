@@ -19,8 +19,12 @@ const SET: &str = "/v1/configs/bench/prod";
 /// Measures reports of this number of clients, each with its own session.
 pub(super) async fn run(server: &Server, plan: &Plan, clients: usize) -> Result<Sample, Failure> {
     let mut rest = Rest::open(&server.endpoint()).await?;
-    let rollout = json!({"steps": [{"percent": 100, "min_acks": clients, "bake": "1h"}]});
-    for release in [json!({}), json!({"rollout": rollout})] {
+    // No bake begins, because each changed report would make it begin again.
+    let rollout = json!({"steps": [{"percent": 100, "min_acks": clients + 1, "bake": "1h"}]});
+    for release in [
+        json!({"changes": {}}),
+        json!({"changes": {}, "rollout": rollout}),
+    ] {
         send(
             &mut rest,
             Method::POST,
@@ -90,10 +94,11 @@ impl Reporter {
 impl Operation for Reporter {
     async fn call(&mut self) -> Result<(), Failure> {
         let session = &self.sessions[self.sent % self.sessions.len()];
-        // Each client alternates between the releases, because a repeated report writes nothing.
-        let version = 1 + self.sent / self.sessions.len() % 2;
+        // Each client alternates between two labels, because a repeated report writes nothing.
+        let labels = json!({"zone": (self.sent / self.sessions.len() % 2).to_string()});
         self.sent += 1;
-        let report = json!({"session": session, "version": version, "status": "applied"});
+        let report =
+            json!({"session": session, "version": 2, "status": "applied", "labels": labels});
         let path = format!("{SET}/clients/{session}");
         send(&mut self.rest, Method::PUT, &path, Some(report))
             .await

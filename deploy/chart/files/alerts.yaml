@@ -119,6 +119,15 @@ groups:
           summary: Clients of {{ $labels.job }} exceed their limits ({{ $labels.problem }}).
           description: "{{ $value }} % of the requests to /v1 are refused. Find the client that sends so many requests, or raise its limit."
           runbook: docs/runbooks/QuorateRESTRequestsRefused.md
+      # No share of all requests, because one service that is locked out sends very few.
+      - alert: QuorateRESTRequestsDenied
+        expr: sum by (job, code) (rate(quorate_rest_requests_total{job=~".*quorate.*", code=~"401|403"}[3m])) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Clients of {{ $labels.job }} keep getting the status {{ $labels.code }}.
+          description: A service may have lost its access, and run on with an old configuration. Find it in the audit log.
+          runbook: docs/runbooks/QuorateRESTRequestsDenied.md
       - alert: QuorateCertificateExpiring
         expr: quorate_certificate_expiry_timestamp_seconds{job=~".*quorate.*"} - time() < 14 * 86400
         for: 10m

@@ -3,15 +3,19 @@
 //! The last report of a client is a key on its session's lease, so a client whose session has ended
 //! no longer counts as running a release. While that session is open, no other session can report
 //! under the client's name. A rollout records a failure in a key that outlives the session: a
-//! client that fails, restarts and fails again is one failure. A repeated report changes nothing.
+//! client that fails, restarts and fails again is one failure.
+//!
+//! A retry can overtake its first attempt, so reports can arrive twice and out of order. A report
+//! that would move its session backwards therefore changes nothing.
 
 use bytes::Bytes;
-use model::{KeyValue, LeaseId, Revision, Right, wire};
+use model::{LeaseId, Revision, Right, wire};
 
-use super::fleet::{participant, reported_error};
-use super::keys::{acks_prefix, below, check_name, check_set, release_key};
+use super::fleet::participant;
+use super::keys::{acks_prefix, below, check_name, check_set, live, release_key};
 use super::part;
-use super::rollout::{Rollout, RolloutUpdate};
+use super::report::{Progress, Report};
+use super::rollout::Rollout;
 use super::tally::Failure;
 use crate::Ledger;
 use crate::invalid::Invalid;
@@ -44,12 +48,14 @@ wire!(Acknowledge {
 /// Outcome of [`Acknowledge`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AckOutcome {
-    /// The report is recorded.
+    /// The report is recorded, or the session already has the same or a later one.
     Recorded {
         /// Revision of the last write of the client's key.
         revision: Revision,
         /// Whether this is the client's first report in an open session.
         is_new: bool,
+        /// The stored report, if it has stayed.
+        kept: Option<Bytes>,
     },
     /// The session does not exist. Nothing was written.
     SessionExpired,
@@ -85,64 +91,94 @@ impl Acknowledge {
         }
         let key = below(&self.set, [part::CLIENTS.as_bytes(), &self.client].concat());
         let before = ledger.get(&key)?;
+        let is_new = before.is_none();
         // A key that another client wrote without a lease belongs to no session.
-        if let Some(other) = before
-            .as_ref()
-            .filter(|kv| kv.lease.is_some() && kv.lease != self.lease)
-        {
+        let before = before.filter(|kv| kv.lease.is_some());
+        if let Some(other) = before.as_ref().filter(|kv| kv.lease != self.lease) {
             return Ok(AckOutcome::Conflict { lease: other.lease });
         }
-        let same = before
-            .as_ref()
-            .filter(|kv| kv.value == self.value && kv.lease == self.lease);
-        let revision = same.map_or(ledger.revision(), |kv| kv.mod_revision);
-        let is_new = before.is_none();
-        if same.is_none() {
-            self.count(ledger, before.filter(|kv| kv.lease.is_some()))?;
-            ledger.put(key, self.value.clone(), self.lease)?;
+        let rollout = Rollout::read(ledger, &self.set)?.filter(|rollout| rollout.state.is_active());
+        let rolling = rollout.as_ref().map(|rollout| rollout.version);
+        let previous = before.and_then(|kv| Some((Report::parse(&kv.value)?, kv)));
+        let mut value = self.value.clone();
+        let mut report = Report::parse(&value);
+        if let (Some(report), Some((previous, kv))) = (&mut report, &previous) {
+            if let Some(version) = rolling
+                && previous.progress(version) == Some(Progress::Failed)
+                && report.progress(version) == Some(Progress::Applied)
+            {
+                report.mark_as_failed(&mut value);
+            }
+            if self.is_late(ledger, report, previous, rolling)? {
+                return Ok(AckOutcome::Recorded {
+                    revision: kv.mod_revision,
+                    is_new,
+                    kept: Some(kv.value.clone()),
+                });
+            }
         }
-        Ok(AckOutcome::Recorded { revision, is_new })
+        if let (Some(rollout), Some(report)) = (rollout, report) {
+            let previous = previous.map(|(previous, kv)| (previous, kv.mod_revision));
+            self.count(ledger, rollout, &report, previous)?;
+        }
+        let revision = ledger.revision();
+        ledger.put(key, value, self.lease)?;
+        Ok(AckOutcome::Recorded {
+            revision,
+            is_new,
+            kept: None,
+        })
     }
 
-    /// Counts this report in the active rollout, in place of the session's `previous` one.
-    fn count<L: Ledger>(&self, ledger: &mut L, previous: Option<KeyValue>) -> Result<(), L::Fault> {
+    /// Whether `report` repeats the session's `previous` one, or belongs before it. `rolling` is
+    /// the release of the active rollout.
+    fn is_late<L: Ledger>(
+        &self,
+        ledger: &L,
+        report: &Report,
+        previous: &Report,
+        rolling: Option<u64>,
+    ) -> Result<bool, L::Fault> {
+        if let Some(progress) = report.progress(previous.version) {
+            return Ok(progress == Progress::Applying || report == previous);
+        }
+        // A client never leaves the release of an active rollout, and leaves the live release only
+        // for that one. Numbers do not give the order, because a rollback returns to a lower one.
+        let stored = Some(previous.version);
+        Ok(rolling != Some(report.version)
+            && (stored == rolling || stored == live(ledger, &self.set)?))
+    }
+
+    /// Counts `report` in the active rollout, in place of the session's `previous` one.
+    fn count<L: Ledger>(
+        &self,
+        ledger: &mut L,
+        mut rollout: Rollout,
+        report: &Report,
+        previous: Option<(Report, Revision)>,
+    ) -> Result<(), L::Fault> {
         let Self { set, client, .. } = self;
-        let active = Rollout::read(ledger, set)?.filter(|rollout| rollout.state.is_active());
-        let Some(mut rollout) = active else {
-            return Ok(());
-        };
         let now = ledger.revision();
-        if let Some(kv) = previous
-            && let Some(previous) = participant(&rollout, set, client, &kv.value, kv.mod_revision)
+        if let Some((previous, since)) = previous
+            && let Some(previous) = participant(&rollout, set, client, &previous, since)
         {
             rollout.tally.remove(previous);
         }
-        let present = participant(&rollout, set, client, &self.value, now);
-        if let Some(present) = present {
+        if let Some(present) = participant(&rollout, set, client, report, now) {
             rollout.tally.add(present);
         }
         let key = below(&acks_prefix(set, rollout.version), client);
-        let before = ledger.get(&key)?.and_then(|kv| Failure::parse(&kv.value));
-        // A reported failure is cleared by a later success. A lost client stays failed, because a
-        // client that keeps crashing can report a success after each restart.
-        let after = match (before, present.and_then(|present| present.has_applied)) {
-            (Some(Failure::Lost), _) | (_, None) => before,
-            (_, Some(true)) => None,
-            (_, Some(false)) => Some(Failure::Reported),
-        };
-        rollout.tally.replace_failure(before, after);
-        rollout.advance(now);
-        RolloutUpdate::read(rollout, ledger, set)?.write(ledger, set)?;
-        match after {
-            _ if after == before => Ok(()),
-            Some(failure) => {
-                let value = match reported_error(&self.value) {
-                    Some(error) => Failure::with_error(&error).into(),
-                    None => failure.value().into(),
-                };
-                ledger.put(key, value, LeaseId::NONE)
-            }
-            None => ledger.delete(&key),
+        let is_first_failure = report.progress(rollout.version) == Some(Progress::Failed)
+            && ledger.get(&key)?.is_none();
+        if is_first_failure {
+            rollout.tally.add_failure(Failure::Reported);
         }
+        rollout.evaluate(now);
+        rollout.save(ledger, set)?;
+        if is_first_failure {
+            let value = Failure::Reported.value(report.error.as_deref());
+            ledger.put(key, value, LeaseId::NONE)?;
+        }
+        Ok(())
     }
 }

@@ -5,7 +5,7 @@ use model::{Revision, wire};
 
 use super::fleet::Fleet;
 use super::keys::check_set;
-use super::rollout::{Rollout, RolloutUpdate};
+use super::rollout::{Rollout, StopCause};
 use super::rollout_timer::{StoredTimers, Timer, TimerKind};
 use crate::Ledger;
 use crate::invalid::Invalid;
@@ -26,7 +26,7 @@ wire!(EndWait { set, kind, written });
 /// Outcome of [`EndWait`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitOutcome {
-    /// The rollout continues.
+    /// The wait has ended.
     Ended,
     /// No rollout waits for this timer any more.
     Obsolete,
@@ -57,13 +57,6 @@ impl EndWait {
             return Ok(WaitOutcome::Obsolete);
         };
         match self.kind {
-            // This timer is no real bake: the end of a session left the rollout's end to it
-            // (`advance_without_ending`). `advance` below does that.
-            TimerKind::Bake if rollout.is_ending => {}
-            #[cfg(feature = "seeded-bugs")]
-            TimerKind::Bake if model::seeded_bug("rollout that overlooks a crash") => {
-                rollout.end_bake();
-            }
             TimerKind::Bake => {
                 // Count the reports again before the step passes. The counters are updated one
                 // report at a time, so they still include a report whose key a client has deleted
@@ -71,12 +64,11 @@ impl EndWait {
                 if let Some(fleet) = Fleet::read(ledger, &self.set, rollout.plan.steps.len())? {
                     fleet.count(&mut rollout);
                 }
-                rollout.end_bake();
+                rollout.end_bake(ledger.revision());
             }
-            TimerKind::Timeout => rollout.is_overdue = true,
+            TimerKind::Timeout => rollout.roll_back(StopCause::Timeout),
         }
-        rollout.advance(ledger.revision());
-        RolloutUpdate::read(rollout, ledger, &self.set)?.write(ledger, &self.set)?;
+        rollout.save(ledger, &self.set)?;
         Ok(WaitOutcome::Ended)
     }
 }

@@ -1,29 +1,15 @@
-//! The reports of live clients, as a rollout reads them.
-//!
-//! ```text
-//! clients/<client>    {"version":42,"status":"applied","labels":{"zone":"a"}}
-//! ```
-//!
-//! It ignores their other fields, except the `error` of a failure.
-//! It reads all reports only when it begins and when a bake ends.
-
-use std::collections::BTreeMap;
+//! The live clients of a set, as a rollout counts them. It reads all their reports only when it
+//! begins and when a bake ends.
 
 use model::{KeyRange, KeyValue, Revision};
-use serde::Deserialize;
 
 use super::keys::below;
 use super::part;
 use super::plan::first_step;
+use super::report::Report;
 use super::rollout::Rollout;
 use super::tally::Participant;
-use crate::{Ledger, RecordBound, json_memory};
-
-/// Bound of a stored report. The largest one has 64 labels and two errors.
-pub const REPORT_BOUND: RecordBound = RecordBound {
-    bytes: 128 * 1024,
-    values: 128,
-};
+use crate::{Ledger, json_memory};
 
 /// Maximum number of clients with which a rollout begins.
 pub const CLIENTS_MAX: usize = 150_000;
@@ -36,16 +22,6 @@ const COUNT_WORK_MAX: usize = 256 << 20;
 
 /// Number of steps that take as long to match against a report as the report takes to parse.
 const STEPS_PER_PARSE: usize = 8;
-
-/// The fields of a report that a rollout needs.
-#[derive(Deserialize)]
-struct Report {
-    version: u64,
-    status: String,
-    error: Option<String>,
-    #[serde(default)]
-    labels: BTreeMap<String, String>,
-}
 
 /// The reports of all live clients of a set.
 pub(super) struct Fleet<'a> {
@@ -82,41 +58,34 @@ impl<'a> Fleet<'a> {
     pub(super) fn count(&self, rollout: &mut Rollout) {
         rollout.tally.clear_live(rollout.plan.steps.len());
         for (name, kv) in self.names().zip(&self.reports) {
-            if let Some(client) = participant(rollout, self.set, name, &kv.value, kv.mod_revision) {
+            if let Some(report) = Report::parse(&kv.value)
+                && let Some(client) = participant(rollout, self.set, name, &report, kv.mod_revision)
+            {
                 rollout.tally.add(client);
             }
         }
     }
 }
 
-/// The error message in a report.
-pub(super) fn reported_error(report: &[u8]) -> Option<String> {
-    let report: Report = REPORT_BOUND.read(report)?;
-    report.error
-}
-
-/// The client with a report that was written at `since`. `None` if no step selects it, and for
-/// foreign values.
+/// The client with a report that was written at `since`. `None` if no step selects it.
 pub(super) fn participant(
     rollout: &Rollout,
     set: &[u8],
     client: &[u8],
-    report: &[u8],
+    report: &Report,
     since: Revision,
 ) -> Option<Participant> {
-    let report: Report = REPORT_BOUND.read(report)?;
-    let has_release = report.version == rollout.version;
+    let progress = report.progress(rollout.version);
     // A client that reports the release already has it, so it counts as selected from the first
     // step on, even if its labels have changed and no step would select it now.
-    let step = if has_release {
+    let step = if progress.is_some() {
         0
     } else {
         first_step(&rollout.plan.steps, set, client, &report.labels)?
     };
-    let has_result = has_release && report.status != "applying";
     Some(Participant {
         step,
-        has_applied: has_result.then_some(report.status == "applied"),
+        progress,
         since: since.get(),
     })
 }

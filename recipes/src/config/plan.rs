@@ -34,11 +34,16 @@ pub struct Plan {
     /// The steps in order; each adds its clients to those of the earlier ones. If no step reaches
     /// all clients, the rollout is ready after the last one, and waits for an operator.
     pub steps: Vec<Step>,
-    /// Reaction to too many failures.
-    pub on_failure: OnFailure,
+    /// Whether a bake continues although its sessions are replaced. A recycled worker looks exactly
+    /// like one that a probe restarts because the release hangs it, so the publisher must decide.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_restarts: bool,
 }
 
-wire!(Plan { on_failure, steps });
+wire!(Plan {
+    allow_restarts,
+    steps
+});
 
 /// A step of a rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,9 +56,9 @@ pub struct Step {
     pub min_acks: Option<u32>,
     /// Time in milliseconds for which the same sessions must run the release.
     pub bake_ms: u32,
-    /// Time in milliseconds that the step may take beside its bake time; at least 1.
+    /// Time in milliseconds that the step may take beside two bakes; at least 1.
     pub timeout_ms: u32,
-    /// The failures, over all steps, above which the rollout stops.
+    /// The failures, over all steps, above which the rollout is rolled back.
     pub max_failures: MaxFailures,
 }
 
@@ -88,18 +93,6 @@ pub enum Scope {
 }
 
 wire! { Scope: 0 percent => Percent(percent), 1 labels => Selector(labels) }
-
-/// Reaction of a rollout to too many failures.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum OnFailure {
-    /// No further client gets the release; the others keep it.
-    Halt,
-    /// All clients return to the release that the label names.
-    Rollback,
-}
-
-wire! { OnFailure: 0 => Halt, 1 => Rollback }
 
 impl Plan {
     pub(crate) fn check(&self) -> Result<(), Invalid> {
@@ -146,6 +139,15 @@ impl Plan {
         self.steps
             .iter()
             .any(|step| step.scope == Scope::Percent(100))
+    }
+}
+
+impl Step {
+    /// Time in milliseconds after which the step has failed. It has room for two bakes, because a
+    /// deployment can make a bake begin again just before its end.
+    #[must_use]
+    pub fn deadline_ms(&self) -> u64 {
+        u64::from(self.timeout_ms) + 2 * u64::from(self.bake_ms)
     }
 }
 

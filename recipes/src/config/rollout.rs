@@ -4,20 +4,20 @@
 //! report, of the end of its session, of an operator's command, or of the end of a wait. So all
 //! members compute the same state.
 //!
-//! A step passes when enough of the same sessions have run the release for its whole bake time.
+//! **A step passes when most of its clients have run the release for the whole bake, and all that
+//! took it have been heard from afterwards. Failures above `max_failures`, or the deadline, roll it
+//! back.** Keepalives are not in the log, so the leader checks the "heard from" before it proposes
+//! the end of a bake. No other command lets a step pass.
 
 use bytes::Bytes;
 use model::{Event, EventKind, KeyRange, LeaseId, Revision};
 use serde::{Deserialize, Serialize};
 
-use super::draft::DraftPart;
-use super::item::{Content, TakenBack};
 use super::keys::{acks_prefix, below};
 use super::part;
-use super::plan::{OnFailure, Plan, Step};
+use super::plan::{Plan, Step};
 use super::rollout_timer::{StoredTimers, Timer, TimerKind};
 use super::tally::{Bake, Tally};
-use super::write::{Write, write_all};
 use crate::{Ledger, RecordBound};
 
 /// Number of earlier rollouts' acknowledgements that each update of a rollout deletes. An update
@@ -31,8 +31,7 @@ const FORGOTTEN_BYTES_MAX: usize = 1024 * 1024;
 /// Maximum size of the fields before a rollout's `step`.
 const HEAD_BYTES_MAX: usize = 128;
 
-/// Bound of a rollout. The largest one has 64 steps with their selectors, and the keys of the items
-/// of two releases.
+/// Bound of a rollout. The largest one has 64 steps with their selectors.
 const ROLLOUT_BOUND: RecordBound = RecordBound {
     bytes: usize::MAX,
     values: 32 * 1024,
@@ -44,13 +43,9 @@ const ROLLOUT_BOUND: RecordBound = RecordBound {
 pub enum RolloutState {
     /// It advances as clients report.
     Running,
-    /// An operator paused it.
-    Paused,
-    /// A failed step stopped it.
-    Halted,
-    /// The label names the release now.
+    /// The release is live now.
     Completed,
-    /// A failed step ended it, and its changes were reverted.
+    /// A failed step ended it, so all clients get the live release again.
     RolledBack,
     /// An operator ended it.
     Aborted,
@@ -83,14 +78,7 @@ pub struct Rollout {
     /// others get the release.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_ready: bool,
-    /// Whether the step's timeout has passed. A running bake may still end, but no new one begins.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_overdue: bool,
-    /// Whether the end of a session has decided that the rollout ends, but has left that work to a
-    /// later command (see `advance_without_ending`).
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_ending: bool,
-    /// Why it is halted or rolled back.
+    /// Why it was rolled back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<StopCause>,
     /// Its clients in numbers. On the heap, because outcomes contain a rollout.
@@ -98,10 +86,6 @@ pub struct Rollout {
     /// The plan.
     #[serde(flatten)]
     pub plan: Plan,
-    /// The reverted changes, if it was rolled back or aborted. The first release of a set has no
-    /// base, so the draft keeps all of it.
-    #[serde(flatten)]
-    pub taken_back: TakenBack,
     /// The first key, relative to the set, that may be an acknowledgement of an earlier rollout;
     /// all before it are deleted.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -128,22 +112,10 @@ impl Head {
     }
 }
 
-/// A rollout in its new state, with the keys that are written with it.
-#[derive(Debug)]
-pub(super) struct RolloutUpdate {
-    pub(super) rollout: Rollout,
-    timers: StoredTimers,
-    forgotten: Vec<Bytes>,
-    /// The changes that the draft loses.
-    draft: Vec<Write>,
-}
-
 impl RolloutState {
     /// All states, in the order of their numbers.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 4] = [
         Self::Running,
-        Self::Paused,
-        Self::Halted,
         Self::Completed,
         Self::RolledBack,
         Self::Aborted,
@@ -154,21 +126,16 @@ impl RolloutState {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Running => "running",
-            Self::Paused => "paused",
-            Self::Halted => "halted",
             Self::Completed => "completed",
             Self::RolledBack => "rolled-back",
             Self::Aborted => "aborted",
         }
     }
 
-    /// Whether it can still move the label.
+    /// Whether the rollout has not ended.
     #[must_use]
     pub const fn is_active(self) -> bool {
-        match self {
-            Self::Running | Self::Paused | Self::Halted => true,
-            Self::Completed | Self::RolledBack | Self::Aborted => false,
-        }
+        matches!(self, Self::Running)
     }
 
     /// The state to which an event brings a rollout, if it does.
@@ -198,12 +165,9 @@ impl Rollout {
             state: RolloutState::Running,
             step: 0,
             is_ready: false,
-            is_overdue: false,
-            is_ending: false,
             cause: None,
             tally: Box::default(),
             plan,
-            taken_back: TakenBack::default(),
             forgotten: String::new(),
         }
     }
@@ -233,18 +197,18 @@ impl Rollout {
         begun.copied().fold(0, u32::saturating_add)
     }
 
-    /// Number of clients that the present step needs now. The default is nine in ten of the
-    /// selected ones, rounded up and at least 1. It leaves out those that failed, for which
-    /// `max_failures` decides.
+    /// Number of clients that must run the release for a bake to begin. The default is nine in ten,
+    /// rounded up and at least 1.
     #[must_use]
     pub fn min_acks(&self) -> u32 {
-        let able = self.selected().saturating_sub(self.tally.refusing);
-        let explicit = self
-            .plan
-            .steps
-            .get(self.step)
-            .and_then(|step| step.min_acks);
-        explicit.unwrap_or((able - able / 10).max(1))
+        let able = self.able();
+        self.min_acks_or((able - able / 10).max(1))
+    }
+
+    /// The present step; `None` only in a rollout that [`Self::parse`] would refuse.
+    #[must_use]
+    pub fn present_step(&self) -> Option<&Step> {
+        self.plan.steps.get(self.step)
     }
 
     pub(crate) fn read<L: Ledger>(ledger: &L, set: &[u8]) -> Result<Option<Self>, L::Fault> {
@@ -260,7 +224,15 @@ impl Rollout {
             .into()
     }
 
-    /// Writes the rollout, the label if it has just been completed, and its timers.
+    /// Reads the keys that change with the rollout, and writes them all.
+    pub(super) fn save<L: Ledger>(&mut self, ledger: &mut L, set: &[u8]) -> Result<(), L::Fault> {
+        let forgotten = self.forget(ledger, set, FORGOTTEN_MAX)?;
+        let timers = StoredTimers::read(ledger, set)?;
+        forgotten.iter().try_for_each(|key| ledger.delete(key))?;
+        self.write(ledger, set, &timers)
+    }
+
+    /// Writes the rollout and its timers, and makes the release live if it has just completed.
     pub(super) fn write<L: Ledger>(
         &self,
         ledger: &mut L,
@@ -271,30 +243,9 @@ impl Rollout {
         for kind in [TimerKind::Bake, TimerKind::Timeout] {
             timers.write(ledger, set, kind, self.timer(kind))?;
         }
-        match self.state {
-            RolloutState::Completed => {
-                let label = below(set, part::LIVE);
-                ledger.put(label, self.version.to_string().into(), LeaseId::NONE)
-            }
-            RolloutState::Running
-            | RolloutState::Paused
-            | RolloutState::Halted
-            | RolloutState::RolledBack
-            | RolloutState::Aborted => Ok(()),
-        }
-    }
-
-    /// Reverts its changes in the draft, because it was rolled back or aborted.
-    pub(super) fn leave<L: Ledger>(
-        &mut self,
-        ledger: &L,
-        set: &[u8],
-        draft: &mut DraftPart,
-    ) -> Result<(), L::Fault> {
-        if let Some(base) = self.base
-            && let Some(base) = Content::of_release(ledger, set, base)?
-        {
-            self.taken_back = draft.revert(ledger, set, self.version, &base)?;
+        if self.state == RolloutState::Completed {
+            let live = below(set, part::LIVE);
+            ledger.put(live, self.version.to_string().into(), LeaseId::NONE)?;
         }
         Ok(())
     }
@@ -333,14 +284,12 @@ impl Rollout {
 
     /// The timer of this kind that it needs, if any.
     pub(super) fn timer(&self, kind: TimerKind) -> Option<Timer> {
-        let step = self.plan.steps.get(self.step)?;
+        let step = self.present_step()?;
         let (since, for_ms) = match kind {
-            TimerKind::Bake if self.is_ending => (None, 0),
-            TimerKind::Bake => (Some(self.tally.bake?.since), step.bake_ms),
-            TimerKind::Timeout if self.is_ready || self.is_overdue => return None,
-            TimerKind::Timeout => (None, step.bake_ms.saturating_add(step.timeout_ms)),
+            TimerKind::Bake => (Some(self.tally.bake?.since), step.bake_ms.into()),
+            TimerKind::Timeout => (None, step.deadline_ms()),
         };
-        (self.state == RolloutState::Running).then_some(Timer {
+        (self.state.is_active() && !self.is_ready).then_some(Timer {
             version: self.version,
             step: self.step,
             since,
@@ -348,122 +297,76 @@ impl Rollout {
         })
     }
 
-    /// Ends the step whose bake time has passed, if enough sessions have lived through it.
-    pub(super) fn end_bake(&mut self) {
-        if self.is_baking() {
-            self.end_step();
+    /// Reacts to changed counters of an active rollout: rolls it back, or begins or cancels a bake.
+    /// `now` is the command's revision.
+    pub(super) fn evaluate(&mut self, now: Revision) {
+        let able = self.able();
+        if let Some(bake) = &mut self.tally.bake {
+            bake.peak = bake.peak.max(able);
+        }
+        // A percentage refers to the peak, because lost clients leave the present count.
+        self.tally.peak = self.tally.peak.max(self.selected());
+        let Tally {
+            failed,
+            peak,
+            applied,
+            ..
+        } = *self.tally;
+        if self
+            .present_step()
+            .is_some_and(|step| step.max_failures.is_exceeded(failed, peak))
+        {
+            self.roll_back(StopCause::Failures);
+        } else if !self.is_ready && !self.is_baking() {
+            self.tally.bake = (applied >= self.min_acks()).then_some(Bake {
+                since: now.get(),
+                sessions: applied,
+                peak: able,
+            });
         }
     }
 
-    /// Advances as far as the reports allow, if it is running. `now` is the command's revision.
-    pub(super) fn advance(&mut self, now: Revision) {
-        self.is_ending = false;
-        while self.state == RolloutState::Running
-            && let Some(step) = self.plan.steps.get(self.step)
-        {
-            self.tally.peak = self.tally.peak.max(self.selected());
-            // Failures are checked first, so that they stop a step even during its bake. A
-            // percentage refers to the peak, because lost clients leave the present count.
-            let failures = self
-                .tally
-                .failed
-                .saturating_sub(self.tally.ignored_failures);
-            if step.max_failures.is_exceeded(failures, self.tally.peak) {
-                self.stop(StopCause::Failures);
-            } else if self.is_ready || self.is_baking() {
-                return;
-            } else if self.is_overdue {
-                self.stop(StopCause::Timeout);
-            } else if self.tally.applied < self.min_acks() {
-                break;
-            } else if step.bake_ms > 0 {
-                self.tally.bake = Some(Bake {
-                    since: now.get(),
-                    sessions: self.tally.applied,
-                    min_acks: self.min_acks(),
-                });
-                return;
+    /// Ends the bake, after the leader has heard from its clients. The step passes if enough of
+    /// them are left, and otherwise needs another bake.
+    pub(super) fn end_bake(&mut self, now: Revision) {
+        if self.is_baking() && self.tally.applied >= self.min_acks_or(1) {
+            if self.step + 1 < self.plan.steps.len() {
+                self.step += 1;
+            } else if self.plan.reaches_all() {
+                return self.end(RolloutState::Completed);
             } else {
-                self.end_step();
+                self.is_ready = true;
             }
         }
         self.tally.bake = None;
+        self.evaluate(now);
     }
 
-    /// As [`Self::advance`], for the end of a session. If the rollout would end, this only sets
-    /// `is_ending`, which sets a timer without delay, and the timer's command ends it. The end of a
-    /// rollout can rewrite thousands of items and one session can take part in many rollouts, so
-    /// the end of a session would otherwise have no bound on its work.
-    pub(super) fn advance_without_ending(&mut self, now: Revision) {
-        let mut advanced = self.clone();
-        advanced.advance(now);
-        if advanced.state.is_active() {
-            *self = advanced;
-        } else {
-            self.is_ending = true;
-        }
-    }
-
-    /// Whether a bake has begun, and still has enough of its sessions.
-    fn is_baking(&self) -> bool {
-        let bake = self.tally.bake;
-        // Use the lower of the two thresholds, so that clients that join during the bake do not
-        // restart it.
-        bake.is_some_and(|bake| bake.sessions >= bake.min_acks.min(self.min_acks()))
-    }
-
-    fn stop(&mut self, cause: StopCause) {
+    pub(super) fn roll_back(&mut self, cause: StopCause) {
         self.cause = Some(cause);
-        self.state = match self.plan.on_failure {
-            OnFailure::Halt => RolloutState::Halted,
-            OnFailure::Rollback => RolloutState::RolledBack,
-        };
+        self.end(RolloutState::RolledBack);
     }
 
-    fn end_step(&mut self) {
+    pub(super) fn end(&mut self, state: RolloutState) {
+        self.state = state;
         self.tally.bake = None;
-        self.is_overdue = false;
-        if self.step + 1 < self.plan.steps.len() {
-            self.step += 1;
-        } else if self.plan.reaches_all() {
-            self.state = RolloutState::Completed;
-        } else {
-            self.is_ready = true;
-        }
     }
-}
 
-impl RolloutUpdate {
-    /// Reads the keys that change with a rollout's new state.
-    pub(super) fn read<L: Ledger>(
-        mut rollout: Rollout,
-        ledger: &mut L,
-        set: &[u8],
-    ) -> Result<Self, L::Fault> {
-        let mut writes = Vec::new();
-        if matches!(
-            rollout.state,
-            RolloutState::RolledBack | RolloutState::Aborted
-        ) {
-            let mut draft = DraftPart::read(ledger, set)?;
-            rollout.leave(ledger, set, &mut draft)?;
-            writes = draft.writes(ledger, set, &[])?;
-        }
-        let forgotten = rollout.forget(ledger, set, FORGOTTEN_MAX)?;
-        Ok(Self {
-            rollout,
-            timers: StoredTimers::read(ledger, set)?,
-            forgotten,
-            draft: writes,
+    /// Whether a bake has begun, and still has enough of its original sessions. The majority refers
+    /// to the peak, because clients that a release hangs are absent between their restarts.
+    fn is_baking(&self) -> bool {
+        self.tally.bake.is_some_and(|bake| {
+            self.plan.allow_restarts || bake.sessions >= self.min_acks_or(bake.peak / 2 + 1)
         })
     }
 
-    /// Writes them all.
-    pub(super) fn write<L: Ledger>(&self, ledger: &mut L, set: &[u8]) -> Result<(), L::Fault> {
-        write_all(ledger, set, &self.draft)?;
-        self.forgotten
-            .iter()
-            .try_for_each(|key| ledger.delete(key))?;
-        self.rollout.write(ledger, set, &self.timers)
+    /// The selected clients without those that have failed, for which `max_failures` decides.
+    fn able(&self) -> u32 {
+        self.selected().saturating_sub(self.tally.refusing)
+    }
+
+    fn min_acks_or(&self, default: u32) -> u32 {
+        let explicit = self.present_step().and_then(|step| step.min_acks);
+        explicit.unwrap_or(default)
     }
 }

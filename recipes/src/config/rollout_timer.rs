@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! /_timers<set>           {"version":42,"step":1,"since":977,"for_ms":30000}    the bake
-//! /_timers<set>timeout    {"version":42,"step":1,"for_ms":630000}               the whole step
+//! /_timers<set>timeout    {"version":42,"step":1,"for_ms":660000}               the whole step
 //! ```
 //!
 //! Recipes have no clock. A waiting rollout writes a timer beside those of all other sets, where
@@ -17,6 +17,10 @@ use serde::{Deserialize, Serialize};
 use super::keys::{TIMEOUT, timeout_key, timer_key};
 use crate::{Ledger, RecordBound};
 
+/// A year in milliseconds, which no step reaches. A forged time must not overflow the leader's
+/// clock.
+const WAIT_MS_MAX: u64 = 365 * 24 * 3_600_000;
+
 /// The wait of a rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timer {
@@ -28,13 +32,13 @@ pub struct Timer {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<i64>,
     /// The time in milliseconds, beginning when the timer was set.
-    pub for_ms: u32,
+    pub for_ms: u64,
 }
 
 /// The purpose of a rollout's timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimerKind {
-    /// The rollout continues after it.
+    /// The step can pass after it, once the leader has heard from its clients.
     Bake,
     /// The step has taken too long after it.
     Timeout,
@@ -53,7 +57,8 @@ impl Timer {
     /// The timer in the value of its key; `None` for foreign values.
     #[must_use]
     pub fn parse(value: &[u8]) -> Option<Self> {
-        RecordBound::SMALL.read(value)
+        let timer: Self = RecordBound::SMALL.read(value)?;
+        (timer.for_ms <= WAIT_MS_MAX).then_some(timer)
     }
 
     fn write(&self) -> Bytes {

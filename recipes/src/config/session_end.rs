@@ -11,6 +11,7 @@ use model::{KeyValue, LeaseEnd, LeaseId};
 use super::fleet::participant;
 use super::keys::{acks_prefix, below, check_name, check_set, set_of_client_key};
 use super::part;
+use super::report::{Progress, Report};
 use super::rollout::Rollout;
 use super::rollout_timer::StoredTimers;
 use super::tally::Failure;
@@ -23,13 +24,16 @@ const REPORTS_MAX: usize = 1000;
 /// Size in bytes of the records after which no further report is examined.
 const READ_BYTES_MAX: usize = 4 << 20;
 
+/// The error message for a client that closed its session while it was `applying`.
+const INTERRUPTED: &str = "it stopped while it was applying the release";
+
 /// The changes of rollouts for a session that ends.
 #[derive(Debug, Default)]
 pub struct SessionEnd {
     /// By the prefix of the set; `None` if it has no active rollout.
     rollouts: BTreeMap<Bytes, Option<(Rollout, StoredTimers)>>,
-    /// The keys for the failures of lost clients.
-    lost: Vec<Bytes>,
+    /// The keys and values of new failures.
+    failures: Vec<(Bytes, Bytes)>,
     read_bytes: usize,
 }
 
@@ -45,10 +49,6 @@ impl SessionEnd {
         cause: LeaseEnd,
     ) -> Result<Self, L::Fault> {
         let mut end = Self::default();
-        #[cfg(feature = "seeded-bugs")]
-        if model::seeded_bug("rollout that overlooks a crash") {
-            return Ok(end);
-        }
         let reports = keys
             .into_iter()
             .filter_map(|key| Some((key.slice_ref(set_of_client_key(key)?), key)));
@@ -76,16 +76,16 @@ impl SessionEnd {
     ///
     /// Those of the ledger's writes.
     pub fn write<L: Ledger>(self, ledger: &mut L) -> Result<(), L::Fault> {
-        for key in self.lost {
+        for (key, value) in self.failures {
             if !ledger.has_written(&key) {
-                ledger.put(key, Failure::Lost.value().into(), LeaseId::NONE)?;
+                ledger.put(key, value, LeaseId::NONE)?;
             }
         }
         for (set, active) in self.rollouts {
             if let Some((mut rollout, timers)) = active
                 && !ledger.has_written(&below(&set, part::ROLLOUT))
             {
-                rollout.advance_without_ending(ledger.revision());
+                rollout.evaluate(ledger.revision());
                 rollout.write(ledger, &set, &timers)?;
             }
         }
@@ -121,23 +121,37 @@ impl SessionEnd {
     ) -> Result<(), L::Fault> {
         let name = &key[set.len() + part::CLIENTS.len()..];
         let report = self.get(ledger, key)?;
-        let client =
-            report.and_then(|kv| participant(rollout, set, name, &kv.value, kv.mod_revision));
+        let client = report.and_then(|kv| {
+            participant(
+                rollout,
+                set,
+                name,
+                &Report::parse(&kv.value)?,
+                kv.mod_revision,
+            )
+        });
         let Some(client) = client else {
             return Ok(());
         };
         rollout.tally.remove(client);
-        let failures = acks_prefix(set, rollout.version);
-        // A session that expired or was abandoned counts as a failure, because the release may have
-        // crashed its client. A clean close does not, nor does a client that no step has reached
-        // yet.
-        if cause.is_lost() && client.step <= rollout.step && check_name(&failures, name).is_ok() {
-            let key = below(&failures, name);
-            let before = self
-                .get(ledger, &key)?
-                .and_then(|kv| Failure::parse(&kv.value));
-            rollout.tally.replace_failure(before, Some(Failure::Lost));
-            self.lost.push(key);
+        // The release cannot have harmed a client that never took it. A clean close without a
+        // result is a failure, because that is how a liveness probe ends a client that hangs.
+        let (failure, error) = match client.progress {
+            Some(_) if cause.is_lost() => (Failure::Lost, None),
+            Some(Progress::Applying) => (Failure::Reported, Some(INTERRUPTED)),
+            #[cfg(feature = "seeded-bugs")]
+            None if cause.is_lost()
+                && model::seeded_bug("rollout that blames an earlier crash") =>
+            {
+                (Failure::Lost, None)
+            }
+            Some(Progress::Applied | Progress::Failed) | None => return Ok(()),
+        };
+        let folder = acks_prefix(set, rollout.version);
+        let key = below(&folder, name);
+        if check_name(&folder, name).is_ok() && self.get(ledger, &key)?.is_none() {
+            rollout.tally.add_failure(failure);
+            self.failures.push((key, failure.value(error)));
         }
         Ok(())
     }

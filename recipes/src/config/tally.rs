@@ -3,7 +3,10 @@
 //!
 //! Clients can forge the counters, so all arithmetic saturates.
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+
+use super::report::Progress;
 
 /// Precedes the client's error message in the value of a failure's key.
 const ERROR_PREFIX: &[u8] = b"failed: ";
@@ -21,14 +24,12 @@ pub struct Tally {
     pub peak: u32,
     /// Live clients that run the release.
     pub applied: u32,
-    /// Live clients that could not apply the release, or refused it.
+    /// Live clients that have reported a failure in their present session.
     pub refusing: u32,
-    /// Clients that reported a failure or were lost, also if their sessions have ended.
+    /// Clients that have failed, also if their sessions have ended.
     pub failed: u32,
     /// Those of `failed` that were lost.
     pub lost: u32,
-    /// Failures that an operator has accepted by resuming the rollout.
-    pub ignored_failures: u32,
     /// The bake of the present step, if it is running.
     pub bake: Option<Bake>,
 }
@@ -40,8 +41,8 @@ pub struct Bake {
     pub since: i64,
     /// Sessions that have run the release since then.
     pub sessions: u32,
-    /// Sessions that the step needed then. Clients that start later do not raise this number.
-    pub min_acks: u32,
+    /// The most clients without a failure that were selected at one time since then.
+    pub peak: u32,
 }
 
 /// A live client that the plan selects, now or later.
@@ -49,19 +50,19 @@ pub struct Bake {
 pub(super) struct Participant {
     /// The first step that selects it.
     pub(super) step: usize,
-    /// Whether it runs the release; `None` if it has reported no result for that one.
-    pub(super) has_applied: Option<bool>,
+    /// `None` if it has not taken the release.
+    pub(super) progress: Option<Progress>,
     /// The revision of its report.
     pub(super) since: i64,
 }
 
-/// The failure of a client. Its key outlives the session, so a client fails at most once.
+/// The failure of a client that took the release. Its key outlives the session, so a client fails
+/// at most once. It is final, because a client that keeps failing can report a success in between.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// The client reported it. A later success withdraws it.
+    /// The client reported it, or closed its session before it had a result.
     Reported,
-    /// The client's session ended without a close. No report withdraws that, because a client that
-    /// crashes can report a success after each restart.
+    /// The client's session ended without a close.
     Lost,
 }
 
@@ -84,17 +85,10 @@ impl Tally {
         }
     }
 
-    /// Replaces the failure of one client.
-    pub(super) fn replace_failure(&mut self, before: Option<Failure>, after: Option<Failure>) {
-        for (failure, by) in [(before, -1), (after, 1)] {
-            if failure.is_some() {
-                self.failed = self.failed.saturating_add_signed(by);
-            }
-            if failure == Some(Failure::Lost) {
-                self.lost = self.lost.saturating_add_signed(by);
-            }
-        }
-        self.ignored_failures = self.ignored_failures.min(self.failed);
+    /// Counts the first failure of a client.
+    pub(super) fn add_failure(&mut self, failure: Failure) {
+        self.failed = self.failed.saturating_add(1);
+        self.lost = self.lost.saturating_add((failure == Failure::Lost).into());
     }
 
     fn change(&mut self, client: Participant, by: i32) {
@@ -102,8 +96,8 @@ impl Tally {
         if let Some(count) = self.by_step.get_mut(client.step) {
             change(count);
         }
-        match client.has_applied {
-            Some(true) => {
+        match client.progress {
+            Some(Progress::Applied) => {
                 change(&mut self.applied);
                 // Only a client that reported its success before the bake began has run the release
                 // for the whole bake, so a client that restarts in between does not count again.
@@ -111,8 +105,8 @@ impl Tally {
                     change(&mut bake.sessions);
                 }
             }
-            Some(false) => change(&mut self.refusing),
-            None => {}
+            Some(Progress::Failed) => change(&mut self.refusing),
+            Some(Progress::Applying) | None => {}
         }
     }
 }
@@ -121,10 +115,11 @@ impl Failure {
     /// The failure in the value of its key; `None` for foreign values.
     #[must_use]
     pub fn parse(value: &[u8]) -> Option<Self> {
-        [Self::Reported, Self::Lost]
-            .into_iter()
-            .find(|failure| failure.value() == value)
-            .or_else(|| value.starts_with(ERROR_PREFIX).then_some(Self::Reported))
+        match value {
+            b"lost" => Some(Self::Lost),
+            b"failed" => Some(Self::Reported),
+            _ => value.starts_with(ERROR_PREFIX).then_some(Self::Reported),
+        }
     }
 
     /// The client's error message in the value of a failure's key: at most 1024 bytes of it.
@@ -135,15 +130,14 @@ impl Failure {
             .map(truncate)
     }
 
-    /// The value for a reported failure with an error message.
-    pub(super) fn with_error(error: &str) -> Vec<u8> {
-        [ERROR_PREFIX, truncate(error).as_bytes()].concat()
-    }
-
-    pub(super) const fn value(self) -> &'static [u8] {
-        match self {
-            Self::Reported => b"failed",
-            Self::Lost => b"lost",
+    /// The value of its key.
+    pub(super) fn value(self, error: Option<&str>) -> Bytes {
+        match (self, error) {
+            (Self::Lost, _) => "lost".into(),
+            (Self::Reported, None) => "failed".into(),
+            (Self::Reported, Some(error)) => {
+                [ERROR_PREFIX, truncate(error).as_bytes()].concat().into()
+            }
         }
     }
 }
@@ -158,7 +152,7 @@ mod tests {
 
     #[test]
     fn a_long_error_is_cut_between_characters() {
-        let value = Failure::with_error(&"€".repeat(1000));
+        let value = Failure::Reported.value(Some(&"€".repeat(1000)));
         assert_eq!(Failure::parse(&value), Some(Failure::Reported));
         assert_eq!(Failure::error(&value).unwrap(), "€".repeat(341));
         assert_eq!(value.len(), ERROR_PREFIX.len() + 1023);

@@ -11,7 +11,10 @@
 //! leader corrects each next time of a schedule that was computed in the future.
 //!
 //! A new leader reads all timers, and then follows their changes. Each due timer is a job that
-//! takes the write permits of its namespace.
+//! takes the write permits of its namespace. The job of a bake first waits for the rollout's
+//! clients (`bake_end.rs`).
+
+mod bake_end;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::from_fn;
@@ -30,10 +33,12 @@ use node::privileged::{ApplyEvent, ApplyEventReceiver, Payer, Privileged, Source
 use recipes::config::{EndWait, TIMERS, Timer, TimerKind};
 use recipes::schedule::{Schedule, ScheduleTimer, Tick};
 use recipes::{Command, Outcome};
+use state::ReadError;
 use tokio::sync::Semaphore;
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, sleep_until};
 
+use self::bake_end::BakeEnd;
 use crate::metrics::Metrics;
 use crate::schedule::{Cron, text_of};
 
@@ -196,6 +201,12 @@ impl TimerEnds {
 
     async fn end(&self, term: Term, due: &Due, now_ms: u64) -> Result<(), Stuck> {
         let payer = Payer::from_namespace(namespace(&due.timer_key()));
+        if let Due::Rollout(end) = due
+            && end.kind == TimerKind::Bake
+        {
+            // On the heap, so that other jobs stay small.
+            Box::pin(self.hear_from_clients(payer.clone(), end)).await?;
+        }
         let job = self.source.begin(payer).await;
         let Some(command) = self.command(due, now_ms).await? else {
             return Ok(());
@@ -204,11 +215,21 @@ impl TimerEnds {
         let proposed = Box::pin(self.member.execute_as_leader(term, job, command)).await;
         if let (_, state::Outcome::Recipe(Outcome::Tick(tick))) =
             proposed.map_err(Stuck::Retryable)?
-            && tick.has_skipped
         {
-            self.metrics.ticks_skipped.fetch_add(1, Ordering::Relaxed);
+            self.metrics
+                .ticks_skipped
+                .fetch_add(tick.skipped, Ordering::Relaxed);
         }
         Ok(())
+    }
+
+    /// Only the scan of the reports counts as a job. The wait can take minutes, in which it must
+    /// not block the other timers of its namespace.
+    async fn hear_from_clients(&self, payer: Payer, end: &EndWait) -> Result<(), ReadError> {
+        let job = self.source.begin(payer).await;
+        let bake = BakeEnd::read(&self.member, end).await?;
+        drop(job);
+        bake.hear_from_all().await
     }
 
     /// Returns the command that ends a timer; `None` if the timer has changed while its job waited.
@@ -218,8 +239,7 @@ impl TimerEnds {
         let timer = self
             .member
             .reader()
-            .get_at(&due.timer_key(), Revision::ZERO);
-        let timer = timer.map_err(|error| Stuck::Retryable(error.into()))?;
+            .get_at(&due.timer_key(), Revision::ZERO)?;
         if !timer.is_some_and(|timer| due.is_of(&timer)) {
             return Ok(None);
         }
@@ -230,7 +250,7 @@ impl TimerEnds {
         Ok(Some(model::Command::Recipe(command.encode())))
     }
 
-    /// Returns the run of a schedule that is due. Runs that were missed meanwhile are skipped.
+    /// Returns the latest run of a schedule that is due. Earlier ones are skipped.
     fn tick(&self, key: Bytes, due_ms: u64, now_ms: u64) -> Result<Command, Stuck> {
         if now_ms < due_ms {
             tracing::warn!(
@@ -241,25 +261,27 @@ impl TimerEnds {
         let read = self
             .member
             .reader()
-            .range(&RangeRequest::new(KeyRange::Single(key.clone())));
-        let read = read.map_err(|error| Stuck::Retryable(error.into()))?;
-        let next_ms = match read.kvs.first().and_then(|kv| Schedule::read(&kv.value)) {
+            .range(&RangeRequest::new(KeyRange::Single(key.clone())))?;
+        let schedule = read.kvs.first().and_then(|kv| Schedule::read(&kv.value));
+        let ((latest_ms, missed), next_ms) = match schedule {
             Some(schedule) => match Cron::parse(&schedule.cron, &schedule.time_zone) {
-                Ok(cron) => cron.next(now_ms),
+                Ok(cron) => (cron.catch_up(due_ms, now_ms), cron.next(now_ms)),
                 Err(error) => {
                     tracing::warn!(%error, ?key, "a schedule cannot continue: create it again");
                     return Err(Stuck::Permanent);
                 }
             },
             // Another client has deleted the schedule. The timer is deleted too.
-            None => None,
+            None => ((due_ms, 0), None),
         };
         Ok(Command::Tick(Tick {
             key,
             due_ms,
             now_ms,
+            latest_ms,
+            missed,
             next_ms,
-            value: text_of(due_ms).into(),
+            value: text_of(latest_ms).into(),
         }))
     }
 }
@@ -270,6 +292,12 @@ enum Stuck {
     Retryable(Error),
     /// Another client has damaged the schedule.
     Permanent,
+}
+
+impl From<ReadError> for Stuck {
+    fn from(error: ReadError) -> Self {
+        Self::Retryable(error.into())
+    }
 }
 
 /// The purpose of a timer that has ended.
@@ -305,10 +333,7 @@ impl Due {
             let since_ms = timer.since_ms;
             let is_schedule = Tick {
                 key: key.clone(),
-                due_ms,
-                now_ms: due_ms,
-                next_ms: None,
-                value: Bytes::new(),
+                ..Tick::default()
             }
             .check()
             .is_ok();
@@ -339,7 +364,7 @@ enum Wait {
     /// A time of day, in milliseconds since 1970.
     UntilMs(u64),
     /// A duration in milliseconds.
-    ForMs(u32),
+    ForMs(u64),
 }
 
 /// The time at which a timer ends.
@@ -400,7 +425,7 @@ impl Timers {
         };
         let end = match wait {
             Wait::UntilMs(at_ms) => End::AtMs(at_ms),
-            Wait::ForMs(wait) => End::At(now + Duration::from_millis(wait.into())),
+            Wait::ForMs(wait) => End::At(now + Duration::from_millis(wait)),
         };
         self.insert(timer.key, end, due, RETRY_AFTER);
     }

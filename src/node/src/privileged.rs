@@ -7,9 +7,10 @@
 use std::sync::Arc;
 
 use consensus::Leadership;
-use model::{Command, Revision, Term};
+use model::{Command, LeaseId, Revision, Term};
 use state::{Outcome, Reader};
 use tokio::sync::watch as latest;
+use tokio::time::Instant;
 
 use crate::error::Error;
 use crate::handle::Handle;
@@ -51,6 +52,12 @@ impl Privileged {
     #[must_use]
     pub fn majority_clock_ms(&self) -> Option<u64> {
         self.0.context().majority_clock_ms()
+    }
+
+    /// Whether this member, as the leader, has accepted a keepalive of a lease after `time`.
+    pub async fn is_renewed_after(&self, id: LeaseId, time: Instant) -> bool {
+        let renewed_at = self.0.inner().keeper.renewed_at(id).await;
+        renewed_at.is_ok_and(|at| at > Some(time))
     }
 
     /// Returns a copy of `handle` whose writes take the permits of `job`, without a deadline.

@@ -80,9 +80,7 @@ start n1 n2 n3; expect_verdict 'Degraded: The backup'""",
     "QuorateAlarm": f"""{INIT_ONE}; expect_verdict 'No space'
 curl $MEMBER/v3/maintenance/alarm -H "authorization: $(quorate token create a --scope cluster:admin)" -d '{{"action": "ACTIVATE", "alarm": "NOSPACE"}}'""",
 }
-WITH_SECRET = f"""{INIT_THREE}start n1 n2 n3; writer=$(quorate token create writer --scope config:admin)
-curl --fail -X PUT "$MEMBER/v1/configs/shop/prod/draft/db.password?secret=true" -H "Authorization: Bearer $writer" --json '"swordfish"' &&
-quorate config publish shop/prod"""
+WITH_SECRET = f"""{INIT_THREE}start n1 n2 n3; echo swordfish | quorate config set shop/prod --secret db.password"""
 # In the guides for a recovery, the start of a member shows its log. The members get an empty disk, because a full one would change the verdict of `status`.
 RECOVERY = f"""mkdir disk && mount -t tmpfs tmpfs disk && cd disk; export QUORATE_ELECTION_TIMEOUT=5000; {WITH_SECRET}
 member() {{
@@ -183,7 +181,7 @@ INSTEAD = {
     "/etc/web": "$PWD/web",
     "$(cat deploy.token)": "$(cat deploy.token); until quorate config clients shop/prod | grep -q applied; do sleep 0.1; done",
     "--steps 10,100 --bake 1m": "--steps 10,100 --bake 0s",
-    "quorate config publish shop/prod --steps tier=canary,10": "until_stopped quorate config publish shop/prod --steps tier=canary,10",
+    "quorate config set shop/prod pool.size=60 --steps": "until_stopped quorate config set shop/prod pool.size=60 --steps",
     "node examples": "until_stopped node examples",
     "examples/curl/watch_sse.sh": "until_stopped examples/curl/watch_sse.sh",
     # Its test write times out on a stalled machine.

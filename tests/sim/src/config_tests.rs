@@ -16,7 +16,7 @@ use crate::network::NodeIndex;
 use crate::recording::Recording;
 use crate::recovery::all_serve;
 use crate::run::{dismantle, runtime};
-use crate::sdk::{Client, Request, Session};
+use crate::sdk::{Client, Request, Session, text};
 use crate::tenants::{Service, Tenants};
 use crate::trace::Trace;
 
@@ -27,8 +27,8 @@ const NODES: [NodeIndex; 3] = [1, 2, 3];
 /// Virtual time after which a test fails.
 const TIME_LIMIT: Duration = Duration::from_secs(300);
 
-/// The bake is above the default TTL, so the end of a session shows in time.
-const BAKE_SECONDS: u64 = 35;
+/// The bake is below the default TTL of 30 s.
+const BAKE_SECONDS: u64 = 25;
 
 /// Number of services. They start one second apart, so their keepalives cover the whole interval.
 const SERVICES: u64 = 10;
@@ -47,6 +47,22 @@ fn each_session_that_a_longer_outage_ends_is_a_failure() {
     let rollout = simulate(async |cluster| roll_out_through(cluster, [1, 2], 22).await);
     assert_eq!(rollout["cause"], "failures", "{rollout}");
     assert_eq!(rollout["lost"], SERVICES, "{rollout}");
+}
+
+#[test]
+fn a_dead_canary_passes_no_bake_whichever_member_fails() {
+    for paused in [None, Some(1), Some(2), Some(3)] {
+        let rollout = simulate(async |cluster| lose_a_canary(cluster, 1, 2, paused).await);
+        assert_eq!(rollout["state"], "rolled-back", "{paused:?}: {rollout}");
+    }
+}
+
+#[test]
+fn one_of_twenty_that_dies_late_in_the_last_bake_rolls_back() {
+    let rollout =
+        simulate(async |cluster| lose_a_canary(cluster, 20, BAKE_SECONDS - 3, None).await);
+    assert_eq!(rollout["state"], "rolled-back", "{rollout}");
+    assert_eq!(rollout["lost_clients"], json!(["web0"]));
 }
 
 #[test]
@@ -70,7 +86,9 @@ fn thirty_clients_publish_at_three_members_without_a_retry() {
 /// Pauses two members during the bake of a good release. Returns the rollout after that bake.
 async fn roll_out_through(cluster: &Cluster, paused: [NodeIndex; 2], seconds: u64) -> Value {
     let operator = client(cluster, "operator", Instant::now());
-    operator.send(&release(&json!({})), &[201]).await;
+    operator
+        .send(&release(&json!({"changes": {}})), &[201])
+        .await;
     let mut services = JoinSet::new();
     let mut sessions = Vec::new();
     for number in 0..SERVICES {
@@ -83,12 +101,12 @@ async fn roll_out_through(cluster: &Cluster, paused: [NodeIndex; 2], seconds: u6
         });
         sleep(Duration::from_secs(1)).await;
     }
-    // A halted rollout continues to count failures, and a rolled-back one does not.
-    let step = json!({"percent": 100, "min_acks": SERVICES, "bake": format!("{BAKE_SECONDS}s")});
-    let plan = json!({"steps": [step], "on_failure": "halt"});
-    operator
-        .send(&release(&json!({"rollout": plan})), &[201])
-        .await;
+    // A rollout stops counting when it ends, so this one ends only with the last possible failure.
+    let bake = format!("{BAKE_SECONDS}s");
+    let step =
+        json!({"percent": 100, "min_acks": SERVICES, "bake": bake, "max_failures": SERVICES - 1});
+    let request = release(&json!({"changes": {}, "rollout": {"steps": [step]}}));
+    operator.send(&request, &[201]).await;
     for (service, session) in &sessions {
         let report = Request::put(&format!("{CONFIG}/clients/{}", service.name))
             .json(&json!({"session": session, "version": 2, "status": "applied"}));
@@ -99,9 +117,56 @@ async fn roll_out_through(cluster: &Cluster, paused: [NodeIndex; 2], seconds: u6
     for node in paused {
         cluster.pause(node, Duration::from_secs(seconds));
     }
-    // A new leader starts the bake again.
-    sleep(Duration::from_secs(seconds + BAKE_SECONDS + 10)).await;
-    operator.get(&rollout).await
+    outcome(&operator, |_| {}).await
+}
+
+/// Rolls out a release to `count` canaries, one of which dies `seconds` into the bake. Then the
+/// member `paused` fails for a while. Returns the rollout when it has ended.
+async fn lose_a_canary(
+    cluster: &Cluster,
+    count: usize,
+    seconds: u64,
+    paused: Option<NodeIndex>,
+) -> Value {
+    let operator = client(cluster, "operator", Instant::now());
+    let step = json!({"percent": 100, "min_acks": 1, "bake": format!("{BAKE_SECONDS}s")});
+    let request = release(&json!({"changes": {}, "rollout": {"steps": [step]}}));
+    operator.send(&request, &[201]).await;
+    let mut sessions = Vec::new();
+    for number in 0..count {
+        let session = Session::open_with(&operator.elsewhere(), &json!({})).await;
+        let report = Request::put(&format!("{CONFIG}/clients/web{number}"))
+            .json(&json!({"session": session.id, "version": 1, "status": "applied"}));
+        operator.send(&report, &[201]).await;
+        sessions.push(session);
+    }
+    sleep(Duration::from_secs(seconds)).await;
+    drop(sessions.remove(0));
+    if let Some(node) = paused {
+        cluster.pause(node, Duration::from_secs(5));
+    }
+    let mut was_named = false;
+    let ended = outcome(&operator, |running| {
+        was_named |= text(&running["detail"]).contains("(not heard from: web0)");
+    })
+    .await;
+    assert!(
+        was_named,
+        "the step did not say for whom it waited: {ended}"
+    );
+    ended
+}
+
+/// Shows the running rollout to `inspect` each second, and returns it when it has ended.
+async fn outcome(operator: &Client, mut inspect: impl FnMut(&Value)) -> Value {
+    loop {
+        let rollout = operator.get(&format!("{CONFIG}/rollout")).await;
+        if rollout["state"] != "running" {
+            return rollout;
+        }
+        inspect(&rollout);
+        sleep(Duration::from_secs(1)).await;
+    }
 }
 
 /// Runs a test when three members serve, with fast links and without authentication.

@@ -5,8 +5,10 @@ use serde_json::json;
 
 use super::*;
 
+const FOUR: [&str; 4] = ["canary-1", "canary-2", "canary-3", "canary-4"];
+
 /// A rollout of release 2: first to the clients whose names begin with `canary`, then to all.
-fn begin(clients: &[&str], change: impl FnOnce(&mut Step)) -> MemoryLedger {
+fn begin(clients: &[&str], change: impl FnOnce(&mut Plan)) -> MemoryLedger {
     let mut store = live();
     for client in clients {
         run(&mut store, client, 1);
@@ -18,17 +20,17 @@ fn begin(clients: &[&str], change: impl FnOnce(&mut Step)) -> MemoryLedger {
         timeout_ms: 600_000,
         max_failures: MaxFailures::Count(0),
     };
-    let mut first = step(Scope::Selector([("canary".into(), "true".into())].into()));
-    change(&mut first);
-    let plan = Plan {
+    let first = step(Scope::Selector([("canary".into(), "true".into())].into()));
+    let mut plan = Plan {
         steps: vec![first, step(Scope::Percent(100))],
-        on_failure: OnFailure::Rollback,
+        allow_restarts: false,
     };
+    change(&mut plan);
     publish(&mut store, release(Some(plan)));
     store
 }
 
-fn session_of(store: &MemoryLedger, client: &str) -> Option<KeyValue> {
+pub(super) fn session_of(store: &MemoryLedger, client: &str) -> Option<KeyValue> {
     let Ok(report) = store.get(&below(SET, part::client(client)));
     report
 }
@@ -38,12 +40,13 @@ fn run(store: &mut MemoryLedger, client: &str, version: u64) {
 }
 
 /// A client without a session opens one.
-fn report_status(store: &mut MemoryLedger, client: &str, version: u64, status: &str) {
+pub(super) fn report_status(store: &mut MemoryLedger, client: &str, version: u64, status: &str) {
     let unused = LeaseId::new(100 + store.latest().get());
     let lease = session_of(store, client).map_or(unused, |kv| kv.lease);
     store.grant(lease, 10);
     let labels = json!({"canary": client.starts_with("canary").to_string()});
-    let report = json!({"version": version, "status": status, "labels": labels});
+    let at_ms = store.latest().get();
+    let report = json!({"version": version, "status": status, "labels": labels, "at_ms": at_ms});
     store.run(Acknowledge {
         set: set(),
         client: client.to_owned().into(),
@@ -53,7 +56,7 @@ fn report_status(store: &mut MemoryLedger, client: &str, version: u64, status: &
     });
 }
 
-fn end(store: &mut MemoryLedger, client: &str, cause: LeaseEnd) {
+pub(super) fn end(store: &mut MemoryLedger, client: &str, cause: LeaseEnd) {
     let report = session_of(store, client).expect("a session");
     let Ok(end) = SessionEnd::read(store, [&report.key], cause);
     let Ok(()) = end.write(store);
@@ -61,7 +64,7 @@ fn end(store: &mut MemoryLedger, client: &str, cause: LeaseEnd) {
 }
 
 /// Ends a timer, and returns its time in milliseconds.
-fn fire(store: &mut MemoryLedger, kind: TimerKind) -> u32 {
+pub(super) fn fire(store: &mut MemoryLedger, kind: TimerKind) -> u64 {
     let Ok(timer) = store.get(&kind.key(SET));
     let timer = timer.expect("a timer");
     let outcome = store.run(EndWait {
@@ -80,34 +83,49 @@ fn assert_rolled_back(store: &MemoryLedger, cause: StopCause) {
         (rollout.state, rollout.step, rollout.cause),
         (RolloutState::RolledBack, 0, Some(cause))
     );
+    assert!(rollout.steps_begun().is_empty(), "nobody gets the release");
     assert_eq!(store.range(&KeyRange::prefix(TIMERS.into())).count(), 0);
 }
 
+#[track_caller]
+fn assert_completes(store: &mut MemoryLedger) {
+    for _ in 0..2 {
+        assert_eq!(fire(store, TimerKind::Bake), 30_000);
+    }
+    assert_eq!(rollout(store).state, RolloutState::Completed);
+}
+
+fn run_all(store: &mut MemoryLedger, clients: &[&str]) {
+    for client in clients {
+        report_status(store, client, 2, "applying");
+        run(store, client, 2);
+    }
+}
+
+fn close_all(store: &mut MemoryLedger, clients: &[&str]) {
+    for client in clients {
+        end(store, client, LeaseEnd::Closed);
+    }
+}
+
+fn tolerate_one(plan: &mut Plan) {
+    for step in &mut plan.steps {
+        step.max_failures = MaxFailures::Count(1);
+    }
+}
+
 #[test]
-fn a_lost_canary_ends_the_rollout_whatever_it_has_reported() {
+fn the_loss_of_a_client_that_took_the_release_rolls_back_at_once() {
     for cause in [LeaseEnd::Expired, LeaseEnd::Abandoned] {
-        for version in [1, 2] {
-            let mut store = begin(&["canary", "web"], |_| {});
-            run(&mut store, "canary", version);
-            end(&mut store, "canary", cause);
-            assert_eq!(fire(&mut store, TimerKind::Bake), 0);
+        for status in ["applying", "applied"] {
+            let mut store = begin(&FOUR, |_| {});
+            report_status(&mut store, FOUR[0], 2, status);
+            end(&mut store, FOUR[0], cause);
             assert_rolled_back(&store, StopCause::Failures);
             let tally = rollout(&store).tally;
             assert_eq!((tally.applied, tally.failed, tally.lost), (0, 1, 1));
         }
     }
-}
-
-#[test]
-fn a_client_that_is_applying_has_no_result_but_can_be_lost() {
-    let mut store = begin(&["canary"], |_| {});
-    run(&mut store, "canary", 2);
-    report_status(&mut store, "canary-new", 2, "applying");
-    let tally = rollout(&store).tally;
-    assert_eq!((tally.applied, tally.failed), (1, 0));
-    end(&mut store, "canary-new", LeaseEnd::Expired);
-    assert_eq!(fire(&mut store, TimerKind::Bake), 0);
-    assert_rolled_back(&store, StopCause::Failures);
 }
 
 #[test]
@@ -122,47 +140,124 @@ fn neither_a_due_bake_nor_a_restart_overtakes_a_loss() {
 }
 
 #[test]
-fn a_client_is_lost_only_after_its_step_has_begun() {
-    let mut store = begin(&["canary", "web-1", "web-2"], |_| {});
+fn an_instance_that_died_before_the_fix_does_not_roll_it_back() {
+    let mut store = begin(&FOUR, |_| {});
+    run_all(&mut store, &FOUR[1..]);
+    end(&mut store, FOUR[0], LeaseEnd::Expired);
+    assert_completes(&mut store);
+}
+
+#[test]
+fn a_probe_that_stops_an_applying_client_rolls_back_at_once() {
+    let mut store = begin(&FOUR, |_| {});
+    run(&mut store, FOUR[0], 2);
+    for client in &FOUR[1..] {
+        report_status(&mut store, client, 2, "applying");
+    }
+    end(&mut store, FOUR[1], LeaseEnd::Closed);
+    assert_rolled_back(&store, StopCause::Failures);
+    let failure = value(&store, "acks/0000000000000002/canary-2").expect("a failure");
+    assert!(failure.contains("while it was applying"), "{failure}");
+}
+
+#[test]
+fn clients_that_keep_restarting_pass_only_with_allow_restarts() {
+    // All of them, or a majority beside a healthy client.
+    for (all, restarting) in [(&FOUR[..1], &FOUR[..1]), (&FOUR[..], &FOUR[1..])] {
+        for allow_restarts in [false, true] {
+            let mut store = begin(all, |plan| plan.allow_restarts = allow_restarts);
+            run_all(&mut store, all);
+            let (bake, _) = timer(&store).expect("a bake");
+            close_all(&mut store, restarting);
+            let in_between = timer(&store).map_or(bake, |(written, _)| written);
+            run_all(&mut store, restarting);
+            if allow_restarts {
+                assert_eq!(timer(&store).expect("a bake").0, bake);
+                assert_completes(&mut store);
+            } else {
+                assert_eq!(end_wait(&mut store, bake), WaitOutcome::Obsolete);
+                assert_eq!(end_wait(&mut store, in_between), WaitOutcome::Obsolete);
+                assert_eq!(fire(&mut store, TimerKind::Timeout), 660_000);
+                assert_rolled_back(&store, StopCause::Timeout);
+            }
+        }
+    }
+}
+
+#[test]
+fn allow_restarts_needs_a_client_at_the_end_of_the_bake() {
+    let mut store = begin(&["canary"], |plan| plan.allow_restarts = true);
     run(&mut store, "canary", 2);
-    end(&mut store, "web-1", LeaseEnd::Expired);
-    assert_eq!(fire(&mut store, TimerKind::Bake), 30_000);
-    assert_eq!(
-        (rollout(&store).selected(), rollout(&store).tally.lost),
-        (2, 0)
-    );
-    end(&mut store, "web-2", LeaseEnd::Expired);
-    assert_eq!(rollout(&store).tally.lost, 1);
+    end(&mut store, "canary", LeaseEnd::Closed);
+    fire(&mut store, TimerKind::Bake);
+    assert_eq!((rollout(&store).step, timer(&store)), (0, None));
+}
+
+#[test]
+fn a_bake_begins_again_unless_its_sessions_remain_a_majority() {
+    let new = ["canary-5", "canary-6", "canary-7", "canary-8"];
+    for (started, closed, min_acks, continues) in [
+        (3, 0, None, true),
+        (0, 1, None, true),
+        (4, 0, None, false),
+        (0, 2, None, false),
+        (4, 4, None, false),
+        (4, 0, Some(4), true),
+        (0, 1, Some(3), false),
+    ] {
+        let mut store = begin(&FOUR, |plan| plan.steps[0].min_acks = min_acks);
+        run_all(&mut store, &FOUR);
+        let bake = timer(&store);
+        run_all(&mut store, &new[..started]);
+        close_all(&mut store, &FOUR[..closed]);
+        assert_eq!(timer(&store) == bake, continues, "+{started} -{closed}");
+        assert_completes(&mut store);
+    }
 }
 
 #[test]
 fn a_crash_loop_is_one_failure_and_never_passes() {
-    let mut store = begin(&["canary"], |step| {
-        step.max_failures = MaxFailures::Count(1)
-    });
+    let mut store = begin(&["canary"], tolerate_one);
     for _ in 0..3 {
         run(&mut store, "canary", 2);
         assert_eq!(rollout(&store).tally.applied, 1);
         end(&mut store, "canary", LeaseEnd::Expired);
         assert_eq!((rollout(&store).tally.failed, timer(&store)), (1, None));
     }
-    assert_eq!(fire(&mut store, TimerKind::Timeout), 630_000);
-    assert_rolled_back(&store, StopCause::Timeout);
 }
 
 #[test]
-fn a_rolling_deployment_only_restarts_the_bake() {
-    let mut store = begin(&["canary-old"], |_| {});
-    run(&mut store, "canary-old", 2);
-    let first = timer(&store);
-    run(&mut store, "canary-new", 2);
-    assert_eq!(timer(&store), first, "a further client changes nothing");
-    end(&mut store, "canary-old", LeaseEnd::Closed);
-    assert_ne!(timer(&store), first, "no session has baked all the time");
-    for _ in 0..2 {
-        assert_eq!(fire(&mut store, TimerKind::Bake), 30_000);
+fn a_session_that_has_failed_cannot_vouch_for_the_release() {
+    let mut store = begin(&FOUR[..2], tolerate_one);
+    for status in ["failed", "applied", "applied"] {
+        report_status(&mut store, FOUR[0], 2, status);
     }
-    assert_eq!(rollout(&store).state, RolloutState::Completed);
+    let stored = value(&store, "clients/canary-1").expect("a report");
+    assert!(stored.contains(r#""status":"applied""#), "{stored}");
+    run(&mut store, FOUR[1], 2);
+    assert_completes(&mut store);
+    let tally = rollout(&store).tally;
+    assert_eq!((tally.applied, tally.failed), (1, 1));
+}
+
+#[test]
+fn late_duplicates_of_reports_change_nothing() {
+    let replay = |store: &mut MemoryLedger| {
+        let before = store.clone();
+        for (version, status) in [(1, "applied"), (2, "applying"), (2, "applied")] {
+            report_status(store, "canary", version, status);
+            assert_eq!(*store, before, "{version} {status}");
+        }
+    };
+    let mut store = begin(&["canary"], |_| {});
+    run_all(&mut store, &["canary"]);
+    replay(&mut store);
+    let mut aborted = store.clone();
+    assert_completes(&mut store);
+    replay(&mut store);
+    control(&mut aborted, 2, RolloutAction::Abort);
+    run(&mut aborted, "canary", 1);
+    replay(&mut aborted);
 }
 
 #[test]
@@ -177,29 +272,14 @@ fn the_default_of_min_acks_follows_the_live_clients() {
 }
 
 #[test]
-fn after_the_timeout_only_the_running_bake_can_pass() {
-    let mut store = begin(&["canary"], |_| {});
-    run(&mut store, "canary", 2);
-    fire(&mut store, TimerKind::Timeout);
-    let mut passed = store.clone();
-    fire(&mut passed, TimerKind::Bake);
-    assert_eq!(rollout(&passed).step, 1);
-    assert_eq!(fire(&mut passed, TimerKind::Timeout), 630_000);
-    end(&mut store, "canary", LeaseEnd::Closed);
-    fire(&mut store, TimerKind::Bake);
-    assert_rolled_back(&store, StopCause::Timeout);
-}
-
-#[test]
 fn a_percentage_of_failures_includes_the_lost_clients() {
-    let clients = ["canary-1", "canary-2", "canary-3", "canary-4", "web"];
-    let mut store = begin(&clients, |step| {
-        step.max_failures = MaxFailures::Percent(25)
+    let mut store = begin(&FOUR, |plan| {
+        plan.steps[0].max_failures = MaxFailures::Percent(25)
     });
-    end(&mut store, "canary-1", LeaseEnd::Expired);
-    assert_eq!(timer(&store), None);
-    end(&mut store, "canary-2", LeaseEnd::Expired);
-    fire(&mut store, TimerKind::Bake);
+    run_all(&mut store, &FOUR);
+    end(&mut store, FOUR[0], LeaseEnd::Expired);
+    assert!(rollout(&store).state.is_active());
+    end(&mut store, FOUR[1], LeaseEnd::Expired);
     assert_rolled_back(&store, StopCause::Failures);
 }
 

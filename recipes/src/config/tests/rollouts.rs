@@ -5,57 +5,56 @@ use super::*;
 /// A store whose rollout waits for the bake time of its first step.
 fn baking() -> MemoryLedger {
     let mut store = live();
-    let mut plan = plan(OnFailure::Halt);
-    plan.steps[0].bake_ms = 7;
-    publish(&mut store, release(Some(plan)));
+    publish(&mut store, to_rollout());
     ack(&mut store, "a", 2, AckStatus::Applied);
     store
 }
 
 #[test]
-fn a_rollout_moves_on_with_the_reports() {
-    let mut store = live();
-    publish(&mut store, to_rollout(OnFailure::Halt));
-    assert_eq!((rollout(&store).step, rollout(&store).base), (0, Some(1)));
-    ack(&mut store, "a", 1, AckStatus::Applied);
-    assert_eq!(
-        rollout(&store).tally.applied,
-        0,
-        "a report on another release"
-    );
-    ack(&mut store, "a", 2, AckStatus::Applied);
-    ack(&mut store, "a", 2, AckStatus::Applied);
-    assert_eq!(
-        (rollout(&store).step, rollout(&store).tally.applied),
-        (1, 1),
-        "a repeated report counts once"
-    );
-    assert_eq!(
-        move_label(&mut store, 1, None),
-        LabelOutcome::RolloutActive { version: 2 }
-    );
-    assert_eq!(
-        publish(&mut store, release(None)),
-        PublishOutcome::RolloutActive { version: 2 }
-    );
-    ack(&mut store, "b", 2, AckStatus::Applied);
-    assert_eq!(value(&store, "labels/live").as_deref(), Some("1"));
-    let before = store.latest();
-    ack(&mut store, "c", 2, AckStatus::Applied);
-    assert_eq!(
-        store.latest(),
-        before.next(),
-        "the report and what it decides are one revision"
-    );
+fn only_the_end_of_its_bake_lets_a_step_pass_and_only_once() {
+    let mut store = baking();
+    for client in ["b", "c"] {
+        ack(&mut store, client, 2, AckStatus::Applied);
+    }
+    assert_eq!(rollout(&store).step, 0, "although the bake is zero");
+    let (first, _) = timer(&store).expect("a bake");
+    assert_eq!(end_wait(&mut store, first), WaitOutcome::Ended);
+    assert_eq!(end_wait(&mut store, first), WaitOutcome::Obsolete);
+    assert_eq!(value(&store, "live").as_deref(), Some("1"));
+    let (second, _) = timer(&store).expect("a bake");
+    end_wait(&mut store, second);
     assert_eq!(rollout(&store).state, RolloutState::Completed);
-    assert_eq!(value(&store, "labels/live").as_deref(), Some("2"));
+    assert_eq!(value(&store, "live").as_deref(), Some("2"));
+}
+
+#[test]
+fn an_operator_ends_a_rollout_once() {
+    use RolloutAction::{Abort, Promote};
+    assert_eq!(control(&mut live(), 1, Abort), ControlOutcome::NoRollout);
+    for (action, other, live) in [(Abort, Promote, "1"), (Promote, Abort, "2")] {
+        let mut store = baking();
+        assert!(matches!(
+            control(&mut store, 1, action),
+            ControlOutcome::Another(_)
+        ));
+        let done = control(&mut store, 2, action);
+        assert_eq!(value(&store, "live").as_deref(), Some(live));
+        assert_eq!(timer(&store), None);
+        let ended = store.clone();
+        assert_eq!(control(&mut store, 2, action), done);
+        assert!(matches!(
+            control(&mut store, 2, other),
+            ControlOutcome::Ended(_)
+        ));
+        assert_eq!(store, ended);
+    }
 }
 
 #[test]
 fn forged_counts_do_not_overflow() {
     for status in [AckStatus::Applied, AckStatus::Failed] {
         let mut store = live();
-        publish(&mut store, to_rollout(OnFailure::Halt));
+        publish(&mut store, to_rollout());
         let mut forged = rollout(&store);
         forged.tally.applied = u32::MAX;
         forged.tally.failed = u32::MAX;
@@ -75,13 +74,13 @@ fn forged_counts_do_not_overflow() {
 #[test]
 fn an_event_shows_the_state_that_a_rollout_reaches() {
     let mut store = live();
-    publish(&mut store, to_rollout(OnFailure::Halt));
+    publish(&mut store, to_rollout());
     let rollout_key = below(SET, b"rollout");
     let Ok(begun) = store.get(&rollout_key);
     ack(&mut store, "a", 2, AckStatus::Applied);
     let Ok(reported) = store.get(&rollout_key);
-    control(&mut store, 2, RolloutAction::Pause);
-    let Ok(paused) = store.get(&rollout_key);
+    control(&mut store, 2, RolloutAction::Abort);
+    let Ok(aborted) = store.get(&rollout_key);
     let reached = |previous: &Option<KeyValue>, now: &Option<KeyValue>| {
         let kv = now.clone().expect("there is a rollout");
         RolloutState::reached_by(&Event {
@@ -92,17 +91,17 @@ fn an_event_shows_the_state_that_a_rollout_reaches() {
     };
     assert_eq!(reached(&None, &begun), Some(RolloutState::Running));
     assert_eq!(reached(&begun, &reported), None, "it is still running");
-    assert_eq!(reached(&reported, &paused), Some(RolloutState::Paused));
-    let other = paused.map(|kv| KeyValue { key: set(), ..kv });
+    assert_eq!(reached(&reported, &aborted), Some(RolloutState::Aborted));
+    let other = aborted.map(|kv| KeyValue { key: set(), ..kv });
     assert_eq!(reached(&None, &other), None);
     let numbers = RolloutState::ALL.map(|state| state as usize);
-    assert_eq!(numbers, [0, 1, 2, 3, 4, 5]);
+    assert_eq!(numbers, [0, 1, 2, 3]);
 }
 
 #[test]
 fn only_the_beginning_of_a_rollout_is_parsed_for_its_state() {
     let kv = |other: &str, rest: &str| {
-        let value = format!(r#"{{"version":2,"other":"{other}","state":"paused","step":{rest}"#);
+        let value = format!(r#"{{"version":2,"other":"{other}","state":"aborted","step":{rest}"#);
         KeyValue {
             key: below(SET, b"rollout"),
             value: value.into(),
@@ -117,100 +116,13 @@ fn only_the_beginning_of_a_rollout_is_parsed_for_its_state() {
         })
     };
     let long = "x".repeat(100_000);
-    let paused = Some(RolloutState::Paused);
-    assert_eq!(reached(None, kv("", &long)), paused);
+    let aborted = Some(RolloutState::Aborted);
+    assert_eq!(reached(None, kv("", &long)), aborted);
     assert_eq!(reached(Some(kv("", &long)), kv("", "0}")), None);
     assert_eq!(
         reached(Some(kv(&long, "0}")), kv("", "0}")),
-        paused,
+        aborted,
         "the earlier value is foreign"
-    );
-}
-
-#[test]
-fn failures_halt_or_roll_back() {
-    for (on_failure, state) in [
-        (OnFailure::Halt, RolloutState::Halted),
-        (OnFailure::Rollback, RolloutState::RolledBack),
-    ] {
-        let mut store = live();
-        publish(&mut store, to_rollout(on_failure));
-        ack(&mut store, "a", 2, AckStatus::Failed);
-        assert_eq!(rollout(&store).state, RolloutState::Running);
-        store.revoke(LEASE);
-        store.grant(LEASE, 10);
-        ack(&mut store, "a", 2, AckStatus::Failed);
-        assert_eq!(
-            rollout(&store).tally.failed,
-            1,
-            "a client that fails, restarts and fails again is one failure"
-        );
-        ack(&mut store, "b", 2, AckStatus::Rejected);
-        assert_eq!(rollout(&store).state, state);
-        assert_eq!(value(&store, "labels/live").as_deref(), Some("1"));
-        let resumed = control(&mut store, 2, RolloutAction::Resume);
-        match on_failure {
-            OnFailure::Halt => assert!(matches!(resumed, ControlOutcome::Done(_)), "{resumed:?}"),
-            OnFailure::Rollback => {
-                assert!(matches!(resumed, ControlOutcome::Ended(_)), "{resumed:?}")
-            }
-        }
-    }
-}
-
-#[test]
-fn a_client_that_recovers_is_no_failure_any_more() {
-    let mut store = live();
-    publish(&mut store, to_rollout(OnFailure::Halt));
-    ack(&mut store, "a", 2, AckStatus::Failed);
-    ack(&mut store, "a", 2, AckStatus::Applied);
-    assert_eq!(
-        (rollout(&store).tally.applied, rollout(&store).tally.failed),
-        (1, 0)
-    );
-}
-
-#[test]
-fn a_rollout_is_paused_resumed_and_ended() {
-    let mut store = live();
-    assert_eq!(
-        control(&mut store, 1, RolloutAction::Abort),
-        ControlOutcome::NoRollout
-    );
-    publish(&mut store, to_rollout(OnFailure::Halt));
-    assert!(matches!(
-        control(&mut store, 1, RolloutAction::Abort),
-        ControlOutcome::Another(_)
-    ));
-    control(&mut store, 2, RolloutAction::Pause);
-    for client in ["a", "b", "c"] {
-        ack(&mut store, client, 2, AckStatus::Applied);
-    }
-    assert_eq!(
-        (rollout(&store).state, rollout(&store).tally.applied),
-        (RolloutState::Paused, 3)
-    );
-    let mut resumed = store.clone();
-    control(&mut resumed, 2, RolloutAction::Resume);
-    assert_eq!(
-        rollout(&resumed).state,
-        RolloutState::Completed,
-        "what was reported in the meantime counts"
-    );
-    control(&mut store, 2, RolloutAction::Abort);
-    let aborted = store.clone();
-    assert!(matches!(
-        control(&mut store, 2, RolloutAction::Abort),
-        ControlOutcome::Done(_)
-    ));
-    assert_eq!(store, aborted, "a repetition changes nothing");
-    assert!(matches!(
-        control(&mut store, 2, RolloutAction::Resume),
-        ControlOutcome::Ended(_)
-    ));
-    assert_eq!(
-        publish(&mut store, to_rollout(OnFailure::Halt)),
-        PublishOutcome::Published { version: 3 }
     );
 }
 
@@ -218,209 +130,27 @@ fn a_rollout_is_paused_resumed_and_ended() {
 #[test]
 fn reports_on_earlier_rollouts_go_in_parts() {
     let mut store = live();
-    publish(&mut store, to_rollout(OnFailure::Halt));
+    publish(&mut store, to_rollout());
     let acks = |store: &MemoryLedger| store.range(&KeyRange::prefix(acks_prefix(SET, 2))).count();
     let reports =
         (0..1100).map(|client| below(&acks_prefix(SET, 2), format!("{client:04}").as_bytes()));
     store.put_all(reports.map(|key| (key, "applied".into(), LeaseId::NONE)));
     control(&mut store, 2, RolloutAction::Abort);
-    publish(&mut store, to_rollout(OnFailure::Halt));
+    publish(&mut store, to_rollout());
     assert_eq!(acks(&store), 100);
     ack(&mut store, "a", 3, AckStatus::Failed);
     assert_eq!(acks(&store), 98);
     control(&mut store, 3, RolloutAction::Abort);
-    publish(&mut store, to_rollout(OnFailure::Halt));
+    publish(&mut store, to_rollout());
     assert_eq!(acks(&store), 0);
     assert_eq!(value(&store, "acks/0000000000000003/a"), None);
     assert_eq!(rollout(&store).forgotten, "acks/0000000000000004/");
 }
 
 #[test]
-fn a_rollout_that_fails_or_is_aborted_leaves_the_draft() {
-    let before = [
-        ("changed", "1"),
-        ("edited", "1"),
-        ("gone", "1"),
-        ("same", "1"),
-    ];
-    for is_aborted in [true, false] {
-        let mut store = live_with(&before);
-        let release = [
-            ("changed", "2"),
-            ("edited", "2"),
-            ("new", "2"),
-            ("same", "1"),
-        ];
-        edit(&mut store, vec![write("items/gone", None)], vec![]);
-        roll_out(&mut store, OnFailure::Rollback, &release);
-        edit(
-            &mut store,
-            vec![
-                write("items/edited", Some("3")),
-                write("items/same", Some("3")),
-            ],
-            vec![],
-        );
-        let revision = store.latest();
-        if is_aborted {
-            control(&mut store, 2, RolloutAction::Abort);
-        } else {
-            ack(&mut store, "a", 2, AckStatus::Failed);
-            ack(&mut store, "b", 2, AckStatus::Failed);
-        }
-        let draft = ["changed", "edited", "gone", "new", "same"]
-            .map(|key| value(&store, &format!("items/{key}")));
-        let draft = draft.each_ref().map(Option::as_deref);
-        assert_eq!(
-            draft,
-            [Some("1"), Some("3"), Some("1"), None, Some("3")],
-            "aborted: {is_aborted}"
-        );
-        let TakenBack { reverted, kept } = rollout(&store).taken_back;
-        assert_eq!(
-            (reverted.join(" "), kept.join(" ")),
-            ("changed gone new".to_owned(), "edited".to_owned())
-        );
-        let items = KeyRange::prefix(below(SET, b"items/"));
-        let mut written = store
-            .range(&items)
-            .map(|kv| kv.mod_revision)
-            .filter(|at| *at > revision);
-        assert!(
-            written.all(|at| at == store.latest()),
-            "with the end of the rollout"
-        );
-    }
-}
-
-/// Other commands wait while the draft loses the changes.
-#[test]
-fn an_abort_reverts_only_a_release_within_the_bounds() {
-    let numbered = |count: usize| {
-        (0..count)
-            .map(|number| number.to_string())
-            .collect::<Vec<_>>()
-    };
-    let cases = [
-        (numbered(REVERTED_MAX), true),
-        (numbered(REVERTED_MAX + 1), false),
-        (vec!["0".repeat(4096)], false),
-    ];
-    for (names, is_reverted) in cases {
-        let mut store = live();
-        let items: Vec<_> = names.iter().map(|name| (name.as_str(), "1")).collect();
-        roll_out(&mut store, OnFailure::Halt, &items[..1]);
-        // Another client replaces the release.
-        store.put_all([(release_key(SET, 2), content(&items).write(), LeaseId::NONE)]);
-        control(&mut store, 2, RolloutAction::Abort);
-        assert_eq!(rollout(&store).state, RolloutState::Aborted);
-        assert_eq!(
-            value(&store, &format!("items/{}", names[0])).is_none(),
-            is_reverted,
-            "{} items",
-            names.len()
-        );
-    }
-}
-
-/// The state machine refuses a command that reads too much.
-#[test]
-fn an_abort_does_not_read_all_of_a_draft_that_is_too_large() {
-    let mut store = live();
-    roll_out(&mut store, OnFailure::Halt, &[("a", "1"), ("b", "1")]);
-    store.put_all([(
-        below(SET, b"items/a"),
-        vec![0; BYTES_MAX + 1].into(),
-        LeaseId::NONE,
-    )]);
-    control(&mut store, 2, RolloutAction::Abort);
-    let aborted = rollout(&store);
-    assert_eq!(
-        (aborted.state, aborted.taken_back.kept.join(" ")),
-        (RolloutState::Aborted, "a b".to_owned())
-    );
-    assert_eq!(value(&store, "items/b").as_deref(), Some("1"));
-}
-
-#[test]
-fn an_abort_leaves_the_draft_alone_if_the_release_or_its_base_was_deleted() {
-    for deleted in [1, 2] {
-        let mut store = live_with(&[("a", "1")]);
-        roll_out(&mut store, OnFailure::Halt, &[("a", "2")]);
-        store.delete_all(&[release_key(SET, deleted)]);
-        control(&mut store, 2, RolloutAction::Abort);
-        let aborted = rollout(&store);
-        assert_eq!(
-            (aborted.state, aborted.taken_back),
-            (RolloutState::Aborted, TakenBack::default()),
-            "{deleted}"
-        );
-        assert_eq!(value(&store, "items/a").as_deref(), Some("2"), "{deleted}");
-    }
-}
-
-/// The draft has no earlier release to return to, and users have written all of it.
-#[test]
-fn the_draft_keeps_a_first_release_that_is_aborted() {
-    let mut store = MemoryLedger::default();
-    edit(&mut store, vec![write("items/a", Some("1"))], vec![]);
-    let first = Publish {
-        content: content(&[("a", "1")]).write(),
-        base: None,
-        ..to_rollout(OnFailure::Halt)
-    };
-    assert_eq!(
-        publish(&mut store, first),
-        PublishOutcome::Published { version: 1 }
-    );
-    control(&mut store, 1, RolloutAction::Abort);
-    assert_eq!(value(&store, "items/a").as_deref(), Some("1"));
-}
-
-#[test]
-fn a_rollback_reverts_the_release_and_keeps_later_edits() {
-    let mut store = live_with(&[("a", "1"), ("b", "1")]);
-    let second = Publish {
-        content: content(&[("a", "2"), ("b", "2")]).write(),
-        writes: vec![
-            write("items/a", Some("2")),
-            write("items/b", Some("2")),
-            write("schema", Some("{}")),
-        ],
-        ..release(None)
-    };
-    publish(&mut store, second);
-    edit(&mut store, vec![write("items/b", Some("3"))], vec![]);
-    let back = Publish {
-        content: content(&[("a", "1"), ("b", "1")]).write(),
-        base: Some(2),
-        rollback_to: Some(1),
-        ..release(None)
-    };
-    assert_eq!(
-        publish(&mut store, back),
-        PublishOutcome::Published { version: 3 }
-    );
-    assert_eq!(
-        (
-            value(&store, "items/a").as_deref(),
-            value(&store, "items/b").as_deref()
-        ),
-        (Some("1"), Some("3"))
-    );
-    assert_eq!(
-        value(&store, "schema").as_deref(),
-        Some("{}"),
-        "neither release has it"
-    );
-}
-
-#[test]
 fn a_release_can_replace_a_rollout() {
-    let mut store = live_with(&[("a", "1"), ("b", "1")]);
-    roll_out(&mut store, OnFailure::Halt, &[("a", "2"), ("b", "2")]);
+    let mut store = baking();
     let urgent = |aborts| Publish {
-        writes: vec![write("items/b", Some("3"))],
         aborts,
         ..release(None)
     };
@@ -439,68 +169,14 @@ fn a_release_can_replace_a_rollout() {
         (store.latest(), rollout(&store).state),
         (before.next(), RolloutState::Aborted)
     );
-    assert_eq!(value(&store, "labels/live").as_deref(), Some("3"));
-    assert_eq!(
-        (
-            value(&store, "items/a").as_deref(),
-            value(&store, "items/b").as_deref()
-        ),
-        (Some("1"), Some("3"))
-    );
-}
-
-#[test]
-fn a_step_ends_when_its_clients_have_stood_by_it_for_a_while() {
-    let mut store = live();
-    let mut baking = plan(OnFailure::Halt);
-    baking.steps[0].bake_ms = 60_000;
-    publish(&mut store, release(Some(baking)));
-    assert_eq!(timer(&store), None, "it waits for clients, not for time");
-    ack(&mut store, "a", 2, AckStatus::Applied);
-    let (first, wait) = timer(&store).expect("a timer");
-    assert_eq!(
-        wait,
-        Timer {
-            version: 2,
-            step: 0,
-            since: Some(first.get()),
-            for_ms: 60_000
-        }
-    );
-    assert_eq!(
-        (rollout(&store).step, rollout(&store).tally.bake.is_some()),
-        (0, true)
-    );
-    ack(&mut store, "b", 2, AckStatus::Applied);
-    assert_eq!(
-        timer(&store),
-        Some((first, wait)),
-        "another report does not restart the time"
-    );
-    ack(&mut store, "a", 2, AckStatus::Failed);
-    ack(&mut store, "b", 2, AckStatus::Rejected);
-    assert_eq!(
-        (rollout(&store).state, timer(&store)),
-        (RolloutState::Halted, None)
-    );
-    ack(&mut store, "a", 2, AckStatus::Applied);
-    control(&mut store, 2, RolloutAction::Resume);
-    let (second, _) = timer(&store).expect("a timer");
-    assert_eq!(
-        end_wait(&mut store, first),
-        WaitOutcome::Obsolete,
-        "that timer was replaced"
-    );
-    assert_eq!(rollout(&store).step, 0);
-    assert_eq!(end_wait(&mut store, second), WaitOutcome::Ended);
-    assert_eq!((rollout(&store).step, timer(&store)), (1, None));
-    assert_eq!(end_wait(&mut store, second), WaitOutcome::Obsolete);
+    assert_eq!(value(&store, "live").as_deref(), Some("3"));
+    assert_eq!(timer(&store), None);
 }
 
 #[test]
 fn a_rollout_to_some_clients_waits_for_an_operator() {
     let mut store = live();
-    let mut some = plan(OnFailure::Rollback);
+    let mut some = plan();
     some.steps.truncate(1);
     some.steps[0].bake_ms = 60_000;
     publish(&mut store, release(Some(some)));
@@ -516,11 +192,8 @@ fn a_rollout_to_some_clients_waits_for_an_operator() {
         )
     };
     assert_eq!(ready(&store), (RolloutState::Running, true, false));
-    control(&mut store, 2, RolloutAction::Pause);
-    control(&mut store, 2, RolloutAction::Resume);
-    assert_eq!(ready(&store), (RolloutState::Running, true, false));
     assert_eq!(
-        value(&store, "labels/live").as_deref(),
+        value(&store, "live").as_deref(),
         Some("1"),
         "the other clients keep their release"
     );
@@ -534,29 +207,7 @@ fn a_rollout_to_some_clients_waits_for_an_operator() {
     );
     control(&mut store, 2, RolloutAction::Promote);
     assert_eq!(rollout(&store).state, RolloutState::Completed);
-    assert_eq!(value(&store, "labels/live").as_deref(), Some("2"));
-}
-
-#[test]
-fn a_promotion_ends_a_rollout_in_any_state() {
-    let mut halted = live();
-    publish(&mut halted, to_rollout(OnFailure::Halt));
-    let mut paused = halted.clone();
-    control(&mut paused, 2, RolloutAction::Pause);
-    for client in ["a", "b"] {
-        ack(&mut halted, client, 2, AckStatus::Failed);
-    }
-    for mut store in [baking(), halted, paused] {
-        assert!(matches!(
-            control(&mut store, 2, RolloutAction::Promote),
-            ControlOutcome::Done(_)
-        ));
-        assert_eq!(timer(&store), None);
-        assert_eq!(value(&store, "labels/live").as_deref(), Some("2"));
-        let promoted = store.clone();
-        control(&mut store, 2, RolloutAction::Promote);
-        assert_eq!(store, promoted, "a repetition changes nothing");
-    }
+    assert_eq!(value(&store, "live").as_deref(), Some("2"));
 }
 
 #[test]
@@ -572,7 +223,7 @@ fn a_timer_without_its_rollout_goes() {
 fn a_timer_for_which_the_rollout_does_not_wait_goes_and_ends_no_step() {
     for foreign in ["odd", r#"{"version":2,"step":0,"for_ms":1}"#] {
         let mut store = live();
-        publish(&mut store, to_rollout(OnFailure::Halt));
+        publish(&mut store, to_rollout());
         let before = value(&store, "rollout");
         store.put_all([(timer_key(SET), foreign.into(), LeaseId::NONE)]);
         let written = store.latest();
@@ -611,7 +262,8 @@ fn an_acknowledgement_repeated_writes_nothing() {
         first,
         AckOutcome::Recorded {
             revision: store.latest(),
-            is_new: true
+            is_new: true,
+            kept: None
         }
     );
     let second = ack(&mut store, "a", 1, AckStatus::Applied);
@@ -619,7 +271,8 @@ fn an_acknowledgement_repeated_writes_nothing() {
         second,
         AckOutcome::Recorded {
             revision: store.latest(),
-            is_new: false
+            is_new: false,
+            kept: value(&store, "clients/a").map(Bytes::from)
         }
     );
     assert_eq!(store, before);
@@ -667,7 +320,7 @@ fn a_release_deletes_few_large_acknowledgements() {
         )
     }));
     let left = |store: &MemoryLedger| store.range(&KeyRange::prefix(acks.clone())).count();
-    publish(&mut store, to_rollout(OnFailure::Halt));
+    publish(&mut store, to_rollout());
     assert_eq!(
         left(&store),
         14,

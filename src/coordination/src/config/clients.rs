@@ -10,7 +10,7 @@ use crate::config::store::{named, read_part};
 use crate::coordinator::Coordinator;
 
 /// Proposes the report of `client`, whose session has `lease`. Returns the store revision, the
-/// outcome, and the report as it was proposed.
+/// outcome, and the stored report.
 ///
 /// The previous report is read first, because [`Report::after`] carries its last failure over until
 /// the client has applied that release or a newer one.
@@ -40,6 +40,13 @@ pub async fn acknowledge(
         .run(caller.clone(), command)
         .await
         .map_err(Error::Write)?;
+    if let AckOutcome::Recorded {
+        kept: Some(kept), ..
+    } = &outcome
+        && let Some(kept) = Report::read(kept)
+    {
+        return Ok((revision, outcome, kept));
+    }
     Ok((revision, outcome, report))
 }
 

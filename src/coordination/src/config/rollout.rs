@@ -3,7 +3,7 @@
 use configuration::report::{Report, Status};
 use configuration::rollout::Client;
 use configuration::set::ConfigSet;
-use model::{Identity, KeyRange, RangeRequest, Revision};
+use model::{Identity, KeyRange, LeaseId, RangeRequest, Revision};
 use recipes::config::{
     ControlOutcome, ControlRollout, Failure, Rollout, RolloutAction, StopCause, acks_prefix, part,
 };
@@ -19,6 +19,12 @@ const LISTED_FAILURES_MAX: i64 = 100;
 
 /// Most silent clients that a rollout lists.
 const LISTED_SILENT_MAX: usize = 100;
+
+/// Most reports that are searched for silent clients. Operators poll a rollout each second.
+const SEARCHED_REPORTS_MAX: i64 = 20_000;
+
+/// Most sessions in one request to the leader, which serves no keepalive meanwhile.
+const LIFETIMES_AT_ONCE: usize = 1000;
 
 /// A client that has failed in a rollout. Its session may have ended.
 #[derive(Debug)]
@@ -77,9 +83,9 @@ pub async fn failed_clients(
     Ok(clients.collect())
 }
 
-/// The first 100 clients, by name, that a timed-out step was waiting for: it selects them, and they
-/// have reported no result. The list is empty unless a timeout has stopped `rollout`. `at` is the
-/// revision at which the caller read the rollout.
+/// Up to 100 clients for which the step waits, or waited at its deadline. Before a bake, these are
+/// the selected clients without a result. During a bake, they have taken the release, and lack a
+/// result or have missed a keepalive. `at` is the revision at which the caller read the rollout.
 ///
 /// # Errors
 ///
@@ -90,32 +96,64 @@ pub async fn silent_clients(
     set: &ConfigSet,
     rollout: &Rollout,
 ) -> Result<Vec<String>, Error> {
-    if rollout.cause != Some(StopCause::Timeout) {
+    let latest = at.coordinator.latest(at.caller);
+    let until = if rollout.cause == Some(StopCause::Timeout) {
+        // After a rollback, healthy clients report the older release again, and would look silent.
+        // So only the reports up to the rollout's last change count.
+        let stored = at.key(set.key(part::ROLLOUT)).await.map_err(Error::Read)?;
+        stored.map_or(at.revision, |kv| kv.mod_revision)
+    } else if rollout.state.is_active() && !rollout.is_ready {
+        at.revision
+    } else {
         return Ok(Vec::new());
-    }
-    // After a rollback, healthy clients report the older release again, and would look silent. So
-    // only the reports up to the rollout's last change count.
-    let stored = at.key(set.key(part::ROLLOUT)).await.map_err(Error::Read)?;
-    let stopped_at = stored.map_or(at.revision, |kv| kv.mod_revision);
-    let folder = || RangeRequest::new(set.folder(part::CLIENTS));
-    let then = at.coordinator.at(at.caller, stopped_at);
+    };
+    let folder = || RangeRequest::new(set.folder(part::CLIENTS)).with_limit(SEARCHED_REPORTS_MAX);
+    let then = at.coordinator.at(at.caller, until);
     let read = match then.range(folder()).await.map_err(Error::Read) {
-        Err(error) if error.is_compacted() => at.range(folder()).await.map_err(Error::Read)?,
+        Err(error) if error.is_compacted() => latest.range(folder()).await.map_err(Error::Read)?,
         read => read?,
     };
     let steps = rollout.plan.steps.get(..=rollout.step).unwrap_or_default();
+    let is_baking = rollout.tally.bake.is_some();
     let bytes = bytes_of(&read.kvs);
-    let names = || {
-        let silent = reports(set, read.kvs)?.filter_map(|(name, report, kv)| {
-            let has_release = report.version == rollout.version;
-            let is_silent = kv.mod_revision <= stopped_at && !has_result(&report, rollout.version);
-            let labels = report.labels;
-            let client = Client { name, labels };
-            (is_silent && (has_release || client.is_selected(set, steps))).then_some(client.name)
-        });
-        Ok(silent.take(LISTED_SILENT_MAX).collect())
+    let (mut silent, mut baking) = (Vec::new(), Vec::new());
+    let search = || {
+        for (name, report, kv) in
+            reports(set, read.kvs)?.filter(|(.., kv)| kv.mod_revision <= until)
+        {
+            let has_result = has_result(&report, rollout.version);
+            let client = Client {
+                name,
+                labels: report.labels,
+            };
+            if has_result {
+                baking.extend(is_baking.then_some((client.name, kv.lease)));
+            } else if report.version == rollout.version
+                || (!is_baking && client.is_selected(set, steps))
+            {
+                silent.push(client.name);
+            }
+        }
+        Ok::<_, Error>(())
     };
-    at.coordinator.render(at.caller, bytes, names).await
+    at.coordinator.render(at.caller, bytes, search).await?;
+    for clients in baking.chunks(LIFETIMES_AT_ONCE) {
+        silent.extend(overdue(at, clients).await?);
+    }
+    silent.truncate(LISTED_SILENT_MAX);
+    Ok(silent)
+}
+
+/// Those of `clients` whose sessions have used up half their TTL. A keepalive is due after a third.
+async fn overdue(at: ReadAt<'_>, clients: &[(String, LeaseId)]) -> Result<Vec<String>, Error> {
+    let ids: Vec<_> = clients.iter().map(|(_, lease)| *lease).collect();
+    let leases = at.coordinator.handle.leases();
+    let lifetimes = Box::pin(leases.lifetimes_for(at.caller, &ids)).await;
+    let lifetimes = lifetimes.map_err(|error| Error::Read(error.into()))?;
+    let overdue = clients.iter().zip(lifetimes).filter(|(_, lifetime)| {
+        lifetime.is_some_and(|lifetime| lifetime.remaining < lifetime.granted_ttl / 2)
+    });
+    Ok(overdue.map(|((name, _), _)| name.clone()).collect())
 }
 
 /// Whether a client has applied release `version`, or has failed at it.
@@ -125,7 +163,7 @@ fn has_result(report: &Report, version: u64) -> bool {
         || failure.is_some_and(|failure| failure.version == version)
 }
 
-/// Pauses, resumes, promotes or aborts the rollout of release `version`, or else the newest one.
+/// Promotes or aborts the rollout of release `version`, or else the newest one.
 /// Returns the store revision with the outcome.
 ///
 /// # Errors

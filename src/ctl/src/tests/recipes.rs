@@ -345,14 +345,7 @@ fn operators_see_releases_and_failed_clients() {
 #[test]
 fn a_step_is_a_percentage_or_a_label() {
     let parsed = |steps: &str| {
-        let line = [
-            "quorate",
-            "config",
-            "publish",
-            "shop/prod",
-            "--steps",
-            steps,
-        ];
+        let line = ["quorate", "config", "set", "shop/prod", "--steps", steps];
         let matches = commands("quorate").try_get_matches_from(line).ok()?;
         let (_, config) = matches.subcommand()?;
         Some(

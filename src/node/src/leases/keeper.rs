@@ -58,6 +58,10 @@ enum Request {
         checked_at: Option<LogIndex>,
         reply: oneshot::Sender<KeepAliveResponse>,
     },
+    RenewedAt {
+        id: LeaseId,
+        reply: oneshot::Sender<Result<Option<Instant>, Unavailable>>,
+    },
     Lifetimes {
         ids: Vec<LeaseId>,
         checked_at: Option<LogIndex>,
@@ -108,6 +112,12 @@ impl KeeperHandle {
             reply,
         })
         .await
+    }
+
+    /// Returns the time of the last keepalive of a lease that this member has accepted.
+    pub(crate) async fn renewed_at(&self, id: LeaseId) -> Result<Option<Instant>, Unavailable> {
+        self.send_request(|reply| Request::RenewedAt { id, reply })
+            .await
     }
 
     /// Returns a channel with the term in which this member leads and the keeper's clocks run.
@@ -379,6 +389,7 @@ impl Keeper {
                 checked_at,
                 reply,
             } => self.renew(id, checked_at, reply),
+            Request::RenewedAt { id, reply } => _ = reply.send(Ok(self.table.renewed_at(id))),
             Request::Lifetimes {
                 ids,
                 checked_at,

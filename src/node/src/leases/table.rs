@@ -8,7 +8,8 @@
 //! alone would make an abandoned lease immortal. So the leader notes the remaining TTL of such a
 //! lease in the log (a *checkpoint*). From the moment when a member has applied it, the lease ends
 //! by that member's clock too, whichever member leads, until a renewal has voided the checkpoint in
-//! the log. `checkpoint_pace` decides when a lease gets one.
+//! the log. `checkpoint_pace` decides when a lease gets one. A lease that only measures a time,
+//! such as the delay of a message, has its first one from its grant.
 //!
 //! The grace for a new leader and the checkpoints follow etcd's lessor (`Promote` and `Checkpoint`
 //! in <https://github.com/etcd-io/etcd/blob/main/server/lease/lessor.go>). The existence of a lease
@@ -52,6 +53,9 @@ struct Lease {
     /// Whether a checkpoint of it was proposed and has no known outcome.
     in_flight: bool,
     deadline: Option<Instant>,
+    /// Time of its last keepalive at this member. `deadline` cannot tell whether the client lives,
+    /// because a failover extends it too.
+    renewed_at: Option<Instant>,
     /// Remaining TTL when this member's clocks last stopped; `None` if its clock never ran in this
     /// term.
     left: Option<Duration>,
@@ -81,6 +85,7 @@ impl LeaseTable {
             checkpoint: None,
             in_flight: false,
             deadline: None,
+            renewed_at: None,
             left: None,
             checkpoint_at: None,
             ending: false,
@@ -237,12 +242,13 @@ impl LeaseTable {
 
     /// Renews a lease.
     pub(crate) fn renew(&mut self, id: LeaseId, now: Instant) -> Renewal {
-        let Some(lease) = self.leases.get(&id) else {
+        let Some(lease) = self.leases.get_mut(&id) else {
             return Renewal::Unknown;
         };
         if lease.ending || lease.deadline.is_none_or(|deadline| deadline <= now) {
             return Renewal::EndCommand;
         }
+        lease.renewed_at = Some(now);
         let ttl = lease.ttl;
         let is_checkpointed = lease.checkpoint.is_some() || lease.in_flight;
         self.start_full_lifetime(id, now);
@@ -251,6 +257,11 @@ impl LeaseTable {
         } else {
             Renewal::Renewed { ttl }
         }
+    }
+
+    /// Time of the last keepalive of a lease that this member has accepted.
+    pub(crate) fn renewed_at(&self, id: LeaseId) -> Option<Instant> {
+        self.leases.get(&id)?.renewed_at
     }
 
     /// Remaining TTL of a lease; zero if it has expired.

@@ -100,6 +100,11 @@ pub(crate) struct ClientList {
 
 /// Report on a release. A client says whether it has applied the release. Rollouts proceed or stop
 /// by these reports. Repeating it is safe, and counts once.
+///
+/// Report `applying` before you use a release with `in_rollout`, because a rollout counts a crash
+/// only then. A report that a later one has overtaken changes nothing, and the response has the
+/// stored one: `applying` after a result, or a report on a release that the client no longer gets
+/// after one on the release that it does.
 #[utoipa::path(
     put,
     path = "/configs/{app}/{env}/clients/{client}",
@@ -178,6 +183,7 @@ pub(crate) async fn acknowledge(
         AckOutcome::Recorded {
             revision: recorded_at,
             is_new,
+            ..
         } => {
             let status = if is_new {
                 StatusCode::CREATED

@@ -16,8 +16,7 @@ use crate::request::duration::ApiDuration;
 /// Default TTL of a session. A client sends a keepalive after a third of the TTL, and gives up its
 /// session after two thirds. With 30 s, a keepalive thus has 10 s to succeed, which outlasts a
 /// failover or a restart of the cluster. The price is that the claims of a crashed client stay for
-/// up to the TTL. The default bake time of rollouts must stay above the TTL, because a rollout
-/// notices a crashed client only when its session expires.
+/// up to the TTL.
 const TTL_DEFAULT: Duration = Duration::from_secs(30);
 
 /// Longest TTL of a session.

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use crate::config_time::pass_step;
 use crate::support::{Client, RestMember};
 
 const SET: &str = "/v1/configs/shop/prod";
@@ -31,7 +32,7 @@ async fn a_client_is_behind_its_own_expected_release() {
     let member = RestMember::start().await;
     let client = member.client;
     let session = client.session().await;
-    publish(client, json!({})).await;
+    publish(client, json!({"changes": {}})).await;
     for (name, zone) in [("web-1", "a"), ("web-2", "a"), ("web-3", "b")] {
         report(client, &session, name, 1, zone).await;
     }
@@ -57,7 +58,7 @@ async fn a_client_is_behind_its_own_expected_release() {
         {"selector": {"zone": "a"}, "min_acks": 2, "bake": "0s"},
         {"percent": 100, "min_acks": 3, "bake": "0s"}
     ]);
-    publish(client, json!({"rollout": {"steps": steps}})).await;
+    publish(client, json!({"changes": {}, "rollout": {"steps": steps}})).await;
     assert_eq!(
         names(&list("behind=true").await),
         ["web-1 2", "web-2 2"],
@@ -67,6 +68,7 @@ async fn a_client_is_behind_its_own_expected_release() {
     for name in ["web-1", "web-2"] {
         report(client, &session, name, 2, "a").await;
     }
+    pass_step(client, &session, 1).await;
     let left = list("behind=true").await;
     assert_eq!(
         (names(&left), &left["behind"]),
@@ -93,7 +95,7 @@ async fn a_step_waits_for_nine_in_ten_of_its_clients() {
     let member = RestMember::start().await;
     let client = member.client;
     let session = client.session().await;
-    publish(client, json!({})).await;
+    publish(client, json!({"changes": {}})).await;
     for number in 0..12 {
         report(
             client,
@@ -108,13 +110,13 @@ async fn a_step_waits_for_nine_in_ten_of_its_clients() {
         {"selector": {"zone": "a"}, "bake": "0s"},
         {"percent": 100}
     ]);
-    publish(client, json!({"rollout": {"steps": steps}})).await;
+    publish(client, json!({"changes": {}, "rollout": {"steps": steps}})).await;
     let rollout = async || client.get(&format!("{SET}/rollout")).await.expect(200);
     for name in ["web-0", "web-1"] {
         assert_eq!(rollout().await["min_acks"], 2);
         report(client, &session, name, 2, "a").await;
     }
-    let second = rollout().await;
+    let second = pass_step(client, &session, 1).await;
     assert_eq!([&second["selected"], &second["min_acks"]], [12, 11]);
     let defaults = json!({"percent": 100, "bake": "60s", "timeout": "600s", "max_failures": "0"});
     assert_eq!(second["steps"][1], defaults);
@@ -126,13 +128,13 @@ async fn the_first_step_reaches_a_client_even_in_a_small_fleet() {
     let member = RestMember::start().await;
     let client = member.client;
     let session = client.session().await;
-    publish(client, json!({})).await;
+    publish(client, json!({"changes": {}})).await;
     for name in ["web-1", "web-2", "web-3"] {
         report(client, &session, name, 1, "a").await;
     }
     publish(
         client,
-        json!({"rollout": {"steps": [{"percent": 1}, {"percent": 100}]}}),
+        json!({"changes": {}, "rollout": {"steps": [{"percent": 1}, {"percent": 100}]}}),
     )
     .await;
     let behind = client
@@ -148,7 +150,7 @@ async fn pages_show_one_revision() {
     let member = RestMember::start().await;
     let client = member.client;
     let session = client.session().await;
-    publish(client, json!({})).await;
+    publish(client, json!({"changes": {}})).await;
     for name in ["b", "d"] {
         report(client, &session, name, 1, "a").await;
     }
@@ -178,7 +180,7 @@ async fn pages_show_one_revision() {
 async fn two_processes_cannot_report_under_one_name() {
     let member = RestMember::start().await;
     let client = member.client;
-    publish(client, json!({})).await;
+    publish(client, json!({"changes": {}})).await;
     let old = client.session().await;
     let new = client.session().await;
     let first = report(client, &old, "web-1", 1, "a").await;
@@ -210,7 +212,7 @@ async fn a_failure_stays_until_a_newer_release_is_applied() {
     let member = RestMember::start().await;
     let client = member.client;
     for _ in 0..3 {
-        publish(client, json!({})).await;
+        publish(client, json!({"changes": {}})).await;
     }
     let session = client.session().await;
     let failed =
@@ -239,7 +241,7 @@ async fn a_failure_stays_until_a_newer_release_is_applied() {
 async fn a_session_reports_only_in_its_namespace() {
     let member = RestMember::start().await;
     let client = member.client;
-    publish(client, json!({})).await;
+    publish(client, json!({"changes": {}})).await;
     let elsewhere = client
         .post("/v1/ns/pay/sessions", r#"{"ttl":"1m"}"#)
         .await

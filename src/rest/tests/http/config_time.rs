@@ -31,6 +31,20 @@ async fn stopped(client: Client) -> Value {
     }
 }
 
+/// Renews a session until the step with this number has ended, and returns the rollout.
+pub(crate) async fn pass_step(client: Client, session: &str, step: u64) -> Value {
+    let poller = Poller::start();
+    loop {
+        let keepalive = format!("/v1/sessions/{session}/keepalive");
+        client.post(&keepalive, "").await.expect(200);
+        let rollout = rollout(client).await;
+        if rollout["state"] != "running" || rollout["step"] != step {
+            return rollout;
+        }
+        poller.wait(&format!("it shall pass, but: {rollout}")).await;
+    }
+}
+
 /// Reports a release as `web-0`, in a new session. Returns the session's path.
 async fn start_canary(client: Client, version: u64, ttl: &str) -> String {
     let session = json!({"ttl": ttl}).to_string();
@@ -92,14 +106,15 @@ async fn a_step_bakes_before_the_next_begins() {
         .await
         .expect(200);
     roll_out(3, "5ms").await;
+    pass_step(client, &session, 1).await;
     assert_eq!(
         events.expect("message").await.data["version"],
         3,
         "only the end of the bake time can have advanced the rollout"
     );
     assert_eq!(rollout(client).await["state"], "completed");
-    let endless = json!({"rollout": {"steps": [{"percent": 100, "min_acks": 1, "bake": "721h"}]}})
-        .to_string();
+    let step = json!({"percent": 100, "min_acks": 1, "bake": "721h"});
+    let endless = json!({"changes": {}, "rollout": {"steps": [step]}}).to_string();
     client
         .post(&format!("{SET}/releases"), &endless)
         .await
@@ -113,8 +128,8 @@ async fn a_release_that_kills_its_canary_reaches_nobody_else() {
     let member = RestMember::start().await;
     let client = member.client;
     let mut others = follow(client).await;
-    let canaries = json!({"selector": {"canary": "yes"}, "min_acks": 1, "bake": "1h"});
-    let plan = json!({"steps": [canaries, {"percent": 100}], "on_failure": "rollback"});
+    let canaries = json!({"selector": {"canary": "yes"}, "min_acks": 1, "bake": "0s"});
+    let plan = json!({"steps": [canaries, {"percent": 100}]});
     for (version, expires) in [(2, true), (3, false)] {
         publish(client, json!({"changes": {"a": 0}, "rollout": plan})).await;
         let replaced = start_canary(client, version, "5m").await;
@@ -140,6 +155,8 @@ async fn a_release_that_kills_its_canary_reaches_nobody_else() {
             [0, 1, 1]
         );
         assert_eq!(ended["lost_clients"], json!(["web-0"]));
+        let detail = "In step 1, more clients failed than max_failures allows (web-0).";
+        assert_eq!(ended["detail"], detail);
     }
     publish(client, json!({"changes": {"a": 4}})).await;
     assert_eq!(others.expect("message").await.data["version"], 4);
@@ -151,7 +168,7 @@ async fn a_step_without_reports_is_refused_or_times_out() {
     let member = RestMember::start().await;
     let client = member.client;
     let roll_out = async |step: &Value| {
-        let request = json!({"rollout": {"steps": [step]}}).to_string();
+        let request = json!({"changes": {}, "rollout": {"steps": [step]}}).to_string();
         client.post(&format!("{SET}/releases"), &request).await
     };
     let mut step = json!({"percent": 1, "bake": "0s", "timeout": "5ms", "max_failures": "5%"});
@@ -168,11 +185,16 @@ async fn a_step_without_reports_is_refused_or_times_out() {
         roll_out(&step).await.problem(400, "invalid-request");
     }
     roll_out(&step).await.expect(201);
-    let halted = stopped(client).await;
-    assert_eq!([&halted["state"], &halted["cause"]], ["halted", "timeout"]);
-    assert_eq!(halted["steps"][0]["max_failures"], "5%");
-    let resumed = client.post(&format!("{SET}/rollout/resume"), "").await;
-    assert_eq!(resumed.expect(200)["state"], "running");
+    let ended = stopped(client).await;
+    assert_eq!(
+        [&ended["state"], &ended["cause"]],
+        ["rolled-back", "timeout"]
+    );
+    assert_eq!(ended["steps"][0]["max_failures"], "5%");
+    let detail = ended["detail"].to_string();
+    for part in ["within 0.005s", "selects 0", "allow_restarts"] {
+        assert!(detail.contains(part), "{detail}");
+    }
     member.stop().await;
 }
 
@@ -185,24 +207,24 @@ async fn a_step_that_times_out_names_its_silent_clients_also_after_the_rollback(
     for name in ["a-healthy", "a-hung", "a-starting", "b-unselected"] {
         report(client, &session, name, 1, "applied").await;
     }
-    let canaries = json!({"selector": {"zone": "a"}, "bake": "0s", "timeout": "2s"});
-    let plan = json!({"steps": [canaries, {"percent": 100}], "on_failure": "rollback"});
-    // A pause stops the timeout while the clients report. On a busy machine it can come too late.
+    // On a busy machine, the deadline can come before the reports. Then the next one is later.
     let mut version = 1;
-    loop {
+    let running = loop {
         version += 1;
-        publish(client, json!({"changes": {"a": 2}, "rollout": plan})).await;
-        let paused = client.post(&format!("{SET}/rollout/pause"), "").await;
-        if paused.status != 409 {
-            paused.expect(200);
-            break;
+        let step = json!({"selector": {"zone": "a"}, "bake": "0s", "timeout": version});
+        publish(client, json!({"changes": {}, "rollout": {"steps": [step]}})).await;
+        report(client, &session, "a-healthy", version, "applied").await;
+        report(client, &session, "a-starting", version, "applying").await;
+        let rollout = rollout(client).await;
+        if rollout["state"] == "running" {
+            break rollout;
         }
-    }
-    report(client, &session, "a-healthy", version, "applied").await;
-    report(client, &session, "a-starting", version, "applying").await;
-    assert_eq!(rollout(client).await["silent_clients"], Value::Null);
-    let resumed = client.post(&format!("{SET}/rollout/resume"), "").await;
-    resumed.expect(200);
+    };
+    assert_eq!(
+        running["detail"],
+        "Step 1 waits, because 1 of its clients applied the release, and it needs 3 (not heard \
+         from: a-hung, a-starting)."
+    );
     let ended = stopped(client).await;
     assert_eq!(
         [&ended["state"], &ended["cause"]],
@@ -217,6 +239,25 @@ async fn a_step_that_times_out_names_its_silent_clients_also_after_the_rollback(
     member.stop().await;
 }
 
+#[tokio::test]
+async fn a_step_waits_for_the_result_of_a_client_that_is_applying() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let session = client.session().await;
+    for (version, timeout, state) in [(1, "1s", "rolled-back"), (2, "1h", "completed")] {
+        let step = json!({"percent": 100, "min_acks": 1, "bake": "0s", "timeout": timeout});
+        publish(client, json!({"changes": {}, "rollout": {"steps": [step]}})).await;
+        report(client, &session, "a-slow", version, "applying").await;
+        report(client, &session, "a-fast", version, "applied").await;
+        if state == "completed" {
+            assert_eq!(rollout(client).await["silent_clients"], json!(["a-slow"]));
+            report(client, &session, "a-slow", version, "applied").await;
+        }
+        assert_eq!(pass_step(client, &session, 1).await["state"], state);
+    }
+    member.stop().await;
+}
+
 /// Clients repeat their health checks while their release is in a rollout.
 #[tokio::test]
 async fn a_failure_after_a_success_counts_during_the_bake_and_in_later_steps() {
@@ -228,9 +269,10 @@ async fn a_failure_after_a_success_counts_during_the_bake_and_in_later_steps() {
     for (version, bake, step) in [(2, "1h", 1), (3, "0s", 2)] {
         report(client, &session, "a-canary", 1, "applied").await;
         let canaries = json!({"selector": {"zone": "a"}, "bake": bake});
-        let plan = json!({"steps": [canaries, {"percent": 100}], "on_failure": "rollback"});
+        let plan = json!({"steps": [canaries, {"percent": 100}]});
         publish(client, json!({"changes": {"a": 2}, "rollout": plan})).await;
         report(client, &session, "a-canary", version, "applied").await;
+        pass_step(client, &session, step - 1).await;
         let running = rollout(client).await;
         assert_eq!([&running["step"], &running["applied"]], [step, 1]);
         report(client, &session, "a-canary", version, "failed").await;

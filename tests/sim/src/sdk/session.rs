@@ -42,6 +42,8 @@ struct Shared {
 struct State {
     deadline: Instant,
     has_ended: bool,
+    /// Attempts at a keepalive without a confirmation.
+    unconfirmed: u32,
 }
 
 impl Session {
@@ -72,6 +74,7 @@ impl Session {
             state: watch::Sender::new(State {
                 deadline: sent + client_deadline,
                 has_ended: false,
+                unconfirmed: 0,
             }),
             claims: Table::new(),
         };
@@ -120,6 +123,11 @@ impl Session {
         if let Some(list) = client.send_unchecked(&request).await {
             self.shared.claims.apply_keepalive(&list);
         }
+    }
+
+    /// Whether a keepalive can still be on its way to the leader.
+    pub(crate) fn has_unconfirmed_keepalive(&self) -> bool {
+        self.shared.state.borrow().unconfirmed > 0
     }
 
     /// Closes the session. Its work must have stopped.
@@ -210,6 +218,7 @@ impl Shared {
         let request = self.keepalive_request();
         while self.is_valid() {
             let sent = Instant::now();
+            self.state.send_modify(|state| state.unconfirmed += 1);
             let attempt = self
                 .client
                 .attempt(&request, &[200, 404], self.client_deadline);
@@ -217,6 +226,7 @@ impl Shared {
                 if response.status == 404 {
                     return None;
                 }
+                self.state.send_modify(|state| state.unconfirmed -= 1);
                 self.claims.apply_keepalive(&response.body);
                 return Some(sent);
             }

@@ -53,7 +53,7 @@ pub(crate) async fn read(context: &Context, set: &str) -> Result<Value, Exit> {
 }
 
 /// Prints the rollout of a release now and after each change, until it ends or waits for a
-/// promotion. Fails if it was halted, rolled back or aborted.
+/// promotion. Fails if it was rolled back or aborted.
 pub(crate) async fn follow(context: &Context, set: &str, version: &Value) -> Result<(), Exit> {
     let mut shown = Value::Null;
     loop {
@@ -68,7 +68,7 @@ pub(crate) async fn follow(context: &Context, set: &str, version: &Value) -> Res
             show(context, rollout.clone())?;
         }
         match plain(&rollout["state"]).as_str() {
-            "running" | "paused" => sleep(READ_INTERVAL).await,
+            "running" => sleep(READ_INTERVAL).await,
             "completed" | "ready" => return Ok(()),
             state => {
                 return Err(Exit::failed(format!(
@@ -80,81 +80,27 @@ pub(crate) async fn follow(context: &Context, set: &str, version: &Value) -> Res
     }
 }
 
-/// Formats a rollout: its state, how many clients have applied the release, how many the step
-/// requires, the clients that failed, and what an operator can do if the rollout does not continue
-/// by itself.
+/// Formats a rollout: its numbers, the member's explanation, and the clients that failed.
 pub(crate) fn lines(rollout: &Value) -> String {
-    let [version, step, applied, failed] =
-        ["version", "step", "applied", "failed"].map(|field| &rollout[field]);
-    let steps = rollout["steps"]
-        .as_array()
-        .map(Vec::as_slice)
-        .unwrap_or_default();
-    let current = step
-        .as_u64()
-        .and_then(|step| steps.get(usize::try_from(step).ok()?.checked_sub(1)?));
-    let current = current.unwrap_or(&Value::Null);
-    let needed = rollout["min_acks"].as_u64();
-    let selected = rollout["selected"].as_u64();
-    let required = needed
-        .map(|needed| format!(", {needed} required"))
-        .unwrap_or_default();
-    let is_baking = rollout["baking"] == true;
-    let state = plain(&rollout["state"]);
-    let clients = named_clients(rollout);
-    let hint = if state == "ready" {
-        "All steps have succeeded. To give the release to all clients, promote it\n".to_owned()
-    } else if state == "running" && !is_baking && selected < needed {
-        let selected = selected.unwrap_or_default();
-        format!(
-            "{selected} connected clients belong to this step. The rollout waits for more, unless \
-             you promote or abort it\n"
-        )
-    } else if rollout["cause"] == "timeout" {
-        "The step did not pass within its timeout\n".to_owned()
-    } else if state == "halted" && clients.is_empty() {
-        "A client had failed, and no longer reports that failure\n".to_owned()
-    } else {
-        String::new()
-    };
-    let remedy = if state == "halted" {
-        "To continue the rollout, resume it. To withdraw the release, abort it\n"
-    } else {
-        ""
-    };
-    let state = if is_baking {
-        format!("baking for {}", plain(&current["bake"]))
-    } else {
-        state
-    };
-    let reverted: Vec<_> = rollout["reverted"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .map(plain)
-        .collect();
-    let withdrawn = if reverted.is_empty() {
-        String::new()
-    } else {
-        format!("withdrawn from the draft: {}\n", reverted.join(", "))
-    };
-    let count = steps.len();
+    let [version, state, step, applied, failed, detail] =
+        ["version", "state", "step", "applied", "failed", "detail"]
+            .map(|field| plain(&rollout[field]));
+    let steps = rollout["steps"].as_array().map_or(0, Vec::len);
     format!(
-        "version {version}, {state}, step {step} of {count}, {applied} applied{required}, \
-         {failed} failed\n{clients}{withdrawn}{hint}{remedy}"
+        "version {version}, {state}, step {step} of {steps}, {applied} applied, {failed} failed\n\
+         {detail}\n{}",
+        failed_clients(rollout)
     )
 }
 
-/// Formats the clients that have failed, were lost, or have let a step time out, one per line.
-fn named_clients(rollout: &Value) -> String {
+/// Formats the clients that have failed or were lost, one per line.
+fn failed_clients(rollout: &Value) -> String {
     let all = |field: &str| rollout[field].as_array().into_iter().flatten();
     let failed = all("failures")
         .map(|client| format!("{} failed{}\n", plain(&client["name"]), reason(client)));
     let lost = all("lost_clients")
         .map(|name| plain(name) + " was lost: its session did not end cleanly\n");
-    let silent = all("silent_clients")
-        .map(|name| plain(name) + " was silent: it reported no result for this release\n");
-    failed.chain(lost).chain(silent).collect()
+    failed.chain(lost).collect()
 }
 
 /// Formats the error of a client, if it has reported one.
@@ -163,26 +109,4 @@ pub(crate) fn reason(failure: &Value) -> String {
         .as_str()
         .map(|error| format!(": {error}"))
         .unwrap_or_default()
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn a_timeout_names_the_silent_clients() {
-        let rollout = json!({"state": "halted", "cause": "timeout", "silent_clients": ["web-1"]});
-        let text = lines(&rollout);
-        assert!(text.contains("\nweb-1 was silent"), "{text}");
-    }
-
-    #[test]
-    fn a_halt_has_a_reason_after_the_client_has_recovered() {
-        let text = lines(&json!({"state": "halted", "cause": "failures", "failed": 0}));
-        for part in ["A client had failed", "resume", "abort"] {
-            assert!(text.contains(part), "{text}");
-        }
-    }
 }

@@ -57,6 +57,19 @@ fn a_keepalive_restores_the_full_lifetime() {
 }
 
 #[test]
+fn only_a_keepalive_counts_as_a_renewal() {
+    let start = Instant::now();
+    let mut table = leading(start);
+    table.grant(id(1), 10, start);
+    assert_eq!(table.renewed_at(id(1)), None);
+    table.renew(id(1), after(start, 1));
+    table.change_ttl(id(1), 20, after(start, 2));
+    table.demote(after(start, 3));
+    table.promote(after(start, 4), GRACE, |_| String::new());
+    assert_eq!(table.renewed_at(id(1)), Some(after(start, 1)));
+}
+
+#[test]
 fn another_ttl_counts_from_when_it_was_given() {
     let start = Instant::now();
     let mut table = leading(start);

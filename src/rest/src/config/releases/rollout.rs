@@ -1,5 +1,4 @@
-//! Rollouts: a release reaches clients step by step. Operators can pause, resume, promote and abort
-//! it.
+//! Rollouts: a release reaches clients step by step. Operators can promote and abort it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,12 +11,13 @@ use configuration::rollout::check_labels;
 use configuration::set::ConfigSet;
 use coordination::config::rollout;
 use recipes::config::{
-    BAKE_MS_MAX, ControlOutcome, Failure, MaxFailures, OnFailure, Plan, Rollout, RolloutAction,
-    RolloutState, STEPS_MAX, Scope, Step, StopCause, TIMEOUT_MS_MAX,
+    BAKE_MS_MAX, ControlOutcome, Failure, MaxFailures, Plan, Rollout, RolloutAction, RolloutState,
+    STEPS_MAX, Scope, Step, StopCause, TIMEOUT_MS_MAX,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use crate::config::releases::rollout_detail::detail;
 use crate::config::set::{SetParams, SetPath};
 use crate::lock::if_lock::IfLock;
 use crate::problem::{Kind, Problem, ProblemExtensions};
@@ -28,8 +28,7 @@ use crate::request::query::{Positive, Query};
 use crate::request::reply::reply;
 use crate::state::Rest;
 
-/// Default `bake` of a step. It is above the default TTL of sessions, so the session of a client
-/// that the release has crashed expires before the step passes.
+/// Default `bake` of a step.
 const DEFAULT_BAKE_MS: u32 = 60_000;
 
 /// Default `timeout` of a step.
@@ -40,17 +39,18 @@ const DEFAULT_TIMEOUT_MS: u32 = 600_000;
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({
     "steps": [{"selector": {"zone": "a"}, "min_acks": 2, "bake": "10m"},
-        {"percent": 100, "min_acks": 10, "max_failures": "1"}],
-    "on_failure": "rollback"
+        {"percent": 100, "min_acks": 10, "max_failures": "1"}]
 }))]
 pub(crate) struct PlanRequest {
     /// The steps in order, 1 to 64. Each adds its clients to those of the steps before. Without a
     /// step of 100 percent, the rollout is `ready` after the last step. The other clients get the
     /// release when an operator promotes it.
     pub(crate) steps: Vec<StepRequest>,
-    /// Reaction to too many failures; `halt` is the default.
+    /// Lets a bake continue although its clients restart, for workers that live shorter than the
+    /// bake. One client, or `min_acks`, must run the release at its end. A release that makes a
+    /// liveness probe restart its clients can then pass.
     #[serde(default)]
-    pub(crate) on_failure: FailurePolicy,
+    pub(crate) allow_restarts: bool,
 }
 
 /// A step: a percentage of all clients, or the clients with certain labels.
@@ -64,17 +64,17 @@ pub(crate) struct StepRequest {
     /// Clients that have all these labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) selector: Option<BTreeMap<String, String>>,
-    /// Number of live clients that must run the release before the next step begins, over all
-    /// steps. Default: nine in ten of the live clients that the steps so far select and that report
-    /// no failure; rounded up, at least 1.
+    /// Number of clients that must run the release for the whole bake, over all steps. By default,
+    /// a bake begins when nine in ten of the selected clients have applied the release, and begins
+    /// again unless these remain a majority.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) min_acks: Option<u32>,
-    /// Time for which `min_acks` of the same sessions must run the release: up to `720h`, by
-    /// default `60s`. Keep it above the TTL of the clients' sessions.
+    /// Time for which the clients must run the release: up to `720h`, by default `60s`. Afterwards,
+    /// the step waits for a keepalive from each client that took the release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) bake: Option<ApiDuration>,
-    /// Time that the step may take beside `bake`: up to `168h`, by default `10m`. Then it fails,
-    /// unless a running bake succeeds.
+    /// Time that the step may take beside two bakes: up to `168h`, by default `10m`. Then the
+    /// release is rolled back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) timeout: Option<ApiDuration>,
     /// The most clients that may fail or be lost, over all steps: a number such as `"2"`, or a
@@ -98,17 +98,6 @@ pub(crate) enum FailureLimit {
     Text(String),
 }
 
-/// Reaction to too many failures.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum FailurePolicy {
-    /// Stops the rollout. Clients that have the release keep it.
-    #[default]
-    Halt,
-    /// Returns all clients to the release that the label names.
-    Rollback,
-}
-
 /// The state of a rollout.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct RolloutDocument {
@@ -120,27 +109,32 @@ pub(crate) struct RolloutDocument {
     pub(crate) base: Option<u64>,
     /// Its state.
     pub(crate) state: RolloutStatus,
-    /// Why it is halted or rolled back.
+    /// For humans: what the step waits for, or why the rollout has ended. It names clients only in
+    /// the response of `GET`.
+    pub(crate) detail: String,
+    /// Why it was rolled back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cause: Option<RolloutCause>,
     /// The current step, counted from 1.
     pub(crate) step: usize,
-    /// Whether enough clients have applied the release, and the step's `bake` is running.
+    /// Whether enough clients have applied the release, and the step waits for its `bake` or for
+    /// the keepalives after it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) baking: bool,
     /// Number of clients with open sessions to which the rollout gives the release now. Only while
     /// it is active.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) selected: Option<u32>,
-    /// Number of clients that the current step needs now. Only while the rollout is active.
+    /// Number of clients with which a bake begins. Only while the rollout is active.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) min_acks: Option<u32>,
     /// Number of clients with open sessions that run the release. It stays as it is when the
     /// rollout ends.
     pub(crate) applied: u32,
-    /// Number of clients that failed to apply the release, refused it, or were lost.
+    /// Number of clients that took the release, and then reported a failure, stopped while they
+    /// were applying it, or were lost. It never falls.
     pub(crate) failed: u32,
-    /// Number of selected clients whose sessions ended without a clean close.
+    /// Number of failed clients whose sessions ended without a clean close.
     pub(crate) lost: u32,
     /// The lost clients among the first 100 failed ones, by name. Only in the response of `GET`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -148,26 +142,19 @@ pub(crate) struct RolloutDocument {
     /// The others of those 100, also if their sessions have ended. Only in the response of `GET`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) failures: Vec<ReportedFailure>,
-    /// After a timeout: the first 100 selected clients, by name, that had reported neither a
-    /// success nor a failure. Only in the response of `GET`.
+    /// Up to 100 clients for which the step waits, or waited at its deadline: they have reported no
+    /// result, or have missed a keepalive during the bake. Only in the response of `GET`, and only
+    /// from the first 20,000 clients by name.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) silent_clients: Vec<String>,
-    /// Failures before the last `resume`. They no longer count.
-    pub(crate) ignored_failures: u32,
     /// Its steps.
     pub(crate) steps: Vec<StepRequest>,
-    /// Reaction to too many failures.
-    pub(crate) on_failure: FailurePolicy,
-    /// After a rollback or an abort: items whose changes have left the draft.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) reverted: Vec<String>,
-    /// After a rollback or an abort: items that keep their value in the draft, because they were
-    /// edited since, or have become secret.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) kept: Vec<String>,
+    /// Whether a bake continues although its clients restart.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) allow_restarts: bool,
 }
 
-/// A client that has reported a failure in a rollout.
+/// A client that has reported a failure in a rollout, or has stopped while it was applying.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct ReportedFailure {
     /// The client's name.
@@ -186,11 +173,7 @@ pub(crate) enum RolloutStatus {
     /// All steps have succeeded, but none reaches all clients. Promote the release to give it to
     /// the others.
     Ready,
-    /// An operator paused it.
-    Paused,
-    /// A failed step stopped it.
-    Halted,
-    /// The label names the release.
+    /// The release is live.
     Completed,
     /// A failed step rolled it back.
     RolledBack,
@@ -204,7 +187,7 @@ pub(crate) enum RolloutStatus {
 pub(crate) enum RolloutCause {
     /// More than `max_failures` clients failed or were lost.
     Failures,
-    /// The step did not pass within its `bake` and `timeout`.
+    /// The step did not pass within its `timeout` and two bakes.
     Timeout,
 }
 
@@ -225,16 +208,15 @@ impl PlanRequest {
                 "a rollout has 1 to {STEPS_MAX} steps"
             )));
         }
-        let on_failure = match self.on_failure {
-            FailurePolicy::Halt => OnFailure::Halt,
-            FailurePolicy::Rollback => OnFailure::Rollback,
-        };
         let steps = self
             .steps
             .iter()
             .map(StepRequest::step)
             .collect::<Result<_, _>>()?;
-        Ok(Plan { steps, on_failure })
+        Ok(Plan {
+            steps,
+            allow_restarts: self.allow_restarts,
+        })
     }
 }
 
@@ -313,20 +295,15 @@ impl From<&Rollout> for RolloutDocument {
         let state = match rollout.state {
             RolloutState::Running if rollout.is_ready => RolloutStatus::Ready,
             RolloutState::Running => RolloutStatus::Running,
-            RolloutState::Paused => RolloutStatus::Paused,
-            RolloutState::Halted => RolloutStatus::Halted,
             RolloutState::Completed => RolloutStatus::Completed,
             RolloutState::RolledBack => RolloutStatus::RolledBack,
             RolloutState::Aborted => RolloutStatus::Aborted,
-        };
-        let on_failure = match rollout.plan.on_failure {
-            OnFailure::Halt => FailurePolicy::Halt,
-            OnFailure::Rollback => FailurePolicy::Rollback,
         };
         Self {
             version: rollout.version,
             base: rollout.base,
             state,
+            detail: detail(rollout, &[], &[]),
             step: rollout.step + 1,
             cause: rollout.cause.map(|cause| match cause {
                 StopCause::Failures => RolloutCause::Failures,
@@ -341,11 +318,8 @@ impl From<&Rollout> for RolloutDocument {
             lost_clients: Vec::new(),
             failures: Vec::new(),
             silent_clients: Vec::new(),
-            ignored_failures: rollout.tally.ignored_failures,
             steps: rollout.plan.steps.iter().map(StepRequest::new).collect(),
-            on_failure,
-            reverted: rollout.taken_back.reverted.clone(),
-            kept: rollout.taken_back.kept.clone(),
+            allow_restarts: rollout.plan.allow_restarts,
         }
     }
 }
@@ -373,7 +347,10 @@ pub(crate) async fn show(
     let mut document = RolloutDocument::from(&rollout);
     let at = rest.coordinator.at(&caller, revision);
     document.silent_clients = rollout::silent_clients(at, &set, &rollout).await?;
-    for client in rollout::failed_clients(&rest.coordinator, &caller, &set, &rollout).await? {
+    let failed = rollout::failed_clients(&rest.coordinator, &caller, &set, &rollout).await?;
+    let names: Vec<_> = failed.iter().map(|client| client.name.clone()).collect();
+    document.detail = detail(&rollout, &document.silent_clients, &names);
+    for client in failed {
         match client.failure {
             Failure::Lost => document.lost_clients.push(client.name),
             Failure::Reported => document.failures.push(ReportedFailure {
@@ -426,17 +403,6 @@ macro_rules! control {
 }
 
 control! {
-    /// Pause a rollout. No more clients get the release until it is resumed. Repeating it is safe.
-    pause, "/configs/{app}/{env}/rollout/pause", "pauseConfigRollout", Pause
-}
-
-control! {
-    /// Resume a rollout. It may be paused or halted. Earlier failures no longer count. Repeating it
-    /// is safe.
-    resume, "/configs/{app}/{env}/rollout/resume", "resumeConfigRollout", Resume
-}
-
-control! {
     /// Promote a rollout. All clients get the release now, and the rollout ends. Its remaining
     /// steps are skipped. Repeating it is safe.
     promote, "/configs/{app}/{env}/rollout/promote", "promoteConfigRollout", Promote
@@ -444,10 +410,6 @@ control! {
 
 control! {
     /// Abort a rollout. All clients get the live release. Repeating it is safe.
-    ///
-    /// The changes of the release leave the draft, so that the next release does not bring them
-    /// back: `reverted` lists them. `kept` lists items that were edited since. If it was the first
-    /// release of a set, the draft keeps its changes.
     abort, "/configs/{app}/{env}/rollout/abort", "abortConfigRollout", Abort
 }
 

@@ -1,0 +1,224 @@
+//! The instances of a service that follows a configuration, and reports as the SDKs do. The name of
+//! an instance is the id of its session.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use serde_json::json;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::sdk::{Client, Event, Events, Request, Session, number};
+use crate::workloads::context::{Context, ensure};
+
+pub(super) const CONFIG: &str = "/configs/app/staged";
+
+/// The role of the instances that get each release first.
+pub(super) const CANARY: &str = "canary";
+
+/// The fleet has one or two instances of each role.
+const ROLES: [&str; 2] = [CANARY, "other"];
+
+/// The running instances.
+pub(super) struct Fleet {
+    context: Context,
+    client: Client,
+    /// The role of each instance, oldest first, and the way to stop it.
+    instances: VecDeque<(&'static str, watch::Sender<Option<Stop>>)>,
+    casualties: Casualties,
+    tasks: JoinSet<()>,
+}
+
+/// The instances that did not close their sessions in time, with the newest release of each.
+type Casualties = Arc<Mutex<BTreeMap<String, i64>>>;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stop {
+    /// It finishes applying, and closes its session.
+    Drain,
+    /// Its machine fails.
+    Crash,
+    /// A bad release kills it.
+    Killed,
+}
+
+struct Instance {
+    context: Context,
+    client: Client,
+    role: &'static str,
+    stop: watch::Receiver<Option<Stop>>,
+    casualties: Casualties,
+}
+
+impl Fleet {
+    pub(super) fn start(context: &Context, client: Client) -> Self {
+        let mut fleet = Self {
+            context: context.clone(),
+            client,
+            instances: VecDeque::new(),
+            casualties: Arc::default(),
+            tasks: JoinSet::new(),
+        };
+        fleet.scale();
+        fleet
+    }
+
+    /// Doubles or halves the fleet. The roles alternate, so each keeps an instance.
+    pub(super) fn scale(&mut self) {
+        let is_large = self.instances.len() > ROLES.len();
+        for role in ROLES {
+            if is_large {
+                self.stop_oldest(Stop::Drain);
+            } else {
+                self.add(role);
+            }
+        }
+    }
+
+    /// Replaces all instances, one after the other.
+    pub(super) async fn redeploy(&mut self) {
+        for _ in 0..self.instances.len() {
+            let role = self.stop_oldest(Stop::Drain);
+            self.add(role);
+            self.client.sleep_ms(0, 800).await;
+        }
+    }
+
+    pub(super) fn crash_one(&mut self) {
+        let role = self.stop_oldest(Stop::Crash);
+        self.add(role);
+    }
+
+    /// Whether the rollout of release `version` may count this instance as lost.
+    pub(super) fn may_blame(&self, name: &str, version: i64) -> bool {
+        self.casualties.lock().get(name) == Some(&version)
+    }
+
+    fn add(&mut self, role: &'static str) {
+        let (sender, stop) = watch::channel(None);
+        self.instances.push_back((role, sender));
+        let instance = Instance {
+            context: self.context.clone(),
+            client: self.client.elsewhere(),
+            role,
+            stop,
+            casualties: Arc::clone(&self.casualties),
+        };
+        self.tasks.spawn(instance.supervise());
+    }
+
+    fn stop_oldest(&mut self, stop: Stop) -> &'static str {
+        let (role, sender) = self.instances.pop_front().expect("an instance");
+        sender.send_replace(Some(stop));
+        role
+    }
+}
+
+impl Instance {
+    /// Restarts the instance until the fleet stops it.
+    async fn supervise(self) {
+        while self.stop.borrow().is_none() {
+            let session = Session::open(&self.client).await;
+            let mut taken = 0;
+            let stop = tokio::select! {
+                biased;
+                true = self.is_told(Stop::Crash) => Some(Stop::Crash),
+                stop = session.run(Box::pin(self.serve(&session.id, &mut taken))) => stop,
+            };
+            self.end(session, stop, taken).await;
+            self.client.sleep_ms(200, 1500).await;
+        }
+    }
+
+    /// Waits until the fleet stops the instance. Returns whether it does so in this way.
+    async fn is_told(&self, stop: Stop) -> bool {
+        let mut told = self.stop.clone();
+        told.wait_for(|told| *told == Some(stop)).await.is_ok()
+    }
+
+    /// Follows the configuration. `taken` is the newest release that it got.
+    async fn serve(&self, name: &str, taken: &mut i64) -> Stop {
+        let Self { context, role, .. } = self;
+        let query = format!("client={name}&client_labels=role:{role}");
+        let mut events = Events::new(&self.client, CONFIG).with_query(&query);
+        let mut running = None;
+        loop {
+            let event = tokio::select! {
+                biased;
+                true = self.is_told(Stop::Drain) => return Stop::Drain,
+                event = events.next() => event,
+            };
+            let data = match event {
+                Event::Named(kind, data) if kind == "message" => data,
+                // A stale release can be older than the instance's own.
+                Event::Named(kind, data) if kind == "stale" && running.is_none() => data,
+                _ => continue,
+            };
+            let version = number(&data["version"]);
+            let value = number(&data["values"]["number"]);
+            ensure!(context, value.abs() == version, "{role} gets {data}");
+            ensure!(
+                context,
+                value > 0 || *role == CANARY,
+                "the bad release {version} has passed its canary"
+            );
+            // A new connection repeats the release, and so does the end of its rollout.
+            if running.replace(version) == Some(version) {
+                continue;
+            }
+            *taken = version.max(*taken);
+            if data["in_rollout"] == true {
+                self.report(name, version, "applying").await;
+            }
+            if value < 0 {
+                return Stop::Killed;
+            }
+            self.client.sleep_ms(0, 300).await;
+            self.report(name, version, "applied").await;
+        }
+    }
+
+    /// Ends the session. `stop` is `None` if its deadline has passed.
+    async fn end(&self, session: Session, stop: Option<Stop>, taken: i64) {
+        let name = session.id.clone();
+        self.casualties.lock().insert(name.clone(), taken);
+        match stop {
+            None => session.close().await,
+            Some(Stop::Crash) => session.crash(),
+            Some(Stop::Drain) => {
+                // The session has at least this time left, and can expire during a slower close.
+                let limit = Instant::now() + session.ttl / 3;
+                session.close().await;
+                if Instant::now() < limit {
+                    self.casualties.lock().remove(&name);
+                    self.context.reach("drains");
+                }
+            }
+            Some(Stop::Killed) => {
+                // Its last words are `applied`, which is the hardest case. But a keepalive that the
+                // network delays beyond the bake would then rightly count as a sign of life.
+                let is_quiet = !session.has_unconfirmed_keepalive();
+                drop(session);
+                if is_quiet {
+                    self.report(&name, taken, "applied").await;
+                    self.context.reach("dead canaries that look healthy");
+                }
+            }
+        }
+    }
+
+    async fn report(&self, name: &str, version: i64, status: &str) {
+        let request = || {
+            Request::put(&format!("{CONFIG}/clients/{name}")).json(&json!({
+                "session": name,
+                "version": version,
+                "status": status,
+                "labels": {"role": self.role},
+            }))
+        };
+        self.client.send_late(3, request());
+        self.client.send(&request(), &[200, 201, 404]).await;
+    }
+}
