@@ -280,7 +280,7 @@ final class Transport {
             ? new LockHeldException(detail, problem.object("holder").text("name"))
             : new ProblemException(exchange.status(), problem.text("code"), detail);
     exchange.request.isOutcomeUnknown |= problem.has("outcome");
-    if (!problem.isTrue("retryable") && exchange.request.mayRetry()) {
+    if (!problem.isTrue("retryable") && !problem.has("outcome")) {
       onMemberResponse();
       throw refusal;
     }
