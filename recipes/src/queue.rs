@@ -27,7 +27,7 @@ use crate::invalid::{Invalid, check_key};
 use crate::keys::{NoSession, absent, below, write};
 use crate::numbers;
 use crate::permission::{Owner, RequiredPermission};
-use crate::session::{OpenSession, Session};
+use crate::session::{OpenSession, Session, check_lease};
 use crate::stored_outcome::StoresOutcome;
 use crate::{Ledger, Resource, ResourceKind};
 
@@ -42,8 +42,12 @@ const DEAD_AT_ONCE: usize = 16;
 /// continues.
 const DEAD_BYTES_AT_ONCE: usize = 1024 * 1024;
 
-/// Value of a hold that is a delay.
-const DELAY: &[u8] = b"delay";
+/// Value of a hold that is a delay. It is no longer than that of a delivery, so a namespace that
+/// has reached its quota can still return a message.
+const DELAY: &[u8] = b"-";
+
+/// Longest backoff after a failed delivery, in seconds.
+const BACKOFF_SECONDS_MAX: i64 = 300;
 
 /// Ending of the name of a queue of dead letters.
 pub const DEAD_SUFFIX: &str = ".dead";
@@ -182,9 +186,20 @@ pub enum Verdict {
         /// The message's key below [`Take::unhandled`].
         mark: Bytes,
     },
+    /// Its handler has failed. It becomes available after a backoff that doubles with each attempt,
+    /// or at once if the store is full.
+    Failed {
+        /// An unused id for the lease of the backoff.
+        lease: LeaseId,
+    },
 }
 
-wire! { Verdict: 0 => Done, 1 delay => Return { delay }, 2 mark => Unhandled { mark } }
+wire! {
+    Verdict: 0 => Done,
+    1 delay => Return { delay },
+    2 mark => Unhandled { mark },
+    3 lease => Failed { lease }
+}
 
 /// Outcome of [`Send`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -266,6 +281,24 @@ fn delay_is_plain(delay: Option<&OpenSession>) -> Result<(), Invalid> {
     }
 }
 
+/// Keeps a message back for `seconds`. The caller has checked that the lease does not exist.
+fn start_delay<L: Ledger>(
+    ledger: &mut L,
+    hold: Bytes,
+    lease: LeaseId,
+    seconds: i64,
+) -> Result<(), L::Fault> {
+    ledger.grant_lease(lease, seconds, Some(&hold));
+    ledger.mark_as_timer(lease);
+    ledger.put(hold, Bytes::from_static(DELAY), lease)
+}
+
+/// The backoff after the last attempt of a message: 1, 2, 4 seconds and so on.
+fn backoff_seconds(message: &KeyValue) -> i64 {
+    let doublings = u32::try_from(times_taken(message).saturating_sub(1)).unwrap_or(u32::MAX);
+    2_i64.saturating_pow(doublings).min(BACKOFF_SECONDS_MAX)
+}
+
 impl Send {
     pub(crate) fn facts(&self) -> Facts<'_> {
         Facts {
@@ -298,8 +331,7 @@ impl Send {
             .filter(|delay| ledger.lease_ttl(delay.lease).is_none());
         if let Some(delay) = delay {
             let hold = below(&self.holds, id.as_bytes());
-            delay.write(Some(&hold), ledger)?;
-            ledger.put(hold, Bytes::from_static(DELAY), delay.lease)?;
+            start_delay(ledger, hold, delay.lease, delay.ttl)?;
         }
         write(
             ledger,
@@ -566,6 +598,7 @@ impl Settle {
             }
             Verdict::Unhandled { mark } => check_key(mark),
             Verdict::Return { delay } => delay_is_plain(delay.as_ref()),
+            Verdict::Failed { lease } => check_lease(*lease),
         }
     }
 
@@ -589,9 +622,14 @@ impl Settle {
                 }
             }
             Verdict::Return { delay: Some(delay) } if ledger.lease_ttl(delay.lease).is_none() => {
-                delay.write(Some(&hold.key), ledger)?;
-                ledger.put(hold.key, Bytes::from_static(DELAY), delay.lease)?;
+                start_delay(ledger, hold.key, delay.lease, delay.ttl)?;
             }
+            Verdict::Failed { lease } => match ledger.get(&self.message)? {
+                Some(message) if ledger.has_space() && ledger.lease_ttl(*lease).is_none() => {
+                    start_delay(ledger, hold.key, *lease, backoff_seconds(&message))?;
+                }
+                Some(_) | None => ledger.delete(&hold.key)?,
+            },
             Verdict::Return { .. } => ledger.delete(&hold.key)?,
             Verdict::Unhandled { mark } => {
                 if ledger.has_space() && ledger.get(&self.message)?.is_some() {

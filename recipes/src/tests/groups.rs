@@ -10,6 +10,7 @@ pub(super) fn commands() -> impl Strategy<Value = Command> {
         prefix,
         session,
         value,
+        ends_session: false,
     });
     join.prop_map(Command::Join)
 }
@@ -21,6 +22,7 @@ fn join(ledger: &mut MemoryLedger, session: Session, value: &'static str) -> Joi
             prefix: GROUP.into(),
             session,
             value: value.into(),
+            ends_session: false,
         },
     )
 }
@@ -42,14 +44,8 @@ fn a_member_is_there_as_long_as_its_session() {
         JoinOutcome::Joined { is_new: false, .. }
     ));
     assert_eq!(ledger, before, "joining again writes nothing");
-    let JoinOutcome::Joined {
-        member,
-        is_new: false,
-    } = join(&mut ledger, existing(1), "b")
-    else {
-        panic!("an existing member was not found")
-    };
-    assert_eq!((member.value.as_ref(), member.version), (&b"b"[..], 2));
+    assert_eq!(join(&mut ledger, existing(1), "b"), JoinOutcome::Conflict);
+    assert_eq!(ledger, before, "a value never changes");
     assert_eq!(names(&ledger, GROUP), ["1", "3"]);
     ledger.revoke(lease(1));
     assert_eq!(names(&ledger, GROUP), ["3"]);
@@ -81,6 +77,7 @@ fn the_record_of_a_new_session_cannot_be_a_member() {
         prefix: GROUP.into(),
         session: with_record(1, record),
         value: "a".into(),
+        ends_session: false,
     };
     assert_eq!(with("/ns/_sessions/1").check(), Ok(()));
     assert_eq!(

@@ -33,6 +33,7 @@ pub(super) fn commands() -> impl Strategy<Value = Command> {
     );
     let verdict = prop_oneof![
         Just(Verdict::Done),
+        any::<i64>().prop_map(|id| Verdict::Failed { lease: lease(id) }),
         bytes().prop_map(|mark| Verdict::Unhandled { mark }),
         option::of(open_strategy()).prop_map(|delay| Verdict::Return { delay })
     ];
@@ -292,7 +293,11 @@ fn a_message_of_etcds_own_recipe_is_taken_too_unless_its_name_is_too_long() {
 #[test]
 fn a_message_that_was_deleted_in_flight_is_settled_and_leaves_no_key() {
     let mark = format!("{UNHANDLED_MARKS}1").into();
-    for verdict in [Verdict::Done, Verdict::Unhandled { mark }] {
+    for verdict in [
+        Verdict::Done,
+        Verdict::Unhandled { mark },
+        Verdict::Failed { lease: lease(7) },
+    ] {
         let mut ledger = with_leases(1);
         let message = send(&mut ledger, "job", None);
         let (delivery, _) = taken(take(&mut ledger, existing(1)));

@@ -22,6 +22,7 @@ pub(super) fn commands() -> impl Strategy<Value = Command> {
                 time_zone,
                 queue,
                 paused,
+                keeps_definition: false,
                 next_at_ms,
                 now_ms: next_at_ms / 2,
             },
@@ -32,6 +33,8 @@ pub(super) fn commands() -> impl Strategy<Value = Command> {
             key,
             due_ms,
             now_ms: due_ms,
+            latest_ms: due_ms,
+            missed: 0,
             next_ms,
             value,
         },
@@ -56,6 +59,7 @@ fn set(
         time_zone,
         queue,
         paused,
+        keeps_definition: false,
         next_at_ms,
         now_ms: next_at_ms / 2,
     });
@@ -76,6 +80,8 @@ fn tick(ledger: &mut MemoryLedger, due_ms: u64, next_ms: u64) -> Option<Schedule
         key: KEY.into(),
         due_ms,
         now_ms: due_ms,
+        latest_ms: due_ms,
+        missed: 0,
         next_ms: Some(next_ms),
         value: due_ms.to_string().into(),
     };
@@ -260,4 +266,28 @@ fn a_forged_schedule_deletes_no_other_message() {
     ledger.put_all([(KEY.into(), forged.into(), LeaseId::NONE)]);
     tick(&mut ledger, 200, 300);
     assert_eq!(names(&ledger, MESSAGES), [own, other]);
+}
+
+#[test]
+fn a_pause_undoes_no_change_or_deletion_that_came_in_between() {
+    let spec = ScheduleSpec {
+        cron: "@daily".to_owned(),
+        time_zone: "UTC".to_owned(),
+        queue: "jobs".to_owned(),
+        paused: Some(true),
+        keeps_definition: true,
+        next_at_ms: 100,
+        now_ms: 50,
+    };
+    let pause = SetSchedule {
+        key: KEY.into(),
+        spec: Some(spec),
+    };
+    let mut changed = MemoryLedger::default();
+    set(&mut changed, "@hourly", None, 100);
+    for before in [changed, MemoryLedger::default()] {
+        let mut ledger = before.clone();
+        assert_eq!(run(&mut ledger, pause.clone()).schedule, None);
+        assert_eq!(ledger, before);
+    }
 }

@@ -28,6 +28,10 @@ const TEXT_BYTES_MAX: usize = 256;
 /// Within this many years, each date falls on each day of the week.
 const CALENDAR_CYCLE_YEARS: i32 = 41;
 
+/// Maximum number of missed times that are counted. Each costs a search, and a wrong clock or a
+/// forged record can put decades between two runs.
+const MISSED_MAX: u64 = 10_000;
+
 /// Times at which a schedule is due.
 #[derive(Clone, Debug)]
 pub struct Cron {
@@ -117,6 +121,29 @@ impl Cron {
     pub fn next(&self, after_ms: u64) -> Option<u64> {
         let after = Timestamp::from_second(i64::try_from(after_ms / 1000).ok()?).ok()?;
         u64::try_from(self.first_after(after)?.as_millisecond()).ok()
+    }
+
+    /// For a schedule that was due at `due_ms`, returns its latest time up to `now_ms`, and the
+    /// number of times that it has missed before that one, up to [`MISSED_MAX`].
+    pub(crate) fn catch_up(&self, due_ms: u64, now_ms: u64) -> (u64, u64) {
+        let passed_after = |at_ms| self.next(at_ms).filter(|next_ms| *next_ms <= now_ms);
+        let mut latest_ms = due_ms;
+        for missed in 0..MISSED_MAX {
+            match passed_after(latest_ms) {
+                Some(next_ms) => latest_ms = next_ms,
+                None => return (latest_ms, missed),
+            }
+        }
+        // Too many to count, so a binary search finds the latest one.
+        let mut end_ms = now_ms;
+        while latest_ms < end_ms {
+            let middle_ms = latest_ms.midpoint(end_ms);
+            match passed_after(middle_ms) {
+                Some(next_ms) => latest_ms = next_ms,
+                None => end_ms = middle_ms,
+            }
+        }
+        (latest_ms, MISSED_MAX)
     }
 
     /// croner gives up a search only in its last year. A search that starts one calendar cycle
@@ -268,6 +295,24 @@ mod tests {
             at_ms = cron.next(at_ms).unwrap();
             text_of(at_ms).replace(":00.000Z", "Z")
         })
+    }
+
+    #[test]
+    fn an_outage_ends_with_the_latest_time_and_counts_the_others() {
+        let cron = Cron::parse("0 * * * *", "UTC").unwrap();
+        let due_ms = ms("2026-12-22T03:00Z");
+        for (now, latest, missed) in [
+            ("2026-12-22T01:00Z", "2026-12-22T03:00Z", 0),
+            ("2026-12-22T03:59Z", "2026-12-22T03:00Z", 0),
+            ("2026-12-22T05:00Z", "2026-12-22T05:00Z", 2),
+            ("2076-12-22T05:30Z", "2076-12-22T05:00Z", MISSED_MAX),
+        ] {
+            assert_eq!(
+                cron.catch_up(due_ms, ms(now)),
+                (ms(latest), missed),
+                "{now}"
+            );
+        }
     }
 
     #[test]

@@ -45,6 +45,8 @@ pub(crate) struct ChildProcess {
     ending: Option<Interrupt>,
     /// The first cause of the program's end.
     result: Option<Result<(), Exit>>,
+    /// Whether [`Self::wait`] has found that the program never ran.
+    pub(crate) has_failed_to_start: bool,
 }
 
 /// The expiry of the session that a program needs.
@@ -104,6 +106,7 @@ impl ChildProcess {
             tree,
             ending: None,
             result: None,
+            has_failed_to_start: false,
         })
     }
 
@@ -138,7 +141,10 @@ impl ChildProcess {
                 interrupt = self.interrupts.receive() => self.forward(interrupt).await,
                 report = self.link.receive::<Report>() => match report {
                     Some(Report::Started(pid)) => self.tree.set_program(Pid::from_raw(pid)),
-                    Some(Report::Failed(reason)) => self.result = Some(Err(Exit::failed(reason))),
+                    Some(Report::Failed(reason)) => {
+                        self.has_failed_to_start = true;
+                        self.result = Some(Err(Exit::failed(reason)));
+                    }
                     Some(Report::Expired) => self.result = Some(Err(Exit::expired())),
                     Some(Report::Exited(status)) => self.exited(ExitStatus::from_raw(status)).await,
                     Some(Report::Finished) => break,

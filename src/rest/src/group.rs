@@ -23,7 +23,7 @@ use crate::lists::{Item, list_of};
 use crate::lock::holder::{name_of_session, owner_of_session, session_of};
 use crate::lock::if_lock::IfLock;
 use crate::operation::Target;
-use crate::problem::Problem;
+use crate::problem::{Kind, Problem};
 use crate::request::call::Call;
 use crate::request::idempotency::IdempotencyKey;
 use crate::request::path::MemberPath;
@@ -42,9 +42,10 @@ pub(crate) fn table() -> Vec<Route> {
     [
         routes! {
             Target::Resource(ResourceKind::Groups);
-            create: Participants, Write, Nothing, scope "acquire", audit Routine;
-            leave: Owners, Free, Nothing, scope "acquire", audit Routine;
-            join: Owners, Write, Nothing, scope "acquire", audit Routine;
+            create: Participants, Write, Nothing, scope "acquire", audit Routine,
+                retry IdempotencyKey;
+            leave: Owners, Free, Nothing, scope "acquire", audit Routine, retry Never;
+            join: Owners, Write, Nothing, scope "acquire", audit Routine, retry Harmless;
             show: Readers, Read, Nothing, scope "read", audit Read;
             follow: Readers, Read, Stream, scope "read", audit Read;
         },
@@ -68,11 +69,15 @@ bodies! {
     #[schema(example = json!({"ttl": "60s", "value": "10.0.0.7:8080"}))]
     MemberWithSession,
     {
-        /// Data of the member for other clients. It replaces the value of an existing member.
-        /// Default empty.
+        /// Data of the member for other clients. It cannot change. Default empty.
         value: Option<String>,
         /// Encoding of `value`. Default `utf8`.
         encoding: Option<InputEncoding>,
+        /// Whether the session was opened only for this membership. It then ends when the member
+        /// is removed, unless it holds anything else. Default false for an open session; always
+        /// true for a new one.
+        #[schema(examples(true))]
+        ends_session: Option<bool>,
     }
 }
 
@@ -233,11 +238,10 @@ list_of!(list, "/groups", "listGroups", "groups", Groups, Group);
 pub(crate) async fn create(
     WithNewSession(request): WithNewSession<MemberWithSession>,
 ) -> Result<Response, Problem> {
-    join_or_update(request).await
+    add_member(request).await
 }
 
-/// Join a group with an open session. For an existing member, it changes the value. A repetition is
-/// safe.
+/// Join a group with an open session.
 #[utoipa::path(
     put,
     path = "/groups/{name}/members/{session}",
@@ -263,15 +267,16 @@ pub(crate) async fn create(
         ),
         (status = 200, description = "The session was a member already", body = Membership),
         (status = 404, description = "`session-not-found`"),
+        (status = 409, description = "`claim-conflict`: it is a member with another value"),
     )
 )]
 pub(crate) async fn join(
     WithOpenSession(request): WithOpenSession<MemberRequest>,
 ) -> Result<Response, Problem> {
-    join_or_update(request).await
+    add_member(request).await
 }
 
-async fn join_or_update(request: Participation<MemberRequest>) -> Result<Response, Problem> {
+async fn add_member(request: Participation<MemberRequest>) -> Result<Response, Problem> {
     let Participation {
         rest,
         caller,
@@ -279,6 +284,11 @@ async fn join_or_update(request: Participation<MemberRequest>) -> Result<Respons
         session,
         body,
     } = request;
+    if session.opens_session() && body.ends_session == Some(false) {
+        return Err(Problem::invalid(
+            "ends_session cannot be false here: open a session first, and join with PUT",
+        ));
+    }
     let value = body
         .encoding
         .unwrap_or_default()
@@ -289,6 +299,7 @@ async fn join_or_update(request: Participation<MemberRequest>) -> Result<Respons
         prefix: group.prefix(),
         session: session.clone(),
         value,
+        ends_session: body.ends_session.unwrap_or(false),
     };
     let (revision, outcome) = rest
         .handle()
@@ -298,6 +309,14 @@ async fn join_or_update(request: Participation<MemberRequest>) -> Result<Respons
     let (kv, is_new) = match outcome {
         JoinOutcome::Joined { member, is_new } => (member, is_new),
         JoinOutcome::NoSession(why) => return Err(wait::absent(&session, why)),
+        JoinOutcome::Conflict => {
+            let detail = format!(
+                "{}: the session is a member with another value; leave first, or join with \
+                 another session",
+                group.name
+            );
+            return Err(Problem::new(Kind::ClaimConflict, detail));
+        }
     };
     // A repeated POST finds the member of the first arrival.
     let status = if is_new || matches!(session, Session::New(_)) {
@@ -320,7 +339,8 @@ async fn join_or_update(request: Participation<MemberRequest>) -> Result<Respons
     Ok(reply(status, revision, [(LOCATION, location)], &membership))
 }
 
-/// Leave a group. A repetition is safe.
+/// Leave a group. A session that was opened only for the membership ends too, unless it holds
+/// anything else.
 #[utoipa::path(
     delete,
     path = "/groups/{name}/members/{session}",

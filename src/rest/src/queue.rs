@@ -49,13 +49,14 @@ pub(crate) fn table() -> Vec<Route> {
     [
         routes! {
             Target::Resource(ResourceKind::Queues);
-            send: Participants, Write, Nothing, scope "acquire", audit Routine;
-            take: Participants, Write, Waiter, scope "acquire", audit Routine;
-            ack: Owners, Free, Nothing, scope "acquire", audit Routine;
-            nack: Owners, Free, Nothing, scope "acquire", audit Routine;
+            send: Participants, Write, Nothing, scope "acquire", audit Routine,
+                retry IdempotencyKey;
+            take: Participants, Write, Waiter, scope "acquire", audit Routine, retry IdempotencyKey;
+            ack: Owners, Free, Nothing, scope "acquire", audit Routine, retry Harmless;
+            nack: Owners, Free, Nothing, scope "acquire", audit Routine, retry Harmless;
             show: Readers, Read, Nothing, scope "read", audit Read;
-            set: Writers, Write, Nothing, scope "admin", audit Change;
-            deletion::queue: Writers, Write, Nothing, scope "admin", audit Change;
+            set: Writers, Write, Nothing, scope "admin", audit Change, retry Never;
+            deletion::queue: Writers, Write, Nothing, scope "admin", audit Change, retry Never;
         },
         list(),
     ]
@@ -163,10 +164,11 @@ pub(crate) struct Delivery {
 #[schema(example = json!({"delay": "10s"}))]
 pub(crate) struct NackRequest {
     /// Delay before the next delivery: `1s` to `168h`, raised to whole seconds and to the shortest
-    /// TTL of a session. Default: no delay.
+    /// TTL of a session, or `0s` for none. Default: a backoff of 1 s after the first attempt, which
+    /// doubles with each further one, up to 5 minutes.
     pub(crate) delay: Option<ApiDuration>,
-    /// Whether no handler has seen the message. Then this delivery costs no attempt. Not together
-    /// with `delay`. Default false.
+    /// Whether no handler has seen the message. Then this delivery costs no attempt, and has no
+    /// backoff. Not together with `delay`. Default false.
     #[schema(examples(true))]
     pub(crate) unhandled: Option<bool>,
 }
@@ -541,7 +543,7 @@ pub(crate) async fn ack(
     settle(&rest, caller, delivery, Verdict::Done).await
 }
 
-/// Return a message to the queue. It is delivered again, at once or after a delay.
+/// Return a message to the queue. It is delivered again after a backoff, or after `delay`.
 #[utoipa::path(
     post,
     path = "/queues/{name}/claims/{claim}/nack",
@@ -575,6 +577,10 @@ pub(crate) async fn nack(
             let mark = [&marks[..], delivery.message.as_bytes()].concat().into();
             Verdict::Unhandled { mark }
         }
+        (false, None) => Verdict::Failed {
+            lease: rest.handle().leases().new_id(),
+        },
+        (false, Some(delay)) if delay == Duration::ZERO.into() => Verdict::Return { delay: None },
         (false, delay) => Verdict::Return {
             delay: delay_lease(&rest, delay)?,
         },

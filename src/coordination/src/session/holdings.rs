@@ -8,6 +8,7 @@
 use bytes::Bytes;
 use model::{Identity, Rejection, Revision};
 use node::{Error, LeaseInfo};
+use recipes::group::is_membership;
 use recipes::names::{Namespace, SessionId};
 use recipes::read_write_keys_of;
 use tokio::task::coop::consume_budget;
@@ -127,14 +128,15 @@ pub async fn read_holdings(
 ///
 /// Such a session usually ends with its claim. It stays if the client that broke the claim may not
 /// delete the session's other keys, or if it deleted only the key in a read-write lock. The owner
-/// learns of the loss only by the end of its session, so the session must not be renewed.
+/// learns of the loss only by the end of its session, so the session must not be renewed. A
+/// membership is no claim: its session stays on purpose if it holds anything else.
 #[must_use]
 pub fn has_outlived_its_claim(
     coordinator: &Coordinator,
     session: SessionId,
     lease: &LeaseInfo,
 ) -> bool {
-    let Some(record) = &lease.key else {
+    let Some(record) = lease.key.as_ref().filter(|key| !is_membership(key)) else {
         return false;
     };
     let positions = read_write_keys_of(record);

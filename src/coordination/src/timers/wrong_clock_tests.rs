@@ -50,7 +50,8 @@ fn every_second() -> SetSchedule {
         time_zone: "UTC".to_owned(),
         queue: "s".to_owned(),
         paused: None,
-        next_at_ms: 0,
+        keeps_definition: false,
+        next_at_ms: wall_clock_ms(),
         now_ms: 0,
     };
     SetSchedule {

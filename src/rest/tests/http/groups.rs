@@ -55,11 +55,7 @@ async fn each_event_has_all_members() {
     client
         .put(&of(&first), r#"{"value":"b"}"#)
         .await
-        .expect(200);
-    assert_eq!(
-        events.expect("members").await.data["members"][0]["value"],
-        "b"
-    );
+        .problem(409, "claim-conflict");
     client
         .delete(&format!("/v1/sessions/{first}"))
         .await
@@ -122,5 +118,27 @@ async fn a_session_that_is_opened_for_a_member_ends_with_the_membership() {
         .put(&format!("{members}/new"), "")
         .await
         .problem(400, "invalid-request");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_removal_ends_only_a_session_that_is_for_the_membership_and_holds_nothing_else() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    for (ends_session, has_lock, status) in
+        [(true, false, 404), (true, true, 200), (false, false, 200)]
+    {
+        let session = client.session().await;
+        let membership = format!("{WORKERS}/members/{session}");
+        let body = serde_json::json!({"ends_session": ends_session}).to_string();
+        client.put(&membership, &body).await.expect(201);
+        if has_lock {
+            let claim = format!("/v1/locks/a/claims/{session}.kwqxmrptvnwzyhfu");
+            client.put(&claim, "").await.expect(201);
+        }
+        client.delete(&membership).await.expect(204);
+        let keepalive = format!("/v1/sessions/{session}/keepalive");
+        client.post(&keepalive, "").await.expect(status);
+    }
     member.stop().await;
 }

@@ -74,7 +74,7 @@ async fn messages_are_taken_in_order_and_settled() {
         .await
         .problem(404, "claim-not-found");
     client
-        .post(&format!("{}/nack", claim(&second)), "")
+        .post(&format!("{}/nack", claim(&second)), r#"{"delay":"0s"}"#)
         .await
         .expect(204);
     let again = take(client, TTL).await.expect(201);
@@ -310,7 +310,8 @@ async fn a_session_finds_its_deliveries_and_returns_them_without_an_attempt() {
             state["deliveries"],
             json!([{"resource": queue, "claim": claim}])
         );
-        let nack = json!({"unhandled": unhandled}).to_string();
+        let nack =
+            json!({"unhandled": unhandled, "delay": (!unhandled).then_some("0s")}).to_string();
         client
             .post(&format!("{claims}/{claim}/nack"), &nack)
             .await
@@ -432,5 +433,23 @@ async fn a_full_queue_refuses_new_messages_but_serves_repetitions_and_consumers(
         take(client, TTL).await.expect(201)["message"],
         sent["message"]
     );
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_failed_message_backs_off_and_lets_the_next_one_pass() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    send(client, "poison").await;
+    send(client, "healthy").await;
+    // The backoff after the tenth attempt outlasts this test.
+    for body in [r#"{"delay":"0s"}"#; 9].into_iter().chain([""]) {
+        let delivery = take(client, TTL).await.expect(201);
+        assert_eq!(delivery["value"], "poison");
+        let nack = format!("{}/nack", claim(&delivery));
+        client.post(&nack, body).await.expect(204);
+    }
+    assert_eq!(take(client, TTL).await.expect(201)["value"], "healthy");
+    assert_eq!(client.get(JOBS).await.expect(200)["delayed"], 1);
     member.stop().await;
 }

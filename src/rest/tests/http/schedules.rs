@@ -10,10 +10,15 @@ const TICK: &str = "/v1/schedules/tick";
 const RECORD: &str = "/v1/kv/%2Fdefault%2Fschedules%2Ftick";
 const TIMER: &str = "/v1/kv/%2F_timers%2Fdefault%2Fschedules%2Ftick";
 
-/// Sets the schedule's next time to a moment in the past.
+/// Makes the schedule due now.
 async fn let_time_come(client: Client) {
+    let now = std::time::UNIX_EPOCH.elapsed().expect("a time after 1970");
+    set_next_time(client, now.as_secs() * 1000).await;
+}
+
+async fn set_next_time(client: Client, at_ms: u64) {
     let mut record = client.get(RECORD).await.json();
-    record["next_at_ms"] = 60_000.into();
+    record["next_at_ms"] = at_ms.into();
     client
         .call(Method::PUT, RECORD, &[], record.to_string())
         .await
@@ -23,7 +28,7 @@ async fn let_time_come(client: Client) {
             Method::PUT,
             TIMER,
             &[],
-            json!({"until_ms": 60_000, "queue": record["queue"], "message": record["message"]})
+            json!({"until_ms": at_ms, "queue": record["queue"], "message": record["message"]})
                 .to_string(),
         )
         .await
@@ -80,20 +85,22 @@ async fn a_worker_gets_a_message_when_the_schedule_is_due() {
     let waiting = member
         .long_poll(async move { client.post(claims, r#"{"ttl":"30s","wait":"1m"}"#).await })
         .await;
-    let_time_come(client).await;
+    // As after an outage since 1970.
+    set_next_time(client, 0).await;
+    let next_at = set["next_at"].as_str().expect("a time");
+    let year = next_at[..4].parse::<u64>().expect("a year") - 1;
+    let missed = year - 1970;
     let delivery = joined(waiting).await.expect(201);
     assert_eq!(
         (&delivery["value"], &delivery["attempt"]),
-        (&"1970-01-01T00:01:00.000Z".into(), &1.into())
+        (&format!("{year}-01-01T00:00:00.000Z").into(), &1.into())
     );
     let state = until(client, |state| state["last_at"] == delivery["value"]).await;
-    assert_eq!(
-        state["next_at"], set["next_at"],
-        "missed due times are skipped"
-    );
+    assert_eq!(state["next_at"], set["next_at"]);
+    assert_eq!(state["skipped"], missed);
 
     let_time_come(client).await;
-    until(client, |state| state["skipped"] == 1).await;
+    until(client, |state| state["skipped"] == missed + 1).await;
     client.post(claims, r#"{"ttl":"30s"}"#).await.expect(204);
     client
         .delete(&format!(
@@ -123,13 +130,8 @@ async fn a_paused_schedule_waits_until_it_is_resumed() {
             .ends_with("-01-01T02:00:00.000Z"),
         "{set}"
     );
-    let paused = client
-        .put(
-            TICK,
-            r#"{"cron":"0 3 1 1 *","time_zone":"Europe/Berlin","paused":true}"#,
-        )
-        .await
-        .expect(200);
+    let paused = client.put(TICK, r#"{"paused":true}"#).await.expect(200);
+    assert_eq!(paused["queue"], "jobs");
     assert_eq!(
         (&paused["paused"], &paused["next_at"]),
         (&true.into(), &Value::Null)
@@ -139,15 +141,14 @@ async fn a_paused_schedule_waits_until_it_is_resumed() {
         true,
         "a replica that starts ends no pause"
     );
-    let resumed = client
-        .put(
-            TICK,
-            r#"{"cron":"0 3 1 1 *","time_zone":"Europe/Berlin","paused":false}"#,
-        )
-        .await;
+    let resumed = client.put(TICK, r#"{"paused":false}"#).await;
     assert_eq!(resumed.expect(200)["next_at"], set["next_at"]);
     client.delete(TICK).await.expect(204);
     client.delete(TICK).await.expect(204);
+    client
+        .put(TICK, r#"{"paused":true}"#)
+        .await
+        .problem(404, "not-found");
     client.get(TICK).await.problem(404, "not-found");
     client.get(TIMER).await.problem(404, "key-not-found");
     member.stop().await;

@@ -25,6 +25,7 @@ mod rebuilds;
 mod reference;
 mod rules_alarm;
 mod rules_cluster_version;
+mod rules_delay;
 mod rules_expiry;
 mod rules_kv;
 mod rules_lease;

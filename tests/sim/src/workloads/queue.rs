@@ -129,7 +129,9 @@ impl<'a> Workers<'a> {
         match choice {
             0 => return None,
             1 => {
-                let nack = Request::post(&format!("{path}/nack"));
+                // The backoff of a late attempt would outlast the run.
+                let delay = (number(&delivery["attempt"]) > 2).then_some("0s");
+                let nack = Request::post(&format!("{path}/nack")).json(&json!({"delay": delay}));
                 client.send(&nack, &[204, 404]).await;
             }
             _ => {

@@ -281,3 +281,18 @@ fn a_healthy_lease_costs_no_entry_before_the_client_stops_nor_while_leaders_last
         "only its end costs something: {long:?} {short:?}"
     );
 }
+
+#[test]
+fn a_lease_with_a_checkpoint_from_its_grant_neither_restarts_nor_ends_early() {
+    let start = Instant::now();
+    let mut members = Members::new(50, start);
+    for table in &mut members.tables {
+        table.checkpoint(LEASE, 50, start);
+    }
+    for elapsed in [1, 17, 18, 49] {
+        members.elect(start + seconds(elapsed));
+        let leader = &mut members.tables[members.leader.unwrap()];
+        assert_eq!(leader.next_deadline(), Some(start + seconds(50) + GRACE));
+        leader.demote(start + seconds(elapsed));
+    }
+}

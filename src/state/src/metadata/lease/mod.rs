@@ -11,6 +11,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use model::{Event, Identity, LeaseId, LogIndex, Rejection, namespace_of};
+use recipes::group::outlives_membership;
 use recipes::{InUse, ResourceCounts};
 
 use self::charges::Charges;
@@ -53,6 +54,8 @@ pub(crate) struct Granted {
     pub(crate) key: Option<Bytes>,
     pub(crate) owner: Box<str>,
     pub(crate) is_chosen: bool,
+    /// Whether it gets a checkpoint at once, because nobody renews it.
+    pub(crate) is_timer: bool,
     pub(crate) namespace: Box<[u8]>,
 }
 
@@ -292,11 +295,16 @@ impl LeaseTable {
             .is_some_and(|lease| lease.keys.contains(key))
     }
 
-    /// Whether a lease was granted for this key.
-    pub(crate) fn is_granted_for(&self, id: LeaseId, key: &[u8]) -> bool {
-        self.leases
-            .get(&id)
-            .is_some_and(|lease| lease.key.as_deref() == Some(key))
+    /// Whether a lease ends when this key is deleted.
+    pub(crate) fn ends_with(&self, id: LeaseId, key: &[u8]) -> bool {
+        self.leases.get(&id).is_some_and(|lease| {
+            lease.key.as_deref() == Some(key) && !outlives_membership(id, key, &lease.keys)
+        })
+    }
+
+    /// Makes a lease end with `key`, unless it has such a key already.
+    pub(crate) fn bind(&mut self, id: LeaseId, key: Bytes) {
+        self.change(id, |lease| _ = lease.key.get_or_insert(key));
     }
 
     /// Whether another client owns the lease and chose its id.
@@ -317,6 +325,7 @@ impl LeaseTable {
             owner,
             is_chosen,
             namespace,
+            ..
         } = granted;
         if !id.is_some() {
             return Err(Rejection::LeaseNotFound);
