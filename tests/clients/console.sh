@@ -5,8 +5,9 @@ set -euo pipefail
 . "$(dirname "$0")/../../scripts/tools.sh"
 use_harness "$@"
 CHROMIUM=$(browser)
+(umask 077 && printf '%064d\n' 1 >"$work/key")
 # With this election timeout, the leader stays although the machine does other work for a while.
-MEMBERS=$(harness create --size 3 "$1" --election-timeout 3000)
+MEMBERS=$(harness create --size 3 "$1" --election-timeout 3000 --config-secret-key-file "$work/key")
 export CHROMIUM MEMBERS NODE_PACKAGES=$tools/node
 
 harness start

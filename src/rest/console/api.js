@@ -236,13 +236,13 @@ async function poll(source) {
  */
 async function readPages(source, signal) {
   const [, method = "GET", path, body = "{}"] = source.path.match(
-    /^(?:(POST) )?(\S+)(?: (.*))?$/,
+    /^(?:(POST) )?(\S+)(?: (.*))?$/s,
   );
   /** @param {string} pagePath */
   const readPage = (pagePath) =>
     send(method, pagePath, {
       signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]),
-      body: method === "POST" ? JSON.parse(body) : undefined,
+      body: method === "POST" ? parseExact(body) : undefined,
     }).then(readBody);
   const value = await readPage(path);
   // A page can be shorter than its `limit` although more entries follow.

@@ -2,6 +2,7 @@
 import { href } from "./app.js";
 import { connection, isSilent, now } from "./api.js";
 import { formatMs, formatTime, plural, sessionText } from "./components.js";
+import { lastRollback } from "./views/items.js";
 
 export const LONG_QUEUE = 5;
 export const LONG_WAIT_MS = 600000;
@@ -65,34 +66,14 @@ export function attention({
     add(critical ? "bad" : "warn", summary, advice);
   for (const { name, reason } of cluster.waiting)
     add("warn", `${name} waits to join`, reason);
-  for (const {
-    app,
-    env,
-    rollout: {
-      state,
-      version,
-      applied,
-      failed,
-      cause,
-      ignored_failures: ignored,
-    } = {},
-  } of configs) {
-    const url = href("configuration", [app, env]);
-    const rollout = `Rollout of ${app}/${env}`;
-    const failure =
-      cause === "timeout"
-        ? `A step of release ${version} timed out`
-        : `Release ${version} failed on ${plural(failed, "client")}`;
-    if (state === "halted") add("bad", `${rollout} halted`, failure, url);
-    if (state === "running" && failed > ignored)
-      add("warn", `${rollout} has failures`, failure, url);
-    if (state === "paused" || state === "ready")
-      add(
-        "warn",
-        `${rollout} is ${state}`,
-        `Release ${version} reached ${plural(applied, "client")}`,
-        url,
-      );
+  for (const set of configs) {
+    const { state, failed, detail } = set.rollout ?? {};
+    const url = href("configuration", [set.app, set.env]);
+    const rollout = `Rollout of ${set.app}/${set.env}`;
+    if (lastRollback(set)) add("warn", `${rollout} rolled back`, detail, url);
+    if (state === "running" && failed > 0)
+      add("warn", `${rollout} has failures`, detail, url);
+    if (state === "ready") add("warn", `${rollout} is ready`, detail, url);
   }
   for (const { name, leader } of elections)
     if (!leader)
@@ -135,7 +116,7 @@ export function attention({
       add(
         "warn",
         `${name} skipped ${plural(state.skipped, "run")}`,
-        `The last run, of ${formatTime(state.last_at)}, is not done`,
+        "The run before was not done, or the cluster was down",
         url,
       );
     }

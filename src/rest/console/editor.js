@@ -4,6 +4,10 @@ import { button, h } from "./dom.js";
 
 const edits = new Map();
 
+export const hasTypedText = () =>
+  [...edits.values()].some(({ saved }) => !saved);
+export const discardTypedText = () => edits.clear();
+
 /**
  * The edited text for `id`, which replaces `storedText`, the server's text at
  * `revision`.
@@ -28,6 +32,9 @@ export function textEditor(id, storedText, revision) {
     text,
     isEdited,
     isStale,
+    /** The revision at which the user began to type. */
+    since: edit.revision,
+    clear: () => edits.delete(id),
     setText,
     /** @param {{ mod_revision: number }} response */
     markSaved: (response) =>
@@ -49,14 +56,13 @@ export function textEditor(id, storedText, revision) {
      * Warns if another client has written `theirText` since the edit began.
      * Without `theirText`, that client has deleted the value.
      * @param {string} theirText
-     * @param {string} author
      */
-    conflict: (theirText, author = "Another client") =>
+    conflict: (theirText) =>
       isStale &&
       h(
         "p.warn",
         { role: "alert" },
-        author,
+        "Another client",
         theirText === undefined
           ? " deleted this meanwhile. Saving restores it."
           : [

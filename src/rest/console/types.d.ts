@@ -196,7 +196,7 @@ interface User {
 type ConfigSet = Api["ListedConfig"];
 type Rollout = Partial<Api["RolloutDocument"]>;
 type Item = Partial<
-    Omit<Api["DraftItemDocument"], "value"> & {
+    Omit<Api["ItemDocument"], "value"> & {
         name: string;
         value: Json;
     }
@@ -204,12 +204,26 @@ type Item = Partial<
 type Items = Record<string, Item>;
 type Patch = { path: string }[];
 
+/** A change that is not published yet. */
+interface Edit {
+    app: string;
+    env: string;
+    /** The configuration's path, which includes its namespace. */
+    path: string;
+    name: string;
+    /** Absent for a deletion. */
+    item?: Item;
+    /** The release that was live when the user made it; 0 if none was. */
+    base: number;
+}
+
 /** A key of a configuration, before and after a change. */
 interface DiffRow {
     name: string;
     was?: Item;
     now?: Item;
     change?: boolean;
+    edit?: Edit;
     note?: string;
     /** Whether the row stands for the schema, and not for a key. */
     isSchema?: boolean;
@@ -227,7 +241,12 @@ interface Tab {
     set: ConfigSet;
     rows: DiffRow[];
     changes: DiffRow[];
-    draft: Source;
+    /** The version of the live release; 0 if there is none. */
+    live: number;
+    /** The JSON text of its schema. */
+    liveSchema?: string;
+    /** Has a value once the releases behind `rows` are loaded. */
+    source: Source;
     selected?: string;
 }
 
@@ -235,6 +254,8 @@ interface Tab {
 interface FlagRow {
     name: string;
     value: Json;
+    /** The live release, if `value` is from it. */
+    base?: number;
     result: Partial<Api["Evaluated"] & Api["NotEvaluated"]>;
 }
 

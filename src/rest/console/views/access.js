@@ -25,6 +25,7 @@ import {
   risky,
   tag,
 } from "../components.js";
+import { discardEverything, hasEdits } from "./edits.js";
 import { showQuotas } from "./quotas.js";
 import { showTokens } from "./tokens.js";
 
@@ -181,8 +182,24 @@ function authStatus({
       h("b", user ?? subject),
       ` (${(roles ?? scopes).join(", ")}) ${until}.`,
     ),
-    auth.token && button("Sign out", () => signOut().catch(warnOfToken)),
+    auth.token && button("Sign out", confirmSignOut),
   );
+}
+
+// The next user of this tab must not get the edits, which can contain secrets.
+function confirmSignOut() {
+  const run = async () => {
+    discardEverything();
+    signOut().catch(warnOfToken);
+  };
+  if (!hasEdits()) return run();
+  confirm({
+    title: "Sign out and lose your edits?",
+    text: "This page has edits that are not saved or published yet.",
+    action: "Discard and sign out",
+    danger: true,
+    run,
+  });
 }
 
 // ---- One user

@@ -1,19 +1,14 @@
-// Configuration: the live release, the changes of the draft, and the progress
-// of a rollout.
+// Configuration: the live release, the edits of this page, and the progress of
+// a rollout.
 import {
   apiPath,
   bindCheckbox,
   bindInput,
-  callApi,
   confirm,
-  enc,
-  errorText,
   fetchedOnce,
   href,
   hrefWith,
-  ifMatch,
   memo,
-  mutate,
   navigate,
   page,
   polled,
@@ -33,6 +28,7 @@ import {
   nameColumn,
   pageHeader,
   panel,
+  panelPlaceholder,
   plural,
   pretty,
   quiet,
@@ -41,23 +37,34 @@ import {
   tag,
 } from "../components.js";
 import { textEditor } from "../editor.js";
+import { parseExact } from "../json.js";
 import { clients } from "./clients.js";
+import {
+  allEdits,
+  discard,
+  dropEdits,
+  editsOf,
+  keepEdit,
+  SCHEMA,
+} from "./edits.js";
 import {
   activeRollout,
   compare,
-  compareSchemas,
   configPath,
   difference,
   indented,
   isEqual,
+  isFile,
   itemText,
   keyOf,
+  lastRollback,
+  readRelease,
   rolloutLabels,
   schemaOf,
 } from "./items.js";
 import { publish } from "./publishing.js";
 import { releases } from "./releases.js";
-import { rolloutBanner, silentClients } from "./rollout.js";
+import { rollbackNote, rolloutBanner } from "./rollout.js";
 
 export const title = "Configuration";
 
@@ -103,40 +110,55 @@ const setColumns = [
   { head: "State", width: 1.5, minTableWidth: 640, cell: statusCell },
 ];
 
-/** @param {ConfigSet} configSet */
-function statusCell({ rollout, draft_changes: changes }) {
-  const { state, version, step, steps = [] } = rollout ?? {};
-  if (state === "halted") return h("span.bad", `Release ${version} halted`);
-  if (state === "paused") return h("span.warn", `Release ${version} ${state}`);
+/** @param {ConfigSet} set */
+function statusCell(set) {
+  const { state, version, step, steps = [] } = set.rollout ?? {};
+  const { length } = editsOf(set.app, set.env);
+  if (length) return h("span.warn", plural(length, "unpublished change"));
+  if (lastRollback(set)) return h("span.bad", `Release ${version} rolled back`);
+  if (state === "ready") return h("span.warn", `Release ${version} is ready`);
   if (state === "running")
     return [
       bar((step - 1) / steps.length),
       `Release ${version}, step ${step} of ${steps.length}`,
     ];
-  return changes
-    ? `${plural(changes, "change")} in the draft`
-    : quiet("up to date");
+  return quiet("up to date");
+}
+
+/**
+ * Adds the configurations that exist only as edits of this page.
+ * @param {ConfigSet[]} sets
+ */
+function withUnpublished(sets) {
+  const edited = allEdits
+    .filter(({ app, env, path }) => path === configPath(app, env))
+    .map(({ app, env }) => /** @type {ConfigSet} */ ({ app, env }));
+  const byName = new Map(
+    [...edited, ...sets].map((set) => [setName(set), set]),
+  );
+  return [...byName.values()];
 }
 
 export function show() {
   const [app, env, tab = "values", selected] = page.parts;
   const source = polled(apiPath("configs?limit=1000"));
   if (env) return details(source, app, env, tab, selected);
+  const sets = withUnpublished(source.items);
   return listing({
     title,
     source,
     columns: setColumns,
-    words: (set) => [setName(set), set.live?.message],
+    rows: filtered(title, sets, (set) => [setName(set), set.live?.message]),
     filter: "Application or environment",
-    tools: button("New configuration…", () => create(source.items)),
+    tools: button("New configuration…", () => create(sets)),
     key: setName,
     url: (set) => href(page.view, [set.app, set.env]),
     empty: emptyState(
       "configuration",
-      "Put a value into a draft. Clients get it once you publish:",
-      "PATCH",
-      apiPath("configs/shop/prod/draft"),
-      { "pool.size": 50 },
+      "Publish a value, and all clients get it:",
+      "POST",
+      apiPath("configs/shop/prod/releases"),
+      { changes: { "pool.size": 50 } },
     ),
   });
 }
@@ -190,13 +212,13 @@ function details(source, app, env, tab, selected) {
     ),
   );
   const key = `set ${app}/${env}`;
-  const { rows, schemaRows, source: draft } = draftDiff(app, env, set, rollout);
   // The list names the live release. Until it loads, all values would look new.
-  if (!source.value && !source.error)
+  if (!source.value)
     return h("section.list", { key }, header, listPlaceholder(source));
-  const changes = [...rows.filter(({ change }) => change), ...schemaRows];
+  const content = contentOf(app, env, set);
+  const { rows, changes } = content;
   const [list, detail] = [
-    (views[tab] ?? values)({ app, env, set, rows, changes, draft, selected }),
+    (views[tab] ?? values)({ ...content, selected }),
   ].flat();
   return [
     h(
@@ -204,7 +226,7 @@ function details(source, app, env, tab, selected) {
       { key },
       header,
       rollout && rolloutBanner(app, env, rollout),
-      silentClients(app, env, set),
+      rollbackNote(app, env, set),
       h(
         "nav.tabs",
         { "aria-label": "Parts" },
@@ -213,7 +235,9 @@ function details(source, app, env, tab, selected) {
             "a",
             { href: tabHref(env, id), "aria-current": id === tab },
             text,
-            id === "values" && draft.value && h("span.count", rows.length),
+            id === "values" &&
+              content.source.value &&
+              h("span.count", rows.length),
           ),
         ),
         changes.length > 0 &&
@@ -230,49 +254,67 @@ function details(source, app, env, tab, selected) {
   ];
 }
 
-/** @type {Source} */
-const emptyRelease = { path: "", items: {}, value: { items: {} } };
-
 /**
- * Compares the draft with the live release. The returned `source` is the draft,
- * or the first source that has no value yet, so that the view shows its state.
+ * The live release, with the changes of a rollout and the edits of this page.
  * @param {string} app
  * @param {string} env
  * @param {ConfigSet} set
- * @param {Rollout} rollout
- * @returns {{ rows: DiffRow[], schemaRows: DiffRow[], source: Source }}
+ * @returns {Tab}
  */
-function draftDiff(app, env, set, rollout) {
-  /** @param {number} version */
-  const readRelease = (version) =>
-    version
-      ? fetchedOnce(configPath(app, env, `/releases/${version}?view=full`))
-      : emptyRelease;
-  const sources = [
-    polled(configPath(app, env, "/draft?view=full")),
-    readRelease(set?.live?.version),
-    readRelease(rollout.version),
+function contentOf(app, env, set) {
+  const live = set?.live?.version ?? 0;
+  const { version, state } = activeRollout(set);
+  const source = readRelease(app, env, live);
+  const next = version ? readRelease(app, env, version) : source;
+  const patch =
+    version && fetchedOnce(configPath(app, env, `/releases/${version}/diff`));
+  const schema = schemaOf(app, env, source.value);
+  const tab = { app, env, set, live, liveSchema: schema?.text };
+  const missing = [source, next, patch].find((part) => part && !part.value);
+  if (missing || !schema)
+    return {
+      ...tab,
+      rows: [],
+      changes: [],
+      source: missing ?? { path: "", items: [] },
+    };
+  const inputs = [
+    configPath(app, env),
+    source.value,
+    next.value,
+    state,
+    allEdits,
   ];
-  const values = sources.map(({ value }) => value);
-  const source = sources[Math.max(0, values.indexOf(undefined))];
-  const rows = memo("edits", [...values, rollout.state], () => {
-    if (!source.value) return [];
-    const [draft, liveRelease, rolloutRelease] = values;
-    const note = `release ${rollout.version}, ${rolloutLabels[rollout.state]}`;
-    // During a rollout, the draft differs from the live release by changes that
-    // are published already. They get a note, and do not count as changes.
-    return compare(liveRelease.items, draft.items, draft.changes).map((row) =>
-      rollout && row.change && isEqual(row.now, rolloutRelease.items[row.name])
-        ? { ...row, change: false, note }
-        : row,
+  const all = memo("edits", inputs, () => {
+    const note = `release ${version}, ${rolloutLabels[state]}`;
+    // The changes of a rollout are published already, so they only get a note.
+    const rows = compare(source.items, next.items, patch?.value ?? []).map(
+      (row) => (row.change ? { ...row, change: false, note } : row),
+    );
+    const was = schema.text && { value: indented(schema.text) };
+    return withEdits(
+      [...rows, { name: SCHEMA, isSchema: true, was }],
+      editsOf(app, env),
     );
   });
-  const change = source.value?.schema_change ?? {};
-  const rolloutSchema = rollout && set.live && schemaOf(app, env, values[2]);
-  const isPublished =
-    rolloutSchema && indented(rolloutSchema.text) === indented(change.new);
-  const schemaRows = isPublished ? [] : compareSchemas(change.old, change.new);
-  return { rows, schemaRows, source };
+  const rows = memo("items", [all], () => all.filter((row) => !row.isSchema));
+  return { ...tab, source, rows, changes: all.filter((row) => row.edit) };
+}
+
+/**
+ * Lays edits over rows, and forgets those that would change nothing.
+ * @param {DiffRow[]} rows
+ * @param {Edit[]} edits
+ */
+function withEdits(rows, edits) {
+  const byName = new Map(rows.map((row) => [row.name, row]));
+  for (const edit of edits) {
+    const { name, item: now } = edit;
+    const row = byName.get(name);
+    if (isEqual(row?.was, now)) dropEdits([edit]);
+    else byName.set(name, { ...row, name, now, edit, change: true });
+  }
+  return [...byName.keys()].sort().map((name) => byName.get(name));
 }
 
 /**
@@ -332,31 +374,17 @@ const columns = [
   { head: "Value", width: 1.7, minTableWidth: 640, cell: valueCell },
 ];
 
-/** @type {Omit<Column<DiffRow>, "cell">} */
-const changedColumn = {
-  head: "Changed",
-  width: "14rem",
-  minTableWidth: 900,
-  descending: true,
-  sort: ({ now }) => now?.written_at && -Date.parse(now.written_at),
-};
-
 /** @param {Tab} tab */
-function values({ app, env, set, rows, draft, selected }) {
-  const releases = origins(app, env, set?.live?.version);
+function values(tab) {
+  const { app, env, live, rows, source, selected } = tab;
+  const releases = origins(app, env, live);
   /** @param {DiffRow} diffRow */
-  const lastChange = ({ name, now, change }) => {
-    const {
-      version,
-      author,
-      released_at: at,
-    } = (!change && releases[name]) || {
-      author: now?.author,
-      released_at: now?.written_at,
-    };
-    return [change ? "draft" : version && `release ${version}`, author, ago(at)]
-      .filter(Boolean)
-      .flatMap((part, index) => (index ? [", ", part] : part));
+  const lastChange = ({ name, edit }) => {
+    if (edit) return "in this page";
+    const { version, author, released_at: at } = releases[name] ?? {};
+    return (
+      version && [`release ${version}, `, author && `${author}, `, ago(at)]
+    );
   };
   /** @param {DiffRow} row */
   const url = (row) => hrefWith({}, [app, env, "values", row.name]);
@@ -366,34 +394,32 @@ function values({ app, env, set, rows, draft, selected }) {
       h(
         "div.tools",
         filterInput("Key or value"),
-        button("Add a value…", () => add(app, env)),
+        button("Add a value…", () => add(tab), { disabled: !source.value }),
       ),
-      tableOf(draft, "No values yet.", {
+      tableOf(source, "No values yet.", {
         id: `Values of ${app}/${env}`,
         rows: filtered("values", rows, (row) => [row.name, itemText(row.now)]),
         selected,
         url,
         columns: [
           ...columns,
-          { ...changedColumn, cell: (row) => quiet(lastChange(row)) },
+          {
+            head: "Changed",
+            width: "14rem",
+            minTableWidth: 900,
+            cell: (row) => quiet(lastChange(row)),
+          },
         ],
       }),
     ),
-    selected !== undefined &&
-      editor(
-        app,
-        env,
-        rows.find(({ name }) => name === selected),
-        selected,
-        lastChange,
-      ),
+    selected !== undefined && editor(tab, lastChange),
   ];
 }
 
 /** @param {string} text */
 function tryParse(text) {
   try {
-    return { value: JSON.parse(text) };
+    return { value: parseExact(text) };
   } catch (error) {
     return { error };
   }
@@ -408,114 +434,116 @@ const editableText = (item) =>
       : item.value;
 
 /**
- * @param {string} app
- * @param {string} env
- * @param {DiffRow} row
- * @param {string} key
+ * @param {Json} value
+ * @param {boolean} secret
+ * @returns {Item}
+ */
+const itemOf = (value, secret) =>
+  typeof value === "string"
+    ? { value, secret, encoding: "utf8", content_type: "text/plain" }
+    : { value, secret, encoding: "json", content_type: "application/json" };
+
+/**
+ * @param {Tab} tab
  * @param {(row: DiffRow) => Child} lastChange
  */
-function editor(app, env, row, key, lastChange) {
-  const url = configPath(app, env, `/draft/${enc(key)}`);
-  const title = h("h2", h("code", key));
-  if (!row) return panel(title, quiet("This value does not exist."));
-  const { was, now, change: isChanged, note } = row;
-  const item = now ?? was;
-  const revision = now?.mod_revision;
+function editor({ app, env, live, rows, source, selected: name }, lastChange) {
+  const title = h("h2", h("code", name));
+  if (!source.value) return panelPlaceholder(title, source);
+  const row = rows.find((row) => row.name === name) ?? { name };
+  const { was, now, edit, note } = row;
+  const input = textEditor(
+    configPath(app, env, `/values/${name}`),
+    editableText(now),
+    live,
+  );
+  // Typed text stays if somebody deletes its value meanwhile.
+  const item =
+    now ?? was ?? (input.isEdited && guessItem({ value: input.text }));
+  if (!item) return panel(title, quiet("This value does not exist."));
   const isBinary = now?.encoding === "base64";
-  const stage = isChanged
-    ? "Changed in the draft, not published yet."
+  const stage = edit
+    ? `${now ? "Changed" : "Deleted"} in this page, not published yet.`
     : note
       ? `Not live yet: ${note}.`
-      : "Live.";
-  const edit = textEditor(url, editableText(now), revision);
-  const { error } =
-    item.encoding === "json" && edit.isEdited ? tryParse(edit.text) : {};
-  const precondition = revision ? ifMatch(revision) : { "if-none-match": "*" };
-  /**
-   * @param {string} text
-   * @param {Item} item has the media type
-   * @param {string} done
-   */
-  const put = (text, item, done) => () => {
-    const headers = {
-      "content-type": item.content_type ?? "text/plain",
-      ...precondition,
-    };
-    return mutate("PUT", url, text, { headers, done }).then(edit.markSaved);
-  };
-  const remove = () =>
-    mutate("DELETE", url, undefined, {
-      headers: precondition,
-      done: `Deleted ${key} from the draft.`,
+      : was
+        ? "Live."
+        : "Deleted meanwhile.";
+  const { value, error } =
+    item.content_type === "application/json" && input.isEdited
+      ? tryParse(input.text)
+      : { value: input.text };
+  /** @param {Json} value As in the API, `null` deletes the item. */
+  const keep = (value) => () => {
+    const edited = isFile(item)
+      ? { ...item, value }
+      : itemOf(value, item.secret);
+    input.clear();
+    keepEdit(app, env, {
+      name,
+      item: value === null ? undefined : edited,
+      base: input.since,
     });
+  };
   return panel(
     title,
-    (isChanged || note) &&
+    (edit || note) &&
       was && [
         h("h3", "Live value"),
         h("pre", was.secret ? itemText(was) : editableText(was)),
-        h("h3", "Draft"),
+        h("h3", "New value"),
       ],
     quiet(stage),
-    edit.area(`Value of ${key}`, { readonly: isBinary }),
+    input.area(`Value of ${name}`, { readonly: isBinary, spellcheck: "false" }),
     now?.secret &&
-      quiet("A secret: its value is not shown. Saving replaces it."),
+      quiet("A secret: its value is not shown. Type a new one to replace it."),
     isBinary &&
       quiet("Binary data, in base64. It can be replaced over the API."),
     error && h("p.bad", { role: "status" }, `Not valid JSON: ${error.message}`),
-    edit.conflict(now && itemText(now), now?.author),
     h(
       "div.actions",
-      button(
-        edit.isStale ? "Overwrite" : "Save to draft",
-        put(edit.text, item, `Saved ${key} to the draft.`),
-        { class: "primary", disabled: !edit.isEdited || error },
-      ),
-      edit.discard,
-      isChanged &&
-        was &&
-        !was.secret &&
-        was.encoding !== "base64" &&
-        button("Revert", put(editableText(was), was, `Reverted ${key}.`)),
-      now && button("Delete", remove, risky),
+      button("Add to changes", keep(value), {
+        class: "primary",
+        disabled: !input.isEdited || error,
+      }),
+      input.discard,
+      edit && button("Revert", () => discard([edit])),
+      was && now && button("Delete", keep(null), risky),
     ),
-    definitions({
-      Changed: lastChange(row),
-      Type: item.content_type,
-      Revision: revision,
-    }),
+    definitions({ Changed: lastChange(row), Type: item.content_type }),
   );
 }
 
 /**
- * Guesses the media type of a new value.
- * @param {string} text
+ * A new value is JSON if it looks so. A secret is always text, because a
+ * password may consist of digits.
+ * @param {Form} form
  */
-const typeOf = (text) =>
-  tryParse(text).error ? "text/plain" : "application/json";
+const guessItem = ({ value, secret }) =>
+  itemOf(secret ? value : (tryParse(value).value ?? value), secret);
 
-/**
- * @param {string} app
- * @param {string} env
- */
-const add = (app, env) =>
+/** @param {Tab} tab */
+const add = ({ app, env, live, rows }) =>
   confirm({
     title: `Add a value to ${app}/${env}`,
     form: { key: "", value: "" },
     fields: itemFields,
-    action: "Add to draft",
-    done: "Added to the draft.",
-    request: (form) => putNew(app, env, form),
+    action: "Add to changes",
+    run: async (form) => {
+      if (rows.some(({ name, now }) => name === form.key && now))
+        throw new Error(`${form.key} exists already. Open it to change it.`);
+      keepEdit(app, env, { name: form.key, item: guessItem(form), base: live });
+    },
   });
 
 /**
- * A configuration exists from its first value on.
+ * A configuration exists from its first release on.
  * @param {ConfigSet[]} existing
  */
 const create = (existing) =>
   confirm({
     title: "New configuration",
-    text: "It begins as a draft with one value. Clients get it once you publish.",
+    text: "It begins with one value, and exists only in this page until you publish it.",
     form: { key: "", value: "" },
     fields: (form) => [
       field(
@@ -535,13 +563,11 @@ const create = (existing) =>
       itemFields(form),
     ],
     action: "Create",
-    done: "Created the draft.",
     run: async (form) => {
       const { app, env } = form;
       if (existing.some((set) => set.app === app && set.env === env))
         throw new Error(`${app}/${env} exists already.`);
-      const [method, url, body, headers] = putNew(app, env, form);
-      await callApi(method, url, { body, headers });
+      keepEdit(app, env, { name: form.key, item: guessItem(form), base: 0 });
       navigate(href("configuration", [app, env]));
     },
   });
@@ -553,8 +579,12 @@ const itemFields = (form) => [
     "input",
     bindInput(form, "key", { autofocus: true, required: true }),
   ),
-  field("Value", "textarea", bindInput(form, "value", { rows: 3 })),
-  form.value && quiet(`Clients get this as ${typeOf(form.value)}.`),
+  field(
+    "Value",
+    "textarea",
+    bindInput(form, "value", { rows: 3, spellcheck: "false" }),
+  ),
+  form.value && quiet(`Clients get this as ${guessItem(form).content_type}.`),
   h(
     "label.choice",
     h("input", bindCheckbox(form, "secret")),
@@ -562,50 +592,36 @@ const itemFields = (form) => [
   ),
 ];
 
-/**
- * @param {string} app
- * @param {string} env
- * @param {Form} form
- * @returns {ApiCall}
- */
-const putNew = (app, env, { key, value, secret }) => [
-  "PUT",
-  configPath(app, env, `/draft/${enc(key)}${secret ? "?secret=true" : ""}`),
-  value,
-  { "content-type": typeOf(value), "if-none-match": "*" },
-];
-
 // ---- The schema
 
 /** @param {Tab} tab */
-function schema({ app, env }) {
-  const url = configPath(app, env, "/schema");
-  const { value, error } = polled(url);
-  if (!value && error?.status !== 404)
-    return h("p.schema", error ? errorText(error, "see this") : "Loading…");
-  const edit = textEditor(
-    url,
-    value ? pretty(value) : '{\n  "properties": {}\n}',
-  );
-  const headers = { "content-type": "application/schema+json" };
-  const save = () =>
-    mutate("PUT", url, edit.text, {
-      headers,
-      done: "Saved the schema to the draft.",
-    });
+function schema({ app, env, live, liveSchema = "", changes, source }) {
+  if (!source.value) return listPlaceholder(source);
+  const edit = changes.find((row) => row.isSchema)?.edit;
+  const stored = edit ? itemText(edit.item) : indented(liveSchema);
+  const input = textEditor(configPath(app, env, "/schema"), stored, live);
+  const text = input.text.trim();
+  const { error } = text ? tryParse(text) : {};
+  const keep = () => {
+    const item = text ? { value: indented(text) } : undefined;
+    input.clear();
+    keepEdit(app, env, { name: SCHEMA, item, base: input.since });
+  };
   return h(
     "div.schema",
     quiet(
-      "Every release is validated against this JSON Schema (2020-12), with one property per key.",
+      "Every release is validated against this JSON Schema (2020-12), with one property per key. Leave it empty for none.",
     ),
-    edit.area("Schema", { rows: 22 }),
+    input.area("Schema", { rows: 22, placeholder: '{ "properties": {} }' }),
+    error && h("p.bad", { role: "status" }, `Not valid JSON: ${error.message}`),
     h(
       "div.actions",
-      button("Save to draft", save, {
+      button("Add to changes", keep, {
         class: "primary",
-        disabled: !edit.isEdited,
+        disabled: !input.isEdited || error,
       }),
-      edit.discard,
+      input.discard,
+      edit && button("Revert", () => discard([edit])),
     ),
   );
 }

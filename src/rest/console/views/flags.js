@@ -78,7 +78,7 @@ export function show() {
   // The list needs both responses, so it shows the state of the missing one.
   const source = release.value ? evaluations : release;
   const rows = memo("flags", [release.items, evaluations.value], () =>
-    flagRows(release.items, evaluations.value?.flags ?? []),
+    flagRows(release.value, evaluations.value?.flags ?? []),
   );
   return [
     listing({
@@ -120,24 +120,28 @@ const noFlags = (app, env) =>
   emptyState(
     "flags",
     "A flag is a boolean in a configuration, or a value like this one, which is off for everyone:",
-    "PATCH",
-    configPath(app, env, "/draft"),
-    { "new-checkout": definitionOf({ value: false }) },
+    "POST",
+    configPath(app, env, "/releases"),
+    { changes: { "new-checkout": definitionOf({ value: false }) } },
   );
 
 /**
  * Pairs each evaluation with its item. The two are polled separately, so just
  * after a release, an evaluation can lack its item. It is then left out.
- * @param {Items} items
+ * @param {{ items?: Items, version?: number, in_rollout?: boolean }} release
  * @param {FlagRow["result"][]} results
  * @returns {FlagRow[]}
  */
-const flagRows = (items, results) =>
+const flagRows = (
+  { items = {}, version, in_rollout: inRollout } = {},
+  results,
+) =>
   results
     .map((result) => ({
       name: result.key,
       value: items[result.key]?.value,
       result,
+      base: inRollout ? undefined : version,
     }))
     .filter(
       (row) => definitionOf(row) && matchesFilter(row.name, whoGetsWhat(row)),
@@ -273,12 +277,12 @@ function details(set, source, flag, key) {
 }
 
 /**
- * Publishes only this flag. Other changes remain in the draft.
+ * Publishes only this flag. The edits of this page stay unpublished.
  * @param {ConfigSet} set
  * @param {FlagRow} flag
  * @param {string} variant
  */
-function setForEveryone(set, { name, value }, variant) {
+function setForEveryone(set, { name, value, base }, variant) {
   const rollout = activeRollout(set);
   const { targeting, ...withoutRule } = value;
   const changes = {
@@ -290,7 +294,7 @@ function setForEveryone(set, { name, value }, variant) {
   confirm({
     title: `${actionLabel(variant)} ${name} for everyone?`,
     text: [
-      `This goes live at once in ${set.app}/${set.env}, for ${plural(set.clients, "client")}. Other changes in the draft are not published.`,
+      `This goes live at once in ${set.app}/${set.env}, for ${plural(set.clients, "client")}. Nothing else changes.`,
       hasRule(value) &&
         `To get the rule back, roll back to release ${set.live?.version}.`,
     ],
@@ -304,6 +308,8 @@ function setForEveryone(set, { name, value }, variant) {
       {
         message: `${name}: ${variant} for everyone`,
         changes,
+        // A definition is written back whole, which could undo a newer change.
+        ...(typeof value !== "boolean" && { base }),
         ...(abort && { abort_rollout: true }),
       },
     ],

@@ -19,8 +19,6 @@ export const configPath = (app, env, rest = "") =>
 export const rolloutLabels = {
   running: "rolling out",
   ready: "ready for all clients",
-  paused: "paused",
-  halted: "halted",
 };
 
 /**
@@ -29,6 +27,20 @@ export const rolloutLabels = {
  */
 export const activeRollout = ({ rollout } = {}) =>
   rollout?.state in rolloutLabels && rollout;
+
+/**
+ * The rollout of the newest release, if it was rolled back.
+ * @param {Partial<ConfigSet>} configSet
+ * @returns {Rollout}
+ */
+export const lastRollback = ({ rollout, newest } = {}) =>
+  rollout?.state === "rolled-back" &&
+  rollout.version === newest?.version &&
+  rollout;
+
+/** @param {Item} item */
+export const isFile = (item) =>
+  item?.content_type === "application/octet-stream";
 
 const json = JSON.stringify;
 
@@ -39,15 +51,26 @@ const valueText = (value) => (typeof value === "string" ? value : json(value));
 export const itemText = (item) =>
   !item ? "" : item.secret ? "••••••••" : valueText(item.value);
 
+/** @type {Source} */
+const noRelease = { path: "", items: {}, value: { items: {} } };
+
+/**
+ * @param {string} app
+ * @param {string} env
+ * @param {number} [version] Without one, the release is empty.
+ */
+export const readRelease = (app, env, version) =>
+  version
+    ? fetchedOnce(configPath(app, env, `/releases/${version}?view=full`))
+    : noRelease;
+
 /**
  * Whether two items are known to be equal. The console cannot compare secrets.
  * @param {Item} one
  * @param {Item} other
  */
 export const isEqual = (one, other) =>
-  !one?.secret &&
-  json(one?.value) === json(other?.value) &&
-  one?.content_type === other?.content_type;
+  !one?.secret && !other?.secret && json(one?.value) === json(other?.value);
 
 /**
  * The item to which a JSON Pointer of the server belongs.
@@ -58,26 +81,22 @@ export const keyOf = (pointer) =>
 
 /**
  * Rows for the differences between `was` and `now`. `patch` is the server's own
- * comparison, if there is one: only the server can compare secrets.
+ * comparison, because only the server can compare secrets.
  * @param {Items} was
  * @param {Items} now
- * @param {Patch} [patch]
+ * @param {Patch} patch
  * @returns {DiffRow[]}
  */
 export function compare(was, now, patch) {
-  const changed = patch && new Set(patch.map(({ path }) => keyOf(path)));
+  const changed = new Set(patch.map(({ path }) => keyOf(path)));
   return [...new Set([...Object.keys(was), ...Object.keys(now)])]
     .sort()
-    .map((name) => {
-      const [before, after] = [was[name], now[name]];
-      const isChanged = changed ? changed.has(name) : !isEqual(before, after);
-      return {
-        name,
-        was: before,
-        now: after,
-        change: isChanged,
-      };
-    });
+    .map((name) => ({
+      name,
+      was: was[name],
+      now: now[name],
+      change: changed.has(name),
+    }));
 }
 
 /**
@@ -213,7 +232,7 @@ export const changeList = (rows, annotate) =>
     rows.map((row) =>
       h(
         "li",
-        h(row.isSchema ? "b" : "code", row.name),
+        row.isSchema ? h("b", "Schema") : h("code", row.name),
         lineDiffOf(row) ? hunks(lineDiffOf(row)) : difference(row),
         annotate?.(row),
       ),

@@ -41,9 +41,43 @@ export const title = "Queues & more";
 /** @param {number} waiting */
 const waiters = (waiting) => waiting > 0 && `, ${formatCount(waiting)} waiting`;
 
-/** @param {Api["PartyBarrier"]} partyBarrier */
-const barrierSummary = ({ state, arrived, parties }) =>
-  `${state}${parties ? `, ${arrived} of ${parties} arrived` : ""}`;
+/** @param {Api["PartyBarrier"]} barrier */
+const barrierSummary = ({
+  arrived,
+  count,
+  round,
+  open,
+  abort_reason: reason,
+}) => [
+  count && [bar(arrived / count), round && `round ${round}: `],
+  count ? `${arrived} of ${count} arrived ` : "nobody has arrived ",
+  open ? tag("open", "good") : reason !== undefined && tag("aborted", "warn"),
+];
+
+/** @param {Api["PartyBarrier"]} barrier */
+function barrierTerms(barrier) {
+  const { arrived, count = 0 } = barrier;
+  return {
+    State: barrierSummary(barrier),
+    "Reason of the abort": barrier.abort_reason,
+    Arrived: partyNames(arrived, barrier.arrived_parties),
+    Missing: partyNames(count - arrived, barrier.missing_parties),
+  };
+}
+
+/**
+ * The member lists only the first names, and knows none before a party's first
+ * arrival.
+ * @param {number} count
+ * @param {string[]} names
+ */
+function partyNames(count, names = []) {
+  const others = count - names.length;
+  if (others <= 0) return names.join(", ");
+  return names.length
+    ? `${names.join(", ")} and ${formatCount(others)} more`
+    : `${plural(others, "party", "parties")}, not known by name yet`;
+}
 
 /**
  * Summaries of states, for kinds whose numbers do not explain themselves.
@@ -81,13 +115,8 @@ const summaries = {
   groups: ({ size }) => plural(size, "member"),
   /** @param {Api["BarrierState"]} barrier */
   barriers: ({ held }) => (held ? "closed" : "open"),
-  "double-barriers": barrierSummary,
   "cyclic-barriers": barrierSummary,
-  /** @param {Api["Latch"]} latch */
-  latches: ({ remaining, count: all }) => [
-    bar(1 - remaining / all),
-    remaining ? `${remaining} of ${all} to go` : "open",
-  ],
+  latches: barrierSummary,
   /** @param {Api["Counter"]} counter */
   counters: ({ value }) => h("b", formatCount(value)),
 };
@@ -217,30 +246,19 @@ function details(kind, selected) {
   const { value } = source;
   const title = h("h2", resourceName(selected), " ", tag(kindName(kind)));
   if (!value) return panelPlaceholder(title, source, "It no longer exists.");
-  const {
-    holders = [],
-    members = [],
-    sessions = [],
-    dead_letters: deadLetterQueue,
-  } = value;
-  const active = [
-    ...holders,
-    ...members,
-    ...sessions.map((/** @type {string} */ session) => ({ session })),
-  ];
+  const { holders = [], members = [], dead_letters: deadLetterQueue } = value;
+  const active = [...holders, ...members];
   const waiting = Array.isArray(value.queue) ? value.queue : [];
   const isDeadLetterQueue = kind === "queues" && selected.endsWith(DEAD_SUFFIX);
   return panel(
     title,
     actions[kind] && h("div.actions", actions[kind](selected, path, value)),
     definitions(
-      kind === "schedules"
-        ? timing(value)
-        : {
-            ...Object.fromEntries(scalarFields(value)),
-            "Dead letters":
-              deadLetterQueue && !isDeadLetterQueue && queue(deadLetterQueue),
-          },
+      terms[kind]?.(value) ?? {
+        ...Object.fromEntries(scalarFields(value)),
+        "Dead letters":
+          deadLetterQueue && !isDeadLetterQueue && queue(deadLetterQueue),
+      },
     ),
     active.length + waiting.length > 0 && [
       h("h3", "Participants"),
@@ -280,9 +298,16 @@ const timing = ({
   Last: ago(last),
   Skipped:
     skipped > 0 &&
-    `${formatCount(skipped)}, because the run before was not done`,
+    `${formatCount(skipped)}, because the run before was not done, or the cluster was down`,
   Queue: queue(name),
 });
+
+/** @type {Record<string, (state: Json) => Record<string, Child>>} */
+const terms = {
+  schedules: timing,
+  "cyclic-barriers": barrierTerms,
+  latches: barrierTerms,
+};
 
 /** @type {Record<string, (name: string, path: string, state: Json) => Child>} */
 const actions = {
@@ -320,17 +345,12 @@ const actions = {
         done: `Changed the limit of ${name}.`,
       }),
     ),
-  schedules(name, path, { cron, time_zone, queue, paused }) {
+  schedules(name, path, { paused }) {
     const done = paused
       ? `${name} runs again.`
       : `${name} is paused. Runs that are due meanwhile are left out.`;
     return button(paused ? "Resume" : "Pause", () =>
-      mutate(
-        "PUT",
-        path,
-        { cron, time_zone, queue, paused: !paused },
-        { done },
-      ),
+      mutate("PUT", path, { paused: !paused }, { done }),
     );
   },
 };

@@ -7,20 +7,17 @@ import {
   compare,
   compareSchemas,
   configPath,
+  readRelease,
   schemaOf,
 } from "./items.js";
 import { abortFirst, controls } from "./rollout.js";
-
-/** @param {Api["ListedRelease"]} row */
-const labels = (row) =>
-  row.labels.map((label) => tag(label, label === "live" && "good"));
 
 /** @type {Column<Api["ListedRelease"]>[]} */
 const columns = [
   {
     head: "Release",
     width: "7rem",
-    cell: (row) => [h("b", row.version), " ", labels(row)],
+    cell: (row) => [h("b", row.version), " ", row.live && tag("live", "good")],
   },
   {
     head: "Message",
@@ -75,10 +72,7 @@ function details(app, env, set, version) {
       : { items: {} };
   const release = read(version);
   // Old releases expire, so the base can be gone.
-  const lacksBase =
-    release?.base &&
-    fetchedOnce(configPath(app, env, `/releases/${release.base}?view=full`))
-      .error;
+  const lacksBase = release?.base && readRelease(app, env, release.base).error;
   const base = lacksBase ? undefined : release?.base;
   const liveVersion = set?.live?.version;
   const rollout = activeRollout(set);
@@ -125,7 +119,7 @@ function details(app, env, set, version) {
   const rollBack = () =>
     confirm({
       title: `Roll back to release ${target}?`,
-      text: `All clients get its values at once, as release ${set.newest.version + 1}. Later edits of the draft stay.`,
+      text: `All clients get its values at once, as release ${set.newest.version + 1}.`,
       fields: (form) => [
         undone.length
           ? changeList(undone)

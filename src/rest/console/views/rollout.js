@@ -1,5 +1,5 @@
-// A rollout: its progress, and buttons to pause, resume, promote or abort it.
-import { bindCheckbox, confirm, href, mutate, polled } from "../app.js";
+// A rollout: its progress, and buttons to promote or abort it.
+import { bindCheckbox, confirm, href, polled } from "../app.js";
 import {
   bar,
   button,
@@ -10,7 +10,7 @@ import {
   quiet,
   risky,
 } from "../components.js";
-import { configPath, rolloutLabels } from "./items.js";
+import { configPath, lastRollback, rolloutLabels } from "./items.js";
 
 /**
  * Another release can be published only after the rollout has been aborted.
@@ -30,16 +30,10 @@ export const abortFirst = (form, { version, state }) =>
  * @param {string} env
  * @param {Rollout} rollout
  */
-export function controls(app, env, { version, state, applied }) {
+export function controls(app, env, { version, applied }) {
   /** @param {string} operation */
   const operationPath = (operation) =>
     configPath(app, env, `/rollout/${operation}?version=${version}`);
-  /**
-   * @param {string} operation
-   * @param {string} done
-   */
-  const post = (operation, done) => () =>
-    mutate("POST", operationPath(operation), undefined, { done });
   /**
    * @param {string} operation
    * @param {string} title
@@ -70,19 +64,12 @@ export function controls(app, env, { version, state, applied }) {
     [
       applied > 0 &&
         `The ${plural(applied, "client")} that already run it return to the live release.`,
-      "No other client gets it. Its changes leave the draft too.",
+      "No other client gets it.",
     ],
     `Aborted the rollout of release ${version}.`,
   );
   return h(
     "div.actions",
-    state === "running" &&
-      button("Pause", post("pause", "Paused. No further clients get it.")),
-    ["paused", "halted"].includes(state) &&
-      button(
-        "Resume",
-        post("resume", "Resumed. Earlier failures no longer count."),
-      ),
     button("Release to all…", promote),
     button("Abort…", abort, risky),
   );
@@ -94,10 +81,10 @@ export function controls(app, env, { version, state, applied }) {
  * @param {Rollout} rollout
  */
 export function rolloutBanner(app, env, rollout) {
-  const { version, state, steps, failed, lost, cause } = rollout;
+  const { version, state, steps, failed, lost } = rollout;
   return h(
     "section.rollout",
-    { class: state, key: "rollout" },
+    { key: "rollout" },
     h(
       "p",
       h("b", `Release ${version} `),
@@ -113,7 +100,8 @@ export function rolloutBanner(app, env, rollout) {
         ),
       ],
       lost > 0 && ` (${formatCount(lost)} lost)`,
-      cause === "timeout" && " · the step timed out",
+      h("br"),
+      quiet(detailOf(app, env, rollout)),
     ),
     h(
       "ol",
@@ -124,26 +112,37 @@ export function rolloutBanner(app, env, rollout) {
 }
 
 /**
- * Names the clients that let a step time out. The note outlasts a rollback,
- * until the next release.
+ * Says why the newest release was rolled back.
  * @param {string} app
  * @param {string} env
  * @param {ConfigSet} set
  */
-export function silentClients(app, env, set) {
-  const { cause, version } = set?.rollout ?? {};
-  if (cause !== "timeout" || version !== set.newest?.version) return;
-  /** @type {Rollout} */
-  const { silent_clients: names } =
-    polled(configPath(app, env, "/rollout")).value ?? {};
+export function rollbackNote(app, env, set) {
+  const rollout = lastRollback(set);
   return (
-    names &&
+    rollout &&
     h(
       "p.note.warn",
-      { role: "status", key: "silent" },
-      `Release ${version} timed out without a result from ${names.join(", ")}.`,
+      { role: "status", key: "rollback" },
+      h("b", `Release ${rollout.version} was rolled back.`),
+      detailOf(app, env, rollout),
     )
   );
+}
+
+/**
+ * The member's explanation of a rollout from the list. Only the rollout's own
+ * document has the names of clients, and their errors.
+ * @param {string} app
+ * @param {string} env
+ * @param {Rollout} rollout
+ */
+function detailOf(app, env, { version, state, detail }) {
+  /** @type {Rollout} */
+  const own = polled(configPath(app, env, "/rollout")).value;
+  if (own?.version !== version || own.state !== state) return detail;
+  const failure = own.failures?.find(({ error }) => error);
+  return [own.detail, failure && ` ${failure.name}: ${failure.error}`];
 }
 
 /**
@@ -151,21 +150,18 @@ export function silentClients(app, env, set) {
  * @param {number} index
  */
 function stepProgress(
-  { state, step, steps, applied, baking, min_acks: needed },
+  { step, steps, applied, baking, min_acks: needed },
   index,
 ) {
   const { selector, percent, bake } = steps[index];
   const isDone = index + 1 < step;
   const isCurrent = index + 1 === step;
   const progress = baking
-    ? `${formatCount(applied)} applied; waits for ${bake}`
+    ? `${formatCount(applied)} applied; bakes for ${bake}`
     : `${formatCount(applied)} of ${formatCount(needed)}`;
   return h(
     "li",
-    bar(
-      isCurrent ? applied / (needed || 1) : +isDone,
-      state === "halted" && "bad",
-    ),
+    bar(isCurrent ? applied / (needed || 1) : +isDone),
     h("span", selector ? formatPairs(selector) : `${percent} %`),
     quiet(isCurrent ? progress : isDone ? "done" : "later"),
   );

@@ -56,6 +56,7 @@ const CONSOLE_FILES: &[(&str, &str)] = files![
     "views/clients.js",
     "views/configuration.js",
     "views/dead-letters.js",
+    "views/edits.js",
     "views/elections.js",
     "views/flags.js",
     "views/history.js",

@@ -1,6 +1,7 @@
 // Tests of the console with authentication. `turnOn` enables it.
 import assert from "node:assert/strict";
 import { fits } from "./browser.mjs";
+import { edit } from "./configuration.mjs";
 import { authorize, execute, fillInClaim } from "./docs.mjs";
 import { control, member, send, signIn, until } from "./members.mjs";
 
@@ -194,6 +195,22 @@ export const checks = {
     await until("the token ends", async () => (await status()) === 401);
     await enter(page, "right");
     await page.getByText("Signed in as").waitFor();
+  },
+
+  "signing out asks before it discards edits": async (page, space) => {
+    await space.send("POST", "/configs/shop/prod/releases", {
+      changes: { pool: 5 },
+    });
+    await space.open(page, "access");
+    await enter(page, "right");
+    await dialog(page).waitFor({ state: "detached" });
+    await edit(page, space, "pool", "6");
+    await space.open(page, "access");
+    await page.getByRole("button", { name: "Sign out" }).click();
+    await page.getByRole("button", { name: "Discard and sign out" }).click();
+    await enter(page, "right");
+    await space.open(page, "configuration", "shop", "prod", "publish");
+    await page.getByText("no changes to publish").waitFor();
   },
 
   "signing out warns if the member lost the token": async (page, space) => {

@@ -61,6 +61,7 @@ export async function browse(browser, size, origins, visit, provokes = []) {
     });
     page.on("pageerror", (error) => fail(`page: ${error.stack}`));
     page.on("dialog", (dialog) => {
+      if (dialog.type() === "beforeunload") return dialog.accept();
       fail(`dialog: ${dialog.message()}`);
       dialog.dismiss();
     });
@@ -82,6 +83,13 @@ export async function browse(browser, size, origins, visit, provokes = []) {
   } finally {
     await context.close();
   }
+}
+
+// Saves a screenshot in the folder PICTURES, if that is set.
+export async function picture(page, name) {
+  const folder = process.env.PICTURES;
+  const file = `${name}-${page.viewportSize().width}.png`;
+  if (folder) await page.screenshot({ path: join(folder, file) });
 }
 
 // Checks that the page is not wider than the screen.

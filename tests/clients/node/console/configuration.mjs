@@ -1,24 +1,49 @@
 // Tests of configurations and flags in the console, from an edit to a rollback.
 import assert from "node:assert/strict";
+import { audit, picture } from "./browser.mjs";
 import { member } from "./members.mjs";
 
 const details = (page) => page.getByRole("complementary", { name: "Details" });
 const dialog = (page) => page.getByRole("dialog");
-const draft = async (space) =>
-  (await space.send("GET", "/configs/shop/prod/draft")).values;
 const live = (space) => space.send("GET", "/configs/shop/prod/values");
 
-async function release(space, values, message = "first") {
-  await space.send("PATCH", "/configs/shop/prod/draft", values);
-  return space.send("POST", "/configs/shop/prod/releases", { message });
+const press = (within, name) =>
+  within.getByRole("button", { name, exact: true }).click();
+const open = (page, space, ...parts) =>
+  space.open(page, "configuration", "shop", "prod", ...parts);
+const release = (space, changes, more) =>
+  space.send("POST", "/configs/shop/prod/releases", { changes, ...more });
+
+export async function edit(page, space, key, text) {
+  await open(page, space, "values", key);
+  await details(page).getByLabel(`Value of ${key}`).fill(text);
+  await press(details(page), "Add to changes");
 }
+
+// Starts a client that runs release 1. Returns a function for its next reports.
+async function client(space, name) {
+  const session = await space.session(name);
+  const report = (body) =>
+    space.send("PUT", `/configs/shop/prod/clients/${name}`, {
+      session,
+      ...body,
+    });
+  await report({ version: 1, status: "applied" });
+  return report;
+}
+
+// Whether the page would ask before it is closed or reloaded.
+const warnsOfLoss = (page) =>
+  page.evaluate(
+    () => !dispatchEvent(new Event("beforeunload", { cancelable: true })),
+  );
 
 async function publish(page, version) {
   await page.getByLabel("Message").fill("from the console");
   await page
     .getByRole("button", { name: `Publish release ${version}` })
     .click();
-  await page.getByText("Published.", { exact: true }).waitFor();
+  await page.waitForURL(/prod$/);
 }
 
 async function changedLines(parent) {
@@ -40,6 +65,12 @@ export const checks = {
     for (const [label, text] of Object.entries(form))
       await dialog(page).getByLabel(label).fill(text);
     await dialog(page).getByRole("button", { name: "Create" }).click();
+    await page.waitForURL(/prod$/);
+    await space.open(page, "configuration");
+    await page
+      .locator(".row", { hasText: "1 unpublished change" })
+      .getByRole("link")
+      .click();
     await page.getByRole("link", { name: "Review 1 change" }).click();
     await publish(page, 1);
     assert.deepEqual(await live(space), { pool: 5 });
@@ -47,44 +78,159 @@ export const checks = {
 
   "a release that outgrows 64 KiB has a warning": async (page, space) => {
     await release(space, { text: "x".repeat(63_000) });
-    const more = "x".repeat(3000);
-    await space.send("PATCH", "/configs/shop/prod/draft", { more });
-    await space.open(page, "configuration", "shop", "prod", "publish");
+    await edit(page, space, "text", "x".repeat(66_000));
+    await open(page, space, "publish");
     await publish(page, 2);
     const done = page.getByText("Published.", { exact: true });
     await done.waitFor({ state: "hidden" });
     await page.getByText("can exceed 64 KiB").waitFor();
   },
 
-  "a value shows when it changed, before its release is known": async (
+  "two editors conflict and lose nothing": async (page, space) => {
+    await release(space, { colour: "red", pool: 5, retries: 1, size: 1 });
+    const other = await page.context().newPage();
+    for (const [key, text] of Object.entries({
+      colour: "blue",
+      pool: "6",
+      size: "2",
+    }))
+      await edit(page, space, key, text);
+    for (const [key, text] of Object.entries({
+      colour: "green",
+      pool: "7",
+      retries: "3",
+    }))
+      await edit(other, space, key, text);
+    await picture(page, "edits");
+    await open(page, space, "publish");
+    await open(other, space, "publish");
+
+    // The other editor publishes while this one's request is on its way.
+    await page.route(
+      "**/releases",
+      (route) => publish(other, 2).then(() => route.continue()),
+      { times: 1 },
+    );
+    await page.getByLabel("Message").fill("mine");
+    await press(page, "Publish release 2");
+    assert.ok(
+      await page
+        .getByRole("button", { name: "Resolve 2 conflicts first" })
+        .isDisabled(),
+    );
+    const theirs = { colour: "green", pool: 7, retries: 3, size: 1 };
+    assert.deepEqual(await live(space), theirs);
+    assert.deepEqual(
+      await page.locator(".changes .difference").allTextContents(),
+      ["green → blue", "7 → 6", "1 → 2"],
+    );
+    assert.ok(await warnsOfLoss(page));
+    await picture(page, "conflict");
+    assert.deepEqual(await audit(page), []);
+
+    await press(page, "Dismiss");
+    await press(
+      page.locator(".changes li", { hasText: "colour" }),
+      "Keep mine",
+    );
+    await press(
+      page.locator(".changes li", { hasText: "pool" }),
+      "Keep theirs",
+    );
+    await publish(page, 3);
+    assert.deepEqual(await live(space), { ...theirs, colour: "blue", size: 2 });
+    assert.ok(!(await warnsOfLoss(page)));
+  },
+
+  "a secret or a schema that changes during an edit is a conflict": async (
     page,
     space,
   ) => {
-    const change = (changes) =>
-      space.send("POST", "/configs/shop/prod/releases", { changes });
-    await change({ pool: 5 });
-    let load;
-    const isLoading = new Promise((resolve) => (load = resolve));
-    await page.route(/\/releases\/1\/diff$/, (route) =>
-      isLoading.then(() => route.continue()),
+    await release(
+      space,
+      { pin: "one", token: "one" },
+      { secret: ["pin", "token"] },
     );
-    await space.open(page, "configuration", "shop", "prod", "values", "pool");
-    await details(page).getByText(/ago$/).waitFor();
-    load();
-    await details(page).getByText("release 1").waitFor();
-    await change({ pool: 6 });
+    await edit(page, space, "token", "mine");
+    await open(page, space, "schema");
+    await page.getByLabel("Schema").fill('{"minProperties": 1}');
+    await press(page, "Add to changes");
+    await open(page, space, "values", "pin");
+    await details(page).getByLabel("Value of pin").fill("mine");
+    await release(space, { pin: "theirs" }, { schema: { minProperties: 2 } });
     await details(page).getByText("release 2").waitFor();
+    await press(details(page), "Add to changes");
+    await open(page, space, "publish");
+    await page.getByText("Resolve 2 conflicts first").waitFor();
+    const conflicts = page.locator(".changes li:has(.note) > :first-child");
+    assert.deepEqual(await conflicts.allTextContents(), ["Schema", "pin"]);
+  },
+
+  "a secret is published and rolled back": async (page, space) => {
+    const revealed = async () =>
+      (await space.send("GET", "/configs/shop/prod/values?secrets=reveal")).pin;
+    await release(space, { pool: 5 });
+    await open(page, space);
+    await press(page, "Add a value…");
+    await dialog(page).getByLabel("Key").fill("pin");
+    await dialog(page).getByLabel("Value").fill("73914682");
+    await dialog(page).getByLabel("A secret").check();
+    await press(dialog(page), "Add to changes");
+    await page.getByRole("link", { name: "Review 1 change" }).click();
+    await page.getByLabel("Message").waitFor();
+    await picture(page, "secret");
+    const stored = await page.evaluate(() =>
+      JSON.stringify([localStorage, sessionStorage]),
+    );
+    assert.doesNotMatch((await page.content()) + stored, /73914682/);
+    await publish(page, 2);
+    assert.deepEqual(await live(space), { pool: 5 });
+
+    await edit(page, space, "pin", "second");
+    await open(page, space, "publish");
+    await publish(page, 3);
+    assert.equal(await revealed(), "second");
+    await open(page, space, "releases", "3");
+    await press(details(page), "Roll back to release 2…");
+    await dialog(page).getByText("This also changes secrets: pin.").waitFor();
+    await picture(page, "secret-rollback");
+    await press(dialog(page), "Roll back");
+    await page.getByText("Rolled back to release 2.").waitFor();
+    assert.equal(await revealed(), "73914682");
+    assert.deepEqual(await live(space), { pool: 5 });
+  },
+
+  "a value shows the release that changed it, and is deleted": async (
+    page,
+    space,
+  ) => {
+    await release(space, { pool: 5, size: 1 });
+    await open(page, space, "values", "pool");
+    await details(page).getByText("release 1").waitFor();
+    await release(space, { pool: 6 });
+    await details(page).getByText("release 2").waitFor();
+    await press(details(page), "Delete");
+    await press(details(page), "Revert");
+    assert.ok(!(await warnsOfLoss(page)));
+    await press(details(page), "Delete");
+    await open(page, space, "publish");
+    await publish(page, 3);
+    assert.deepEqual(await live(space), { size: 1 });
   },
 
   "an edit keeps the other numbers of a value exact": async (page, space) => {
     const values = '{"job":{"id":1234567890123456789,"rate":1.0,"retries":3}}';
-    await release(space, values);
-    await space.open(page, "configuration", "shop", "prod", "values", "job");
+    await space.send(
+      "POST",
+      "/configs/shop/prod/releases",
+      `{"changes":${values}}`,
+    );
+    await open(page, space, "values", "job");
     const field = details(page).getByLabel("Value of job");
     await field.fill((await field.inputValue()).replace(": 3", ": 4"));
-    await details(page).getByRole("button", { name: "Save to draft" }).click();
+    await details(page).getByRole("button", { name: "Add to changes" }).click();
     await details(page).getByText("not published yet").waitFor();
-    await space.open(page, "configuration", "shop", "prod", "publish");
+    await open(page, space, "publish");
     assert.equal(
       await page.locator(".changes .difference").textContent(),
       "retries 3 → 4",
@@ -100,14 +246,14 @@ export const checks = {
     page,
     space,
   ) => {
-    await space.send("PUT", "/configs/shop/prod/schema", { minProperties: 1 });
-    await release(space, { pool: 5 });
-    await space.send("PUT", "/configs/shop/prod/schema", {});
-    await space.open(page, "configuration", "shop", "prod");
+    await release(space, { pool: 5 }, { schema: { minProperties: 1 } });
+    await open(page, space, "schema");
+    await page.getByLabel("Schema").fill("{}");
+    await press(page, "Add to changes");
     await page.getByRole("link", { name: "Review 1 change" }).click();
     assert.match(await changedLines(page), /^- +"minProperties": 1$/m);
     await publish(page, 2);
-    await space.open(page, "configuration", "shop", "prod", "releases", "2");
+    await open(page, space, "releases", "2");
     await details(page)
       .getByRole("button", { name: "Roll back to release 1…" })
       .click();
@@ -116,34 +262,34 @@ export const checks = {
 
   "a step that times out names its silent clients": async (page, space) => {
     await release(space, { size: 1 });
-    const { id } = await space.send("POST", "/sessions", { ttl: "10m" });
-    await space.send("PUT", "/configs/shop/prod/clients/web-1", {
-      session: id,
-      version: 1,
-      status: "applied",
-    });
+    await client(space, "web-1");
     const steps = [{ percent: 100, bake: "0s", timeout: "5ms" }];
     await space.send("POST", "/configs/shop/prod/releases", {
       changes: { size: 2 },
-      rollout: { steps, on_failure: "rollback" },
+      rollout: { steps },
     });
-    await space.open(page, "configuration", "shop", "prod");
-    await page.getByText("timed out without a result from web-1.").waitFor();
+    await open(page, space);
+    await page.getByText(/Release 2 was rolled back.*web-1/).waitFor();
   },
 
-  "a review compares a file by lines": async (page, space) => {
+  "a review compares a file by lines, and it stays a file": async (
+    page,
+    space,
+  ) => {
     const lines = Array.from({ length: 40 }, (_, at) => `line ${at};\n`);
-    await release(space, { "nginx.conf": lines.join("") });
-    const edited = lines.with(30, "new;\n").toSpliced(5, 1).join("");
-    await space.send("PATCH", "/configs/shop/prod/draft", {
-      "nginx.conf": edited,
-    });
-    await space.open(page, "configuration", "shop", "prod", "publish");
-    assert.equal(await changedLines(page), "- line 5;\n- line 30;\n+ new;\n");
+    await release(space, {}, { files: { "nginx.conf": btoa(lines.join("")) } });
+    const edited = lines.with(30, "né;\n").toSpliced(5, 1).join("");
+    await edit(page, space, "nginx.conf", edited);
+    await open(page, space, "publish");
+    assert.equal(await changedLines(page), "- line 5;\n- line 30;\n+ né;\n");
     assert.match(
       await page.locator(".lines").textContent(),
       /line 8;\n… +line 27;/,
     );
+    await publish(page, 2);
+    const { items } = await space.send("GET", "/configs/shop/prod?view=full");
+    assert.equal(items["nginx.conf"].value, edited);
+    assert.equal(items["nginx.conf"].content_type, "application/octet-stream");
   },
 
   "what is said of a flag agrees with its evaluation": async (page, space) => {
@@ -182,37 +328,30 @@ export const checks = {
 
   "a value is edited; invalid JSON stays in the field": async (page, space) => {
     await release(space, { limits: { cpu: 2 } });
-    await space.open(page, "configuration", "shop", "prod", "values", "limits");
+    await open(page, space, "values", "limits");
     const [field, save] = [
       details(page).getByLabel("Value of limits"),
-      details(page).getByRole("button", { name: "Save to draft" }),
+      details(page).getByRole("button", { name: "Add to changes" }),
     ];
     await field.fill('{"cpu": 3');
     await details(page).getByText("Not valid JSON").waitFor();
     assert.ok(await save.isDisabled());
+    assert.ok(await warnsOfLoss(page));
     assert.equal(await field.inputValue(), '{"cpu": 3');
     await field.fill('{"cpu": 3}');
     await save.click();
     await details(page).getByText("not published yet").waitFor();
-    assert.deepEqual(
-      [await draft(space), await live(space)],
-      [{ limits: { cpu: 3 } }, { limits: { cpu: 2 } }],
-    );
+    assert.deepEqual(await live(space), { limits: { cpu: 2 } });
   },
 
   "a schema error blocks publishing and names the value": async (
     page,
     space,
   ) => {
-    await space.send(
-      "PUT",
-      "/configs/shop/prod/schema",
-      { properties: { "pool.size": { type: "integer", maximum: 100 } } },
-      { "content-type": "application/schema+json" },
-    );
-    await release(space, { "pool.size": 20 });
-    await space.send("PATCH", "/configs/shop/prod/draft", { "pool.size": 999 });
-    await space.open(page, "configuration", "shop", "prod");
+    const properties = { "pool.size": { type: "integer", maximum: 100 } };
+    await release(space, { "pool.size": 20 }, { schema: { properties } });
+    await edit(page, space, "pool.size", "999");
+    await open(page, space);
     await page.getByRole("link", { name: "Review 1 change" }).click();
     const item = page.locator(".changes li", { hasText: "pool.size" });
     await item.getByRole("alert").waitFor();
@@ -224,88 +363,68 @@ export const checks = {
     );
   },
 
-  "a release goes out in steps, is paused, resumed and aborted": async (
+  "a release goes out in steps, says for whom it waits, and is aborted": async (
     page,
     space,
   ) => {
     await release(space, { colour: "red" });
-    const sessions = await Promise.all(
-      ["a", "b", "c", "d"].map((name) => space.session(name)),
-    );
-    const report = (version) =>
-      Promise.all(
-        sessions.map((session, at) =>
-          space.send("PUT", `/configs/shop/prod/clients/web-${at}`, {
-            session,
-            version,
-            status: "applied",
-          }),
-        ),
-      );
-    await report(1);
-    await space.send("PATCH", "/configs/shop/prod/draft", { colour: "blue" });
-    await space.open(page, "configuration", "shop", "prod", "publish");
+    for (const at of [1, 2, 3, 4]) await client(space, `web-${at}`);
+    await edit(page, space, "colour", "blue");
+    await open(page, space, "publish");
     await page.getByText("Percent of 4 clients").waitFor();
     await page.getByLabel("Message").fill("blue, slowly");
+    await page.getByLabel("Allow restarts").check();
+    await picture(page, "plan");
+    const request = page.waitForRequest("**/releases");
     await page.getByRole("button", { name: "Publish release 2" }).click();
     await page.getByText("is rolling out").waitFor();
-    await page.getByRole("button", { name: "Pause" }).click();
-    await page.getByText("is paused").waitFor();
-    await page.getByRole("button", { name: "Resume" }).click();
-    await page.getByText("is rolling out").waitFor();
+    assert.ok((await request).postDataJSON().rollout.allow_restarts);
+    await page
+      .locator(".rollout")
+      .getByText(/web-\d/)
+      .waitFor();
+    await picture(page, "rollout");
     await page.getByRole("button", { name: "Abort…" }).click();
     await dialog(page)
       .getByRole("button", { name: "Abort the rollout" })
       .click();
     await page.locator(".rollout").waitFor({ state: "detached" });
-    // The next release does not contain the value that the rollback removed.
-    assert.deepEqual(
-      [await draft(space), await live(space)],
-      [{ colour: "red" }, { colour: "red" }],
-    );
+    assert.deepEqual(await live(space), { colour: "red" });
   },
 
-  "a halted release is not shown as live, and can be resumed, released to all or aborted":
+  "a release in a rollout is not shown as live, and its rollback says why":
     async (page, space) => {
       await release(space, { attempts: 5 });
-      const session = await space.session("web-1"),
-        report = (body) =>
-          space.send("PUT", "/configs/shop/prod/clients/web-1", {
-            session,
-            ...body,
-          });
-      await report({ version: 1, status: "applied" });
-      const rollout = {
-        on_failure: "halt",
-        steps: [{ percent: 100, min_acks: 1 }],
-      };
-      await space.send("POST", "/configs/shop/prod/releases", {
-        message: "fewer",
-        changes: { attempts: 2 },
-        rollout,
-      });
-      await report({ version: 2, status: "failed", error: "too few" });
-      await space.open(page, "configuration", "shop", "prod");
+      const report = await client(space, "web-1");
+      const rollout = { steps: [{ percent: 100 }] };
+      await release(space, { attempts: 2 }, { rollout });
+      await open(page, space);
       const value = page.locator(".difference:visible", {
-        hasText: "release 2, halted",
+        hasText: "release 2, rolling out",
       });
       await value.waitFor();
       assert.deepEqual(await value.locator("code").allTextContents(), [
         "5",
         "2",
       ]);
-      await space.open(page, "configuration", "shop", "prod", "releases", "2");
+      await open(page, space, "releases", "2");
       await details(page).getByText("Changes since release 1").waitFor();
       assert.deepEqual(
         await details(page).getByRole("button").allTextContents(),
-        ["Resume", "Release to all…", "Abort…"],
+        ["Release to all…", "Abort…"],
       );
+      await report({ version: 2, status: "failed", error: "too few" });
+      await open(page, space);
+      await page
+        .getByText(/Release 2 was rolled back.*web-1.*too few/)
+        .waitFor();
+      await picture(page, "rolled-back");
     },
 
   "rolling back shows the difference first": async (page, space) => {
     await release(space, { colour: "red", size: 1 });
-    await release(space, { colour: "blue" }, "second");
-    await space.open(page, "configuration", "shop", "prod", "releases");
+    await release(space, { colour: "blue" }, { message: "second" });
+    await open(page, space, "releases");
     await page.locator(".row", { hasText: "second" }).getByRole("link").click();
     await details(page)
       .getByRole("button", { name: "Roll back to release 1…" })
@@ -326,7 +445,7 @@ export const checks = {
       .getByText("live")
       .waitFor();
     assert.deepEqual(await live(space), { colour: "red", size: 1 });
-    await space.open(page, "configuration", "shop", "prod", "releases", "3");
+    await open(page, space, "releases", "3");
     await details(page).getByText("Changes since release 2").waitFor();
     assert.equal(
       await details(page).getByRole("button").count(),
@@ -335,7 +454,7 @@ export const checks = {
     );
   },
 
-  "a flag is turned off, and other edits of the draft stay unpublished": async (
+  "a flag is turned off, and other edits stay unpublished": async (
     page,
     space,
   ) => {
@@ -345,7 +464,7 @@ export const checks = {
       defaultVariant: "on",
     };
     await release(space, { "new-checkout": flag, size: 1 });
-    await space.send("PATCH", "/configs/shop/prod/draft", { size: 2 });
+    await edit(page, space, "size", "2");
     await space.open(page, "flags");
     await page
       .locator(".row", { hasText: "new-checkout" })
@@ -357,15 +476,12 @@ export const checks = {
     await dialog(page).getByRole("button", { name: "Turn off" }).click();
     await details(page).getByText("off for everyone.").waitFor();
     const off = { ...flag, defaultVariant: "off" };
-    assert.deepEqual(
-      [await live(space), await draft(space)],
-      [
-        { "new-checkout": off, size: 1 },
-        { "new-checkout": off, size: 2 },
-      ],
-    );
+    assert.deepEqual(await live(space), { "new-checkout": off, size: 1 });
     await details(page).getByRole("button", { name: "Evaluate" }).click();
     await details(page).getByText("false off").waitFor();
+    await open(page, space, "publish");
+    await publish(page, 3);
+    assert.deepEqual(await live(space), { "new-checkout": off, size: 2 });
   },
 
   "a plain boolean is a flag, and stays a boolean": async (page, space) => {

@@ -1,7 +1,8 @@
 // Tests the console of three members at MEMBERS in a real browser without a
 // window, on a large screen and on a phone. Each check has its own page and
 // namespace. ONLY selects the checks whose names contain its text. PICTURE is
-// the file for a screenshot of a failure.
+// the file for a screenshot of a failure, and PICTURES a folder for those of
+// important states.
 import {
   checks as access,
   limitedChecks,

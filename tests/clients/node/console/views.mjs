@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import http from "node:http";
 import { audit, fits } from "./browser.mjs";
+import { edit } from "./configuration.mjs";
 import { execute, fillInClaim } from "./docs.mjs";
 import { claimId, member, origins, send } from "./members.mjs";
 
@@ -10,7 +11,7 @@ const details = (page) => page.getByRole("complementary", { name: "Details" });
 const script = "<img src=x onerror=alert(1)>";
 
 // Creates one object of each kind. Returns the addresses of their details.
-async function furnish(space) {
+async function furnish(page, space) {
   const [holder, next] = [
     await space.session(script),
     await space.session("next"),
@@ -32,18 +33,18 @@ async function furnish(space) {
     variants: { on: true, off: false },
     defaultVariant: "on",
   };
-  await space.send("PATCH", "/configs/shop/prod/draft", { flag, text: script });
-  await space.send("POST", "/configs/shop/prod/releases", { message: script });
+  await space.send("POST", "/configs/shop/prod/releases", {
+    changes: { flag, text: script },
+    message: script,
+  });
   await space.send("PUT", "/configs/shop/prod/clients/web-1", {
     session: holder,
     version: 1,
     status: "failed",
     error: script,
   });
-  await space.send("PATCH", "/configs/shop/prod/draft", {
-    text: "plain",
-    size: 5,
-  });
+  await edit(page, space, "text", "plain");
+  await space.send("POST", "/latches/tests/abort", { reason: script });
   const folder = `/${space.name}/kv/`;
   await send(
     "PUT",
@@ -58,6 +59,7 @@ async function furnish(space) {
     ["sessions", holder],
     ["queues", "semaphores/workers"],
     ["queues", "schedules/nightly"],
+    ["queues", "latches/tests"],
     ["configuration"],
     ["configuration", "shop", "prod", "values", "text"],
     ["configuration", "shop", "prod", "releases", "1"],
@@ -156,7 +158,7 @@ export const checks = {
   },
 
   "everything can be done by keyboard alone": async (page, space) => {
-    const views = await furnish(space);
+    const views = await furnish(page, space);
     for (const [view, ...parts] of views) {
       await space.open(page, view, ...parts);
       await settled(page);
@@ -199,10 +201,12 @@ export const checks = {
 
   "axe finds nothing, in light and dark, and no page is wider than the screen":
     async (page, space) => {
-      const views = await furnish(space),
+      const views = await furnish(page, space),
         found = [];
       for (const colorScheme of ["light", "dark"]) {
         await page.emulateMedia({ colorScheme });
+        // The other pages below end the edits, and the review needs one.
+        await edit(page, space, "text", colorScheme);
         // In the dark scheme only the colours differ, so only their contrast is
         // checked.
         const rules = colorScheme === "dark" ? ["color-contrast"] : undefined;
@@ -233,7 +237,7 @@ export const checks = {
     },
 
   "a lock named like markup is shown as text": async (page, space) => {
-    for (const [view, ...parts] of await furnish(space)) {
+    for (const [view, ...parts] of await furnish(page, space)) {
       await space.open(page, view, ...parts);
       await settled(page);
       assert.equal(await page.locator("img").count(), 0);
