@@ -83,8 +83,7 @@ class Fleet:
     def roll_out(self, changes, bake):
         canary = {"selector": {"tier": "canary"}, "min_acks": 1, "bake": bake}
         steps = [canary, {"percent": 100, "bake": bake}]
-        plan = {"steps": steps, "on_failure": "rollback"}
-        release = {"changes": changes, "rollout": plan}
+        release = {"changes": changes, "rollout": {"steps": steps}}
         self.api.request("POST", f"{SET}/releases", release)
 
     def await_rollback(self):

@@ -174,4 +174,4 @@ def a_service_starts_without_a_quorum(fleet):
 
 
 def rollout(tier, bake):
-    return [f"--steps=tier={tier},100", f"--bake={bake}", "--on-failure=rollback"]
+    return [f"--steps=tier={tier},100", f"--bake={bake}"]

@@ -56,20 +56,13 @@ def test_the_code_does_what_the_pages_say(guide, cluster, api, tmp_path):
     api.expect("semaphores/gpu", {"limit": 4})
     api.expect("queues/emails", {"messages": 0})
     api.expect("schedules/nightly", {"cron": "0 3 * * *", "time_zone": "Europe/Berlin"})
-    api.expect("latches/shards", {"remaining": 0})
+    api.expect("latches/shards", {"open": True})
 
 
 def be_the_second_party(api):
     """Arrives at each barrier after the program, and leaves after it."""
-    session = api.request("POST", "sessions", {"ttl": "5m"})["id"]
-    step = "double-barriers/step"
-    api.expect(step, {"arrived": 1})
-    api.request("PUT", f"{step}/parties/{session}", {"parties": 2})
-    api.expect(step, {"arrived": 1})
-    api.request("DELETE", f"{step}/parties/{session}")
-
-    rounds = "cyclic-barriers/round"
-    for generation in range(1, ROUNDS + 1):
-        api.expect(rounds, {"arrived": 1, "generation": generation})
-        arrival = {"parties": 2, "generation": generation}
-        api.request("PUT", f"{rounds}/parties/{session}", arrival)
+    for name, rounds in [("step", 2), ("round", ROUNDS)]:
+        barrier = f"cyclic-barriers/{name}"
+        for round in range(1, rounds + 1):
+            api.expect(barrier, {"arrived": 1, "round": round})
+            api.request("PUT", f"{barrier}/parties/test", {"count": 2, "round": round})

@@ -41,9 +41,11 @@ class Api:
 
     def attempt(self, method, path, body=None):
         """Retries until a member accepts or refuses. Returns the status and body."""
+        headers = {"accept": "application/json"}
         if not path.startswith("/"):
             path = f"/v1/ns/{self.namespace}/{path}"
-        headers = {"accept": "application/json", "idempotency-key": str(uuid.uuid4())}
+            if method == "POST":
+                headers["idempotency-key"] = str(uuid.uuid4())
         if self.token:
             headers["authorization"] = f"Bearer {self.token}"
 
@@ -77,10 +79,9 @@ class Api:
     def publish(self, changes, config="shop/prod"):
         self.request("POST", f"configs/{config}/releases", {"changes": changes})
 
-    def publish_secret(self, item, text):
-        path = f"configs/shop/prod/draft/{item}?secret=true"
-        self.request("PUT", path, text)
-        self.request("POST", "configs/shop/prod/releases", {})
+    def publish_secret(self, item, text, config="shop/prod"):
+        release = {"changes": {item: text}, "secret": [item]}
+        self.request("POST", f"configs/{config}/releases", release)
 
     def holder_claim(self, lock):
         """Returns the path of the claim that holds a lock."""

@@ -111,7 +111,14 @@ class Client:
         self.driver = driver
         self.is_reusable = "traceparent" not in options
         self._log_start = driver.process.log.stat().st_size
+        self._options = options
         self.opening = self.do("open", **options)
+
+    def reopen(self):
+        """Replaces the client by a new one with the same options."""
+        self.close()
+        self.opening = self.do("open", **self._options)
+        self.opening.expect("open")
 
     def do(self, command, **fields):
         return Call(self.driver).do(command, **fields)

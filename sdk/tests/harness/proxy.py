@@ -60,6 +60,7 @@ class Fault:
     status: int = 502
     code: str | None = None  # With a code, the error looks like that of a member.
     retryable: bool = False
+    outcome: str | None = None
     hits: list = field(default_factory=list)
 
     def await_hit(self):
@@ -96,6 +97,8 @@ class Fault:
             media_type = "application/problem+json"
             problem = dict.fromkeys(["code", "title", "detail"], self.code)
             problem |= {"status": self.status, "retryable": self.retryable}
+            if self.outcome:
+                problem["outcome"] = self.outcome
             body = json.dumps(problem)
         return (
             f"HTTP/1.1 {self.status} Error\r\ncontent-type: {media_type}\r\n"

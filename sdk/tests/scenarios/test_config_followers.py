@@ -4,27 +4,11 @@ import time
 
 from quorate_harness import eventually, fetch
 
+from harness.following import follow, roll_out
 from harness.proxy import Action
 
 STREAM = "GET .*/configs/.*/events"
 REPORT = "PUT .*/clients/"
-
-
-def follow(client, api, **fields):
-    """Follows a new configuration. Returns its name, and the call."""
-    name = f"shop/{client.driver.sdk}"
-    api.publish({"size": 1}, name)
-    config = client.config(set=name, **fields)
-    config.expect("applied")
-    config.expect("ready", version=1)
-    return name, config
-
-
-def roll_out(api, name):
-    step = {"percent": 100, "min_acks": 1, "bake": "1h"}
-    plan = {"steps": [step], "on_failure": "rollback"}
-    release = {"changes": {"size": 2}, "rollout": plan}
-    api.request("POST", f"configs/{name}/releases", release)
 
 
 def follow_beside_namesake(client, proxy, api):
@@ -66,8 +50,7 @@ def test_each_event_replaces_all_values(each_sdk, api, tmp_path):
         values = {f"k{number}": number for number in range(600)}
         api.publish(values | {"size": None}, name)
         config.expect("applied", values=values)
-        api.request("PUT", f"configs/{name}/draft/password?secret=true", "hunter2")
-        api.request("POST", f"configs/{name}/releases", {})
+        api.publish_secret("password", "hunter2", name)
         config.expect("applied", values=values | {"password": "hunter2"})
         eventually(lambda: "password" in cache.read_text(), "the release in the cache")
         assert "hunter2" not in cache.read_text()
@@ -75,12 +58,12 @@ def test_each_event_replaces_all_values(each_sdk, api, tmp_path):
     each_sdk(scenario)
 
 
-def test_a_start_needs_no_session_but_the_next_release_waits(each_sdk, api):
+def test_a_start_needs_no_session_but_a_rollout_waits(each_sdk, api):
     def scenario(client, proxy):
         outage = proxy.outage(Action.HANG, "PUT .*/sessions/")
         name, config = follow(client, api)
         published = time.time()
-        api.publish({"size": 2}, name)
+        roll_out(api, name, {"size": 2})
         assert config.expect("applied")["at"] / 1000 > published + 2.5
         outage.end()
         proxy.disconnect()
@@ -120,7 +103,7 @@ def test_a_start_in_a_rollout_reports_before_it_applies(each_sdk, api):
     def scenario(client, proxy):
         name = f"shop/{client.driver.sdk}"
         api.publish({"size": 1}, name)
-        roll_out(api, name)
+        roll_out(api, name, {"size": 2})
         proxy.outage(Action.HANG, REPORT)
         started = time.time()
         applied = client.config(set=name).expect("applied", values={"size": 2})
@@ -133,7 +116,7 @@ def test_a_start_in_a_rollout_reports_before_it_applies(each_sdk, api):
 def test_a_name_conflict_hides_no_canary(each_sdk, api):
     def scenario(client, proxy):
         name, config = follow_beside_namesake(client, proxy, api)
-        roll_out(api, name)
+        roll_out(api, name, {"size": 2})
         config.expect("applied", values={"size": 2})
         api.expect(f"configs/{name}/rollout", {"applied": 1, "failed": 0})
         config.do("crash").expect("closed")

@@ -4,35 +4,15 @@ import json
 
 from quorate_harness import eventually
 
+from harness.following import await_report, follow, roll_out
 from harness.proxy import Action
-
-
-def start(client, api, **fields):
-    """Follows a new configuration. Returns its name, and the call."""
-    name = f"shop/{client.driver.sdk}"
-    api.publish({"size": 1}, name)
-    config = client.config(set=name, **fields)
-    config.expect("applied")
-    config.expect("ready")
-    return name, config
-
-
-def roll_out(api, name, changes):
-    step = {"percent": 100, "min_acks": 1, "bake": "1h"}
-    release = {"changes": changes, "rollout": {"steps": [step]}}
-    api.request("POST", f"configs/{name}/releases", release)
-
-
-def await_report(api, name, version, status):
-    fields = {"items.0.version": version, "items.0.status": status}
-    return api.expect(f"configs/{name}/clients", fields)["items"][0]
 
 
 def test_health_decides_the_report_throughout_a_rollout(each_sdk, api, tmp_path):
     def scenario(client, proxy):
         gate = tmp_path / client.driver.sdk
         gate.touch()
-        name, _ = start(client, api, health=True, gate=str(gate), apply_timeout=2)
+        name, _ = follow(client, api, health=True, gate=str(gate), apply_timeout=5)
         await_report(api, name, 1, "failed")
         assert not any(b'"applied"' in put.body for put in proxy.matching("/clients/"))
         gate.unlink()
@@ -40,7 +20,8 @@ def test_health_decides_the_report_throughout_a_rollout(each_sdk, api, tmp_path)
         roll_out(api, name, {"size": 2})
         await_report(api, name, 2, "applied")
         gate.touch()
-        error = await_report(api, name, 2, "failed")["error"]
+        rollout = api.expect(f"configs/{name}/rollout", {"state": "rolled-back"})
+        error = rollout["failures"][0]["error"]
         assert "health check" in error and "sick" in error
 
     each_sdk(scenario)
@@ -51,7 +32,7 @@ def test_a_hung_apply_fails_and_then_gets_only_the_newest(each_sdk, api, tmp_pat
         gate = tmp_path / client.driver.sdk
         gate.touch()
         try:
-            name, config = start(client, api, gate=str(gate), apply_timeout=3)
+            name, config = follow(client, api, gate=str(gate), apply_timeout=3)
             api.publish({"block": True}, name)
             config.expect("blocked")
             for size in (3, 4):
@@ -73,7 +54,7 @@ def test_a_hung_apply_fails_and_then_gets_only_the_newest(each_sdk, api, tmp_pat
 def test_the_cache_holds_only_live_releases(each_sdk, api, tmp_path):
     def scenario(client, proxy):
         cache = tmp_path / client.driver.sdk
-        name, config = start(client, api, cache=str(cache))
+        name, config = follow(client, api, cache=str(cache))
         await_report(api, name, 1, "applied")
         roll_out(api, name, {"size": 2})
         await_report(api, name, 2, "applied")
@@ -98,9 +79,8 @@ def test_a_start_needs_only_one_member_that_responds(each_sdk, api, cluster):
 
 def test_no_report_quotes_a_secret(each_sdk, api):
     def scenario(client, proxy):
-        name, _ = start(client, api, secrets=True)
-        api.request("PUT", f"configs/{name}/draft/password?secret=true", "hunter2")
-        api.request("POST", f"configs/{name}/releases", {})
+        name, _ = follow(client, api, secrets=True)
+        api.publish_secret("password", "hunter2", name)
         api.publish({"refuse": True}, name)
         assert "see the log" in await_report(api, name, 3, "failed")["error"]
         assert not any(b"hunter2" in put.body for put in proxy.matching("/clients/"))

@@ -42,3 +42,17 @@ def test_group_lists_those_who_joined(connect, api):
     a.do("members", name="api").expect("members", values=["two"])
     b.close()
     api.expect("groups/api", {"size": 0})
+
+
+def test_removed_group_member_joins_again(each_sdk, api):
+    def scenario(client, proxy):
+        group = f"groups/{client.driver.sdk}"
+        pin = client.pin_session()
+        client.do("join", name=client.driver.sdk, value="one").expect("joined")
+        for collection in ("sessions", f"{group}/members"):
+            session = api.get(group)["members"][0]["session"]
+            api.request("DELETE", f"{collection}/{session}")
+            api.expect(group, {"size": 1, "members.0.value": "one"})
+        pin.check()
+
+    each_sdk(scenario, ttl=None)

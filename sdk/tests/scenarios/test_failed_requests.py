@@ -49,13 +49,14 @@ def counter_flow(client, api, name):
 
 
 def latch_flow(client, api, name):
-    client.do("count_down", name=name, count=2).expect("done")
-    return f"latches/{name}", {"remaining": 1}
+    client.do("count_down", name=name, count=2, party="a").expect("done")
+    return f"latches/{name}", {"arrived": 1, "open": False}
 
 
 def barrier_flow(client, api, name):
-    client.do("arrive", name=name, parties=1).expect("passed")
-    return f"cyclic-barriers/{name}", {"generation": 2, "arrived": 0}
+    party = {"count": 1, "party": "a", "round": 1, "wait": 600}
+    client.do("arrive", name=name, **party).expect("passed")
+    return f"cyclic-barriers/{name}", {"round": 2, "arrived": 0}
 
 
 def config_flow(client, api, name):

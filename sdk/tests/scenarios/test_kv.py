@@ -15,8 +15,7 @@ def test_put_compares_the_revision(connect, api):
     for wrong in (0, revision + 1):
         call = b.do("kv_put", key=key, data=data("blue"), if_revision=wrong)
         call.fails("Problem", code="version-conflict")
-    # A retry can conflict with its own first attempt, so the value shows the success.
-    b.decide("kv_put", key=key, data=data("green"), if_revision=revision)
+    b.do("kv_put", key=key, data=data("green"), if_revision=revision).expect("written")
     a.do("kv_get", key=key).expect("entry", data=data("green"))
     a.do("kv_delete", key=key).expect("done")
     b.do("kv_get", key=key).expect("entry", data=None)

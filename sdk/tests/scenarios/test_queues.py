@@ -1,5 +1,6 @@
 """Queues and schedules."""
 
+import json
 import signal
 
 from quorate_harness import eventually
@@ -91,3 +92,17 @@ def test_failing_tick_does_not_stop_its_schedule(connect, api, request):
     first = worker.expect("message", attempt=1)
     assert worker.expect("message", attempt=1)["data"] != first["data"]
     worker.expect("on_error")
+
+
+def test_member_decides_the_backoff_of_a_failed_tick(each_sdk, api):
+    def scenario(client, proxy):
+        name = client.driver.sdk
+        api.send(name, "tick")
+        worker = client.do("every", name=name, cron="0 3 29 2 *", mode="fail")
+        times = [worker.expect("message", attempt=n)["at"] for n in (1, 2, 3, 4)]
+        assert times[3] - times[0] >= (1 + 2 + 4) * 1000
+        assert not any(b"delay" in nack.body for nack in proxy.matching("/nack"))
+        take = proxy.matching("POST .*/claims$")[0]
+        assert json.loads(take.body)["max_attempts"] == 20
+
+    each_sdk(scenario)

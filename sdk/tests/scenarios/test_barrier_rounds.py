@@ -1,0 +1,67 @@
+"""Workers of all SDKs stay in step, while they and the leader are killed."""
+
+import signal
+from dataclasses import dataclass
+
+from quorate_harness import TIMEOUT
+
+from harness.driver import Call, Client
+
+ROUNDS = 100
+WORKERS_MIN = 5
+# A prime, so that the kills reach each worker.
+ROUNDS_PER_KILL = 13
+ROUNDS_PER_FAILOVER = 40
+
+
+@dataclass
+class Worker:
+    """A party. Its `round` is the checkpoint from which a restart continues."""
+
+    name: str
+    count: int
+    client: Client
+    round: int = 0
+    call: Call | None = None
+
+    def arrive(self, round):
+        self.round = round
+        party = {"party": self.name, "count": self.count, "round": round}
+        self.call = self.client.do("arrive", name="x", wait=10 * TIMEOUT, **party)
+
+
+def test_nobody_is_ever_a_round_ahead(programs, connect, cluster, api):
+    count = max(WORKERS_MIN, len(programs))
+    program_of = {f"worker-{n}": programs[n % len(programs)] for n in range(count)}
+
+    def start(name):
+        return connect(name, program=program_of[name])
+
+    def restart(worker):
+        worker.client.signal(signal.SIGKILL)
+        worker.client = start(worker.name)
+        worker.arrive(worker.round)
+
+    workers = [Worker(name, count, start(name)) for name in program_of]
+    for round in range(1, ROUNDS + 1):
+        # One worker is slow, so the others have the time to pass wrongly.
+        workers.append(workers.pop(0))
+        *fast, slow = workers
+        for worker in fast:
+            worker.arrive(round)
+        state = {"round": round, "arrived": count - 1, "count": count}
+        api.expect("cyclic-barriers/x", state)
+        if round % ROUNDS_PER_KILL == 0:
+            restart(fast[0])
+            # This one dies before its checkpoint, so it repeats the previous round.
+            restart(slow)
+            slow.call.expect("passed")
+            api.expect("cyclic-barriers/x", state)
+        if round % ROUNDS_PER_FAILOVER == 0:
+            cluster.start()
+            cluster.leader().kill()
+        assert not any(worker.call.unread("passed", "error") for worker in fast)
+        slow.arrive(round)
+        for worker in workers:
+            worker.call.expect("passed")
+    api.expect("cyclic-barriers/x", {"round": ROUNDS + 1, "arrived": 0})

@@ -1,0 +1,122 @@
+"""A client gives a rollout the evidence that it needs, and no false failure."""
+
+import json
+import time
+
+from quorate_harness import eventually
+
+from harness.following import await_report, follow, roll_out
+from harness.proxy import Action
+
+REPORT = "PUT .*/clients/"
+
+
+def test_a_running_client_reports_before_it_applies(each_sdk, api, tmp_path):
+    def scenario(client, proxy):
+        gate = tmp_path / client.driver.sdk
+        gate.touch()
+        try:
+            name, config = follow(client, api, gate=str(gate))
+            await_report(api, name, 1, "applied")
+            roll_out(api, name, {"block": True})
+            config.expect("blocked")
+            await_report(api, name, 2, "applying")
+            # A liveness probe stops the service.
+            closing = client.do("close", drain=0)
+            api.expect(f"configs/{name}/rollout", {"state": "rolled-back"})
+        finally:
+            gate.unlink()
+        closing.expect("closed")
+
+    each_sdk(scenario)
+
+
+def test_close_sends_the_last_report(each_sdk, api):
+    def scenario(client, proxy):
+        def is_no_failure(name):
+            api.publish({"size": 1}, name)
+            roll_out(api, name, {"size": 2})
+            proxy.inject(Action.SLOW, f"PUT .*/{name}/clients/", skip=1, seconds=0.5)
+            client.reopen()
+            client.config(set=name).expect("ready", version=2)
+            client.close()
+            api.expect(f"configs/{name}/clients", {"items.count": 0})
+            return api.get(f"configs/{name}/rollout")["state"] == "running"
+
+        # `close` does not wait through a stall of the machine.
+        assert any(is_no_failure(f"shop{n}/{client.driver.sdk}") for n in range(3))
+
+    each_sdk(scenario)
+
+
+def test_a_draining_client_fails_no_rollout(each_sdk, api, tmp_path):
+    def scenario(client, proxy):
+        gate = tmp_path / client.driver.sdk
+        name, _ = follow(client, api, health=True, gate=str(gate))
+        await_report(api, name, 1, "applied")
+        term = client.do("elect", name=client.driver.sdk, value="one").held()
+        closing = client.do("close", drain=600)
+        term.expect("lost")
+        gate.touch()
+        roll_out(api, name, {"size": 2})
+        api.expect(f"configs/{name}/rollout", {"selected": 1})
+        term.release()
+        closing.expect("closed")
+        api.expect(f"configs/{name}/clients", {"items.count": 0})
+        assert api.get(f"configs/{name}/rollout")["state"] == "running"
+        assert all(json.loads(r.body)["version"] == 1 for r in proxy.matching(REPORT))
+
+    each_sdk(scenario)
+
+
+def test_rare_passes_do_not_hide_failing_checks(each_sdk, api, tmp_path):
+    def scenario(client, proxy):
+        gate = tmp_path / client.driver.sdk
+        name, _ = follow(client, api, health=True, gate=str(gate))
+        roll_out(api, name, {"size": 2})
+        await_report(api, name, 2, "applied")
+
+        def has_failed():
+            # No series of failures is as long as the tolerance of 10 s.
+            if time.monotonic() % 6 < 4.5:
+                gate.touch()
+            else:
+                gate.unlink(missing_ok=True)
+            return any(b'"failed"' in report.body for report in proxy.matching(REPORT))
+
+        eventually(has_failed, "the report of a failure")
+        api.expect(f"configs/{name}/rollout", {"state": "rolled-back", "failed": 1})
+
+    each_sdk(scenario)
+
+
+def test_a_late_success_hides_no_failure(each_sdk, api, tmp_path):
+    def scenario(client, proxy):
+        gate = tmp_path / client.driver.sdk
+        gate.touch()
+        name, config = follow(client, api, gate=str(gate), apply_timeout=1)
+        await_report(api, name, 1, "applied")
+        outage = proxy.outage(Action.FAIL, REPORT, status=429, code="x", retryable=True)
+        roll_out(api, name, {"block": True})
+        config.expect("blocked")
+        client.await_log("did not return")
+        gate.unlink()
+        config.expect("applied")
+        outage.end()
+        api.expect(f"configs/{name}/rollout", {"failed": 1})
+
+    each_sdk(scenario)
+
+
+def test_a_withdrawn_release_does_not_stay_applying(each_sdk, api):
+    def scenario(client, proxy):
+        name, _ = follow(client, api)
+        await_report(api, name, 1, "applied")
+        slow = proxy.inject(Action.SLOW, REPORT, seconds=2)
+        roll_out(api, name, {"size": 2})
+        eventually(lambda: slow.hits, "the announcement")
+        api.request("POST", f"configs/{name}/rollout/abort")
+        eventually(lambda: b'"applied"' in proxy.matching(REPORT)[-1].body, "a result")
+        await_report(api, name, 1, "applied")
+
+    each_sdk(scenario)
