@@ -270,6 +270,7 @@ bench-summary: bench-build ## Repeats the README's figures and chart, in bench/s
 
 bench-sdk: $(if $(PROGRAM),,build) ## Measures the SDKs beside their rivals, and fleets in failovers for bench/sdk/REPORT.md; takes PROGRAM, ARGS and FLEET_ARGS
 	bench/sdk/run.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" $(ARGS)
+	bench/sdk/barrier.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)"
 	bench/sdk/fleet.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" $(FLEET_ARGS)
 
 dist: ## Writes archives, packages, an OCI image and the chart to dist/; takes PROGRAM or DIST_PROFILE

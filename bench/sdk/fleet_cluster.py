@@ -42,7 +42,7 @@ class FleetCluster(ExitStack):
         if not self._etcd:
             create_token = self._cluster.create_token
             self._admin_token = create_token("monitor", "--scope=cluster:admin")
-            scopes = "--scope=default,config:write,config:publish"
+            scopes = "--scope=default,config:publish"
             self._fleet_token = create_token("fleet", "--namespace=fleet", scopes)
         eventually(lambda: self.publish(self.members[0], 0), "the first value")
 

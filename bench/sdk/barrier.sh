@@ -1,0 +1,11 @@
+#!/usr/bin/env bash
+# Compares the double barrier with etcd's, on three members each: barrier.sh PROGRAM [OPTION...]
+set -euo pipefail
+# shellcheck source=scripts/tools.sh
+. "$(dirname "$0")/../../scripts/tools.sh"
+
+need go
+etcd=$("$root/scripts/etcd.sh" newest)
+go build -C "$root/bench/sdk/fleet/barrier" .
+ulimit -n "$(ulimit -Hn)"
+exec python3 "$root/bench/sdk/barrier.py" --etcd "$etcd" "$@"
