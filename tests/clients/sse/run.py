@@ -208,8 +208,9 @@ def followers_get_each_release(site):
 
     def publish(text):
         """Returns the output of the command line."""
-        site.send("PATCH", f"{CONFIG}/draft", {"text": text})
-        command = [site.cluster.program, "config", "publish", "shop/prod"]
+        file = site.cluster.directory / "values.json"
+        file.write_text(json.dumps({"text": text}))
+        command = [site.cluster.program, "config", "apply", "shop/prod", "-f", file]
         command += [f"--command-timeout={TIMEOUT}s", f"--dial-timeout={TIMEOUT}s"]
         publisher = site.start_client(f"publish-{len(releases)}", command)
         assert publisher.wait(TIMEOUT) == 0, publisher.failure()
