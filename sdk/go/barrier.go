@@ -8,10 +8,7 @@ import (
 )
 
 // A Barrier blocks its waiters while it is held.
-type Barrier struct {
-	client   *Client
-	resource resource
-}
+type Barrier remote
 
 // Barrier returns the barrier of this name. A new barrier is open.
 func (c *Client) Barrier(name string) *Barrier { return &Barrier{c, resource{"barriers", name}} }
@@ -36,10 +33,7 @@ func (b *Barrier) Wait(ctx context.Context, wait ...Wait) error {
 type BarrierTTL time.Duration
 
 // A Latch opens for good when a number of differently named parties have counted down.
-type Latch struct {
-	client   *Client
-	resource resource
-}
+type Latch remote
 
 // Latch returns the latch of this name. It stays open, so name it after its run.
 func (c *Client) Latch(name string) *Latch { return &Latch{c, resource{"latches", name}} }

@@ -3,10 +3,7 @@ package quorate
 import "context"
 
 // A Counter is a number that many clients change. It begins at 0.
-type Counter struct {
-	client   *Client
-	resource resource
-}
+type Counter remote
 
 // Counter returns the counter of this name.
 func (c *Client) Counter(name string) *Counter { return &Counter{c, resource{"counters", name}} }

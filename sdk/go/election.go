@@ -45,10 +45,7 @@ func valueBody(value string) object {
 }
 
 // An Election has one leader, which all clients can find.
-type Election struct {
-	client   *Client
-	resource resource
-}
+type Election remote
 
 // Election returns the election of this name.
 func (c *Client) Election(name string) *Election { return &Election{c, resource{"elections", name}} }

@@ -8,10 +8,7 @@ import (
 )
 
 // A Group lists the clients that are running.
-type Group struct {
-	client   *Client
-	resource resource
-}
+type Group remote
 
 // A Membership keeps a client in a [Group].
 type Membership interface {

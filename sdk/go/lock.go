@@ -95,10 +95,7 @@ func (c *Client) Locks(ctx context.Context, names []string, options ...LockOptio
 }
 
 // An RWLock has many readers or one writer.
-type RWLock struct {
-	client   *Client
-	resource resource
-}
+type RWLock remote
 
 // RWLock returns the read-write lock of this name.
 func (c *Client) RWLock(name string) *RWLock { return &RWLock{c, resource{"rw-locks", name}} }

@@ -7,10 +7,7 @@ import (
 )
 
 // A Queue gives each message to one worker at a time, until a worker has handled it.
-type Queue struct {
-	client   *Client
-	resource resource
-}
+type Queue remote
 
 // A Message is a message of a queue, or a tick of a schedule. It can come twice, if a worker dies.
 type Message struct {

@@ -12,6 +12,12 @@ import (
 // An object is the JSON body of a request.
 type object map[string]any
 
+// A remote is a resource, and the client that reaches it. Most recipes need nothing else.
+type remote struct {
+	client   *Client
+	resource resource
+}
+
 // A resource is a lock, a queue or another named thing in the client's namespace.
 type resource struct {
 	kind string // the collection of the REST API, such as "locks"

@@ -26,7 +26,7 @@ impl Counter {
     pub async fn add(&self, by: i64) -> Result<i64> {
         let body = json!({ "by": by });
         let request = self.0.request(Method::POST, "/increments").json(&body);
-        self.0.client.context.call(request).await?.field("value")
+        self.0.call(request).await?.field("value")
     }
 
     /// Returns the value.

@@ -135,7 +135,7 @@ impl<T> Write<T> {
     pub fn if_revision(mut self, revision: u64) -> Self {
         self.request = match revision {
             0 => self.request.header("if-none-match", "*"),
-            _ => self.request.if_match(revision),
+            _ => self.request.header("if-match", &format!("\"{revision}\"")),
         };
         self
     }

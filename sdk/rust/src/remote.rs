@@ -25,17 +25,17 @@ impl Remote {
         self.resource.request(method, suffix)
     }
 
+    pub(crate) async fn call(&self, request: Request) -> Result<Response> {
+        self.client.context.call(request).await
+    }
+
     /// Reads the resource itself.
     pub(crate) async fn get(&self) -> Result<Response> {
-        self.client
-            .context
-            .call(self.request(Method::GET, ""))
-            .await
+        self.call(self.request(Method::GET, "")).await
     }
 
     /// Sends a write whose retries count once.
     pub(crate) async fn write(&self, request: Request) -> Result<()> {
-        let request = request.with_idempotency_key();
-        self.client.context.call(request).await.map(drop)
+        self.call(request.with_idempotency_key()).await.map(drop)
     }
 }

@@ -176,27 +176,22 @@ impl<T: DeserializeOwned + Send + Sync + 'static> IntoFuture for Follow<T> {
     type IntoFuture = BoxFuture<'static, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let Self {
-            client,
-            selection,
-            apply_options,
-            mut apply,
-        } = self;
+        let mut apply = self.apply;
         let current = Arc::new(Mutex::new(None));
         let accepted = current.clone();
-        let has_secrets = selection.has_secrets;
-        let accept = move |release: &Release| {
+        let has_secrets = self.selection.has_secrets;
+        let accept = Box::new(move |release: &Release| {
             let values = bind(release, has_secrets)?;
             apply(&values, release).map_err(|error| error.to_string())?;
             *accepted.lock() = Some((release.version, Arc::new(values)));
             Ok(())
-        };
+        });
+        let context = self.client.context;
+        let start = Follower::spawn(context, self.selection, self.apply_options, accept);
         Box::pin(async move {
-            let following =
-                Follower::spawn(client.context, selection, apply_options, Box::new(accept)).await?;
             Ok(Settings {
                 current,
-                following: Arc::new(following),
+                following: Arc::new(start.await?),
             })
         })
     }

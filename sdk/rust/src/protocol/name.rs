@@ -47,16 +47,15 @@ impl Name {
         let location = if is_socket { "localhost" } else { rest };
         let uri: Uri = format!("http://{location}").parse().map_err(|_| wrong())?;
         let authority = uri.authority().ok_or_else(wrong)?;
+        let default_port = if scheme == "https" { 443 } else { 80 };
+        let port = authority.port_u16().unwrap_or(default_port);
         let url = match (scheme, authority.port()) {
             _ if is_socket => text.to_owned(),
-            ("https", None) => format!("https://{authority}:443"),
-            ("http", None) => format!("http://{authority}:80"),
+            ("http" | "https", None) => format!("{scheme}://{authority}:{port}"),
             _ => format!("{scheme}://{authority}"),
         };
         let host = authority.host();
         let is_name = !is_socket && !host.starts_with('[') && host.parse::<IpAddr>().is_err();
-        let default_port = if scheme == "https" { 443 } else { 80 };
-        let port = authority.port_u16().unwrap_or(default_port);
         Ok(Self {
             dial: Dial::to(&url, tls, PROTOCOLS).map_err(Error::invalid)?,
             url,

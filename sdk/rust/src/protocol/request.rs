@@ -204,10 +204,6 @@ impl Request {
         self.effects.fetch_add(change, Ordering::SeqCst);
     }
 
-    pub(crate) fn if_match(self, number: u64) -> Self {
-        self.header("if-match", &format!("\"{number}\""))
-    }
-
     pub(crate) fn query(mut self, name: &str, value: &str) -> Self {
         let separator = if self.path.contains('?') { '&' } else { '?' };
         self.path += &format!("{separator}{name}={}", escape(value));

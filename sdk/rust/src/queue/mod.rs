@@ -31,7 +31,7 @@ impl Queue {
     /// Adds a message, and returns its id. The client's retries add it once.
     pub fn send(&self, value: impl Into<Vec<u8>>) -> Enqueue {
         Enqueue {
-            client: self.0.client.clone(),
+            queue: self.0.clone(),
             request: self.0.request(Method::POST, "/messages").body(value.into()),
         }
     }
@@ -56,7 +56,7 @@ impl Queue {
 #[derive(Debug)]
 #[must_use = "a call does nothing until you await it"]
 pub struct Enqueue {
-    client: Quorate,
+    queue: Remote,
     request: Request,
 }
 
@@ -79,12 +79,6 @@ impl IntoFuture for Enqueue {
     type IntoFuture = BoxFuture<'static, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move {
-            self.client
-                .context
-                .call(self.request)
-                .await?
-                .field("message")
-        })
+        Box::pin(async move { self.queue.call(self.request).await?.field("message") })
     }
 }

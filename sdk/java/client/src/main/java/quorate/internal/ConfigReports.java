@@ -118,7 +118,10 @@ final class ConfigReports implements Runnable {
   @Override
   public void run() {
     core.background.repeat(stop, reporter(), this::sendAndWait);
-    leave();
+    removeListener.run();
+    if (session != null) {
+      session.leave();
+    }
   }
 
   /** Waits briefly until a member has responded to the newest report. */
@@ -222,13 +225,6 @@ final class ConfigReports implements Runnable {
             client);
       }
       return false;
-    }
-  }
-
-  private void leave() {
-    removeListener.run();
-    if (session != null) {
-      session.leave();
     }
   }
 

@@ -72,14 +72,6 @@ final class Core {
     return Call.within(options.timeout.toMillis(), stop);
   }
 
-  /**
-   * Begins one long poll of a background loop. It has a deadline, so that the loop reports an
-   * outage.
-   */
-  Call poll(Signal stop) {
-    return Call.within(Request.POLL_MAX_MS + options.timeout.toMillis(), stop);
-  }
-
   /** Begins a call that waits for other clients. A drain ends it, unless a handler makes it. */
   Call waitingCall(Duration maxWait) {
     Call call = Call.waiting(maxWait, currentWorker.get() == null ? closing : closed);

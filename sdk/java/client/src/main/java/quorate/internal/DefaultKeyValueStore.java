@@ -75,7 +75,7 @@ record DefaultKeyValueStore(Core core) implements KeyValueStore {
     if (Objects.equals(options.ifRevision(), 0L)) {
       request.header("If-None-Match", "*");
     } else if (options.ifRevision() != null) {
-      request.ifMatch(options.ifRevision());
+      request.header("If-Match", "\"" + options.ifRevision() + "\"");
     }
     if (options.fence() != null) {
       request.header("If-Lock", options.fence().fence());

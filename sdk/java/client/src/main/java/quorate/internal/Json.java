@@ -8,6 +8,7 @@ import com.google.gson.JsonElement;
 import com.google.gson.JsonObject;
 import com.google.gson.JsonParseException;
 import com.google.gson.JsonParser;
+import com.google.gson.ToNumberPolicy;
 import java.time.Duration;
 import java.util.Base64;
 import java.util.Collections;
@@ -20,7 +21,11 @@ import quorate.QuorateException;
 /** A JSON object of the REST API. Only this class knows the JSON library. */
 final class Json {
   private static final Gson GSON =
-      new GsonBuilder().serializeNulls().disableHtmlEscaping().create();
+      new GsonBuilder()
+          .serializeNulls()
+          .disableHtmlEscaping()
+          .setObjectToNumberStrategy(ToNumberPolicy.LONG_OR_DOUBLE)
+          .create();
 
   private final JsonObject object;
 
@@ -124,25 +129,12 @@ final class Json {
   }
 
   private static Object plain(JsonElement element) {
-    if (element.isJsonNull()) {
-      return null;
-    }
     if (element.isJsonObject()) {
       return new Json(element.getAsJsonObject()).toMap();
     }
     if (element.isJsonArray()) {
       return element.getAsJsonArray().asList().stream().map(Json::plain).toList();
     }
-    if (element.getAsJsonPrimitive().isBoolean()) {
-      return element.getAsBoolean();
-    }
-    if (element.getAsJsonPrimitive().isString()) {
-      return element.getAsString();
-    }
-    try {
-      return Long.parseLong(element.getAsString());
-    } catch (NumberFormatException e) {
-      return element.getAsDouble();
-    }
+    return GSON.fromJson(element, Object.class);
   }
 }

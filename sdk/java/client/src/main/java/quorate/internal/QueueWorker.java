@@ -73,7 +73,9 @@ final class QueueWorker {
           Call.until(worker.stopping), new CompletableFuture<>());
       session = core.sessions.use(core.call(worker.stopping));
     }
-    Call call = core.poll(worker.stopping);
+    // The poll has a deadline, so that the worker reports an outage.
+    Call call =
+        Call.within(Request.POLL_MAX_MS + core.options.timeout().toMillis(), worker.stopping);
     Json body = new Json().put("session", session.id).put("max_attempts", options.maxAttempts());
     Request request = new Request("POST", queue.path() + "/claims").longPoll(call, body);
     CompletableFuture<Void> take = session.holdings.beginTake(queue);

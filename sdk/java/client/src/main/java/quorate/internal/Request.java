@@ -82,10 +82,6 @@ final class Request {
     return this;
   }
 
-  Request ifMatch(long tag) {
-    return header("If-Match", "\"" + tag + "\"");
-  }
-
   /** Adds a query parameter, unless the value is null. */
   Request query(String name, Object value) {
     if (value != null) {
