@@ -32,7 +32,7 @@ func run(ctx context.Context) error {
 	defer q.Close()
 
 	events.Info("waiting")
-	if err := q.Barrier("migration").Wait(ctx); err != nil {
+	if err := q.Barrier("maintenance").Wait(ctx); err != nil {
 		return err
 	}
 	address := "127.0.0.1:" + cmp.Or(os.Getenv("PORT"), "8080")

@@ -42,7 +42,7 @@ async fn main() -> Result<(), BoxError> {
     let q = builder.build()?;
 
     log(json!({ "event": "waiting" }));
-    q.barrier("migration").wait().await?;
+    q.barrier("maintenance").wait().await?;
     let shop = Shop {
         q: q.clone(),
         settings: q.config("shop/prod").await?,

@@ -12,7 +12,7 @@ const ttlMs = Number(process.env.SESSION_TTL ?? 30) * 1000;
 await using q = new Quorate({ ttlMs });
 
 record("waiting");
-await q.barrier("migration").wait();
+await q.barrier("maintenance").wait();
 const settings = await q.config("shop/prod", {
     model: { greeting: "string", workMillis: "integer" },
 });

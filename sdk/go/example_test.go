@@ -2,6 +2,7 @@ package quorate_test
 
 import (
 	"context"
+	"errors"
 	"log"
 	"time"
 
@@ -107,7 +108,7 @@ func ExampleGroup() {
 }
 
 func ExampleBarrier() {
-	if err := q.Barrier("schema").Wait(ctx, quorate.Wait(time.Minute)); err != nil {
+	if err := q.Barrier("imports").Wait(ctx, quorate.Wait(time.Minute)); err != nil {
 		log.Fatal(err)
 	}
 }
@@ -125,10 +126,11 @@ func ExampleDoubleBarrier() {
 
 func ExampleCyclicBarrier() {
 	rounds := q.CyclicBarrier("run-42", 8, "worker-3", quorate.BarrierTTL(24*time.Hour))
-	for round := 1; round <= 10; round++ {
-		if err := rounds.Arrive(ctx, round, time.Minute); err != nil {
-			log.Fatal(err, rounds.Abort(ctx, "worker-3 gave up"))
-		}
+	round := 1 // after a restart, the saved one
+	if err := rounds.Arrive(ctx, round, time.Minute); errors.Is(err, quorate.ErrTimeout) {
+		log.Fatal(err, rounds.Abort(ctx, "worker-3 gave up"))
+	} else if err != nil {
+		log.Fatal(err)
 	}
 }
 

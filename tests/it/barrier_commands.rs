@@ -69,7 +69,10 @@ fn a_gate_blocks_only_while_it_is_held() {
     let _member = site.start_member();
     site.run("barrier hold schema --ns shop").succeeds();
     site.run("barrier wait schema").succeeds();
-    let mut waiter = Background::start(&mut site.run("barrier wait schema --ns shop"));
+    let mut waiter = site.start_until(
+        &mut site.run("barrier wait schema --ns shop"),
+        "waiting at the gate schema in namespace shop",
+    );
     site.expect(
         "barrier wait schema --ns shop --wait 100ms",
         124,
@@ -88,6 +91,7 @@ fn a_latch_counts_each_party_once() {
         site.run(count_down).arg("a").succeeds();
     }
     site.expect("latch wait build --wait 100ms", 124, "1 of 2 arrived: a");
+    site.expect("barrier wait build", 8, "build is a latch");
     site.run(count_down).arg("").fails_with("name is empty");
     site.run(count_down).arg("b").succeeds();
     site.run("latch wait build").succeeds();

@@ -3,7 +3,7 @@
 import threading
 from dataclasses import dataclass
 
-from quorate_client import Held, Message, Quorate
+from quorate_client import Held, Message, Problem, Quorate, WaitTimeout
 
 LONG = 300
 handled = threading.Semaphore(0)
@@ -15,6 +15,14 @@ def run_job(token: int) -> None:
 
 def compute() -> None:
     print("computed")
+
+
+def load_round() -> int:
+    return 1
+
+
+def save_round(_number: int) -> None:
+    pass
 
 
 def handle(text: str) -> None:
@@ -87,25 +95,33 @@ def workers(q: Quorate) -> None:
 
 def coordination(q: Quorate) -> None:
     # guide: recipes/barrier
-    barrier = q.barrier("migration")
-    barrier.hold()  # before the migration
+    barrier = q.barrier("imports")
+    barrier.hold()  # before maintenance
     barrier.release()  # after it
-    barrier.wait()  # in each service
+    barrier.wait()  # in each importer
 
     latch = q.latch("shards")
     latch.count_down(count=2, party="shard-1")
     latch.count_down(count=2, party="shard-2")
     latch.wait()
 
-    with q.double_barrier("step", count=2, party="worker-1").block(wait=600):
-        compute()  # after all have entered; the block ends when all have finished
+    step = q.double_barrier("step", count=2, party="worker-1")
+    try:
+        step.enter(wait=600)
+    except Problem as problem:
+        if problem.code != "barrier-mismatch":  # else it restarted while leaving
+            raise
+    else:
+        compute()
+    step.leave(wait=600)  # only after success
 
     rounds = q.cyclic_barrier("round", count=2, party="worker-1")
     try:
-        for number in (1, 2, 3):
+        for number in range(load_round(), 4):
+            save_round(number)
             compute()
             rounds.arrive(number, wait=600)
-    except Exception:
+    except WaitTimeout:
         rounds.abort("worker-1 gave up")  # the others fail at once
         raise
     # end

@@ -14,10 +14,10 @@ def current_round(q: Quorate) -> object:
 
 def test_a_failed_block_can_be_repeated(q: Quorate) -> None:
     step = q.double_barrier("step", count=1, party="a")
-    with pytest.raises(KeyError), step.block(TIMEOUT):
+    with pytest.raises(KeyError), step.inside(TIMEOUT):
         raise KeyError
     assert current_round(q) == 2
-    with step.block(TIMEOUT):
+    with step.inside(TIMEOUT):
         pass
     assert current_round(q) == 3
 
@@ -26,7 +26,7 @@ def test_a_failed_async_block_can_be_repeated(q: Quorate) -> None:
     async def read(values: dict[str, int]) -> int:
         async with (
             AsyncQuorate(timeout=TIMEOUT) as client,
-            client.double_barrier("step", count=1, party="a").block(TIMEOUT),
+            client.double_barrier("step", count=1, party="a").inside(TIMEOUT),
         ):
             return values["size"]
 

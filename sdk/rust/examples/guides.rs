@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use futures::TryStreamExt;
-use quorate_client::{Change, Quorate, Result};
+use quorate_client::{Change, Error, Quorate, Result};
 use serde_json::json;
 use tokio::sync::Notify;
 
@@ -19,6 +19,12 @@ fn run_job(token: u64) {
 fn compute() {
     println!("computed");
 }
+
+const fn load_round() -> u64 {
+    1
+}
+
+const fn save_round(_round: u64) {}
 
 fn handle(value: impl Display) {
     println!("{value}");
@@ -107,10 +113,10 @@ async fn workers(q: &Quorate) -> Result<()> {
 
 async fn coordination(q: &Quorate) -> Result<()> {
     // guide: recipes/barrier
-    let barrier = q.barrier("migration");
-    barrier.hold().await?; // before the migration
+    let barrier = q.barrier("imports");
+    barrier.hold().await?; // before maintenance
     barrier.release().await?; // after it
-    barrier.wait().await?; // in each service
+    barrier.wait().await?; // in each importer
 
     let latch = q.latch("shards");
     latch.count_down(2, "shard-1").await?;
@@ -119,17 +125,22 @@ async fn coordination(q: &Quorate) -> Result<()> {
 
     let wait = Duration::from_secs(600);
     let step = q.double_barrier("step", 2, "worker-1");
-    step.enter(wait).await?;
-    compute();
+    match step.enter(wait).await {
+        Ok(()) => compute(),
+        Err(error) if error.code() == Some("barrier-mismatch") => {} // restarted while leaving
+        Err(error) => return Err(error),
+    }
     step.leave(wait).await?; // only after a success
 
     let rounds = q.cyclic_barrier("round", 2, "worker-1");
-    for round in 1..=3 {
+    for round in load_round()..=3 {
+        save_round(round);
         compute();
-        if let Err(error) = rounds.arrive(round, wait).await {
-            rounds.abort("worker-1 gave up").await?; // its arrival still counts
-            return Err(error);
+        let arrived = rounds.arrive(round, wait).await;
+        if let Err(Error::WaitTimeout(_)) = arrived {
+            rounds.abort("worker-1 gave up").await?; // the others fail at once
         }
+        arrived?;
     }
     // end
 

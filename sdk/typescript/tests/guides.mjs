@@ -1,7 +1,7 @@
 // The code of the guides. sdk/tests/guides runs it, and compares it with the pages.
 
 import { EventEmitter, on, once } from "node:events";
-import { Quorate } from "../dist/index.js";
+import { Quorate, WaitTimeout } from "../dist/index.js";
 
 const LONG_MS = 300_000;
 const handlers = new EventEmitter();
@@ -14,6 +14,12 @@ async function runJob(token) {
 function compute() {
   console.log("computed");
 }
+
+function loadRound() {
+  return 1;
+}
+
+function saveRound() {}
 
 function handle(text) {
   console.log(text);
@@ -89,10 +95,10 @@ async function schedules(q) {
 
 async function coordination(q) {
   // guide: recipes/barrier
-  const barrier = q.barrier("migration");
-  await barrier.hold(); // before the migration
+  const barrier = q.barrier("imports");
+  await barrier.hold(); // before maintenance
   await barrier.release(); // after it
-  await barrier.wait(); // in each service
+  await barrier.wait(); // in each importer
 
   const latch = q.latch("shards");
   await latch.countDown(2, "shard-1");
@@ -100,18 +106,25 @@ async function coordination(q) {
   await latch.wait();
 
   const step = q.doubleBarrier("step", 2, "worker-1");
-  await step.enter({ waitMs: 600_000 });
-  compute();
+  try {
+    await step.enter({ waitMs: 600_000 });
+    compute();
+  } catch (error) {
+    if (error.code !== "barrier-mismatch") throw error; // else it restarted while leaving
+  }
   await step.leave({ waitMs: 600_000 }); // only after success
 
   const rounds = q.cyclicBarrier("round", 2, "worker-1");
   try {
-    for (let round = 1; round <= 3; round++) {
+    for (let round = loadRound(); round <= 3; round++) {
+      saveRound(round);
       compute();
       await rounds.arrive(round, { waitMs: 600_000 });
     }
   } catch (error) {
-    await rounds.abort("worker-1 gave up"); // the others fail at once
+    if (error instanceof WaitTimeout) {
+      await rounds.abort("worker-1 gave up"); // the others fail at once
+    }
     throw error;
   }
   // end

@@ -46,8 +46,7 @@ Usage: quorate COMMAND [FLAGS]
 ";
 
 const FOOTER: &str = "
-\"quorate COMMAND --help\" explains a command.
-\"quorate server --help\" lists the server flags.
+\"quorate COMMAND --help\" explains a command; \"server --help\" lists server flags.
 ";
 
 /// Returns the help for the program with these commands.

@@ -114,7 +114,7 @@ SETTINGS = {
     ("docs/access/root-password.md", "Reset the root password"): (WITH_ROOT, None),
     ("docs/access/root-password.md", "Without any credentials"): (f"{WITH_ROOT}; unset QUORATE_USER", None),
     ("docs/recipes/config/publish.md", "Edit and publish"): (FIRST_RELEASE, None),
-    ("docs/recipes/config/rollouts.md", "Roll out and roll back"): (WITH_FOLLOWER, None),
+    ("docs/recipes/config/rollouts.md", "In steps"): (WITH_FOLLOWER, None),
     ("docs/recipes/config/outage.md", "Read during an outage"): (FIRST_RELEASE, None),
     ("docs/recipes/config/follow.md", "Follow over HTTP"): (FIRST_RELEASE, None),
     ("docs/recipes/config/schemas.md", "Validate with a schema"): (FIRST_RELEASE, None),
@@ -175,6 +175,7 @@ INSTEAD = {
     "curl -f localhost:8008": "retry curl -f localhost:8008",
     "quorate watch": "until_stopped quorate watch",
     "quorate unlock": "curl localhost:2379/v1/locks/my-job/claims --json '{\"ttl\": \"60s\"}' >claim.json; quorate unlock",
+    "while true; do quorate queue take": "for _ in 1 2; do quorate queue send emails ann@example.com; quorate queue take",
     "quorate queue take emails.dead": "quorate queue send emails.dead ann@example.com; quorate queue take emails.dead",
     "quorate config follow shop/prod ./reload.sh": "until_output quorate config follow shop/prod ./reload.sh",
     "--to /etc/web --check": "--to /etc/web --once --check",
@@ -184,6 +185,8 @@ INSTEAD = {
     "quorate config set shop/prod pool.size=60 --steps": "until_stopped quorate config set shop/prod pool.size=60 --steps",
     "node examples": "until_stopped node examples",
     "examples/curl/watch_sse.sh": "until_stopped examples/curl/watch_sse.sh",
+    # Outside a terminal, the first party says that it waits.
+    "--round 1 --wait 1m": "--round 1 --wait 1m 2>>barrier.log",
     # Its test write times out on a stalled machine.
     "quorate status": "retry quorate status",
     "cluster-secret >/dev/null": "cluster-secret >/dev/null && restart_all",

@@ -39,6 +39,12 @@ func compute() {
 	fmt.Println("computed")
 }
 
+func loadRound() int {
+	return 1
+}
+
+func saveRound(int) {}
+
 func handle(text string) {
 	fmt.Println(text)
 	handled <- struct{}{}
@@ -172,14 +178,14 @@ func schedules(ctx context.Context, q *quorate.Client) error {
 
 func barriers(ctx context.Context, q *quorate.Client) error {
 	// guide: recipes/barrier
-	barrier := q.Barrier("migration")
-	if err := barrier.Hold(ctx); err != nil { // before the migration
+	barrier := q.Barrier("imports")
+	if err := barrier.Hold(ctx); err != nil { // before maintenance
 		return err
 	}
 	if err := barrier.Release(ctx); err != nil { // after it
 		return err
 	}
-	if err := barrier.Wait(ctx); err != nil { // in each service
+	if err := barrier.Wait(ctx); err != nil { // in each importer
 		return err
 	}
 
@@ -194,19 +200,28 @@ func barriers(ctx context.Context, q *quorate.Client) error {
 	}
 
 	step := q.DoubleBarrier("step", 2, "worker-1")
-	if err := step.Enter(ctx, 10*time.Minute); err != nil {
+	var problem *quorate.Problem
+	switch err := step.Enter(ctx, 10*time.Minute); {
+	case err == nil:
+		compute()
+	case errors.As(err, &problem) && problem.Code == "barrier-mismatch": // restarted while leaving
+	default:
 		return err
 	}
-	compute()
 	if err := step.Leave(ctx, 10*time.Minute); err != nil { // only after success
 		return err
 	}
 
 	rounds := q.CyclicBarrier("round", 2, "worker-1")
-	for round := 1; round <= 3; round++ {
+	for round := loadRound(); round <= 3; round++ {
+		saveRound(round)
 		compute()
-		if err := rounds.Arrive(ctx, round, 10*time.Minute); err != nil {
+		err := rounds.Arrive(ctx, round, 10*time.Minute)
+		if errors.Is(err, quorate.ErrTimeout) {
 			return errors.Join(err, rounds.Abort(ctx, "worker-1 gave up")) // the others fail at once
+		}
+		if err != nil {
+			return err
 		}
 	}
 	// end

@@ -19,7 +19,7 @@ class Barrier(Blocking["AsyncBarrier"]):
 
     For example:
 
-        q.barrier("migration").wait()
+        q.barrier("imports").wait()
     """
 
     def hold(self) -> None:
@@ -172,7 +172,7 @@ class DoubleBarrier:
 
     Its waits raise the errors of `CyclicBarrier.arrive`.
 
-        with q.double_barrier("run-42", count=8, party="worker-3").block(wait=600):
+        with q.double_barrier("run-42", count=8, party="worker-3").inside(wait=600):
             ...
     """
 
@@ -192,7 +192,7 @@ class DoubleBarrier:
         self._rounds.abort(reason)
 
     @contextmanager
-    def block(self, wait: float) -> Iterator[None]:
+    def inside(self, wait: float) -> Iterator[None]:
         """Enters before a block, and leaves after it. Each waits up to `wait` seconds.
 
         After an exception it neither leaves nor aborts, because a restart of this party
@@ -222,7 +222,7 @@ class AsyncDoubleBarrier:
         await self._rounds.abort(reason)
 
     @asynccontextmanager
-    async def block(self, wait: float) -> AsyncIterator[None]:
+    async def inside(self, wait: float) -> AsyncIterator[None]:
         """Enters before a block, and leaves after it. Each waits up to `wait` seconds.
 
         After an exception it neither leaves nor aborts, because a restart of this party

@@ -25,7 +25,7 @@ export interface ArriveOptions extends CallOptions {
 /**
  * A gate at which clients wait while it is held.
  * @example
- * await q.barrier("migration").wait();
+ * await q.barrier("imports").wait();
  */
 export interface Barrier {
     /** Closes the barrier. It stays closed, also if this client dies. */

@@ -3,48 +3,15 @@
 //! Each timeout reports them, and thousands of parties can ask every few seconds. So a timeout
 //! reads all parties only when few are missing, and timeouts share a read until the next arrival.
 
-use std::sync::Arc;
-
-use admission::WeakMap;
-use bytes::Bytes;
 use model::{Identity, KeyRange, Rejection, Revision};
-use node::{Entry, Error, FolderRequest, MemoryReservation};
-use recipes::barrier::{Barrier, BarrierKeys, PARTIES_MAX, party_name};
-use tokio::sync::OnceCell;
+use node::{Entry, Error, FolderRequest};
+use recipes::barrier::{BarrierKeys, PARTIES_MAX, party_name};
 
-use crate::barrier::Seen;
+use crate::barrier::{PartyNames, Seen};
 use crate::coordinator::Coordinator;
 
 /// Maximum number of names in each list.
 const NAMES_MAX: usize = 100;
-
-/// Up to 100 names of each group, in the order of their keys.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PartyNames {
-    /// Parties that have arrived in the round.
-    pub arrived: Vec<String>,
-    /// Parties of the round before that have not. So round 1 has none.
-    pub missing: Vec<String>,
-}
-
-type NamesCell = OnceCell<(PartyNames, Option<MemoryReservation>)>;
-
-/// The names by prefix, create revision, round and number of arrivals, which together fix them.
-#[derive(Debug, Default)]
-pub(crate) struct SharedNames(WeakMap<(Bytes, Revision, u64, u64), NamesCell>);
-
-impl SharedNames {
-    /// The place of a barrier's names. They stay in memory while a request has it.
-    pub(super) fn cell(&self, prefix: &Bytes, barrier: &Barrier) -> Arc<NamesCell> {
-        let id = (
-            prefix.clone(),
-            barrier.create_revision,
-            barrier.round,
-            barrier.arrived,
-        );
-        self.0.get_or_create(&id, Arc::default)
-    }
-}
 
 /// Reads the names for `round` from all parties.
 ///

@@ -14,6 +14,8 @@ use crate::wait::key_follower::Keys;
 pub struct GateWait {
     /// Whether the barrier has been free.
     pub has_passed: bool,
+    /// Whether this wait, or the one that it continues, has seen a hold.
+    pub was_held: bool,
     /// The create revision of its hold, if it is held at `revision`.
     pub held_since: Option<Revision>,
     /// The last revision seen.
@@ -40,6 +42,7 @@ pub async fn wait_until_free(
         create_revision = create_revision.or(held_since);
         seen = GateWait {
             has_passed: held_since.is_none() || held_since > create_revision,
+            was_held: create_revision.is_some(),
             held_since,
             revision: keys.revision(),
         };

@@ -10,7 +10,8 @@ use model::{Identity, KeyRange, KeyValue, Op, OpResponse, RangeRequest, Revision
 use node::Error;
 use recipes::barrier::{Arrival, Arrive, Barrier, BarrierKeys, Refusal};
 
-use crate::barrier::party_names::{PartyNames, for_timeout};
+use crate::barrier::party_names::for_timeout;
+use crate::barrier::shared_names::PartyNames;
 use crate::coordinator::Coordinator;
 use crate::wait::key_follower::Keys;
 

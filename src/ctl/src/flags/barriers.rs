@@ -11,8 +11,8 @@ pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(super) const HELP: &str = "In an outage, a wait retries until --wait is over. The other \
     commands retry for --command-timeout, whose default here is 5m.\n\nExit codes: 0 done, or open; \
-    124 not open in time; 7 expired or deleted meanwhile; 8 aborted, full, or another count or \
-    round; 128 invalid argument; 128+N signal N; others: the request failed.";
+    124 not open in time; 7 expired or deleted meanwhile; 8 aborted, full, or another count, \
+    round or kind; 128 invalid argument; 128+N signal N; others: the request failed.";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Barrier {
@@ -29,7 +29,7 @@ pub(crate) enum Barrier {
     /// Waits until a gate is open
     ///
     /// A gate is also open before its first hold. So if the waiter may start first, as an init
-    /// container does, use "latch wait"
+    /// container does, use "latch wait". At a cyclic barrier, use "barrier arrive"
     Wait(Waiter),
     /// Arrives at a cyclic barrier, and waits for the other parties of the round
     ///
@@ -75,7 +75,7 @@ pub(crate) struct Arrival {
 
 #[derive(Debug, Args)]
 pub(crate) struct Waiter {
-    /// Name of the gate or the latch
+    /// Its name
     pub(crate) name: String,
     /// Longest wait, such as 10m; 0s asks once [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = go_duration)]

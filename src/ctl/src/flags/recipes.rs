@@ -117,7 +117,7 @@ pub(crate) enum Config {
         #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
         set: String,
         /// Version of the older release, which "releases" prints [default: the one that was live
-        /// before]
+        /// before; required during a rollout, and right after a rollback]
         #[arg(value_name = "VERSION")]
         version: Option<u64>,
         #[command(flatten)]
@@ -235,7 +235,7 @@ pub(crate) struct Apply {
     /// stay
     #[arg(long)]
     pub(crate) prune: bool,
-    #[arg(long, value_name = "KEY=@FILE", help = SECRET)]
+    #[arg(long, group = "input", value_name = "KEY=@FILE", help = SECRET)]
     pub(crate) secret: Vec<String>,
     #[command(flatten)]
     pub(crate) release: Release,
@@ -247,11 +247,12 @@ pub(crate) struct Exec {
     #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
     pub(crate) set: String,
     /// Program and its arguments. The item db.host is its variable DB_HOST, unless that is set
-    /// already. A key that is a valid name, such as http_proxy, stays as it is
+    /// already. A key that is a valid name, such as http_proxy, keeps its case, unless there is a
+    /// --prefix, or --only matches it in upper case alone
     #[arg(required = true, trailing_var_arg = true, value_name = "COMMAND")]
     pub(crate) exec: Vec<OsString>,
     /// Passes only the variables with these names, without the prefix. A star matches any text. A
-    /// star that matches LD_PRELOAD needs --prefix
+    /// star that matches LD_PRELOAD needs --prefix. HTTP_* passes the key http_proxy as HTTP_PROXY
     #[arg(
         long,
         group = "names",
@@ -260,7 +261,7 @@ pub(crate) struct Exec {
         value_parser = variable_pattern
     )]
     pub(crate) only: Vec<Regex>,
-    /// Puts this text before each name, such as SHOP_
+    /// Puts this text before each name, such as SHOP_. The key port becomes SHOP_PORT
     #[arg(long, group = "names", value_name = "TEXT", value_parser = variable_name)]
     pub(crate) prefix: Option<String>,
     /// Restarts the program when a release changes its variables. Rollouts see whether it fails
@@ -381,7 +382,7 @@ pub(crate) struct Release {
     /// [default: 60s]
     #[arg(long, requires = "steps", value_name = "DURATION", value_parser = rest_duration)]
     pub(crate) bake: Option<String>,
-    /// Time beyond two bakes after which a step fails [default: 10m]
+    /// Time to wait for clients. A step fails after this time plus twice the bake [default: 10m]
     #[arg(long, requires = "steps", value_name = "DURATION", value_parser = rest_duration)]
     pub(crate) step_timeout: Option<String>,
     /// Number of clients that must apply the release in each step [default: follows the number of
@@ -437,8 +438,8 @@ pub(crate) enum Queue {
 pub(crate) struct Take {
     pub(crate) queue: String,
     /// Command that gets the message on standard input. If it succeeds, the message is removed;
-    /// otherwise it can be taken again after a backoff. Without a command, the claim and the
-    /// message are printed
+    /// otherwise it can be taken again after a backoff. `QUEUE_ATTEMPT` in its environment counts
+    /// from 1. Without a command, the claim and the message are printed
     #[arg(
         trailing_var_arg = true,
         allow_hyphen_values = true,
@@ -541,6 +542,8 @@ fn step(text: &str) -> Result<Value, String> {
         return Ok(json!({ "selector": { name: value } }));
     }
     let percent = text
+        .strip_suffix('%')
+        .unwrap_or(text)
         .parse()
         .ok()
         .filter(|percent| (1..=100).contains(percent));

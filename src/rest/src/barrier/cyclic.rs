@@ -102,7 +102,8 @@ pub(crate) async fn arrive(
                 .map_err(Problem::from_write_error),
         }
     };
-    parties::respond(&resource, rest.unless_stopping(waited).await??)
+    let waited = rest.unless_stopping(waited).await??;
+    parties::respond(&resource, request.count, waited)
 }
 
 /// Get a cyclic barrier. The response names the parties that have arrived, and the missing ones.
@@ -129,12 +130,16 @@ pub(crate) async fn show(
     tag = "barriers",
     params(("name" = String, Path, description = "Its name", example = "step"), IfLock),
     request_body = BarrierAbortRequest,
-    responses((status = 200, description = "The broken barrier", body = PartyBarrier))
+    responses(
+        (status = 200, description = "The broken barrier", body = PartyBarrier),
+        (status = 409, description = "`barrier-mismatch`: the name is that of a gate or a latch"),
+    )
 )]
 pub(crate) async fn abort(
     Guarded(rest): Guarded,
     Call(caller, barrier): Call,
     Json(request): Json<BarrierAbortRequest>,
 ) -> Result<Response, Problem> {
+    parties::check_kind(&rest, &caller, &barrier).await?;
     parties::abort(&rest, caller.0, &barrier, request).await
 }

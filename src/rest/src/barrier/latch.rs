@@ -83,7 +83,7 @@ pub(crate) async fn count_down(
         (revision, Ok(latch) | Err(Refusal::Full(latch))) => {
             Ok(parties::success(&resource, Some(&latch), revision))
         }
-        (_, Err(refusal)) => Err(parties::refused(&resource, refusal)),
+        (_, Err(refusal)) => Err(parties::refused(&resource, request.count, refusal)),
     }
 }
 
@@ -115,7 +115,7 @@ pub(crate) async fn show(
     let created = params.create_revision();
     let waited = barrier::wait_for_latch(&rest.coordinator, &caller, latch.meta(), created, wait);
     let waited = rest.unless_stopping(waited).await?;
-    parties::respond(&latch, waited.map_err(Problem::from_read_error)?)
+    parties::respond(&latch, None, waited.map_err(Problem::from_read_error)?)
 }
 
 /// Abort a latch. Unless it is open, waits and count-downs fail with `barrier-broken` from now on.

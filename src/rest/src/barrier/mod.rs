@@ -44,7 +44,7 @@ pub(crate) struct Barrier {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) create_revision: Option<i64>,
     /// Its key.
-    #[schema(examples("/default/barriers/migration"))]
+    #[schema(examples("/default/barriers/imports"))]
     pub(crate) etcd_key: String,
     /// Store revision of this response.
     pub(crate) revision: i64,
@@ -90,7 +90,7 @@ list_of!(
             "name" = String,
             Path,
             description = "Its name; a slash in it is written %2F",
-            example = "migration"
+            example = "imports"
         ),
         IfLock, IdempotencyKey,
     ),
@@ -135,12 +135,16 @@ pub(crate) async fn hold(
     operation_id = "getBarrier",
     tag = "barriers",
     params(
-        ("name" = String, Path, description = "Its name", example = "migration"),
+        ("name" = String, Path, description = "Its name", example = "imports"),
         BarrierWaitParams,
     ),
     responses(
         (status = 200, description = "The barrier; with `wait`, it has been free", body = Barrier),
-        (status = 409, description = "`wait-timeout`: the barrier is still held"),
+        (
+            status = 409,
+            description = "`wait-timeout`: the barrier is still held; or `barrier-mismatch`: the \
+                name is that of a cyclic barrier or a latch"
+        ),
     )
 )]
 pub(crate) async fn show(
@@ -161,6 +165,9 @@ pub(crate) async fn show(
         .unless_stopping(free)
         .await?
         .map_err(Problem::from_read_error)?;
+    if wait.is_some() && !seen.was_held {
+        parties::check_kind(&rest, &caller, &barrier).await?;
+    }
     let state = Barrier::new(&barrier, seen.held_since, seen.revision);
     if wait.is_some() && !seen.has_passed {
         let timeout = Problem::new(Kind::WaitTimeout, "the barrier is still held");
@@ -179,7 +186,7 @@ pub(crate) async fn show(
     operation_id = "releaseBarrier",
     tag = "barriers",
     params(
-        ("name" = String, Path, description = "Its name", example = "migration"),
+        ("name" = String, Path, description = "Its name", example = "imports"),
         IfLock, IdempotencyKey,
     ),
     responses((status = 204, description = "The barrier is free"))

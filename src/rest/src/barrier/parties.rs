@@ -138,8 +138,34 @@ pub(super) async fn abort(
     };
     let aborted = rest.handle().run(caller, abort).await;
     let (revision, outcome) = aborted.map_err(Problem::from_write_error)?;
-    let barrier = outcome.map_err(|refusal| refused(resource, refusal))?;
+    let barrier = outcome.map_err(|refusal| refused(resource, None, refusal))?;
     Ok(success(resource, Some(&barrier), revision))
+}
+
+/// Refuses an absent barrier whose name belongs to another kind. Otherwise a wait would pass at
+/// once, and an abort would reach nobody.
+pub(super) async fn check_kind(
+    rest: &Rest,
+    caller: &Identity,
+    resource: &Resource,
+) -> Result<(), Problem> {
+    let other = barrier::other_kind(&rest.coordinator, caller, resource).await;
+    let advice = match other.map_err(Problem::from_read_error)? {
+        None => return Ok(()),
+        Some(ResourceKind::Latches) => {
+            "a latch: use `quorate latch`, an SDK's latch, or /v1/latches"
+        }
+        Some(ResourceKind::CyclicBarriers) => {
+            "a cyclic barrier, where only its parties wait: use `quorate barrier arrive`, an SDK's \
+             cyclic barrier, or /v1/cyclic-barriers"
+        }
+        Some(_) => "a gate, which cannot be aborted: open it with `quorate barrier release`",
+    };
+    let detail = format!(
+        "{} is {advice}. If you mean another barrier, rename it",
+        resource.name
+    );
+    Err(Problem::new(Kind::BarrierMismatch, detail))
 }
 
 /// Checks the field `count`.
@@ -158,11 +184,15 @@ pub(super) fn lease(rest: &Rest, ttl: Option<ApiDuration>) -> Result<Option<Open
 }
 
 /// The response to a wait. Only an opening is a success.
-pub(super) fn respond(resource: &Resource, waited: Waited) -> Result<Response, Problem> {
+pub(super) fn respond(
+    resource: &Resource,
+    sent_count: Option<u32>,
+    waited: Waited,
+) -> Result<Response, Problem> {
     match waited {
         Waited::Open(seen) => Ok(success(resource, seen.barrier.as_ref(), seen.revision)),
         Waited::Timeout(seen, names) => Err(timeout(resource, &seen, names)),
-        Waited::Refused(refusal) => Err(refused(resource, refusal)),
+        Waited::Refused(refusal) => Err(refused(resource, sent_count, refusal)),
     }
 }
 
@@ -171,7 +201,8 @@ pub(super) fn success(resource: &Resource, barrier: Option<&Barrier>, at: Revisi
     reply(StatusCode::OK, at, [], &state)
 }
 
-pub(super) fn refused(resource: &Resource, refusal: Refusal) -> Problem {
+/// The problem for a refusal. `sent_count` is the count in the request, if it is an arrival.
+pub(super) fn refused(resource: &Resource, sent_count: Option<u32>, refusal: Refusal) -> Problem {
     let name = &resource.name;
     match refusal {
         Refusal::Broken(reason) => {
@@ -179,19 +210,31 @@ pub(super) fn refused(resource: &Resource, refusal: Refusal) -> Problem {
         }
         Refusal::Full(Barrier { count, .. }) => Problem::new(
             Kind::BarrierFull,
-            format!("{name} has the count {count}, and as many other parties"),
+            format!(
+                "{name} already has its {count} parties, and this is none of them: keep a party's \
+                 name after a restart, and use a new barrier for each run"
+            ),
         ),
         Refusal::Mismatch {
             count,
             round,
             latest_round,
         } => {
-            let mut detail = format!("{name} has the count {count}");
-            if resource.kind != ResourceKind::Latches {
-                detail += &format!(
-                    " and is in round {round}; the latest round of this party is {latest_round}"
-                );
-            }
+            let detail = match sent_count {
+                Some(sent) if u64::from(sent) != count => format!(
+                    "{name} has the count {count}, not {sent}: send the same count as the other \
+                     parties, or use a new name for a new run"
+                ),
+                _ if latest_round == 0 => format!(
+                    "this party has not arrived at {name} yet, or the barrier has expired or was \
+                     deleted: begin with round 1"
+                ),
+                _ => format!(
+                    "{name} is in round {round}, and this party has reached round {latest_round}: \
+                     continue from there (round 2 is a double barrier's leave), or use a new name \
+                     for a new run"
+                ),
+            };
             Problem::new(Kind::BarrierMismatch, detail).with(ProblemExtensions {
                 latest_round: Some(latest_round),
                 ..ProblemExtensions::default()

@@ -187,7 +187,7 @@ async fn put_expiring(
     }
 }
 
-/// Delete a key. Repeating it is safe.
+/// Delete a key.
 #[utoipa::path(
     delete,
     path = "/kv/{*key}",

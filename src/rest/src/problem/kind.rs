@@ -150,10 +150,11 @@ problems! {
     BarrierFull("barrier-full", CONFLICT, "The barrier has all its parties"):
         "The first `count` names are the parties of a cyclic barrier in all rounds. A party must \
          keep its name after a restart, and each run needs a new barrier. Nothing was written.";
-    BarrierMismatch("barrier-mismatch", CONFLICT, "The count or the round does not fit"):
+    BarrierMismatch("barrier-mismatch", CONFLICT, "The request does not fit the barrier"):
         "All parties must send the same `count`. A party can repeat its `latest_round`, or arrive \
-         in the current round; with `create_revision`, it can only repeat. `detail` has the \
-         expected values. Nothing was written.";
+         in the current round; with `create_revision`, it can only repeat. A gate, a cyclic \
+         barrier and a latch need different names, because a request for one cannot reach the \
+         others. `detail` says what to do. Nothing was written.";
     BarrierNotFound("barrier-not-found", NOT_FOUND, "The barrier no longer exists"):
         "The cyclic barrier or latch has expired or was deleted during the wait, so it is unknown \
          whether all parties have arrived. Choose a `ttl` that outlasts the whole run.";
@@ -199,15 +200,16 @@ problems! {
         "Fewer than a majority of the members are reachable, or an election is in progress. \
          Nothing was changed. Try again, or ask another member.";
     LeaderChanged("leader-changed", SERVICE_UNAVAILABLE, "The leader changed during the request"):
-        "With outcome=unknown a write may have happened. Repeat the same PUT or DELETE to find \
-         out. That is safe.";
+        "With outcome=unknown a write may have happened. Resend it only if the operation's rule \
+         for retries (`x-retry`) allows that, because a duplicate can undo a later write.";
     NotReady("not-ready", SERVICE_UNAVAILABLE, "This member cannot serve the request"):
         "The member is stopping, or it cannot get the keys of the issuer of the access token. Send \
          the request to another member, or to this one later. With outcome=unknown a write may \
          have happened.";
     DeadlineExceeded("deadline-exceeded", GATEWAY_TIMEOUT, "No response in time"):
-        "With outcome=unknown a write may have happened, or may still happen. Repeat the same PUT \
-         or DELETE, or the POST with the same Idempotency-Key, to find out. That is safe.";
+        "With outcome=unknown a write may have happened, or may still happen. Resend it only if \
+         the operation's rule for retries (`x-retry`) allows that, because a duplicate can undo a \
+         later write.";
     StorageFull("storage-full", INSUFFICIENT_STORAGE, "The storage is full"):
         "Nothing was written. `cause` is `quota` if live data or history has reached its limit; \
          GET /v1/cluster shows which. For live data, delete keys. For history, run `quorate \
@@ -221,7 +223,7 @@ problems! {
         "Its disk or its data is damaged, and the member is about to stop. With outcome=unknown a \
          write may have happened. The log of the member has details under the id of the request.";
     ConfigNotFound("config-not-found", NOT_FOUND, "This part of the configuration does not exist"):
-        "The set has no release, or the release, schema or rollout does not exist. \
+        "The configuration has no release, or the release, schema or rollout does not exist. \
          `detail` names it.";
     ConfigTooLarge("config-too-large", CONFLICT, "The configuration is too large"):
         "A release has at most 10,000 items, because its publication delays other writes. `detail` \

@@ -50,8 +50,8 @@ struct Content {
 /// Fields that only some kinds of problems have.
 #[derive(Clone, Debug, Default, Serialize, ToSchema)]
 pub(crate) struct ProblemExtensions {
-    /// `unknown`: a write may have happened, or may still happen. Repeat the same PUT or DELETE, or
-    /// the POST with the same `Idempotency-Key`, to find out. That is safe.
+    /// `unknown`: a write may have happened, or may still happen. Resend it only if the operation's
+    /// rule for retries (`x-retry`) allows that.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) outcome: Option<&'static str>,
     /// Holder of the lock.
@@ -159,7 +159,7 @@ impl Problem {
     }
 
     /// A refusal that no further permission would avoid.
-    pub(crate) fn denied_because(cause: &str) -> Self {
+    pub(crate) fn denied_because(cause: impl std::fmt::Display) -> Self {
         let mut problem = Self::new(
             Kind::PermissionDenied,
             format!("{}; {cause}", Rejection::PermissionDenied),

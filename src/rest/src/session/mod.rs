@@ -39,7 +39,7 @@ use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::session::claims::{ListedClaim, SessionClaim, SessionDelivery};
 use crate::session::lifetime::{Lifetime, expires_in};
-use crate::session::settings::{SessionRequest, ttl_seconds};
+use crate::session::settings::{SessionRequest, lifetime_seconds, ttl_seconds};
 use crate::state::Rest;
 
 /// A session.
@@ -435,8 +435,9 @@ pub(crate) struct CloseParams {
     /// Whether the client has given the session up, because no keepalive succeeded before its
     /// deadline. The history then shows its holds as `abandoned`, not as `closed`.
     lost: Option<bool>,
-    /// Let the session expire after this time, such as `5s`, instead of closing it now. This sets
-    /// its TTL, so send no more keepalives. Only the session's owner and root can do that.
+    /// Let the session expire after this time instead of closing it now: `1ms` to `8760h`, raised
+    /// to whole seconds, and to at least 1.5 election timeouts. This sets its TTL, so send no more
+    /// keepalives. Only the session's owner and root can do that.
     #[param(value_type = Option<String>)]
     after: Option<ApiDuration>,
 }
@@ -462,7 +463,10 @@ pub(crate) async fn close(
     }: SessionPath,
     Query(params): Query<CloseParams>,
 ) -> Result<Response, Problem> {
-    let after = params.after.map(ttl_seconds).transpose()?;
+    let after = params
+        .after
+        .map(|after| lifetime_seconds("after", after))
+        .transpose()?;
     let is_lost = params.lost == Some(true);
     if is_lost && after.is_some() {
         return Err(Problem::invalid("send either lost or after, not both"));

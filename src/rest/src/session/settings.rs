@@ -76,7 +76,12 @@ impl SessionRequest {
 
 /// A TTL in whole seconds.
 pub(crate) fn ttl_seconds(ttl: ApiDuration) -> Result<i64, Problem> {
-    let ttl = ttl.within("ttl", Duration::from_millis(1), TTL_MAX)?;
+    lifetime_seconds("ttl", ttl)
+}
+
+/// A TTL in whole seconds, from the field or parameter `name`.
+pub(super) fn lifetime_seconds(name: &str, ttl: ApiDuration) -> Result<i64, Problem> {
+    let ttl = ttl.within(name, Duration::from_millis(1), TTL_MAX)?;
     Ok(i64::try_from(whole_seconds(ttl)).expect("the longest TTL is a year"))
 }
 

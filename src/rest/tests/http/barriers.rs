@@ -114,6 +114,51 @@ async fn a_waiter_misses_no_release_between_its_requests() {
     member.stop().await;
 }
 
+#[track_caller]
+fn assert_mismatch(response: &TestResponse, advice: &str) {
+    let detail = response.problem(409, "barrier-mismatch")["detail"].to_string();
+    assert!(detail.contains(advice), "{detail}");
+}
+
+#[tokio::test]
+async fn a_wait_or_an_abort_of_the_wrong_kind_is_refused() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    timed_out(&arrive(client, "a", 2, 1).await);
+    count_down(client, "a").await.expect(200);
+    client.put("/v1/barriers/gate", "").await.expect(201);
+    for (name, advice) in [("step", "barrier arrive"), ("start", "quorate latch")] {
+        let gate = format!("/v1/barriers/{name}");
+        assert_mismatch(&client.get(&format!("{gate}?wait=0s")).await, advice);
+        client.get(&gate).await.expect(200);
+    }
+    for (name, advice) in [("gate", "barrier release"), ("start", "quorate latch")] {
+        let path = format!("/v1/cyclic-barriers/{name}/abort");
+        assert_mismatch(&client.post(&path, r#"{"reason":"x"}"#).await, advice);
+    }
+
+    // Whatever exists works, also if another kind has its name.
+    let gate = "/v1/barriers/step";
+    client.put(gate, "").await.expect(201);
+    abort(client, STEP).await;
+    abort(client, "/v1/latches/step").await;
+    let again = continued(gate, &client.get(&format!("{gate}?wait=0s")).await);
+    client.delete(gate).await.expect(204);
+    client.get(&again).await.expect(200);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_mismatch_says_what_is_wrong() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    assert_mismatch(&arrive(client, "a", 1, 2).await, "begin with round 1");
+    arrive(client, "a", 1, 1).await.expect(200);
+    assert_mismatch(&arrive(client, "a", 3, 2).await, "the count 1, not 3");
+    assert_mismatch(&arrive(client, "a", 1, 3).await, "has reached round 1");
+    member.stop().await;
+}
+
 #[tokio::test]
 async fn a_restarted_party_counts_once() {
     let member = RestMember::start().await;

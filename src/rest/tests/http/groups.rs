@@ -142,3 +142,29 @@ async fn a_removal_ends_only_a_session_that_is_for_the_membership_and_holds_noth
     }
     member.stop().await;
 }
+
+#[tokio::test]
+async fn ends_session_applies_only_to_its_own_membership() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    for (group, ends_session, status) in [(WORKERS, false, 200), ("/v1/groups/other", true, 404)] {
+        let session = client.session().await;
+        let first = format!("{WORKERS}/members/{session}");
+        let claim = format!("/v1/locks/a/claims/{session}.kwqxmrptvnwzyhfu");
+        client
+            .put(&first, r#"{"ends_session":true}"#)
+            .await
+            .expect(201);
+        client.put(&claim, "").await.expect(201);
+        client.delete(&first).await.expect(204);
+        client.delete(&claim).await.expect(204);
+
+        let second = format!("{group}/members/{session}");
+        let body = serde_json::json!({"ends_session": ends_session}).to_string();
+        client.put(&second, &body).await.expect(201);
+        client.delete(&second).await.expect(204);
+        let keepalive = format!("/v1/sessions/{session}/keepalive");
+        client.post(&keepalive, "").await.expect(status);
+    }
+    member.stop().await;
+}

@@ -137,7 +137,8 @@ async fn closing_with_after_sets_the_ttl() {
     let session = format!("/v1/sessions/{}", open(client, r#"{"ttl":"1h"}"#).await);
     for wrong in ["after=0s", "after=soon", "after=1m&lost=true"] {
         let refused = client.delete(&format!("{session}?{wrong}")).await;
-        refused.problem(400, "invalid-request");
+        let detail = refused.problem(400, "invalid-request")["detail"].to_string();
+        assert!(detail.contains("after"), "{detail}");
     }
     let close = format!("{session}?after=5m");
     client.delete(&close).await.expect(204);

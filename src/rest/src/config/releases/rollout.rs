@@ -73,8 +73,8 @@ pub(crate) struct StepRequest {
     /// the step waits for a keepalive from each client that took the release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) bake: Option<ApiDuration>,
-    /// Time that the step may take beside two bakes: up to `168h`, by default `10m`. Then the
-    /// release is rolled back.
+    /// Time that the step may spend waiting for clients: up to `168h`, by default `10m`. The
+    /// release is rolled back if the step lasts longer than `timeout` plus twice the `bake`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) timeout: Option<ApiDuration>,
     /// The most clients that may fail or be lost, over all steps: a number such as `"2"`, or a
@@ -143,8 +143,8 @@ pub(crate) struct RolloutDocument {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) failures: Vec<ReportedFailure>,
     /// Up to 100 clients for which the step waits, or waited at its deadline: they have reported no
-    /// result, or have missed a keepalive during the bake. Only in the response of `GET`, and only
-    /// from the first 20,000 clients by name.
+    /// result, have missed a keepalive, or have sent none since the bake. Only in the response of
+    /// `GET`, and only from the first 20,000 clients by name.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) silent_clients: Vec<String>,
     /// Its steps.
@@ -187,7 +187,7 @@ pub(crate) enum RolloutStatus {
 pub(crate) enum RolloutCause {
     /// More than `max_failures` clients failed or were lost.
     Failures,
-    /// The step did not pass within its `timeout` and two bakes.
+    /// The step did not pass within its `timeout` plus twice its `bake`.
     Timeout,
 }
 
@@ -333,7 +333,7 @@ impl From<&Rollout> for RolloutDocument {
     params(SetParams),
     responses(
         (status = 200, description = "The rollout", body = RolloutDocument),
-        (status = 404, description = "`config-not-found`: the set has never had a rollout"),
+        (status = 404, description = "`config-not-found`: there has never been a rollout"),
     )
 )]
 pub(crate) async fn show(
@@ -363,7 +363,10 @@ pub(crate) async fn show(
 }
 
 fn no_rollout() -> Problem {
-    Problem::new(Kind::ConfigNotFound, "this set has never had a rollout")
+    Problem::new(
+        Kind::ConfigNotFound,
+        "this configuration has never had a rollout",
+    )
 }
 
 /// Declares an operation that controls the newest rollout: its description, function, path, name
@@ -404,12 +407,12 @@ macro_rules! control {
 
 control! {
     /// Promote a rollout. All clients get the release now, and the rollout ends. Its remaining
-    /// steps are skipped. Repeating it is safe.
+    /// steps are skipped.
     promote, "/configs/{app}/{env}/rollout/promote", "promoteConfigRollout", Promote
 }
 
 control! {
-    /// Abort a rollout. All clients get the live release. Repeating it is safe.
+    /// Abort a rollout. All clients get the live release.
     abort, "/configs/{app}/{env}/rollout/abort", "abortConfigRollout", Abort
 }
 
@@ -440,7 +443,11 @@ async fn control(
             Err(Problem::new(Kind::VersionConflict, detail).with(extensions))
         }
         ControlOutcome::Ended(rollout) => {
-            let detail = format!("the rollout of release {} has ended", rollout.version);
+            let detail = format!(
+                "the rollout of release {} has ended in the state {}",
+                rollout.version,
+                rollout.state.name()
+            );
             Err(Problem::new(Kind::RolloutEnded, detail))
         }
     }

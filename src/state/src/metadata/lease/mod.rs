@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use model::{Event, Identity, LeaseId, LogIndex, Rejection, namespace_of};
-use recipes::group::outlives_membership;
+use recipes::group::{is_membership, outlives_membership};
 use recipes::{InUse, ResourceCounts};
 
 use self::charges::Charges;
@@ -492,6 +492,10 @@ impl LeaseTable {
                     if Arc::make_mut(&mut lease.keys).remove(key) {
                         lease.size = lease.size - size;
                         self.tally.remove(key);
+                    }
+                    // A session can join again with the same key, and that join decides anew.
+                    if lease.key.as_ref() == Some(key) && is_membership(key) {
+                        self.change(before, |lease| lease.key = None);
                     }
                     self.mark_unflushed(format::attachment_key(before, key), None);
                 }

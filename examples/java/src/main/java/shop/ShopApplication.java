@@ -24,7 +24,7 @@ public class ShopApplication {
   @Bean
   Settings<Shop> settings(Quorate quorate) {
     Events.print("waiting", Map.of());
-    quorate.barrier("migration").await();
+    quorate.barrier("maintenance").await();
     return quorate.config("shop/prod", Shop.class);
   }
 

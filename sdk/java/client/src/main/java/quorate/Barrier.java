@@ -6,7 +6,7 @@ import java.time.Duration;
  * A barrier that stops clients while it is held. It stays held if its holder dies.
  *
  * <pre>{@code
- * quorate.barrier("migration").await();
+ * quorate.barrier("imports").await();
  * }</pre>
  */
 public interface Barrier {

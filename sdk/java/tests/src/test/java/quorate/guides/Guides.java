@@ -12,7 +12,9 @@ import quorate.Handler;
 import quorate.Held;
 import quorate.HeldLocks;
 import quorate.Message;
+import quorate.ProblemException;
 import quorate.Quorate;
+import quorate.WaitTimeoutException;
 import quorate.WorkOptions;
 import quorate.Worker;
 import quorate.WriteOptions;
@@ -42,6 +44,12 @@ final class Guides {
   private static void compute() {
     System.out.println("computed");
   }
+
+  private static int loadRound() {
+    return 1;
+  }
+
+  private static void saveRound(int unusedRound) {}
 
   private static void handle(String text) {
     System.out.println(text);
@@ -126,10 +134,10 @@ final class Guides {
 
   private static void coordination(Quorate q) {
     // guide: recipes/barrier
-    var barrier = q.barrier("migration");
-    barrier.hold(); // before the migration
+    var barrier = q.barrier("imports");
+    barrier.hold(); // before maintenance
     barrier.release(); // after it
-    barrier.await(); // in each service
+    barrier.await(); // in each importer
 
     var latch = q.latch("shards");
     latch.countDown(2, "shard-1");
@@ -138,17 +146,24 @@ final class Guides {
 
     var maxWait = Duration.ofMinutes(10);
     var step = q.doubleBarrier("step", 2, "worker-1");
-    step.enter(maxWait);
-    compute();
+    try {
+      step.enter(maxWait);
+      compute();
+    } catch (ProblemException e) {
+      if (!e.code().equals("barrier-mismatch")) { // else it restarted while leaving
+        throw e;
+      }
+    }
     step.leave(maxWait); // only after a success
 
     var rounds = q.cyclicBarrier("round", 2, "worker-1");
     try {
-      for (int round = 1; round <= 3; round++) {
+      for (int round = loadRound(); round <= 3; round++) {
+        saveRound(round);
         compute();
         rounds.arrive(round, maxWait);
       }
-    } catch (RuntimeException e) {
+    } catch (WaitTimeoutException e) {
       rounds.abort("worker-1 gave up"); // fails the others at once
       throw e;
     }
