@@ -39,6 +39,13 @@ impl Site {
         command
     }
 
+    /// Returns the stderr of a subcommand that succeeds.
+    fn notices(&self, line: &str) -> String {
+        let output = self.config(line).output().expect("the program runs");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stderr).into_owned()
+    }
+
     fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
@@ -234,7 +241,13 @@ fn a_file_can_add_a_second_spelling_that_set_cannot() {
     let site = Site::start();
     site.apply("http_proxy: a").succeeds();
     site.config("set HTTP_PROXY=b").fails_with("two spellings");
-    site.apply("http_proxy: a\nHTTP_PROXY: b").succeeds();
+    site.apply("max-size: 1\nmaxSize: 2")
+        .fails_with("two spellings");
+    site.write(".env", "http_proxy=a\nHTTP_PROXY=b");
+    site.apply("http.proxy: c")
+        .args(["-f", ".env"])
+        .fails_with("two spellings");
+    site.config("apply -f .env").succeeds();
     site.apply("httpProxy: c").succeeds();
     assert_eq!(site.values(), json!({"httpProxy": "c"}));
 }
@@ -538,12 +551,69 @@ fn a_rollback_warns_of_the_secret_that_it_changes() {
     let site = Site::start();
     site.publish_secret();
     site.publish_secret();
-    let output = site.config("rollback").output().expect("the program runs");
-    let warning = String::from_utf8_lossy(&output.stderr);
-    assert!(
-        output.status.success() && warning.contains("changed the secret db/password"),
-        "{output:?}"
-    );
+    for (line, is_dry) in [("rollback --dry-run", true), ("rollback", false)] {
+        let notices = site.notices(line);
+        assert!(notices.contains("the secret db/password"), "{notices}");
+        assert_eq!(notices.contains("nothing was published"), is_dry);
+    }
+}
+
+#[test]
+fn a_withdrawn_secret_leaves_the_live_value_clear() {
+    let site = Site::start();
+    site.write("pin", "2");
+    site.apply("pin: 1").succeeds();
+    site.config("apply --secret pin=@pin --steps 100 --min-acks 1")
+        .succeeds();
+    site.config("rollout abort").succeeds();
+    site.config("set a=1").succeeds();
+    site.apply("pin: 1\na: 2").succeeds();
+    site.config("rollback").succeeds();
+    assert_eq!(site.values(), json!({"pin": 1, "a": 1}));
+    site.config("set pin=3").succeeds();
+    assert_eq!(site.values(), json!({"a": 1}));
+}
+
+#[test]
+fn a_rollback_does_not_guess_its_version_after_a_rollout() {
+    let site = Site::start();
+    for line in ["set a=1", "set a=2", "set a=3 --steps 100 --min-acks 1"] {
+        site.config(line).succeeds();
+    }
+    for line in ["rollback", "rollback --abort-rollout"] {
+        site.config(line).fails_with("rollout shop/prod abort");
+    }
+    site.config("rollout abort").succeeds();
+    site.config("rollback").fails_with("3 is withdrawn already");
+    site.config("rollback 1").succeeds();
+    let releases = site.config("releases").succeeds();
+    let marks: Vec<_> = releases
+        .lines()
+        .map(|line| line.contains("never live"))
+        .collect();
+    assert_eq!(marks, [false, true, false, false], "{releases}");
+}
+
+#[test]
+fn an_ambiguous_edit_is_refused() {
+    let site = Site::start();
+    site.config("set").arg("port = 3").fails_with("space");
+    site.config("set a=1 a=2").fails_with("given twice");
+}
+
+#[test]
+fn a_prefix_or_a_pattern_gives_a_name_upper_case() {
+    let site = Site::start();
+    site.config("set pool_size=3").succeeds();
+    for line in [
+        "exec --prefix S_ printenv S_POOL_SIZE",
+        "exec --only POOL_* printenv POOL_SIZE",
+    ] {
+        assert_eq!(site.config(line).succeeds(), "3\n");
+    }
+    let notices = site.notices("exec --only POOL_*,DB_* true");
+    assert!(notices.contains("--only DB_* matches no"), "{notices}");
+    assert!(!notices.contains("POOL"), "{notices}");
 }
 
 #[test]

@@ -117,7 +117,8 @@ impl Publish {
         if let Some(refusal) = self.refusal(ledger, earlier.as_ref())? {
             return Ok(refusal);
         }
-        let Some(marks) = MarkChanges::read(ledger, &self.set, &content, &self.not_secret)? else {
+        let marks = MarkChanges::read(ledger, &self.set, self.base, &content, &self.not_secret)?;
+        let Some(marks) = marks else {
             return Ok(PublishOutcome::Outdated);
         };
         let latest = latest(ledger, &self.set)?;

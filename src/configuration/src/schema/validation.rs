@@ -38,7 +38,7 @@ pub(super) fn validate(
         return Ok(());
     }
     Err(SchemaError {
-        reason: "the items do not satisfy the schema of their set".to_owned(),
+        reason: "the items do not satisfy the schema of their configuration".to_owned(),
         violations,
     })
 }

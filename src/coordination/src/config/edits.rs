@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use configuration::item::Items;
 use configuration::secret::is_sealed;
+use configuration::spelling::{check_secret_spellings, check_spellings};
 use recipes::config::{Content, Item};
 
 use crate::config::error::Error;
@@ -56,5 +58,20 @@ impl Edits {
             }
         }
         Ok(content)
+    }
+
+    /// Checks the keys of `items`, which are `live` with these changes, and encrypted.
+    pub(super) fn check_spellings(
+        &self,
+        live: &Items,
+        items: &Items,
+        secret_keys: &BTreeSet<String>,
+    ) -> Result<(), Error> {
+        let written = items
+            .iter()
+            .filter(|(key, _)| self.items.contains_key(*key) && !self.not_secret.contains(*key));
+        check_secret_spellings(live, written, &(secret_keys | &self.secret))?;
+        let named = self.items.keys().chain(&self.secret).collect();
+        Ok(check_spellings(live, items, &named)?)
     }
 }

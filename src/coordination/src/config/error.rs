@@ -45,6 +45,9 @@ pub enum Error {
     /// again.
     #[error("another release is live by now; nothing was written")]
     LiveChanged,
+    /// The release needs the right to change the schema. The text has the reason and a remedy.
+    #[error("{0}, or use a token that also has the scope config:schema")]
+    SchemaProtected(String),
     /// A rollout is active. The client must wait for its end, or abort it.
     #[error("release {version} is being rolled out")]
     RolloutActive {
@@ -53,8 +56,10 @@ pub enum Error {
     },
     /// No client would report to a rollout. The client must publish without one, or set `min_acks`.
     #[error(
-        "no client reports on this configuration, so a rollout would not advance; publish without \
-         steps, or set min_acks; to give a flag to a share of users, use \"fractional\""
+        "no client reports on this configuration, so a rollout would not advance; \"config \
+         follow\" reports only with a script or --to, and \"config exec\" only with --restart; \
+         start a client, publish without steps, or set min_acks; to give a flag to a share of \
+         users, use \"fractional\""
     )]
     NoClients,
     /// Other clients changed the set during each attempt. The client may retry.

@@ -8,12 +8,13 @@
 //! runs the requests for one set one at a time, and at most one attempt of each member competes in
 //! the log.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use configuration::item::size;
+use configuration::secret::is_sealed;
 use configuration::set::ConfigSet;
-use configuration::spelling::check_spellings;
 use model::{Identity, Revision};
 use recipes::Outcome;
 use recipes::config::{
@@ -50,6 +51,8 @@ pub struct PublishRequest {
     pub expected_live: Option<u64>,
     /// Whether the release replaces an active rollout.
     pub aborts_rollout: bool,
+    /// Whether the caller may change what the schema checks. A preview ignores it.
+    pub may_change_schema: bool,
     /// The steps by which clients get the release; `None` makes it live at once.
     pub rollout: Option<Plan>,
 }
@@ -83,6 +86,8 @@ pub struct Preview {
     pub base_content: Arc<Content>,
     /// The release of the active rollout.
     active_rollout: Option<u64>,
+    /// The keys that are secret already, and stay so.
+    secret_keys: BTreeSet<String>,
     /// Keys that stop being secret.
     not_secret: Vec<String>,
 }
@@ -92,7 +97,7 @@ pub struct Preview {
 /// # Errors
 ///
 /// Those of [`preview`], and [`Error::LatestChanged`], [`Error::RolloutActive`],
-/// [`Error::NoClients`], [`Error::Contended`] or [`Error::Write`].
+/// [`Error::SchemaProtected`], [`Error::NoClients`], [`Error::Contended`] or [`Error::Write`].
 ///
 /// # Cancel safety
 ///
@@ -120,6 +125,9 @@ pub async fn publish(
     let mut attempts = 0;
     while attempts < ATTEMPTS_MAX {
         let preview = preview(coordinator, caller, settings, request).await?;
+        if !request.may_change_schema {
+            preview.check_schema_stays()?;
+        }
         // Only attempts on the same base count towards the limit. A new base means that another
         // member has published, so the set makes progress, and this request keeps trying until its
         // deadline.
@@ -184,7 +192,7 @@ pub async fn preview(
     // A rollback is exempt, because it is urgent, and cannot name any keys.
     if let Source::Changes(edits) = &request.source {
         let items = &preview.content.items;
-        let check = || check_spellings(live, items, &edits.items.keys().collect());
+        let check = || edits.check_spellings(live, items, &preview.secret_keys);
         coordinator
             .render(caller, size(live) + size(items), check)
             .await?;
@@ -210,6 +218,26 @@ impl Preview {
             && self.active_rollout.is_none()
             && self.content == *self.base_content
             && self.not_secret.is_empty()
+    }
+
+    /// Refuses a release that would take values out of the live schema's reach.
+    fn check_schema_stays(&self) -> Result<(), Error> {
+        if self.content.schema != self.base_content.schema {
+            return Err(Error::SchemaProtected(
+                "this rollback changes the schema; publish the old values as changes".to_owned(),
+            ));
+        }
+        let mut items = self.content.items.iter();
+        if self.content.schema.is_some()
+            && let Some((key, _)) =
+                items.find(|(key, item)| is_sealed(&item.value) && !self.secret_keys.contains(*key))
+        {
+            return Err(Error::SchemaProtected(format!(
+                "the schema cannot check {key} once it is secret; ask an administrator to publish \
+                 its first secret value"
+            )));
+        }
+        Ok(())
     }
 
     fn into_command(self, request: &PublishRequest, caller: &Identity, now_ms: u64) -> Publish {
@@ -258,6 +286,7 @@ async fn compose(
     let base_content = release::content_or_empty(coordinator, caller, set, base).await?;
     let mut secret_keys = secrets::keys(coordinator, caller, set).await?;
     let mut not_secret = Vec::new();
+    let mut to_seal = BTreeSet::new();
     let mut content = match &request.source {
         Source::Changes(edits) => {
             not_secret.extend(
@@ -266,7 +295,7 @@ async fn compose(
                     .iter()
                     .filter_map(|key| secret_keys.take(key)),
             );
-            secret_keys.extend(edits.secret.iter().cloned());
+            to_seal.clone_from(&edits.secret);
             edits.applied_to(&base_content)?
         }
         Source::Rollback(version) => {
@@ -278,12 +307,17 @@ async fn compose(
     if content.items.len() > ITEMS_MAX {
         return Err(too_large(set, ReleaseLimit::Items));
     }
-    secrets::seal(coordinator, caller, set, vault, &secret_keys, &mut content).await?;
+    // After a failed rollout, a secret key can have a clear live value. Encrypting it unasked would
+    // take it from all clients without secrets.
+    let is_changed = |key: &&String| content.items.get(*key) != base_content.items.get(*key);
+    to_seal.extend(secret_keys.iter().filter(is_changed).cloned());
+    secrets::seal(coordinator, caller, set, vault, &to_seal, &mut content).await?;
     Ok(Preview {
         content,
         base,
         base_content,
         active_rollout: active.map(|rollout| rollout.version),
+        secret_keys,
         not_secret,
     })
 }

@@ -321,7 +321,7 @@ fn changes_show_old_values_and_types() {
 #[test]
 fn operators_see_releases_and_failed_clients() {
     let listed = json!([{"version": 2, "message": "back", "author": "ann", "released_at": "2026-12-22T09:30:00.000Z",
-        "rollback_to": 1, "live": true}, {"version": 1, "message": "", "live": false}]);
+        "base": 1, "rollback_to": 1, "live": true}, {"version": 1, "message": "", "live": false}]);
     assert_eq!(
         releases(&listed),
         "version 2, 2026-12-22T09:30:00.000Z, ann, live, rollback to 1, back\nversion 1\n"
@@ -357,6 +357,7 @@ fn a_step_is_a_percentage_or_a_label() {
                 .collect::<Vec<_>>(),
         )
     };
+    assert_eq!(parsed("10%"), Some(vec![json!({"percent": 10})]));
     assert_eq!(
         parsed("canary=yes,10"),
         Some(vec![

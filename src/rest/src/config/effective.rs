@@ -33,7 +33,7 @@ const CONFIG_VERSION: HeaderName = HeaderName::from_static("config-version");
 const CONFIG_ROLLOUT: HeaderName = HeaderName::from_static("config-rollout");
 
 /// The ETag of a release. It has the cursor of its publication, because another release can get the
-/// same number after a restore, or after the deletion of a set.
+/// same number after a restore, or after the deletion of a configuration.
 fn tag(rest: &Rest, id: ReleaseId) -> String {
     let made_at = rest.cursor(id.made_at.unwrap_or(Revision::ZERO));
     format!("\"{}.{made_at}\"", id.version.unwrap_or(0))

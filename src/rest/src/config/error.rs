@@ -31,6 +31,7 @@ impl From<Error> for Problem {
             Error::RolloutActive { version } => {
                 problem(Kind::RolloutActive).with(current_version(version))
             }
+            Error::SchemaProtected(_) => Self::denied_because(error.to_string()),
             Error::NoClients => problem(Kind::NoClients),
             Error::LiveChanged => problem(Kind::VersionConflict),
             Error::Contended => problem(Kind::ConfigContended),

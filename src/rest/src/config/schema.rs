@@ -85,13 +85,16 @@ pub(crate) async fn permit_edit(
     let Err(denied) = auth.with_catch_up(caller, permit).await else {
         return Ok(());
     };
-    let mut problem = Problem::from_write_error(denied);
-    // By default the problem names the scope of the request's path, which for a release is
-    // `config:publish`. The missing one is `config:schema`, so name it explicitly.
+    Err(name_scope(Problem::from_write_error(denied), caller, set))
+}
+
+/// Names `config:schema` as the scope that a refused token lacks. By default a problem names the
+/// scope of the request's path, which for a release is `config:publish`.
+pub(crate) fn name_scope(mut problem: Problem, caller: &Caller, set: &ConfigSet) -> Problem {
     if problem.kind() == Kind::PermissionDenied && caller.grant.is_some() {
         let keys = String::from_utf8_lossy(&set.prefix()).into_owned();
         problem.extensions_mut().missing =
             Some(RequiredScope::new("config:schema".to_owned(), keys));
     }
-    Err(problem)
+    problem
 }

@@ -158,7 +158,7 @@ impl Problem {
         }))
     }
 
-    /// A refusal that no further permission would avoid.
+    /// A refusal with its own cause, which the scope of the request would not explain.
     pub(crate) fn denied_because(cause: impl std::fmt::Display) -> Self {
         let mut problem = Self::new(
             Kind::PermissionDenied,

@@ -145,6 +145,8 @@ async fn a_second_spelling_needs_a_request_that_names_both() {
         (r#"{"files":{"MAX_SIZE":"OQ=="}}"#, "max-size"),
         (r#"{"changes":{"db.poolSize":2}}"#, "db"),
         (r#"{"changes":{"log":{"level":"debug"}}}"#, "log.level"),
+        (r#"{"changes":{"max.size":9}}"#, "max-size"),
+        (r#"{"changes":{"LOG_LEVEL":"debug"}}"#, "log.level"),
         // Accepting the right guess would confirm it.
         (r#"{"changes":{"PIN":"1"}}"#, "pin"),
     ] {
@@ -153,13 +155,44 @@ async fn a_second_spelling_needs_a_request_that_names_both() {
         assert!(detail.contains(&format!("and {other} are two")), "{detail}");
     }
     for body in [
-        r#"{"changes":{"db.poolSize":1,"max.size":1}}"#,
+        r#"{"changes":{"db.poolSize":1,"v1.11":1}}"#,
+        r#"{"changes":{"v11.1":2}}"#,
         r#"{"changes":{"maxSize":9,"max-size":7}}"#,
         r#"{"changes":{"maxSize":10}}"#,
         r#"{"changes":{"max_size":9},"delete":["maxSize","max-size"]}"#,
         r#"{"rollback_to":3}"#,
     ] {
         assert_eq!(client.post(RELEASES, body).await.status, 201, "{body}");
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn no_spelling_silently_diverges_or_exposes_a_secret() {
+    let member = RestMember::start().await;
+    for (status, body) in [
+        (201, r#"{"changes":{"a-b":1,"aB":1,"mq.pin":1}}"#),
+        (400, r#"{"changes":{"aB":2}}"#),
+        (400, r#"{"secret":["aB"]}"#),
+        (201, r#"{"changes":{"a-b":1,"aB":2}}"#),
+        (400, r#"{"changes":{"mq":{"pin":1}},"secret":["mq"]}"#),
+        (201, r#"{"changes":{"db":{"pin":1}},"secret":["db"]}"#),
+        // The response reveals neither the values nor the names of a secret's members.
+        (400, r#"{"changes":{"db.pin":1}}"#),
+        (400, r#"{"changes":{"db.host":1}}"#),
+        (201, r#"{"changes":{"db.host":1},"secret":["db"]}"#),
+        (201, r#"{"changes":{"db.host":2}}"#),
+        (201, r#"{"changes":{"db":{"pin":2}}}"#),
+        (400, r#"{"changes":{"db":null,"DB":{"pin":2}}}"#),
+        (201, r#"{"changes":{"api-key":"a"},"secret":["api-key"]}"#),
+        (400, r#"{"changes":{"api-key":null,"apiKey":"a"}}"#),
+        (201, r#"{"delete":["api-key"]}"#),
+        (400, r#"{"changes":{"api":{"key":"a"}}}"#),
+        (201, r#"{"changes":{"apiKey":"a"},"not_secret":["apiKey"]}"#),
+        (201, r#"{"changes":{"apiKey":"b"}}"#),
+    ] {
+        let response = member.client.post(RELEASES, body).await;
+        assert_eq!(response.status, status, "{body}");
     }
     member.stop().await;
 }

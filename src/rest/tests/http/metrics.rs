@@ -254,7 +254,8 @@ async fn failed_and_outdated_clients_of_configurations_are_counted() {
     let client = member.client;
     let set = "/v1/configs/shop/prod";
     let canaries = json!({"steps": [{"selector": {"zone": "a"}, "min_acks": 1}]});
-    for release in [json!({}), json!({}), json!({"rollout": canaries})] {
+    for rollout in [None, None, Some(canaries)] {
+        let release = json!({"changes": {}, "rollout": rollout});
         let path = format!("{set}/releases");
         client.post(&path, &release.to_string()).await.expect(201);
     }

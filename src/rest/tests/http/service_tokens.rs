@@ -211,6 +211,30 @@ async fn a_publisher_cannot_remove_the_schema_without_its_scope() {
 }
 
 #[tokio::test]
+async fn a_publisher_cannot_escape_the_schema_by_a_rollback_or_a_secret() {
+    let (member, admin) = start().await;
+    let publisher = admin
+        .create(json!({"name": "publisher", "scopes": ["config:publish"]}))
+        .await;
+    let release = |body: &str| format!("POST configs/shop/prod/releases {body}");
+    let secret = release(r#"{"changes":{"a":1,"pin":1},"secret":["pin"]}"#);
+    publisher.succeeds(&secret).await;
+    admin.succeeds(&release(r#"{"schema":{}}"#)).await;
+    publisher.succeeds(&secret).await;
+    publisher.succeeds(&release(r#"{"rollback_to":2}"#)).await;
+    for (body, reason) in [
+        (r#"{"secret":["a"]}"#, "cannot check a"),
+        (r#"{"rollback_to":1}"#, "changes the schema"),
+    ] {
+        let problem = publisher.send(&release(body)).await.expect(403);
+        assert_eq!(problem["missing"]["scope"], "config:schema");
+        assert!(problem["detail"].to_string().contains(reason), "{problem}");
+        admin.succeeds(&release(body)).await;
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn a_check_with_a_schema_needs_only_the_right_to_read() {
     let (member, admin) = start().await;
     let check = |key: &str| {

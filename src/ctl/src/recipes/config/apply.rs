@@ -32,7 +32,13 @@ struct Desired {
 pub(crate) async fn run(context: &Context, flags: &Apply) -> Result<(), Exit> {
     let desired = Desired::read(flags)?;
     let current = Current::read(context, &flags.set).await?;
-    if let Some(key) = current.secret_keys.iter().find(|key| desired.has(key)) {
+    // After a failed rollout, a secret key can have a clear live value, which the files may keep.
+    let is_live = |key: &str| {
+        let live = current.items.get(key);
+        live.is_some_and(|item| desired.values.get(key) == Some(&item["value"]))
+    };
+    let mut secret_keys = current.secret_keys.iter();
+    if let Some(key) = secret_keys.find(|key| desired.has(key) && !is_live(key)) {
         return Err(Exit::invalid_input(format!(
             "{key} is a secret; remove it from the files, and give it with --secret {key}=@FILE"
         )));

@@ -181,7 +181,14 @@ fn variables(flags: &Exec, release: &Release) -> Result<Variables, String> {
         flags.only.is_empty() || flags.only.iter().any(|pattern| pattern.is_match(name))
     };
     let prefix = flags.prefix.as_deref().unwrap_or_default();
-    Ok(env::variables(&release.values, is_selected)?
+    let variables = env::variables(&release.values, flags.prefix.is_some(), is_selected)?;
+    for pattern in &flags.only {
+        if !variables.keys().any(|name| pattern.is_match(name)) {
+            let written = pattern.as_str().replace(['^', '.', '$'], "");
+            eprintln!("--only {written} matches no variable");
+        }
+    }
+    Ok(variables
         .into_iter()
         .map(|(name, value)| (format!("{prefix}{name}"), value))
         .filter(|(name, _)| var_os(name).is_none())

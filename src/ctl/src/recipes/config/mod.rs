@@ -96,11 +96,29 @@ async fn get(context: &Context, flags: &ConfigGet) -> Result<(), Exit> {
 
 /// Returns the version of the release that was live before the present one. Fails if the present
 /// one is a rollback itself: when two operators react to the same incident, the second command must
-/// not undo the first.
+/// not undo the first. Also fails after a rollout that has not become live, because the operator
+/// probably means that release, and would undo the last good one.
 async fn live_before(context: &Context, set: &str) -> Result<Value, Exit> {
     let releases = list(context, &format!("configs/{set}/releases")).await?;
     let is_live = |release: &&Value| release["live"] == true;
     let live = releases.as_array().into_iter().flatten().find(is_live);
+    let rollout = current::get(context, set, "/rollout").await?;
+    if rollout["version"].as_u64() > live.and_then(|live| live["version"].as_u64()) {
+        let version = &rollout["version"];
+        let namespace = effective_namespace(context).await?;
+        let namespace = namespace.name();
+        let state = match rollout["state"].as_str() {
+            Some("running" | "ready") => format!(
+                "is being rolled out; withdraw it with \"quorate config rollout {set} abort --ns \
+                 {namespace}\""
+            ),
+            _ => "is withdrawn already".to_owned(),
+        };
+        return Err(Exit::conflict(format!(
+            "version {version} {state}; to undo the live release too, name a VERSION that \
+             \"quorate config releases {set} --ns {namespace}\" prints"
+        )));
+    }
     if let Some(target) = live.and_then(|live| live.get("rollback_to")) {
         let namespace = effective_namespace(context).await?;
         return Err(Exit::conflict(format!(
@@ -113,11 +131,19 @@ async fn live_before(context: &Context, set: &str) -> Result<Value, Exit> {
     before.ok_or_else(|| Exit::absent(format!("{set} has no release before the live one")))
 }
 
-/// Formats releases, one per line: the version, the time, the author, `live`, and the message.
+/// Formats releases, one per line: the version, the time, the author, `live` or `never live`, and
+/// the message. The newest must come first.
 pub(crate) fn releases(releases: &Value) -> String {
+    // Each release names the one that was live when it was published. Those in between never were.
+    let mut next_live = None;
     let line = |release: &Value| {
         let text = |field: &str| release[field].as_str().unwrap_or_default().to_owned();
-        let live = (release["live"] == true).then(|| "live".to_owned());
+        let live = if release["live"] == true {
+            Some("live".to_owned())
+        } else {
+            (release["version"].as_u64() > next_live).then(|| "never live".to_owned())
+        };
+        next_live = release["base"].as_u64();
         let copied = release
             .get("rollback_to")
             .map(|version| format!("rollback to {version}"));

@@ -61,6 +61,8 @@ impl<'a> Publication<'a> {
             )));
         }
         if self.flags.dry_run {
+            warn_of_secrets(&planned);
+            eprintln!("dry run: nothing was published");
             return self.context.out.show(&Exact(Document {
                 json: planned,
                 lines: changes,
@@ -132,7 +134,7 @@ fn warn_of_secrets(released: &Value) {
     }
     for key in released["changed_secrets"].as_array().into_iter().flatten() {
         eprintln!(
-            "warning: the rollback has changed the secret {}; if its earlier value is revoked or \
+            "warning: the rollback changes the secret {}; if its earlier value is revoked or \
              has leaked, set a new one",
             printable::line(&plain(key))
         );

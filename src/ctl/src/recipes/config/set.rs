@@ -34,6 +34,14 @@ fn changes(flags: &ConfigSet, current: &Current) -> Result<Values, Exit> {
         let (key, text) = word
             .split_once('=')
             .ok_or_else(|| Exit::bad_args(format!("{word:?} is not KEY=VALUE")))?;
+        if key.trim() != key {
+            return Err(Exit::bad_args(format!(
+                "the key {key:?} begins or ends with a space; write KEY=VALUE without spaces"
+            )));
+        }
+        if changes.contains_key(key) {
+            return Err(Exit::bad_args(format!("the key {key} is given twice")));
+        }
         let secret = current.secret_keys.contains(key).then_some(&deleted_secret);
         let value = if flags.string {
             text.into()

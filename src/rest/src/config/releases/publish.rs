@@ -18,7 +18,7 @@ use crate::config::schema;
 use crate::config::set::{SetParams, SetPath, set_url};
 use crate::lock::if_lock::IfLock;
 use crate::middleware::audit::EndedSecrecy;
-use crate::problem::Problem;
+use crate::problem::{Kind, Problem};
 use crate::request::body::LargeJson;
 use crate::request::call::Call;
 use crate::request::caller::Caller;
@@ -103,20 +103,26 @@ pub(crate) async fn publish(
     headers: HeaderMap,
     Idempotent(rest, LargeJson(request)): Idempotent<LargeJson<ReleaseRequest>>,
 ) -> Result<Response, Problem> {
-    let request = request.parse(set, expected_version(&headers)?)?;
-    let mut ends_secrecy = false;
-    if let Source::Changes(edits) = &request.source {
-        if edits.schema.is_some() {
-            schema::permit_edit(&rest, &caller, &request.set).await?;
-        }
-        ends_secrecy = !edits.not_secret.is_empty();
-    }
+    let mut request = request.parse(set, expected_version(&headers)?)?;
+    let names_schema = matches!(&request.source, Source::Changes(edits) if edits.schema.is_some());
+    request.may_change_schema = match schema::permit_edit(&rest, &caller, &request.set).await {
+        Ok(()) => true,
+        Err(problem) if problem.kind() == Kind::PermissionDenied && !names_schema => false,
+        Err(problem) => return Err(problem),
+    };
+    let ends_secrecy =
+        matches!(&request.source, Source::Changes(edits) if !edits.not_secret.is_empty());
     // Its caller could read the next value that a colleague publishes for the key.
     if ends_secrecy {
         item::permit_secrets(&rest, &caller, &request.set).await?;
     }
     let settings = &rest.config_settings;
-    let published = config::publish(&rest.coordinator, &caller, settings, &request).await?;
+    let published = match config::publish(&rest.coordinator, &caller, settings, &request).await {
+        Err(error @ config::Error::SchemaProtected(_)) => {
+            return Err(schema::name_scope(error.into(), &caller, &request.set));
+        }
+        result => result?,
+    };
     let mut response = released(&rest, &caller, &request, published).await?;
     if ends_secrecy {
         response.extensions_mut().insert(EndedSecrecy);

@@ -35,7 +35,8 @@ pub(crate) struct ReleaseRequest {
     /// New items, each with its bytes in base64. Their media type is `application/octet-stream`.
     #[serde(default)]
     files: BTreeMap<String, String>,
-    /// Encrypts these items at rest, and all later values of their keys.
+    /// Encrypts these items at rest, and all later values of their keys. If there is a schema, a
+    /// key that is not secret yet needs the scope `config:schema`.
     #[serde(default)]
     #[schema(value_type = Vec<String>)]
     secret: BTreeSet<String>,
@@ -51,7 +52,8 @@ pub(crate) struct ReleaseRequest {
     /// Deletes the schema, as `"schema": null` does.
     #[serde(default)]
     delete_schema: bool,
-    /// Publishes the items and the schema of this release again.
+    /// Publishes the items and the schema of this release again. If that changes the schema, it
+    /// needs the scope `config:schema`.
     rollback_to: Option<u64>,
     /// Publishes only if this release is live; 0: only if none is.
     base: Option<u64>,
@@ -81,6 +83,7 @@ impl ReleaseRequest {
             expected_latest,
             expected_live: self.base,
             aborts_rollout: self.abort_rollout,
+            may_change_schema: false,
             rollout: self.rollout.as_ref().map(PlanRequest::plan).transpose()?,
         })
     }

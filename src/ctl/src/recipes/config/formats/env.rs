@@ -38,9 +38,11 @@ pub(crate) type Variables = BTreeMap<String, String>;
 /// or if a value has a NUL.
 ///
 /// `db.host` becomes `DB_HOST`. A key that is a name already stays, because programs read
-/// `http_proxy` as it is written. It gets upper case only if that alone is selected.
+/// `http_proxy` as it is written. It gets upper case if that alone is selected, or if the name will
+/// have a prefix, unless another key has that spelling.
 pub(crate) fn variables(
     values: &Map<String, Value>,
+    has_prefix: bool,
     is_selected: impl Fn(&str) -> bool,
 ) -> Result<Variables, String> {
     let mut keys = BTreeMap::new();
@@ -48,7 +50,8 @@ pub(crate) fn variables(
     for (key, value) in values {
         let mut name = key.replace(|character: char| !character.is_ascii_alphanumeric(), "_");
         let upper = name.to_ascii_uppercase();
-        let stays = name == *key && (is_selected(key) || values.contains_key(&upper));
+        let stays =
+            name == *key && (!has_prefix && is_selected(key) || values.contains_key(&upper));
         if !stays {
             name = upper;
         }
@@ -106,7 +109,10 @@ pub(super) fn write(values: &Map<String, Value>) -> Result<String, String> {
         }
         Ok(format!("{name}={}\n", quote(&value)))
     };
-    variables(values, |_| true)?.into_iter().map(line).collect()
+    variables(values, false, |_| true)?
+        .into_iter()
+        .map(line)
+        .collect()
 }
 
 /// Returns the value of an assignment. `names` are the variables of its file.

@@ -10,6 +10,7 @@ use std::path::Path;
 
 use serde_json::{Map, Value, json};
 
+use super::format_of;
 use super::tree::{DEPTH_MAX, Entry, Node, SyntaxError, check_unique, is_flag};
 use crate::exit::Exit;
 
@@ -129,6 +130,7 @@ impl<'a> KeyTree<'a> {
         let mut items = Items::new();
         self.flatten_into(&mut items, "")?;
         check_spellings(&items)?;
+        check_spring_spellings(&items)?;
         Ok(items)
     }
 
@@ -296,9 +298,8 @@ impl<'a> KeyTree<'a> {
 fn check_spellings(items: &Items<'_>) -> Result<(), Exit> {
     let mut spellings = BTreeMap::new();
     for (key, (value, origin)) in items {
-        let letters = key.replace(['-', '_'], "").to_lowercase();
         if let Some((other, other_value, other_origin)) =
-            spellings.insert(letters, (key, value, *origin))
+            spellings.insert(letters(key), (key, value, *origin))
             && other_origin.document != origin.document
             && other_value != value
         {
@@ -308,6 +309,37 @@ fn check_spellings(items: &Items<'_>) -> Result<(), Exit> {
         }
     }
     Ok(())
+}
+
+/// Refuses two spellings in Spring's formats, also in one document, because Spring would ignore one
+/// value. For Spring, dots count.
+fn check_spring_spellings(items: &Items<'_>) -> Result<(), Exit> {
+    let mut spellings = BTreeMap::new();
+    for (key, (value, origin)) in items {
+        let parts: Vec<String> = key.split('.').map(letters).collect();
+        if matches!(format_of(origin.path), "yaml" | "yml" | "properties")
+            && let Some((other, other_value)) = spellings.insert(parts, (key, value))
+            && other_value != value
+        {
+            return Err(origin.error(format!(
+                "{other} and {key} are two spellings of one key; remove one, or move both to a \
+                 .env or JSON file"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// A key as the member compares it: without case, and with separators only between digits.
+fn letters(key: &str) -> String {
+    let mut letters = String::new();
+    for word in key.split(['-', '_', '.']) {
+        if letters.ends_with(char::is_numeric) && word.starts_with(char::is_numeric) {
+            letters.push('.');
+        }
+        letters.push_str(word);
+    }
+    letters.to_lowercase()
 }
 
 /// Splits a key that begins with a separator, before each separator.
