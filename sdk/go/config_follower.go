@@ -50,15 +50,11 @@ func (f *follower) follow(ctx context.Context) {
 	}
 }
 
-// readStream reads one connection, until the client changes its name or its endpoint.
+// readStream reads one connection, until the client changes its endpoint.
 func (f *follower) readStream(ctx context.Context, route route) error {
-	name := *f.reporter.listedName.Load()
 	var eventErr error
 	source := stream{route: route, path: f.target("/events"), silence: streamSilence}
 	err := f.client.transport.read(ctx, source, func(event Event) bool {
-		if name != *f.reporter.listedName.Load() {
-			return false
-		}
 		eventErr = f.handle(event)
 		return eventErr == nil
 	})
@@ -98,7 +94,7 @@ func (f *follower) replaceNewest(next release) {
 
 func (f *follower) target(suffix string) string {
 	query := url.Values{}
-	query.Set("client", *f.reporter.listedName.Load())
+	query.Set("client", f.client.options.name)
 	var labels []string
 	for label, value := range f.clientLabels {
 		labels = append(labels, label+":"+value)

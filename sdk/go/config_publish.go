@@ -32,7 +32,7 @@ type RolloutStep struct {
 	MaxFailures       int               `json:"-"`
 	MaxFailurePercent int               `json:"-"` // replaces MaxFailures unless it is 0
 	Bake              time.Duration     `json:"-"` // how long MinAcks must hold; 0 means 60 s
-	Timeout           time.Duration     `json:"-"` // for the step, beyond two bakes; 0 means 10 minutes
+	Timeout           time.Duration     `json:"-"` // the step fails after this plus twice the Bake; 0 means 10 minutes
 }
 
 // MarshalJSON writes the form of the REST API.

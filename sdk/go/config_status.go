@@ -24,17 +24,16 @@ const hiddenError = "see the log of this client; the error could quote a secret"
 // A statusReporter keeps the client in a configuration's list, with its last release and result.
 //
 // Another session can have the client's name. If that is this service before a restart, it ends
-// within a TTL. So the client takes NAME-2 only after two TTLs, or for an urgent report.
+// within a TTL. So the client takes NAME~2 only after two TTLs, or for an urgent report.
 type statusReporter struct {
 	client        *Client
 	path          string
-	labels        map[string]string
-	hasSecrets    bool
+	options       configOptions
 	replacing     sync.Mutex // makes replace's check of its context and its write atomic
 	status        atomic.Pointer[statusReport]
 	unsentFailure atomic.Pointer[statusReport] // goes out before a later status, because a rollout must count it
 	changed       chan struct{}
-	listedName    atomic.Pointer[string]
+	listedName    string
 	hasConflict   atomic.Bool
 }
 
@@ -51,9 +50,7 @@ func newStatusReport(body object, isUrgent bool) *statusReport {
 }
 
 func newStatusReporter(c *Client, path string, o configOptions) *statusReporter {
-	r := &statusReporter{client: c, path: path, labels: o.clientLabels, hasSecrets: o.hasSecrets, changed: make(chan struct{}, 1)}
-	r.listedName.Store(&c.options.name)
-	return r
+	return &statusReporter{client: c, path: path, options: o, listedName: c.options.name, changed: make(chan struct{}, 1)}
 }
 
 func (r *statusReporter) set(ctx context.Context, version int64, status string) {
@@ -62,7 +59,7 @@ func (r *statusReporter) set(ctx context.Context, version int64, status string) 
 
 // setFailed reports the client's own text, followed by the program's error, which may be nil.
 func (r *statusReporter) setFailed(ctx context.Context, version int64, text string, err error) {
-	if err != nil && r.hasSecrets {
+	if err != nil && r.options.hasSecrets {
 		text += hiddenError
 	} else if err != nil {
 		text += err.Error()
@@ -140,7 +137,7 @@ func (r *statusReporter) runInSession(ctx context.Context) error {
 
 func (r *statusReporter) sendUnderFreeName(ctx context.Context, s *session) error {
 	limit := time.Now().Add(2 * r.client.options.ttl)
-	name := *r.listedName.Load()
+	name := r.listedName
 	number := 1
 	for {
 		newest := r.status.Load()
@@ -167,7 +164,7 @@ func (r *statusReporter) sendUnderFreeName(ctx context.Context, s *session) erro
 			sleep(ctx, nameRetryInterval, r.changed)
 		} else {
 			number++
-			name = fmt.Sprintf("%s-%d", r.client.options.name, number)
+			name = fmt.Sprintf("%s~%d", r.client.options.name, number)
 		}
 	}
 }
@@ -175,12 +172,13 @@ func (r *statusReporter) sendUnderFreeName(ctx context.Context, s *session) erro
 func (r *statusReporter) send(ctx context.Context, s *session, name string, status *statusReport) error {
 	body := maps.Clone(status.body)
 	body["session"] = s.id
-	if r.labels != nil {
-		body["labels"] = r.labels
+	body["has_health_check"] = r.options.health != nil
+	if r.options.clientLabels != nil {
+		body["labels"] = r.options.clientLabels
 	}
 	_, err := s.do(ctx, request{method: "PUT", path: r.path + "/clients/" + escape(name), body: body})
 	if err == nil {
-		r.listedName.Store(&name)
+		r.listedName = name
 	}
 	return err
 }

@@ -56,7 +56,7 @@ pub use plan::{
     BAKE_MS_MAX, MaxFailures, Plan, STEPS_MAX, Scope, Step, TIMEOUT_MS_MAX, first_step,
 };
 pub use publish::{Publish, PublishOutcome, ReleaseLimit};
-pub use report::{Progress, REPORT_BOUND};
+pub use report::{Progress, REPORT_BOUND, Report};
 pub use retention::RemoveRelease;
 pub use rollout::{Rollout, RolloutState, StopCause};
 pub use rollout_control::{ControlOutcome, ControlRollout, RolloutAction};

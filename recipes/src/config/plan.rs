@@ -56,7 +56,7 @@ pub struct Step {
     pub min_acks: Option<u32>,
     /// Time in milliseconds for which the same sessions must run the release.
     pub bake_ms: u32,
-    /// Time in milliseconds that the step may take beside two bakes; at least 1.
+    /// Time in milliseconds that the step may take in addition to twice its bake; at least 1.
     pub timeout_ms: u32,
     /// The failures, over all steps, above which the rollout is rolled back.
     pub max_failures: MaxFailures,
@@ -185,7 +185,7 @@ pub fn first_step(
 fn percentile(set: &[u8], client: &[u8]) -> u32 {
     let digest = Sha256::new()
         .chain_update(set)
-        .chain_update(client)
+        .chain_update(without_number(client))
         .finalize();
     // The first eight bytes of the hash, as a big-endian number modulo 10,000. Members serve
     // clients by the rule by which the log counts them, so all versions must compute the same
@@ -197,9 +197,29 @@ fn percentile(set: &[u8], client: &[u8]) -> u32 {
     position / 100 + 1
 }
 
+/// Turns `web~2` into `web`. A client whose name is taken reports under such a numbered name, and
+/// must stay in the step that has given it the release.
+fn without_number(mut name: &[u8]) -> &[u8] {
+    while let Some(at) = name.iter().rposition(|byte| !byte.is_ascii_digit())
+        && let (own, [b'~', _, ..]) = name.split_at(at)
+    {
+        name = own;
+    }
+    name
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_numbered_name_shares_the_percentile() {
+        let of = |name: &str| percentile(b"/set/", name.as_bytes());
+        assert_eq!(["web1~2", "web1~13", "web1~2~2"].map(of), [of("web1"); 3]);
+        for name in ["web-2", "web~", "web~a2", "12"] {
+            assert_eq!(without_number(name.as_bytes()), name.as_bytes());
+        }
+    }
 
     #[test]
     fn a_percentage_selects_that_share_of_the_clients() {

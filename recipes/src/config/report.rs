@@ -29,8 +29,8 @@ pub enum Progress {
 }
 
 /// The fields of a report that decide something.
-#[derive(PartialEq, Eq, Deserialize)]
-pub(super) struct Report {
+#[derive(Debug, PartialEq, Eq, Deserialize)]
+pub struct Report {
     pub(super) version: u64,
     status: String,
     pub(super) error: Option<String>,
@@ -40,24 +40,21 @@ pub(super) struct Report {
     /// clients shows that it has recovered, but it can no longer vouch for the release.
     #[serde(default)]
     has_failed: bool,
-}
-
-impl Progress {
-    /// The progress in a stored report; `None` unless it is about release `version`.
-    #[must_use]
-    pub fn parse(report: &[u8], version: u64) -> Option<Self> {
-        Report::parse(report)?.progress(version)
-    }
+    /// Whether the client keeps checking its service, and so reports a failure with a delay.
+    #[serde(default)]
+    pub has_health_check: bool,
 }
 
 impl Report {
     /// `None` for foreign values.
-    pub(super) fn parse(value: &[u8]) -> Option<Self> {
+    #[must_use]
+    pub fn parse(value: &[u8]) -> Option<Self> {
         REPORT_BOUND.read(value)
     }
 
     /// `None` unless the report is about release `version`.
-    pub(super) fn progress(&self, version: u64) -> Option<Progress> {
+    #[must_use]
+    pub fn progress(&self, version: u64) -> Option<Progress> {
         (self.version == version).then_some(match self.status.as_str() {
             "applying" => Progress::Applying,
             "applied" if !self.has_failed => Progress::Applied,

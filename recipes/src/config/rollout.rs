@@ -78,6 +78,9 @@ pub struct Rollout {
     /// others get the release.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_ready: bool,
+    /// Whether a bake of the present step has lost too many of its sessions. It explains a timeout.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_interrupted: bool,
     /// Why it was rolled back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<StopCause>,
@@ -165,6 +168,7 @@ impl Rollout {
             state: RolloutState::Running,
             step: 0,
             is_ready: false,
+            was_interrupted: false,
             cause: None,
             tally: Box::default(),
             plan,
@@ -203,6 +207,12 @@ impl Rollout {
     pub fn min_acks(&self) -> u32 {
         let able = self.able();
         self.min_acks_or((able - able / 10).max(1))
+    }
+
+    /// Number of clients that must run the release at the end of a bake, even with restarts.
+    #[must_use]
+    pub fn min_survivors(&self) -> u32 {
+        self.min_acks_or(1)
     }
 
     /// The present step; `None` only in a rollout that [`Self::parse`] would refuse.
@@ -318,6 +328,7 @@ impl Rollout {
         {
             self.roll_back(StopCause::Failures);
         } else if !self.is_ready && !self.is_baking() {
+            self.was_interrupted |= self.tally.bake.is_some();
             self.tally.bake = (applied >= self.min_acks()).then_some(Bake {
                 since: now.get(),
                 sessions: applied,
@@ -329,7 +340,8 @@ impl Rollout {
     /// Ends the bake, after the leader has heard from its clients. The step passes if enough of
     /// them are left, and otherwise needs another bake.
     pub(super) fn end_bake(&mut self, now: Revision) {
-        if self.is_baking() && self.tally.applied >= self.min_acks_or(1) {
+        self.was_interrupted = !self.is_baking() || self.tally.applied < self.min_survivors();
+        if !self.was_interrupted {
             if self.step + 1 < self.plan.steps.len() {
                 self.step += 1;
             } else if self.plan.reaches_all() {

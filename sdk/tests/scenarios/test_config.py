@@ -33,14 +33,12 @@ def test_refused_release_leaves_the_old_values(connect, api):
     config.skip_to("applied", values={"size": 1, "refuse": False})
 
 
-def test_clients_of_one_name_are_both_listed(connect, api, proxy):
+def test_clients_of_one_name_are_both_listed(connect, api):
     api.publish({"size": 1})
     connect("web").config().expect("ready")
     api.expect(CLIENTS, {"items.count": 1})
-    connect("web", proxy, ttl=5).config().expect("ready")
-    api.expect(CLIENTS, {"items.count": 2})
-    api.publish({"size": 2})
-    proxy.await_success("/events.*client=web-2")
+    connect("web", ttl=5).config().expect("ready")
+    api.expect(CLIENTS, {"items.count": 2, "items.1.name": "web~2"})
 
 
 def test_restarted_service_keeps_its_name(connect, api):

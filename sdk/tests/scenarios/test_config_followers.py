@@ -1,6 +1,7 @@
 """A follower survives an outage, and lets a rollout see its health."""
 
 import time
+from urllib.parse import unquote
 
 from quorate_harness import eventually, fetch
 
@@ -125,12 +126,28 @@ def test_a_name_conflict_hides_no_canary(each_sdk, api):
     each_sdk(scenario, ttl=120)
 
 
+def test_a_canary_keeps_its_step_under_a_numbered_name(each_sdk, api):
+    def scenario(client, proxy):
+        name, config = follow_beside_namesake(client, proxy, api)
+        # The member raises the percentage until it just selects the client's name.
+        release = {"changes": {"size": 2}, "rollout": {"steps": [{"percent": 1}]}}
+        api.request("POST", f"configs/{name}/releases", release)
+        config.expect("applied", values={"size": 2})
+        numbered = f"{client.driver.sdk}~2"
+        api.expect(f"configs/{name}/clients?behind=false", {"items.0.name": numbered})
+        api.request("POST", f"configs/{name}/rollout/abort")
+        config.expect("applied", values={"size": 1})
+        assert not any("~" in unquote(read.line) for read in proxy.matching(STREAM))
+
+    each_sdk(scenario, ttl=120)
+
+
 def test_a_name_conflict_hides_no_failure(each_sdk, api):
     def scenario(client, proxy):
         _, config = follow_beside_namesake(client, proxy, api)
         config.do("crash").expect("closed")
         report = proxy.matching(REPORT)[-1]
-        assert report.line.endswith("-2") and b'"failed"' in report.body
+        assert unquote(report.line).endswith("~2") and b'"failed"' in report.body
 
     each_sdk(scenario, ttl=120)
 

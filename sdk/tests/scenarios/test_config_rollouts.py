@@ -3,6 +3,7 @@
 import json
 import time
 
+import pytest
 from quorate_harness import eventually
 
 from harness.following import await_report, follow, roll_out
@@ -27,6 +28,17 @@ def test_a_running_client_reports_before_it_applies(each_sdk, api, tmp_path):
         finally:
             gate.unlink()
         closing.expect("closed")
+
+    each_sdk(scenario)
+
+
+@pytest.mark.parametrize("options", [{}, {"health": True}])
+def test_a_report_tells_of_a_health_check(each_sdk, api, tmp_path, options):
+    def scenario(client, proxy):
+        name, _ = follow(client, api, gate=str(tmp_path / "absent"), **options)
+        await_report(api, name, 1, "applied")
+        report = json.loads(proxy.matching(REPORT)[-1].body)
+        assert report["has_health_check"] is bool(options)
 
     each_sdk(scenario)
 

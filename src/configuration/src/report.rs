@@ -7,7 +7,7 @@ use recipes::config::REPORT_BOUND;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A client's report about a release. Rollouts read its `version`, `status` and `labels`.
+/// A client's report about a release. Rollouts read it as [`recipes::config::Report`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     /// The release.
@@ -20,6 +20,9 @@ pub struct Report {
     /// The client's labels.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
+    /// Whether the client repeats a health check during a rollout.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_health_check: bool,
     /// The last release that the client could not apply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failure: Option<ClientFailure>,

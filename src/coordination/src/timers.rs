@@ -226,10 +226,15 @@ impl TimerEnds {
     /// Only the scan of the reports counts as a job. The wait can take minutes, in which it must
     /// not block the other timers of its namespace.
     async fn hear_from_clients(&self, payer: Payer, end: &EndWait) -> Result<(), ReadError> {
-        let job = self.source.begin(payer).await;
-        let bake = BakeEnd::read(&self.member, end).await?;
-        drop(job);
-        bake.hear_from_all().await
+        let ended_at = Instant::now();
+        loop {
+            let job = self.source.begin(payer.clone()).await;
+            let bake = BakeEnd::read(&self.member, end, ended_at).await?;
+            drop(job);
+            if bake.hear_from_all().await? {
+                return Ok(());
+            }
+        }
     }
 
     /// Returns the command that ends a timer; `None` if the timer has changed while its job waited.

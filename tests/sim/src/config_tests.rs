@@ -66,6 +66,71 @@ fn one_of_twenty_that_dies_late_in_the_last_bake_rolls_back() {
 }
 
 #[test]
+fn a_health_check_has_time_to_report_a_failure_from_the_end_of_the_bake() {
+    for (has_health_check, status, state) in [
+        (true, "failed", "rolled-back"),
+        (true, "applied", "completed"),
+        (false, "failed", "completed"),
+    ] {
+        let rollout = simulate(async |cluster| {
+            let operator = begin_short_bake(cluster, false).await;
+            let sidecar = Session::open_with(&operator, &json!({"ttl": "9s"})).await;
+            report(&operator, &sidecar, "applied", has_health_check).await;
+            sleep(Duration::from_secs(12)).await;
+            report(&operator, &sidecar, status, has_health_check).await;
+            outcome(&operator, |_| {}).await
+        });
+        assert_eq!(rollout["state"], state, "{rollout}");
+    }
+}
+
+#[test]
+fn a_dead_replacement_passes_no_step_that_allows_restarts() {
+    let rollout = simulate(async |cluster| {
+        let operator = begin_short_bake(cluster, true).await;
+        let first = start_worker(&operator, "30s").await;
+        sleep(Duration::from_secs(3)).await;
+        drop(start_worker(&operator, "30s").await);
+        first.close().await;
+        outcome(&operator, |_| {}).await
+    });
+    assert_eq!(rollout["cause"], "failures", "{rollout}");
+}
+
+#[test]
+fn recycled_workers_pass_only_a_step_that_allows_restarts() {
+    for (allow_restarts, detail) in [(true, "is live"), (false, "set allow_restarts")] {
+        let rollout = simulate(async |cluster| {
+            let operator = begin_short_bake(cluster, allow_restarts).await;
+            for _ in 0..40 {
+                // It outlives its first keepalive, but not the bake.
+                let worker = start_worker(&operator, "5s").await;
+                sleep(Duration::from_millis(1900)).await;
+                worker.close().await;
+            }
+            outcome(&operator, |_| {}).await
+        });
+        assert!(text(&rollout["detail"]).contains(detail), "{rollout}");
+    }
+}
+
+#[test]
+fn a_step_explains_that_it_waits_for_a_client_with_a_long_ttl() {
+    let rollout = simulate(async |cluster| {
+        let operator = begin_short_bake(cluster, false).await;
+        let worker = start_worker(&operator, "5m").await;
+        let mut named = Value::Null;
+        let ended = outcome(&operator, |running| {
+            named = running["silent_clients"].clone()
+        })
+        .await;
+        assert_eq!(named, json!([worker.id]));
+        ended
+    });
+    assert!(text(&rollout["detail"]).contains("their TTL"), "{rollout}");
+}
+
+#[test]
 fn thirty_clients_publish_at_three_members_without_a_retry() {
     let live = simulate(async |cluster| {
         let publish = async |number: usize| {
@@ -81,6 +146,33 @@ fn thirty_clients_publish_at_three_members_without_a_retry() {
     });
     assert_eq!(live["version"], 30);
     assert_eq!(live["values"].as_object().expect("values").len(), 30);
+}
+
+/// Begins a rollout of one step with a bake of 2 s, and returns its operator.
+async fn begin_short_bake(cluster: &Cluster, allow_restarts: bool) -> Client {
+    let operator = client(cluster, "operator", Instant::now());
+    let step = json!({"percent": 100, "min_acks": 1, "bake": "2s", "timeout": "45s"});
+    let plan = json!({"steps": [step], "allow_restarts": allow_restarts});
+    let request = release(&json!({"changes": {}, "rollout": plan}));
+    operator.send(&request, &[201]).await;
+    operator
+}
+
+async fn start_worker(client: &Client, ttl: &str) -> Session {
+    let session = Session::open_with(client, &json!({"ttl": ttl})).await;
+    report(client, &session, "applied", false).await;
+    session
+}
+
+/// Reports on the first release, with the session's id as the name.
+async fn report(client: &Client, session: &Session, status: &str, has_health_check: bool) {
+    let request = Request::put(&format!("{CONFIG}/clients/{}", session.id)).json(&json!({
+        "session": session.id,
+        "version": 1,
+        "status": status,
+        "has_health_check": has_health_check,
+    }));
+    client.send(&request, &[200, 201]).await;
 }
 
 /// Pauses two members during the bake of a good release. Returns the rollout after that bake.

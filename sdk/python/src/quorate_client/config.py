@@ -148,13 +148,10 @@ class _Follower(Service):
             applier.log_refusal(refusal)
 
     async def _read_stream(self) -> None:
-        """Reads one connection. A rollout selects by name, so a new name ends it."""
-        name = self._applier.reporter.name
+        """Reads one connection."""
         self._request.path = self._path_with_query("/events")
         async with aclosing(self.channel.transport.stream(self._request)) as events:
             async for event in events:
-                if name != self._applier.reporter.name:
-                    return
                 if not event:
                     continue
                 data = event.data
@@ -178,7 +175,7 @@ class _Follower(Service):
         view = {"secrets": "reveal", "view": "full"} if subscription.secrets else {}
         return with_query(
             self._path + suffix,
-            client=self._applier.reporter.name,
+            client=self.channel.options.name,
             client_labels=pairs or None,
             **view,
         )

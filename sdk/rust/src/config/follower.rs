@@ -69,7 +69,7 @@ impl Follower {
         accept: Accept,
     ) -> Result<Following> {
         context.check_open()?;
-        let follower = Self::new(context.clone(), selection)?;
+        let follower = Self::new(context.clone(), selection, apply_options.health.is_some())?;
         let file = follower.selection.cache.clone();
         let cache = file.map(|file| Cache::new(file, context.options(), &follower.path));
         let mut applier = Applier::new(
@@ -108,10 +108,11 @@ impl Follower {
         Ok(following)
     }
 
-    fn new(context: Arc<Context>, selection: Selection) -> Result<Self> {
+    fn new(context: Arc<Context>, selection: Selection, has_health_check: bool) -> Result<Self> {
         let path = path_of(&selection.name)?;
         let labels = selection.client_labels.clone();
-        let reporter = Reporter::new(context.clone(), &path, labels, selection.has_secrets);
+        let secrets = selection.has_secrets;
+        let reporter = Reporter::new(context.clone(), &path, labels, secrets, has_health_check);
         Ok(Self {
             reporter: (!selection.is_unlisted).then(|| Arc::new(reporter)),
             context,
@@ -234,11 +235,10 @@ impl Follower {
         }
     }
 
-    /// Reads one connection, until the client changes its name or its endpoint.
+    /// Reads one connection, until the client changes its endpoint.
     async fn read_stream(&self, retries: &mut Retries) -> Result<(), Failure> {
         let transport = self.context.transport.clone();
         let request = self.request("/events");
-        let path = request.path.clone();
         let left = transport.next_move();
         let open = Lines::open(&transport, request, SILENCE_MAX, retries);
         let Some(mut lines) = left.run_until_cancelled(open).await.transpose()? else {
@@ -246,9 +246,6 @@ impl Follower {
         };
         while let Some(event) = left.run_until_cancelled(lines.next(&transport)).await {
             let event = event?;
-            if path != self.request("/events").path {
-                break;
-            }
             let mut release = match event.name.as_str() {
                 "message" | "stale" => parse(&event.data)?,
                 "absent" => Release {

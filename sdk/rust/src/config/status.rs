@@ -1,7 +1,7 @@
 //! Keeps the client in a configuration's list, with its last release and result.
 //!
 //! Another session can have the client's name. If that is this service before a restart, it ends
-//! within a TTL. So the client takes `NAME-2` only after two TTLs, or for an urgent report.
+//! within a TTL. So the client takes `NAME~2` only after two TTLs, or for an urgent report.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -82,6 +82,7 @@ pub(super) struct Reporter {
     path: String,
     labels: BTreeMap<String, String>,
     has_secrets: bool,
+    has_health_check: bool,
     reports: watch::Sender<Reports>,
     listed_name: Mutex<String>,
 }
@@ -92,6 +93,7 @@ impl Reporter {
         path: &str,
         labels: BTreeMap<String, String>,
         has_secrets: bool,
+        has_health_check: bool,
     ) -> Self {
         Self {
             listed_name: Mutex::new(context.options().name.clone()),
@@ -99,12 +101,9 @@ impl Reporter {
             path: format!("{path}/clients"),
             labels,
             has_secrets,
+            has_health_check,
             reports: watch::Sender::default(),
         }
-    }
-
-    fn listed_name(&self) -> String {
-        self.listed_name.lock().clone()
     }
 
     /// Adds the parameters by which a rollout selects this client.
@@ -115,7 +114,7 @@ impl Reporter {
             .map(|(name, value)| format!("{name}:{value}"))
             .collect();
         request
-            .query("client", &self.listed_name())
+            .query("client", &self.context.options().name)
             .query("client_labels", &labels.join(","))
     }
 
@@ -239,7 +238,7 @@ impl Reporter {
     async fn deliver(&self, session: &Session) -> Result<()> {
         let options = self.context.options();
         let limit = Limit::after(options.ttl.saturating_mul(2));
-        let mut name = self.listed_name();
+        let mut name = self.listed_name.lock().clone();
         let mut number = 1;
         let mut has_warned = false;
         loop {
@@ -270,7 +269,7 @@ impl Reporter {
             }
             if status.is_urgent || number > 1 || limit.is_over() {
                 number += 1;
-                name = format!("{}-{number}", options.name);
+                name = format!("{}~{number}", options.name);
             } else {
                 self.settle(next);
                 let _ = timeout(NAME_RETRY, self.until_pending()).await;
@@ -281,6 +280,7 @@ impl Reporter {
     async fn send(&self, session: &Session, name: &str, mut body: Value) -> Result<()> {
         body["session"] = session.id.as_str().into();
         body["labels"] = json!(self.labels);
+        body["has_health_check"] = self.has_health_check.into();
         let request = Request::new(Method::PUT, format!("{}/{}", self.path, escape(name)));
         session.send(request.json(&body)).await.map(drop)
     }
@@ -293,7 +293,7 @@ mod tests {
 
     fn reporter() -> Reporter {
         let context = Context::new(Options::new(|_| None)).unwrap();
-        Reporter::new(Arc::new(context), "", BTreeMap::new(), false)
+        Reporter::new(Arc::new(context), "", BTreeMap::new(), false, false)
     }
 
     /// Plays a member that stores all pending reports.

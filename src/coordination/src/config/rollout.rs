@@ -85,7 +85,7 @@ pub async fn failed_clients(
 
 /// Up to 100 clients for which the step waits, or waited at its deadline. Before a bake, these are
 /// the selected clients without a result. During a bake, they have taken the release, and lack a
-/// result or have missed a keepalive. `at` is the revision at which the caller read the rollout.
+/// result or owe a keepalive. `at` is the revision at which the caller read the rollout.
 ///
 /// # Errors
 ///
@@ -117,6 +117,9 @@ pub async fn silent_clients(
     let is_baking = rollout.tally.bake.is_some();
     let bytes = bytes_of(&read.kvs);
     let (mut silent, mut baking) = (Vec::new(), Vec::new());
+    // The log has no times. But a bake does not begin before the last report that it counts.
+    let bake_revision = rollout.tally.bake.map_or(0, |bake| bake.since);
+    let mut began_ms = None;
     let search = || {
         for (name, report, kv) in
             reports(set, read.kvs)?.filter(|(.., kv)| kv.mod_revision <= until)
@@ -127,6 +130,9 @@ pub async fn silent_clients(
                 labels: report.labels,
             };
             if has_result {
+                if kv.mod_revision.get() <= bake_revision {
+                    began_ms = began_ms.max(Some(report.at_ms));
+                }
                 baking.extend(is_baking.then_some((client.name, kv.lease)));
             } else if report.version == rollout.version
                 || (!is_baking && client.is_selected(set, steps))
@@ -137,21 +143,34 @@ pub async fn silent_clients(
         Ok::<_, Error>(())
     };
     at.coordinator.render(at.caller, bytes, search).await?;
+    let after_bake_ms = began_ms.zip(steps.last()).and_then(|(began_ms, step)| {
+        let end_ms = began_ms.saturating_add(step.bake_ms.into());
+        at.coordinator.handle.wall_clock_ms().checked_sub(end_ms)
+    });
     for clients in baking.chunks(LIFETIMES_AT_ONCE) {
-        silent.extend(overdue(at, clients).await?);
+        silent.extend(overdue(at, clients, after_bake_ms).await?);
     }
     silent.truncate(LISTED_SILENT_MAX);
     Ok(silent)
 }
 
-/// Those of `clients` whose sessions have used up half their TTL. A keepalive is due after a third.
-async fn overdue(at: ReadAt<'_>, clients: &[(String, LeaseId)]) -> Result<Vec<String>, Error> {
+/// Those of `clients` without a keepalive for half their TTL (one is due after a third), or since
+/// the end of the bake, if that was `after_bake_ms` ago.
+async fn overdue(
+    at: ReadAt<'_>,
+    clients: &[(String, LeaseId)],
+    after_bake_ms: Option<u64>,
+) -> Result<Vec<String>, Error> {
     let ids: Vec<_> = clients.iter().map(|(_, lease)| *lease).collect();
     let leases = at.coordinator.handle.leases();
     let lifetimes = Box::pin(leases.lifetimes_for(at.caller, &ids)).await;
     let lifetimes = lifetimes.map_err(|error| Error::Read(error.into()))?;
     let overdue = clients.iter().zip(lifetimes).filter(|(_, lifetime)| {
-        lifetime.is_some_and(|lifetime| lifetime.remaining < lifetime.granted_ttl / 2)
+        lifetime.is_some_and(|lifetime| {
+            let silent_seconds = lifetime.granted_ttl.saturating_sub(lifetime.remaining);
+            lifetime.remaining < lifetime.granted_ttl / 2
+                || after_bake_ms.is_some_and(|ms| silent_seconds > ms.div_ceil(1000).cast_signed())
+        })
     });
     Ok(overdue.map(|((name, _), _)| name.clone()).collect())
 }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use consensus::block_in_place;
 use model::{KeyRange, LeaseId, Revision};
 use node::privileged::Privileged;
-use recipes::config::{EndWait, Progress, Timer, part};
+use recipes::config::{EndWait, Progress, Report, Rollout, Timer, part};
 use state::{PageBounds, ReadError};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
@@ -31,22 +31,42 @@ const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// and a session that stays silent for days costs only a few hundred checks.
 const POLL_DIVISOR: u32 = 20;
 
-/// The sessions that had taken the release when a bake ended.
+/// The time until a client reports a failing health check: the SDKs' interval and their tolerance.
+/// Its keepalives go on meanwhile, and prove nothing.
+const HEALTH_REPORT_DELAY: Duration = Duration::from_secs(1 + 10);
+
+/// The sessions that have taken the release, as listed after the end of a bake.
 pub(super) struct BakeEnd<'a> {
     member: &'a Privileged,
     end: &'a EndWait,
-    began: Instant,
+    ended_at: Instant,
+    /// Whether one of the sessions has a health check.
+    has_health_check: bool,
+    /// Number of sessions that must both run the release and send a keepalive.
+    min_heard: u32,
     /// Each with the key of its report, and its progress at that time.
     sessions: Vec<(LeaseId, Bytes, Progress)>,
 }
 
 impl<'a> BakeEnd<'a> {
-    /// Lists the sessions for the timer of `end`, whose time has passed.
-    pub(super) async fn read(member: &'a Privileged, end: &'a EndWait) -> Result<Self, ReadError> {
+    /// Lists the sessions for the timer of `end`, whose time passed at `ended_at`.
+    pub(super) async fn read(
+        member: &'a Privileged,
+        end: &'a EndWait,
+        ended_at: Instant,
+    ) -> Result<Self, ReadError> {
+        let key = [&end.set, part::ROLLOUT.as_bytes()].concat();
+        let stored = member.reader().get_at(&key, Revision::ZERO)?;
+        // With `allow_restarts`, the log also counts sessions that come after this listing.
+        let min_heard = block_in_place(|| Rollout::parse(&stored?.value))
+            .filter(|rollout| rollout.plan.allow_restarts)
+            .map_or(0, |rollout| rollout.min_survivors());
         let mut bake = Self {
             member,
             end,
-            began: Instant::now(),
+            ended_at,
+            has_health_check: false,
+            min_heard,
             sessions: Vec::new(),
         };
         let prefix = Bytes::from([&end.set, part::CLIENTS.as_bytes()].concat());
@@ -62,7 +82,9 @@ impl<'a> BakeEnd<'a> {
                 // A key that another client wrote without a lease belongs to no session.
                 let reports = page.kvs.iter().filter(|kv| kv.lease.is_some());
                 bake.sessions.extend(reports.filter_map(|kv| {
-                    let progress = Progress::parse(&kv.value, timer.version)?;
+                    let report = Report::parse(&kv.value)?;
+                    let progress = report.progress(timer.version)?;
+                    bake.has_health_check |= report.has_health_check;
                     Some((kv.lease, Bytes::copy_from_slice(&kv.key), progress))
                 }));
                 Ok::<_, ReadError>(page.next)
@@ -75,38 +97,67 @@ impl<'a> BakeEnd<'a> {
     /// Waits until each session has ended, or has a result and a later keepalive. It returns early
     /// if the timer changes, which makes the end of the bake obsolete.
     ///
+    /// Returns false if too few were left to vouch for the release. The caller must then list their
+    /// replacements.
+    ///
     /// It waits for one session after the other, so a check costs the same in a fleet of any size.
-    pub(super) async fn hear_from_all(self) -> Result<(), ReadError> {
+    pub(super) async fn hear_from_all(self) -> Result<bool, ReadError> {
         for (lease, key, progress) in &self.sessions {
-            while *progress == Progress::Applying && self.is_applying(*lease, key)? {
+            while *progress == Progress::Applying && self.has(*lease, key, Progress::Applying)? {
                 self.pause().await;
             }
         }
         #[cfg(feature = "seeded-bugs")]
         if model::seeded_bug("rollout that overlooks a crash") {
-            return Ok(());
+            return Ok(true);
         }
-        let since = Instant::now();
+        let mut since = Instant::now();
+        if self.has_health_check {
+            since = since.max(self.ended_at + HEALTH_REPORT_DELAY);
+        }
+        let mut heard = 0;
         for (lease, key, _) in &self.sessions {
-            while self.member.reader().is_attached(*lease, key)
-                && !self.member.is_renewed_after(*lease, since).await
+            if self.hear_from(*lease, key, since).await?
+                && heard < self.min_heard
+                && self.has(*lease, key, Progress::Applied)?
             {
-                if self.timer()?.is_none() {
-                    return Ok(());
-                }
-                self.pause().await;
+                heard += 1;
             }
         }
-        Ok(())
+        if heard == self.min_heard || self.timer()?.is_none() {
+            return Ok(true);
+        }
+        self.pause().await;
+        Ok(false)
     }
 
-    /// Whether the bake still lacks the result of this session.
-    fn is_applying(&self, lease: LeaseId, key: &[u8]) -> Result<bool, ReadError> {
-        let report = self.member.reader().get_at(key, Revision::ZERO)?;
-        Ok(report.zip(self.timer()?).is_some_and(|(kv, timer)| {
-            kv.lease == lease
-                && Progress::parse(&kv.value, timer.version) == Some(Progress::Applying)
-        }))
+    /// Waits for a keepalive after `since`. Returns false if the session or the bake ends first.
+    async fn hear_from(
+        &self,
+        lease: LeaseId,
+        key: &[u8],
+        since: Instant,
+    ) -> Result<bool, ReadError> {
+        while self.member.reader().is_attached(lease, key) {
+            if self.member.is_renewed_after(lease, since).await {
+                return Ok(true);
+            }
+            if self.timer()?.is_none() {
+                break;
+            }
+            self.pause().await;
+        }
+        Ok(false)
+    }
+
+    /// Whether the bake goes on, and this session has this progress now.
+    fn has(&self, lease: LeaseId, key: &[u8], progress: Progress) -> Result<bool, ReadError> {
+        let stored = self.member.reader().get_at(key, Revision::ZERO)?;
+        let own = stored.filter(|kv| kv.lease == lease);
+        Ok(own
+            .and_then(|kv| Report::parse(&kv.value))
+            .zip(self.timer()?)
+            .is_some_and(|(report, timer)| report.progress(timer.version) == Some(progress)))
     }
 
     /// The bake's timer, unless it has changed.
@@ -118,6 +169,6 @@ impl<'a> BakeEnd<'a> {
     }
 
     async fn pause(&self) {
-        sleep(POLL_INTERVAL_MIN.max(self.began.elapsed() / POLL_DIVISOR)).await;
+        sleep(POLL_INTERVAL_MIN.max(self.ended_at.elapsed() / POLL_DIVISOR)).await;
     }
 }

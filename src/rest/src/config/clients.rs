@@ -50,6 +50,10 @@ pub(crate) struct AckRequest {
     /// The client's labels.
     #[serde(default)]
     pub(crate) labels: BTreeMap<String, String>,
+    /// Whether the client repeats a health check during a rollout. A step then waits 11 seconds
+    /// longer after its bake, so that a check that has begun to fail can be reported.
+    #[serde(default)]
+    pub(crate) has_health_check: bool,
 }
 
 /// The last report of a client.
@@ -167,6 +171,7 @@ pub(crate) async fn acknowledge(
         status: request.status,
         error,
         labels: request.labels,
+        has_health_check: request.has_health_check,
         last_failure: None,
         at_ms: rest.handle().wall_clock_ms(),
     };

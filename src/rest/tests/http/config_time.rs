@@ -191,10 +191,18 @@ async fn a_step_without_reports_is_refused_or_times_out() {
         ["rolled-back", "timeout"]
     );
     assert_eq!(ended["steps"][0]["max_failures"], "5%");
-    let detail = ended["detail"].to_string();
-    for part in ["within 0.005s", "selects 0", "allow_restarts"] {
-        assert!(detail.contains(part), "{detail}");
-    }
+    assert_eq!(
+        ended["detail"],
+        "Step 1 did not pass within 0.005s, because it selects 0 of the connected clients, and \
+         needs 1."
+    );
+    let late = client.post(&format!("{SET}/rollout/promote"), "").await;
+    let late = late.problem(409, "rollout-ended");
+    assert!(late["detail"].to_string().contains("rolled-back"), "{late}");
+    let step = json!({"selector": {"tier": "typo"}, "min_acks": 1});
+    roll_out(&step).await.expect(201);
+    let detail = "Step 1 waits, because no connected client matches tier=typo.";
+    assert_eq!(rollout(client).await["detail"], detail);
     member.stop().await;
 }
 
@@ -250,7 +258,7 @@ async fn a_step_waits_for_the_result_of_a_client_that_is_applying() {
         report(client, &session, "a-slow", version, "applying").await;
         report(client, &session, "a-fast", version, "applied").await;
         if state == "completed" {
-            assert_eq!(rollout(client).await["silent_clients"], json!(["a-slow"]));
+            assert_eq!(rollout(client).await["silent_clients"][0], "a-slow");
             report(client, &session, "a-slow", version, "applied").await;
         }
         assert_eq!(pass_step(client, &session, 1).await["state"], state);

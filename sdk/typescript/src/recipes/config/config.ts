@@ -135,7 +135,7 @@ export class Follower<M extends Model> extends Service {
         this.#reporter = new Reporter(
             core.sessions,
             this.path,
-            clientLabels,
+            { labels: clientLabels, has_health_check: Boolean(health) },
             secrets,
         );
         if (cache) this.#cache = new Cache(core.context, cache, this.path);
@@ -192,16 +192,14 @@ export class Follower<M extends Model> extends Service {
         await this.context.waitToReconnect(this.#backoff, this.signal);
     }
 
-    /** Reads one connection, until the client changes its name. */
+    /** Reads one connection. */
     async #readStream(): Promise<void> {
-        const { name } = this.#reporter;
         this.#request.path = this.#requestPath("/events");
         const lines = this.context.transport.stream<ConfigDocument & Problem>(
             this.#request,
             this.signal,
         );
         for await (const line of lines) {
-            if (name !== this.#reporter.name) return;
             if (!line) continue;
             const { event, data } = line;
             if (event === "problem")
@@ -289,7 +287,7 @@ export class Follower<M extends Model> extends Service {
         return withQuery(this.path + suffix, {
             // Only the full view tells which of the revealed values are secrets.
             ...(this.options.secrets && { secrets: "reveal", view: "full" }),
-            client: this.#reporter.name,
+            client: this.context.options.name,
             client_labels:
                 labels.map((pair) => pair.join(":")).join(",") || undefined,
         });

@@ -28,10 +28,10 @@ interface Result {
  * after two TTLs, or for an urgent result: one that a rollout must get.
  */
 export class Reporter extends Service {
-    name = this.context.options.name;
     /** Whether an apply or its first health check is under way. */
     expectsResult = false;
     readonly #use: Use;
+    #name = this.context.options.name;
     #result?: Result;
     /** It goes out before any later result, because a rollout must count it. */
     #unsentFailure?: Result;
@@ -43,7 +43,8 @@ export class Reporter extends Service {
     constructor(
         sessions: Sessions,
         readonly config: string,
-        private readonly labels?: Record<string, string>,
+        /** The fields that each report has. */
+        private readonly traits: object,
         private readonly hasSecrets = false,
     ) {
         super(sessions.context, `${config}/clients`);
@@ -108,7 +109,7 @@ export class Reporter extends Service {
         await this.#use.backOff(this.untilStopped);
         try {
             const session = await this.#use.attach(this.context.limit(this));
-            if (!(await this.#put(session, this.name)))
+            if (!(await this.#put(session, this.#name)))
                 await this.#resolveConflict(session);
             await changed.waitFor(
                 () => this.#settled !== this.#result || session.ended.isSet,
@@ -148,17 +149,17 @@ export class Reporter extends Service {
                 () => this.#isUrgent,
                 within(NAME_RETRY_MS, this.signal),
             );
-            if (await this.#put(session, this.name)) return;
+            if (await this.#put(session, this.#name)) return;
         }
         let number = 2;
-        while (!(await this.#put(session, `${name}-${number}`))) number++;
+        while (!(await this.#put(session, `${name}~${number}`))) number++;
     }
 
     /** Returns false if another session has the name. */
     async #put(session: Session, name: string): Promise<boolean> {
         const result = this.#unsentFailure ?? this.#result;
         const request = new Request("PUT", `${this.path}/${segment(name)}`, {
-            body: { session: session.id, labels: this.labels, ...result },
+            body: { session: session.id, ...this.traits, ...result },
         });
         try {
             await session.send(request, this.context.limit(this));
@@ -174,7 +175,7 @@ export class Reporter extends Service {
             return false;
         }
         this.#hasConflict = false;
-        this.name = name;
+        this.#name = name;
         this.#settle(result);
         return true;
     }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use recipes::config::{Rollout, RolloutState, Step, StopCause};
+use recipes::config::{Rollout, RolloutState, Scope, Step, StopCause};
 
 use crate::request::duration::ApiDuration;
 
@@ -23,8 +23,8 @@ pub(super) fn detail(rollout: &Rollout, silent: &[String], failed: &[String]) ->
             "All steps have passed; to give the release to all clients, promote it.".to_owned()
         }
         (RolloutState::Running, _) if rollout.tally.bake.is_some() => format!(
-            "Step {number} bakes for {}, and then waits for a keepalive from each client that \
-             took the release{silent}.",
+            "Step {number} needs a keepalive from each client that took the release, sent after \
+             the bake of {}{silent}.",
             time(step.map(|step| step.bake_ms.into()))
         ),
         (RolloutState::Running, _) => format!(
@@ -33,10 +33,12 @@ pub(super) fn detail(rollout: &Rollout, silent: &[String], failed: &[String]) ->
         ),
         (RolloutState::RolledBack, Some(StopCause::Timeout)) => {
             // Recycled workers can cause each of the obstacles, depending on the moment.
-            let remedy = if rollout.plan.allow_restarts {
-                ""
-            } else {
+            let remedy = if rollout.was_interrupted && !rollout.plan.allow_restarts {
                 "; if healthy clients restart faster than the bake, set allow_restarts"
+            } else if rollout.tally.applied >= rollout.min_acks() {
+                "; the timeout must cover a third of their TTL, and 11s more with health checks"
+            } else {
+                ""
             };
             format!(
                 "Step {number} did not pass within {}, because {}{silent}{remedy}.",
@@ -55,12 +57,22 @@ pub(super) fn detail(rollout: &Rollout, silent: &[String], failed: &[String]) ->
 fn obstacle(rollout: &Rollout) -> String {
     let (selected, needed) = (rollout.selected(), rollout.min_acks());
     let applied = rollout.tally.applied;
-    if selected < needed {
+    if selected == 0
+        && let Some(Scope::Selector(labels)) = rollout.present_step().map(|step| &step.scope)
+    {
+        let labels: Vec<_> = labels
+            .iter()
+            .map(|(name, value)| format!("{name}={value}"))
+            .collect();
+        format!("no connected client matches {}", labels.join(","))
+    } else if selected < needed {
         format!("it selects {selected} of the connected clients, and needs {needed}")
     } else if applied < needed {
         format!("{applied} of its clients applied the release, and it needs {needed}")
+    } else if rollout.was_interrupted {
+        "too few of its clients ran the release for a whole bake".to_owned()
     } else {
-        "its clients did not stay for a whole bake, or were not all heard from after it".to_owned()
+        "its clients did not all send a result and a keepalive after the bake".to_owned()
     }
 }
 

@@ -27,8 +27,7 @@ public record Rollout(List<Step> steps, boolean allowRestarts) {
    * @param maxFailures how many clients may fail. One more rolls the release back
    * @param maxFailurePercent replaces {@code maxFailures} unless it is null
    * @param bake how long those clients must live before the next step; null for 30 s
-   * @param timeout the time beyond two bakes after which the release is rolled back; null for 10
-   *     minutes
+   * @param timeout the step fails after this time plus twice the bake; null for 10 minutes
    */
   public record Step(
       Integer percent,

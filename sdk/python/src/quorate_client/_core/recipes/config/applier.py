@@ -66,8 +66,9 @@ class Applier(Service):
         swap: Callable[[Any, Release], None],
     ) -> None:
         super().__init__(context.channel, context.services, path)
-        labels = subscription.client_labels or {}
-        self.reporter = Reporter(context, path, labels, redacts=subscription.secrets)
+        labels = dict(subscription.client_labels or {})
+        traits = {"labels": labels, "has_health_check": bool(subscription.health)}
+        self.reporter = Reporter(context, path, traits, redacts=subscription.secrets)
         self._subscription = subscription
         self._swap = swap
         cache = subscription.cache

@@ -32,7 +32,7 @@ class Reporter(Service):
     stops_last = True
 
     def __init__(
-        self, context: Context, path: str, labels: Mapping[str, str], *, redacts: bool
+        self, context: Context, path: str, traits: Mapping[str, Any], *, redacts: bool
     ) -> None:
         super().__init__(context.channel, context.services, f"the report for {path}")
         self.name = self.channel.options.name
@@ -46,7 +46,8 @@ class Reporter(Service):
         self._is_forked = False
         self._context = context
         self._path = path
-        self._labels = dict(labels)
+        # The fields that each report has.
+        self._traits = traits
         self._redacts = redacts
         self._use = Use(context.sessions)
         # The last result that a member has stored or refused in the present session.
@@ -54,8 +55,8 @@ class Reporter(Service):
 
     def for_child(self) -> "Reporter":
         """The child of a fork takes a numbered name at once: its parent is alive."""
-        child = Reporter(self._context, self._path, self._labels, redacts=self._redacts)
-        child.name += "-2"
+        child = Reporter(self._context, self._path, self._traits, redacts=self._redacts)
+        child.name += "~2"
         child.result = self.result
         child._is_forked = True
         return child
@@ -128,13 +129,13 @@ class Reporter(Service):
             if await self._put(session, self.name):
                 return
         number = 2
-        while not await self._put(session, f"{options.name}-{number}"):
+        while not await self._put(session, f"{options.name}~{number}"):
             number += 1
 
     async def _put(self, session: Session, name: str) -> bool:
         """Returns false if another session has the name."""
         result = self._unsent_failure or self.result
-        body = {"session": session.lease.id, "labels": self._labels, **result}
+        body = {"session": session.lease.id, **self._traits, **result}
         request = Request("PUT", f"{self._path}/clients/{segment(name)}", body)
         try:
             await session.lease.send(request, self.channel.deadline())

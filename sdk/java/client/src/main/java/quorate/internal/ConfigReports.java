@@ -15,7 +15,7 @@ import quorate.ProblemException;
  * Tells the cluster what became of the newest release, once in each session.
  *
  * <p>Another session can have the client's name. If that is this service before a restart, it ends
- * within a TTL. So the client takes {@code name-2} only after two TTLs, or for an urgent report.
+ * within a TTL. So the client takes {@code name~2} only after two TTLs, or for an urgent report.
  */
 final class ConfigReports implements Runnable {
   /**
@@ -51,7 +51,7 @@ final class ConfigReports implements Runnable {
   private final AtomicReference<Report> unsentFailure = new AtomicReference<>();
 
   private volatile CompletableFuture<Void> changed = new CompletableFuture<>();
-  private volatile String name;
+  private String name;
   private boolean hasConflict;
   private Session session;
   private Runnable removeListener = () -> {};
@@ -74,11 +74,6 @@ final class ConfigReports implements Runnable {
             .limit(CAUSES_MAX)
             .reduce(error, (outer, inner) -> inner);
     return root == error ? error.toString() : error + "; caused by " + root;
-  }
-
-  /** Returns the name under which rollouts know this client. */
-  String name() {
-    return name;
   }
 
   void applying(long version) {
@@ -185,7 +180,7 @@ final class ConfigReports implements Runnable {
       }
       if (report.isUrgent || number > 1 || Clock.now() >= limit) {
         number++;
-        candidate = core.options.name() + "-" + number;
+        candidate = core.options.name() + "~" + number;
       } else {
         report.settled.complete(null);
         call.await(changed, Clock.now() + NAME_RETRY_MS);
@@ -210,6 +205,7 @@ final class ConfigReports implements Runnable {
         new Json()
             .put("session", session.id)
             .put("labels", options.clientLabels())
+            .put("has_health_check", options.health() != null)
             .put("version", report.version)
             .put("status", report.status)
             .put("error", report.error);

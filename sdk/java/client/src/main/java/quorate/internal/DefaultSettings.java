@@ -176,17 +176,16 @@ final class DefaultSettings<T> implements Settings<T> {
   }
 
   private Request request(String suffix) {
-    return configuration.read(suffix, options, reports.name());
+    return configuration.read(suffix, options, core.options.name());
   }
 
   private void follow() {
     Call call = Call.until(stop);
     long retryAfterMs = 0;
-    String name = reports.name();
     Request request = request("/events").stream();
     request.detour = streamDetour;
     try {
-      readStream(request, name, call);
+      readStream(request, call);
     } catch (Transport.AttemptException e) {
       retryAfterMs = e.retryAfterMs;
     } finally {
@@ -196,13 +195,12 @@ final class DefaultSettings<T> implements Settings<T> {
     core.transport.reconnects.await(call, Math.max(retryAfterMs, backoff.nextMs()));
   }
 
-  /** Reads one connection, until the client changes its name. */
-  private void readStream(Request request, String name, Call call)
-      throws Transport.AttemptException {
+  /** Reads one connection. */
+  private void readStream(Request request, Call call) throws Transport.AttemptException {
     Exchange stream = core.transport.attempt(request, call, EventStream.SILENCE_MAX_MS);
     try {
       String line;
-      while ((line = stream.readLine()) != null && name.equals(reports.name())) {
+      while ((line = stream.readLine()) != null) {
         call.check();
         Json event = Json.parse(line);
         Json data = event.object("data");

@@ -35,9 +35,10 @@ final class RestartKeys {
         ConfigurationPropertiesBean.getAll(context).values().stream()
             .filter(bean -> !follows(bean))
             .map(bean -> bean.getAnnotation().prefix());
-    prefixes =
-        Stream.concat(Stream.of("spring", "server"), ofBeans).map(RestartKeys::parse).toList();
-    livePrefixes = live.stream().map(RestartKeys::parse).toList();
+    Stream<String> ofSpring = Stream.of("spring", "server", "management.server", "logging");
+    prefixes = Stream.concat(ofSpring, ofBeans).map(RestartKeys::parse).toList();
+    Stream<String> levels = Stream.of("logging.level", "logging.group");
+    livePrefixes = Stream.concat(levels, live.stream()).map(RestartKeys::parse).toList();
   }
 
   boolean contains(String key) {

@@ -147,7 +147,13 @@ class SpringConfigTest extends MemberFixture {
   }
 
   @ParameterizedTest
-  @ValueSource(strings = {"spring.datasource.password", "rateLimit.burst"})
+  @ValueSource(
+      strings = {
+        "spring.datasource.password",
+        "rateLimit.burst",
+        "management.server.port",
+        "logging.file.name"
+      })
   void aValueThatNeedsARestartRollsItsReleaseBack(String key) throws Exception {
     client.publish(SHOP, Map.of("pool.size", 1));
     try (var context = application().properties("quorate.config.secrets=true").run()) {
