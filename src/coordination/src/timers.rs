@@ -227,14 +227,17 @@ impl TimerEnds {
     /// not block the other timers of its namespace.
     async fn hear_from_clients(&self, payer: Payer, end: &EndWait) -> Result<(), ReadError> {
         let ended_at = Instant::now();
-        loop {
+        // If the listed workers all leave, their replacements must vouch for the release. If those
+        // stop cleanly too, the workers are just recycled before their first keepalive.
+        for _listing in 0..2 {
             let job = self.source.begin(payer.clone()).await;
             let bake = BakeEnd::read(&self.member, end, ended_at).await?;
             drop(job);
             if bake.hear_from_all().await? {
-                return Ok(());
+                break;
             }
         }
+        Ok(())
     }
 
     /// Returns the command that ends a timer; `None` if the timer has changed while its job waited.

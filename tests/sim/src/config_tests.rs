@@ -103,8 +103,8 @@ fn recycled_workers_pass_only_a_step_that_allows_restarts() {
         let rollout = simulate(async |cluster| {
             let operator = begin_short_bake(cluster, allow_restarts).await;
             for _ in 0..40 {
-                // It outlives its first keepalive, but not the bake.
-                let worker = start_worker(&operator, "5s").await;
+                // It stops before the end of the bake, and before its first keepalive.
+                let worker = start_worker(&operator, "30s").await;
                 sleep(Duration::from_millis(1900)).await;
                 worker.close().await;
             }

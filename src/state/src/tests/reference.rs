@@ -520,6 +520,12 @@ impl Ledger for Reference {
         self.leases.get(&id).map(|lease| lease.0)
     }
 
+    fn mark_as_timer(&mut self, id: LeaseId) {
+        if let Some((ttl, checkpoint)) = self.leases.get_mut(&id) {
+            *checkpoint = *ttl;
+        }
+    }
+
     fn put(&mut self, key: Bytes, value: Bytes, lease: LeaseId) -> ReferenceResult<()> {
         Self::put(
             self,
