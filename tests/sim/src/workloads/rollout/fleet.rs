@@ -61,17 +61,21 @@ impl Fleet {
             casualties: Arc::default(),
             tasks: JoinSet::new(),
         };
-        fleet.scale();
+        for role in ROLES {
+            fleet.add(role);
+        }
         fleet
     }
 
     /// Doubles or halves the fleet. The roles alternate, so each keeps an instance.
     pub(super) fn scale(&mut self) {
         let is_large = self.instances.len() > ROLES.len();
-        for role in ROLES {
+        for index in 0..ROLES.len() {
             if is_large {
                 self.stop_oldest(Stop::Drain);
             } else {
+                // A crash changes which role comes first.
+                let (role, _) = self.instances[index];
                 self.add(role);
             }
         }
