@@ -472,7 +472,8 @@ impl Tick {
         };
         let skipped = schedule.skipped;
         if schedule.next_at_ms == Some(self.due_ms) {
-            if self.now_ms >= self.due_ms {
+            // After the clock has gone back and forth, the latest time can have had its message.
+            if self.now_ms >= self.due_ms && schedule.last_at_ms != Some(self.latest_ms) {
                 self.send(ledger, &messages, &mut schedule)?;
             }
             schedule.next_at_ms = self.next_ms;

@@ -291,3 +291,23 @@ fn a_pause_undoes_no_change_or_deletion_that_came_in_between() {
         assert_eq!(ledger, before);
     }
 }
+
+#[test]
+fn a_clock_that_goes_back_and_forth_does_not_repeat_the_last_time() {
+    let mut ledger = MemoryLedger::default();
+    set(&mut ledger, "* * * * *", None, 300);
+    let sent = tick(&mut ledger, 300, 400);
+    let mut schedule = None;
+    for (due_ms, now_ms, latest_ms, next_ms) in [(400, 50, 400, 100), (100, 350, 300, 400)] {
+        let tick = Tick {
+            key: KEY.into(),
+            due_ms,
+            now_ms,
+            latest_ms,
+            next_ms: Some(next_ms),
+            ..Tick::default()
+        };
+        schedule = run(&mut ledger, tick).schedule;
+    }
+    assert_eq!(schedule, sent);
+}
