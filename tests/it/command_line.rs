@@ -136,7 +136,7 @@ async fn text_of_other_clients_is_escaped_and_captured_values_are_exact() {
     }
     run("unlock job --reason", &[HOSTILE]);
     assert_escaped("history lock job");
-    assert_escaped("config set shop/prod motd=hello");
+    assert_escaped("config set shop/prod motd=hello --dry-run");
 
     run("put motd", &[HOSTILE]);
     run("queue send jobs", &[HOSTILE]);

@@ -107,9 +107,14 @@ class Fault:
 
 
 class Proxy:
-    """Serves the members at `urls`. With a `prefix`, it refuses paths without it."""
+    """Serves the members at `urls`. With a `prefix`, it refuses paths without it.
 
-    def __init__(self, cluster, prefix=""):
+    With a `namespace`, it ignores the clients of other scenarios. These can still retry
+    at a port that their own proxy has freed.
+    """
+
+    def __init__(self, cluster, prefix="", namespace=""):
+        self._foreign = re.compile(f"/v1/ns/(?!{namespace})test-")
         self.requests = []
         self.accepted = []  # the member of each connection
         self.peak_connections = 0
@@ -221,6 +226,9 @@ class Proxy:
         self._connections.remove(connection)
 
     async def _handle(self, connection, request):
+        if self._foreign.search(request.line):
+            connection.close()
+            return
         self.requests.append(request)
         fault = next((each for each in self._faults if each.takes(request)), None)
         action = fault and fault.action

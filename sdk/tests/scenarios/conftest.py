@@ -52,9 +52,12 @@ def start_driver(request, pool, program):
 
 
 @pytest.fixture
-def new_proxy(cluster):
+def new_proxy(cluster, api):
+    def start():
+        return proxies.enter_context(closing(Proxy(cluster, namespace=api.namespace)))
+
     with ExitStack() as proxies:
-        yield lambda: proxies.enter_context(closing(Proxy(cluster)))
+        yield start
 
 
 @pytest.fixture

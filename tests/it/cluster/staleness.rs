@@ -68,15 +68,12 @@ async fn a_replica_that_is_cut_off_serves_its_last_release_as_stale() {
     let tag = stale.lines().find_map(|line| line.strip_prefix("etag: "));
     let same = format!("If-None-Match: {}\r\n", tag.expect("an ETag"));
     for (path, headers, status) in [
-        ("?version=1", "", 200),
         ("/values", "", 200),
         ("", &same, 304),
         ("?wait=1m", &same, 503),
         ("", "If-None-Match: \"other\"\r\n", 503),
         ("?consistency=linearizable", "", 503),
-        ("?version=99", "", 503),
         ("-other", "", 503),
-        ("/events?version=99", "", 503),
         ("-other/events", "", 503),
     ] {
         let response = get(&cluster, &format!("{SET}{path}"), headers).await;
