@@ -11,7 +11,8 @@ use crate::protocol::request::Request;
 
 impl Quorate {
     /// Releases the live configuration with the changes in a JSON object, and returns the new
-    /// version. A null deletes its item. A release that breaks the schema is an [`Error::Problem`].
+    /// version. A null deletes its item. A release that breaks the schema is an
+    /// [`Error::Problem`](crate::Error::Problem).
     pub fn publish(&self, name: &str, changes: Value) -> Publish {
         Publish {
             client: self.clone(),
