@@ -10,10 +10,12 @@ const TICK: &str = "/v1/schedules/tick";
 const RECORD: &str = "/v1/kv/%2Fdefault%2Fschedules%2Ftick";
 const TIMER: &str = "/v1/kv/%2F_timers%2Fdefault%2Fschedules%2Ftick";
 
-/// Makes the schedule due now.
+/// Makes the schedule due now, but later than its last run, since no time gets two messages.
 async fn let_time_come(client: Client) {
     let now = std::time::UNIX_EPOCH.elapsed().expect("a time after 1970");
-    set_next_time(client, now.as_secs() * 1000).await;
+    let last_ms = client.get(RECORD).await.json()["last_at_ms"].as_u64();
+    let earliest_ms = last_ms.map_or(0, |last_ms| last_ms + 1);
+    set_next_time(client, earliest_ms.max(now.as_secs() * 1000)).await;
 }
 
 async fn set_next_time(client: Client, at_ms: u64) {
