@@ -139,11 +139,11 @@ lint-other: ## Checks the dependencies, the API's compatibility, the console, sc
 	scripts/lint-deploy.sh $(OR_SKIP)
 
 ##@ Long campaigns
-.PHONY: test-long long-clients sim sim-validated bugs faults kills overload soak churn age wan fuzz
+.PHONY: test-long long-clients sim sim-validated bugs faults kills overload memory soak churn age wan fuzz
 .PHONY: upgrade scenarios restarts fleet macos kubernetes round-trip keycloak advisories
 
 # .github/workflows/nightly.yml has a job for each of these.
-test-long: CAMPAIGNS = long-clients macos upgrade round-trip keycloak scenarios restarts fleet faults kills overload soak age wan fuzz sim sim-validated bugs
+test-long: CAMPAIGNS = long-clients macos upgrade round-trip keycloak scenarios restarts fleet faults kills overload memory soak age wan fuzz sim sim-validated bugs
 test-long: ## The targets of this group except churn, kubernetes and advisories, or only CAMPAIGNS="kills sim"
 	SEEDS=2000 scripts/stages.sh $(CAMPAIGNS)
 
@@ -177,6 +177,11 @@ overload: $(if $(PROGRAM),,build) ## The scenarios of SECURITY.md at full size; 
 		$(CARGO) test $(WORKSPACE) --test it -- --nocapture --test-threads 1 \
 		$(or $(foreach name,$(ONLY),bursts::$(name) honest::$(name)),bursts:: honest::) || exit; \
 	done
+
+memory: $(if $(PROGRAM),,build) ## Requests as large as the memory, at members in cgroups; takes PROGRAM and ONLY="full_leases schema"
+	QUORATE_OVERLOAD_PROGRAM="$(abspath $(or $(PROGRAM),$(TARGET_DIR)/release/quorate))" \
+		$(CARGO) test $(WORKSPACE) --test it -- --ignored --nocapture --test-threads 1 \
+		$(or $(ONLY:%=overload::memory::%),overload::memory::)
 
 soak: QUOTA_MIB ?= 64
 soak: $(if $(PROGRAM),,build) ## Writes ten quotas to three members, and plots their resources; takes PROGRAM, QUOTA_MIB
@@ -253,7 +258,7 @@ stored-data: $(if $(PROGRAM),,test-program) ## Writes the data that later builds
 	$(WITH_TOOLS) tests/compatibility/write.py "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)"
 
 ##@ Benchmarks and packages
-.PHONY: bench-build bench bench-summary bench-sdk dist dist-check
+.PHONY: bench-build bench bench-sdk dist dist-check
 
 # One command for both, so that they share their dependencies.
 bench-build:
@@ -261,12 +266,6 @@ bench-build:
 
 bench: bench-build ## Measures the program beside etcd, and writes bench/REPORT.md; takes PROGRAM and ARGS
 	"$(TARGET_DIR)/release/bench" --quorate "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" $(ARGS)
-
-bench-summary: PROFILES = release
-bench-summary: bench-build ## Repeats the README's figures and chart, in bench/summary; takes PROFILES (release, dist) and ARGS
-	$(if $(filter dist,$(PROFILES)),$(CARGO) build --profile dist)
-	"$(TARGET_DIR)/release/bench" --summary --servers etcd,quorate \
-		$(PROFILES:%=--quorate "$(TARGET_DIR)/%/quorate") $(ARGS)
 
 bench-sdk: $(if $(PROGRAM),,build) ## Measures the SDKs beside their rivals, and fleets in failovers for bench/sdk/REPORT.md; takes PROGRAM, ARGS and FLEET_ARGS
 	bench/sdk/run.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" $(ARGS)

@@ -1,8 +1,9 @@
-//! Keys and values of the load. They are made before the load starts.
+//! Keys and values of the load.
 //!
-//! Each key and value is a slice of shared memory, so that a request needs no allocation and no
-//! copy before it is encoded. Values are random bytes, and differ between keys, so that compression
-//! has no effect. The same seed gives the same keys, values and choices for every server.
+//! Each key and small value is a slice of shared memory, so that a request needs no allocation and
+//! no copy before it is encoded. Values are random bytes, and differ between keys, so that
+//! compression has no effect. The same seed gives the same keys, values and choices for every
+//! server.
 
 use bytes::{Bytes, BytesMut};
 use rand::rngs::StdRng;
@@ -81,6 +82,14 @@ impl Picker {
     /// Chooses the number of a key.
     pub(crate) fn number(&mut self) -> usize {
         self.random.random_range(0..self.count)
+    }
+
+    /// Makes a value of new random bytes. Large slices of the shared memory would overlap, so a
+    /// server could compress them.
+    pub(crate) fn value(&mut self, bytes: usize) -> Bytes {
+        let mut value = vec![0; bytes];
+        self.random.fill_bytes(&mut value);
+        value.into()
     }
 
     /// Returns true in `percent` of a hundred calls.

@@ -101,6 +101,26 @@ impl Load {
         &self.latencies
     }
 
+    /// Joins this load and the next one, as if they had shared one window.
+    pub(crate) fn followed_by(self, next: Self) -> Self {
+        let duration = self.duration + next.duration;
+        let share = self.duration.div_duration_f64(duration);
+        let mean = |own: f64, other: f64| own * share + other * (1.0 - share);
+        *self.latencies.histogram.lock() += &*next.latencies.histogram.lock();
+        Self {
+            latencies: self.latencies,
+            completed: self.completed + next.completed,
+            errors: Errors {
+                count: self.errors.count + next.errors.count,
+                first: self.errors.first.or(next.errors.first),
+            },
+            duration,
+            server_cpu_per_s: mean(self.server_cpu_per_s, next.server_cpu_per_s),
+            client_cpu_per_s: mean(self.client_cpu_per_s, next.client_cpu_per_s),
+            usage: next.usage,
+        }
+    }
+
     /// Makes the figures of a scenario that counts each operation as `weight` units, and measures
     /// its own `latencies`.
     pub(crate) fn sample(&self, weight: f64, latencies: &Latencies) -> Sample {

@@ -38,7 +38,7 @@ use crate::load::Window;
 use crate::report::Scope;
 use crate::results::Settings;
 use crate::runner::{Build, Run};
-use crate::scenarios::{Plan, Scenario};
+use crate::scenarios::{Plan, Scenario, large_store};
 use crate::scripts::{in_workspace, newest_etcd};
 use crate::servers::{Programs, ServerKind};
 
@@ -77,12 +77,16 @@ enum Task {
 #[derive(Debug, clap::Args)]
 struct RunArguments {
     /// Regular expression for the whole name of a scenario, such as `put-.*|cas`; may be given
-    /// several times [default: the whole report, with Curator and charts]
+    /// several times [default: the whole report, with Curator, charts and the large store]
     #[arg(long = "scenario", value_name = "REGEX")]
     scenarios: Vec<String>,
-    /// Only the scenarios and the chart of the project's README
+    /// Only the large store; the other sections of the report stay as they are
     #[arg(long, conflicts_with = "scenarios")]
-    summary: bool,
+    large_store: bool,
+    /// Minutes of overwrites in the large store; the later half gives the sustained figures
+    // The tokens of a trial last for an hour.
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..=40))]
+    minutes: u16,
     /// Servers, in turn: etcd, quorate, redis, baseline, baseline-2w, baseline-null,
     /// baseline-null-2w
     #[arg(
@@ -132,9 +136,8 @@ struct RunArguments {
     /// [default: target/bench of this workspace]
     #[arg(long)]
     data_root: Option<PathBuf>,
-    /// Directory for results.json and REPORT.md; with --summary or several builds, it gets a folder
-    /// for each build [default: bench for the whole report of one build, bench/summary for the
-    /// summary; otherwise, and with --quick, target/bench]
+    /// Directory for the results and REPORT.md; with several builds, it gets a folder for each
+    /// [default: bench; with --scenario, --quick or several builds, target/bench]
     #[arg(long)]
     out: Option<PathBuf>,
 }
@@ -194,10 +197,10 @@ impl RunArguments {
         let scope = self.scope();
         let mut scenarios = match scope {
             Scope::Whole => chosen_scenarios(report::SCENARIOS)?,
-            Scope::Summary => chosen_scenarios(report::SUMMARY)?,
+            Scope::LargeStore => Vec::new(),
             Scope::Chosen => chosen_scenarios(&self.scenarios)?,
         };
-        if self.members < CLUSTER_MEMBERS {
+        if self.members < CLUSTER_MEMBERS && !self.large_store {
             scenarios.retain(|scenario| !scenario.needs_cluster());
             anyhow::ensure!(
                 !scenarios.is_empty(),
@@ -205,7 +208,12 @@ impl RunArguments {
             );
         }
         let mut servers = chosen_servers(&self.servers)?;
-        servers.retain(|server| scenarios.iter().any(|scenario| scenario.suits(*server)));
+        if self.large_store {
+            servers.retain(|server| server.has_members());
+            anyhow::ensure!(!servers.is_empty(), "this needs --servers etcd or quorate");
+        } else {
+            servers.retain(|server| scenarios.iter().any(|scenario| scenario.suits(*server)));
+        }
         let etcd = match self.etcd.clone() {
             None if servers.contains(&ServerKind::Etcd) => Some(newest_etcd()?),
             named => named,
@@ -221,8 +229,8 @@ impl RunArguments {
     }
 
     fn scope(&self) -> Scope {
-        if self.summary {
-            Scope::Summary
+        if self.large_store {
+            Scope::LargeStore
         } else if self.scenarios.is_empty() {
             Scope::Whole
         } else {
@@ -264,12 +272,11 @@ impl RunArguments {
         let has_several_builds = self.quorate.len() > 1;
         // Only a run of the same kind replaces a recorded report.
         let folder = match self.scope() {
-            Scope::Whole if !self.quick && !has_several_builds => "bench",
-            Scope::Summary if !self.quick => "bench/summary",
-            Scope::Whole | Scope::Summary | Scope::Chosen => "target/bench",
+            Scope::Whole | Scope::LargeStore if !self.quick && !has_several_builds => "bench",
+            Scope::Whole | Scope::LargeStore | Scope::Chosen => "target/bench",
         };
         let out = self.out.clone().unwrap_or_else(|| in_workspace(folder));
-        if self.summary || has_several_builds {
+        if has_several_builds {
             out.join(build)
         } else {
             out
@@ -308,7 +315,26 @@ impl RunArguments {
             bulk_keys,
             followers,
             rate: self.rate,
+            large_store: self.large_store_size(),
             seed,
+        }
+    }
+
+    fn large_store_size(&self) -> large_store::Size {
+        if self.quick {
+            large_store::Size {
+                keys: 400,
+                periods: 3,
+                period_s: 1,
+                stage_s: 1,
+            }
+        } else {
+            large_store::Size {
+                keys: 120_000,
+                periods: self.minutes,
+                period_s: 60,
+                stage_s: 20,
+            }
         }
     }
 }
@@ -371,7 +397,6 @@ mod tests {
         assert_eq!(names(&["put-[0-9]+"]), ["put-64", "put-256"]);
         assert_eq!(names(&["hot-lock", "cas"]), ["hot-lock", "cas"]);
         assert_eq!(names(report::SCENARIOS), report::SCENARIOS);
-        assert_eq!(names(report::SUMMARY), report::SUMMARY);
         assert!(chosen_scenarios(&["put".to_owned()]).is_err());
         assert!(chosen_scenarios(&["(".to_owned()]).is_err());
     }

@@ -1,6 +1,8 @@
-//! CPU time and memory of a process, and the limit of open files.
+//! CPU time, memory and disk use of a process, and the limit of open files.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -29,9 +31,9 @@ impl Usage {
         let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
         Ok(Self {
             cpu: cpu_time(pid)?,
-            rss_kib: status_kib(&status, "VmRSS:").ok_or_else(|| unreadable(pid))?,
-            heap_kib: status_kib(&status, "RssAnon:").ok_or_else(|| unreadable(pid))?,
-            peak_rss_kib: status_kib(&status, "VmHWM:").ok_or_else(|| unreadable(pid))?,
+            rss_kib: number_after(&status, "VmRSS:").ok_or_else(|| unreadable(pid))?,
+            heap_kib: number_after(&status, "RssAnon:").ok_or_else(|| unreadable(pid))?,
+            peak_rss_kib: number_after(&status, "VmHWM:").ok_or_else(|| unreadable(pid))?,
         })
     }
 }
@@ -43,6 +45,29 @@ impl std::ops::AddAssign for Usage {
         self.heap_kib += other.heap_kib;
         self.peak_rss_kib += other.peak_rss_kib;
     }
+}
+
+/// Returns the bytes that process `pid` has written to disks since it started.
+///
+/// # Errors
+/// The process is gone, or the kernel does not count them.
+pub(crate) fn written_bytes(pid: u32) -> Result<u64, Failure> {
+    let counters = fs::read_to_string(format!("/proc/{pid}/io"))?;
+    number_after(&counters, "write_bytes:").ok_or_else(|| unreadable(pid))
+}
+
+/// Returns the disk space of all files below `folder`. A running server deletes files at any time,
+/// so one that cannot be read counts as empty.
+pub(crate) fn disk_bytes(folder: &Path) -> u64 {
+    const BLOCK_BYTES: u64 = 512;
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries
+        .map(|entry| match entry.metadata() {
+            Ok(metadata) if metadata.is_dir() => disk_bytes(&entry.path()),
+            Ok(metadata) => metadata.blocks() * BLOCK_BYTES,
+            Err(_) => 0,
+        })
+        .sum()
 }
 
 /// Raises the limit of open files to the maximum, for this process and the servers that it starts.
@@ -65,7 +90,7 @@ pub(crate) fn open_files_max() -> u64 {
 
 fn unreadable(pid: u32) -> Failure {
     Failure::broken(format!(
-        "/proc/{pid}/status has no figures: the process has probably ended"
+        "/proc/{pid} has no figures: the process has probably ended"
     ))
 }
 
@@ -81,8 +106,8 @@ fn cpu_time(_pid: u32) -> std::io::Result<Duration> {
     Err(std::io::ErrorKind::Unsupported.into())
 }
 
-fn status_kib(status: &str, name: &str) -> Option<u64> {
-    let line = status.lines().find_map(|line| line.strip_prefix(name))?;
+fn number_after(text: &str, name: &str) -> Option<u64> {
+    let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     line.split_whitespace().next()?.parse().ok()
 }
 
@@ -93,9 +118,9 @@ mod tests {
     #[test]
     fn memory_lines_are_found_by_name() {
         let status = "Name:\tx\nVmHWM:\t   900 kB\nVmRSS:\t   800 kB\n";
-        assert_eq!(status_kib(status, "VmRSS:"), Some(800));
-        assert_eq!(status_kib(status, "VmHWM:"), Some(900));
-        assert_eq!(status_kib(status, "VmSwap:"), None);
+        assert_eq!(number_after(status, "VmRSS:"), Some(800));
+        assert_eq!(number_after(status, "VmHWM:"), Some(900));
+        assert_eq!(number_after(status, "VmSwap:"), None);
     }
 
     #[test]

@@ -2,6 +2,11 @@
 //!
 //! All figures are medians over the rounds, with their range. Scenarios that a server does not
 //! offer, or that failed, are listed with the reason.
+//!
+//! The file has three parts, which can be measured separately: the short scenarios, the large
+//! store, and the section of `make wan`. A run replaces only the parts that it has measured.
+
+mod large_store;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -9,7 +14,7 @@ use std::fmt::Write as _;
 use crate::log_file::RECORD_BYTES;
 use crate::results::{Results, ServerResults};
 use crate::sample::{Metric, Outcome, median};
-use crate::targets;
+use crate::targets::{self, Target};
 
 /// The scenarios of the recorded report, which run by default.
 pub(crate) const SCENARIOS: &[&str] = &[
@@ -37,15 +42,9 @@ pub(crate) const SCENARIOS: &[&str] = &[
     "config-fleet",
 ];
 
-/// The scenarios of the summary chart, which the project's README shows.
-pub(crate) const SUMMARY: &[&str] = &[
-    "put-1-follower",
-    "put-64",
-    "get-64",
-    "get-1-follower",
-    "own-lock",
-    "leader-killed",
-];
+const LARGE_STORE_HEADING: &str = "\n## A large store\n";
+/// `bench/wan/report.py` writes the text from this heading on.
+const WAN_HEADING: &str = "\n## Slow networks, disks and DNS\n";
 
 const SUMMARY_CHART: Chart = Chart {
     name: "summary",
@@ -77,10 +76,10 @@ const COMMON: [Metric; 8] = [
 /// Extent of a report.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
-    /// [`SCENARIOS`], and the comparison with Curator.
+    /// [`SCENARIOS`], the comparison with Curator, and the large store.
     Whole,
-    /// [`SUMMARY`], without the targets.
-    Summary,
+    /// Only the large store.
+    LargeStore,
     /// The scenarios that the user has named.
     Chosen,
 }
@@ -97,22 +96,43 @@ impl Scope {
     pub(crate) fn charts(self) -> &'static [Chart] {
         match self {
             Self::Whole => &[SUMMARY_CHART, LATENCY_CHART, CURATOR_CHART],
-            Self::Summary => &[SUMMARY_CHART],
-            Self::Chosen => &[],
+            Self::LargeStore | Self::Chosen => &[],
         }
     }
 }
 
-/// Formats the report.
-pub(crate) fn render(results: &Results, scope: Scope) -> String {
+/// Returns `report` with new results of the short scenarios.
+pub(crate) fn with_scenarios(report: &str, results: &Results, scope: Scope) -> String {
+    let [_, large_store, wan] = parts(report);
+    [&render(results, scope), large_store, wan].concat()
+}
+
+/// Returns `report` with new results of the large store.
+pub(crate) fn with_large_store(report: &str, results: &Results) -> String {
+    let [scenarios, _, wan] = parts(report);
+    [scenarios, &large_store::render(results), wan].concat()
+}
+
+/// Splits a report into its three parts. A missing one is empty.
+fn parts(report: &str) -> [&str; 3] {
+    let (rest, wan) = report.split_at(report.find(WAN_HEADING).unwrap_or(report.len()));
+    let (scenarios, large_store) =
+        rest.split_at(rest.find(LARGE_STORE_HEADING).unwrap_or(rest.len()));
+    [scenarios, large_store, wan]
+}
+
+fn render(results: &Results, scope: Scope) -> String {
     let mut text = introduction(results, scope);
     let sections = [
-        ("Targets", targets(results, scope)),
+        ("Targets", targets(results)),
         ("Failures", gaps(results)),
         ("Ratios: Quorate ÷ etcd", ratios(results)),
         ("Figures", figures(results)),
         ("Scenarios", scenarios(results)),
-        ("Machine and settings", machine(results)),
+        (
+            "Machine and settings",
+            machine(results) + &settings(results) + &versions(results),
+        ),
     ];
     for (heading, body) in sections.iter().filter(|(_, body)| !body.is_empty()) {
         // Writing to a String cannot fail, here and below.
@@ -121,18 +141,7 @@ pub(crate) fn render(results: &Results, scope: Scope) -> String {
     text
 }
 
-/// Returns the end of a report that `make wan` has written (`bench/wan/report.py`), or "".
-pub(crate) fn wan_section(report: &str) -> &str {
-    report
-        .find("\n## Slow networks, disks and DNS\n")
-        .map_or("", |start| &report[start..])
-}
-
 fn introduction(results: &Results, scope: Scope) -> String {
-    let (command, method) = match scope {
-        Scope::Whole | Scope::Chosen => ("make bench", "README.md"),
-        Scope::Summary => ("make bench-summary", "../../README.md"),
-    };
     let settings = &results.settings;
     let mut text = format!(
         "# Quorate beside etcd\n\nClusters of {}, with TLS for clients, mTLS for peers, and a user \
@@ -140,7 +149,8 @@ fn introduction(results: &Results, scope: Scope) -> String {
          Quorate is the `{}` build of commit {}. A figure is the median of {} rounds of {} s, \
          with the lowest and the highest round in parentheses. [Scenarios](#scenarios) has the \
          loads.\n\
-         `{command}` writes this file, and [README.md]({method}) has the method.\n",
+         `make bench` writes this file, and [README.md](README.md) has the method. The sections \
+         after [Machine and settings](#machine-and-settings) name their own runs.\n",
         settings.members,
         results.machine.cores,
         results.build,
@@ -188,13 +198,21 @@ fn ratios(results: &Results) -> String {
     table
 }
 
-fn targets(results: &Results, scope: Scope) -> String {
-    if scope == Scope::Summary || results.settings.members != targets::MEMBERS {
+fn targets(results: &Results) -> String {
+    let table = table_of_targets(results, targets::SHORT);
+    if table.is_empty() {
+        return table;
+    }
+    table + "\nA target for several scenarios shows the worst one.\n"
+}
+
+fn table_of_targets(results: &Results, all: &[Target]) -> String {
+    if results.settings.members != targets::MEMBERS {
         return String::new();
     }
     let mut table = row(&["figure", "target", "measured", "verdict", "scenario"]) + &rule(5);
-    for target in targets::ALL {
-        let bound = target.bound.to_string();
+    for target in all {
+        let bound = target.show_bound();
         let Some((value, scenario)) = target.measured(results) else {
             table += &row(&[target.name, &bound, ABSENT, "not measured", ABSENT]);
             continue;
@@ -206,7 +224,7 @@ fn targets(results: &Results, scope: Scope) -> String {
         };
         table += &row(&[target.name, &bound, &target.show(value), verdict, scenario]);
     }
-    table + "\nA target for several scenarios shows the worst one.\n"
+    table
 }
 
 fn figures(results: &Results) -> String {
@@ -282,23 +300,28 @@ fn reason(outcome: &Outcome) -> Option<String> {
 
 fn machine(results: &Results) -> String {
     let machine = &results.machine;
-    let settings = &results.settings;
-    let mut list = format!(
+    format!(
         "- {} cores, {}, {} MiB of memory, Linux {}\n\
-         - load average before the run: {:.2}\n\
-         - {} rounds of {} s after {} s of warm-up; {} keys; {} shared connections; seed {}\n",
-        machine.cores,
-        machine.processor,
-        machine.memory_mib,
-        machine.kernel,
-        machine.load_average,
+         - load average before the run: {:.2}\n",
+        machine.cores, machine.processor, machine.memory_mib, machine.kernel, machine.load_average,
+    )
+}
+
+fn settings(results: &Results) -> String {
+    let settings = &results.settings;
+    format!(
+        "- {} rounds of {} s after {} s of warm-up; {} keys; {} shared connections; seed {}\n",
         settings.rounds,
         settings.duration_s,
         settings.warm_up_s,
         settings.keys,
         settings.connections,
         settings.seed,
-    );
+    )
+}
+
+fn versions(results: &Results) -> String {
+    let mut list = String::new();
     for (server, version) in &results.versions {
         let _ = writeln!(list, "- {server}: {version}");
     }
@@ -372,8 +395,8 @@ mod tests {
         ];
         let text = report(Metric::Throughput, &trials);
         assert_has(&text, "| put-64 | 2.90 | – |");
-        assert_has(&text, "| ≥ 3 | 2.90 | **missed** |");
-        assert_has(&text, "| ≥ 4.5 | – | not measured |");
+        assert_has(&text, "| ≥ 3.00 | 2.90 | **missed** |");
+        assert_has(&text, "| ≥ 4.50 | – | not measured |");
     }
 
     #[test]
@@ -397,7 +420,7 @@ mod tests {
             ("leader-killed", "quorate", 50.0),
             ("leader-frozen", "quorate", 500.0),
         ];
-        assert_has(&report(Metric::P50, &trials), "| ≤ 0.2 | 0.10 | reached |");
+        assert_has(&report(Metric::P50, &trials), "| ≤ 0.20 | 0.10 | reached |");
     }
 
     #[test]
@@ -410,12 +433,30 @@ mod tests {
         ];
         assert_has(
             &report(Metric::P50, &trials),
-            "| ≤ 0.5 | 0.60 | **missed** | get-1-follower |",
+            "| ≤ 0.50 | 0.60 | **missed** | get-1-follower |",
         );
         assert_has(
             &report(Metric::P50, &trials[..3]),
-            "| ≤ 0.5 | – | not measured |",
+            "| ≤ 0.50 | – | not measured |",
         );
+    }
+
+    #[test]
+    fn a_run_replaces_only_its_own_part_of_the_report() {
+        let of_commit = |commit: &str| Results {
+            commit: commit.to_owned(),
+            ..Results::default()
+        };
+        let wan = format!("{WAN_HEADING}\nA table.\n");
+        let text = with_scenarios(&wan, &of_commit("first"), Scope::Chosen);
+        let text = with_large_store(&text, &of_commit("second"));
+        let text = with_large_store(&text, &of_commit("third"));
+        assert_has(&text, "commit first");
+        let text = with_scenarios(&text, &of_commit("fourth"), Scope::Chosen);
+        assert_has(&text, "commit third");
+        assert_has(&text, "commit fourth");
+        assert_eq!(text.matches("of commit").count(), 2, "{text}");
+        assert!(text.ends_with(&wan), "{text}");
     }
 
     #[test]

@@ -9,9 +9,10 @@ use serde::Serialize;
 
 use crate::machine::Machine;
 use crate::sample::{Metric, Outcome, Sample};
+use crate::scenarios::large_store;
 
 /// Results of a run.
-#[derive(Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Results {
     /// Name of the build of Quorate, such as `release`.
     pub(crate) build: String,
@@ -48,12 +49,14 @@ pub(crate) struct Settings {
     pub(crate) followers: usize,
     /// Operations a second in an open loop.
     pub(crate) rate: u32,
+    /// Size and duration of the trial with a large store.
+    pub(crate) large_store: large_store::Size,
     /// Seed of all random data.
     pub(crate) seed: u64,
 }
 
 /// Results of a scenario.
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, Serialize)]
 pub(crate) struct ScenarioResults {
     /// Name of the scenario.
     pub(crate) name: String,
@@ -64,7 +67,7 @@ pub(crate) struct ScenarioResults {
 }
 
 /// Results of one server in one scenario.
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, Serialize)]
 pub(crate) struct ServerResults {
     /// Name of the server.
     pub(crate) server: String,

@@ -5,6 +5,8 @@
 //! of them. Each round begins with another server. Each trial has a new process with an empty data
 //! directory. Only neighbouring scenarios that write nothing share one.
 //!
+//! The large store comes last. It takes minutes, so each server has only one trial of it.
+//!
 //! Each build of Quorate has its own report. All reports have the same trials of the other servers.
 
 use std::collections::BTreeMap;
@@ -18,7 +20,7 @@ use crate::progress::Progress;
 use crate::report::{self, Scope};
 use crate::results::{Results, Settings};
 use crate::sample::{Failure, Outcome, Sample};
-use crate::scenarios::{Plan, Scenario};
+use crate::scenarios::{Plan, Scenario, large_store};
 use crate::scripts;
 use crate::servers::{Programs, Server, ServerKind};
 
@@ -59,8 +61,8 @@ struct Contender<'a> {
 }
 
 impl Run {
-    /// Runs all scenarios. Writes `results.json` and `REPORT.md` of each build after each scenario,
-    /// so that a cancelled run leaves its results up to then.
+    /// Runs all that was chosen. Writes the results and the report of each build after each
+    /// scenario, so that a cancelled run leaves its results up to then.
     ///
     /// # Errors
     /// The results cannot be written, or the disk cannot be measured. Failures of servers are
@@ -74,12 +76,22 @@ impl Run {
             std::fs::create_dir_all(out).with_context(|| format!("--out {}", out.display()))?;
             reports.push(self.empty_results(build, &commit, &machine).await);
         }
+        if self.scope != Scope::LargeStore {
+            self.run_scenarios(reports.clone()).await?;
+        }
+        if self.scope != Scope::Chosen {
+            self.run_large_store(reports).await?;
+        }
+        Ok(())
+    }
+
+    async fn run_scenarios(&self, mut reports: Vec<Results>) -> anyhow::Result<()> {
         let progress = Progress::new(self.iterations());
         let groups = self
             .scenarios
             .chunk_by(|one, next| one.only_reads() && next.only_reads());
         for group in groups {
-            let contenders = self.contenders(group);
+            let contenders = self.contenders(|kind| group.iter().any(|one| one.suits(kind)));
             for round in 0..self.settings.rounds {
                 for contender in contenders.iter().cycle().skip(round).take(contenders.len()) {
                     self.run_group(group, *contender, round, &mut reports, &progress)
@@ -101,6 +113,36 @@ impl Run {
         Ok(())
     }
 
+    /// Runs one trial of the large store for each server, and writes the results after each.
+    async fn run_large_store(&self, mut reports: Vec<Results>) -> anyhow::Result<()> {
+        let size = self.settings.large_store;
+        let timeout = ITERATION_TIMEOUT + Duration::from_secs(size.period_s) * size.periods.into();
+        let contenders = self.contenders(ServerKind::has_members);
+        let progress = Progress::new(contenders.len() * size.stages());
+        for contender in contenders {
+            let Contender { kind, build } = contender;
+            let step = format!("large store, {}", contender.name());
+            progress.begin(&step);
+            let mut record = |stage: &str, about: &'static str, result: Result<Sample, Failure>| {
+                let outcome = Outcome::from(result);
+                progress.end(&format!("{step}, {stage}"), &outcome);
+                for results in reports.iter_mut().filter(|own| contender.belongs_in(own)) {
+                    results.add(stage, about, &kind.to_string(), outcome.clone());
+                }
+            };
+            let trial = large_store::run(kind, &build.programs, &self.plan, size, &mut record);
+            if let Err(failure) = within(timeout, Box::pin(trial)).await {
+                record("trial", "the trial as a whole", Err(failure));
+            }
+            for (build, results) in self.builds.iter().zip(&reports) {
+                results.write(&build.out.join("large-store-results.json"))?;
+                build.update_report(|text| report::with_large_store(text, results))?;
+            }
+        }
+        progress.finish();
+        Ok(())
+    }
+
     async fn empty_results(&self, build: &Build, commit: &str, machine: &Machine) -> Results {
         let mut versions = BTreeMap::new();
         for server in &self.servers {
@@ -118,21 +160,20 @@ impl Run {
 
     fn write(&self, build: &Build, results: &Results) -> anyhow::Result<()> {
         results.write(&build.out.join("results.json"))?;
-        let path = build.out.join("REPORT.md");
-        let previous = std::fs::read_to_string(&path).unwrap_or_default();
-        let report = report::render(results, self.scope) + report::wan_section(&previous);
-        Ok(std::fs::write(path, report)?)
+        build.update_report(|text| report::with_scenarios(text, results, self.scope))
     }
 
     fn iterations(&self) -> usize {
         self.scenarios
             .iter()
-            .map(|scenario| self.contenders(&[*scenario]).len() * self.settings.rounds)
+            .map(|scenario| {
+                self.contenders(|kind| scenario.suits(kind)).len() * self.settings.rounds
+            })
             .sum()
     }
 
-    /// Returns the servers that suit a group: Quorate once for each build, and the others once.
-    fn contenders(&self, group: &[Scenario]) -> Vec<Contender<'_>> {
+    /// Returns the suitable servers: Quorate once for each build, and the others once.
+    fn contenders(&self, suits: impl Fn(ServerKind) -> bool) -> Vec<Contender<'_>> {
         let mut contenders = Vec::new();
         for &kind in &self.servers {
             let builds = if kind == ServerKind::Quorate {
@@ -140,7 +181,7 @@ impl Run {
             } else {
                 &self.builds[..1]
             };
-            if group.iter().any(|scenario| scenario.suits(kind)) {
+            if suits(kind) {
                 contenders.extend(builds.iter().map(|build| Contender { kind, build }));
             }
         }
@@ -162,10 +203,7 @@ impl Run {
             let step = format!("{scenario}, {}, round {}", contender.name(), round + 1);
             progress.begin(&step);
             let trial = Box::pin(self.trial(*scenario, contender, &mut shared));
-            let outcome = match tokio::time::timeout(ITERATION_TIMEOUT, trial).await {
-                Ok(sample) => Outcome::from(sample),
-                Err(_) => Outcome::Failed(format!("not done after {ITERATION_TIMEOUT:?}")),
-            };
+            let outcome = Outcome::from(within(ITERATION_TIMEOUT, trial).await);
             progress.end(&step, &outcome);
             if matches!(outcome, Outcome::Failed(_)) {
                 // The server may be broken, so the next scenario starts another one.
@@ -197,6 +235,14 @@ impl Run {
     }
 }
 
+impl Build {
+    fn update_report(&self, update: impl FnOnce(&str) -> String) -> anyhow::Result<()> {
+        let path = self.out.join("REPORT.md");
+        let previous = std::fs::read_to_string(&path).unwrap_or_default();
+        Ok(std::fs::write(path, update(&previous))?)
+    }
+}
+
 impl Contender<'_> {
     fn name(self) -> String {
         if self.kind == ServerKind::Quorate {
@@ -209,4 +255,14 @@ impl Contender<'_> {
     fn belongs_in(self, results: &Results) -> bool {
         self.kind != ServerKind::Quorate || self.build.name == results.build
     }
+}
+
+/// Runs a trial, and fails it after `timeout`.
+async fn within<T>(
+    timeout: Duration,
+    trial: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    tokio::time::timeout(timeout, trial)
+        .await
+        .unwrap_or_else(|_| Err(Failure::broken(format!("not done after {timeout:?}"))))
 }

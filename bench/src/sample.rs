@@ -30,6 +30,10 @@ pub(crate) enum Metric {
     Heap,
     /// Highest resident memory of the server since it started, KiB.
     PeakRss,
+    /// Bytes that a member has written to its disk for each put.
+    Written,
+    /// Disk space of a member, KiB.
+    Disk,
     /// Operations that were refused or failed while the load ran.
     Errors,
     /// Median of a whole cycle of one contender of the hot lock (queue, hold, release), µs.
@@ -87,6 +91,8 @@ impl Metric {
             Self::Rss => "RSS, MiB",
             Self::Heap => "heap, MiB",
             Self::PeakRss => "peak RSS, MiB",
+            Self::Written => "written, KB/put",
+            Self::Disk => "disk, MiB",
             Self::Errors => "errors",
             Self::CycleP50 => "cycle p50, ms",
             Self::BytesEach => "bytes each",
@@ -125,7 +131,9 @@ impl Metric {
             Self::P50 | Self::P99 | Self::CycleP50 | Self::WriteGap => {
                 format!("{:.3}", value / 1_000.0)
             }
+            Self::Written => format!("{:.1}", value / 1_000.0),
             Self::Rss
+            | Self::Disk
             | Self::Heap
             | Self::PeakRss
             | Self::RestartedRss

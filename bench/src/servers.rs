@@ -22,7 +22,7 @@ use tokio::process::Command;
 use crate::baseline_server;
 use crate::certificate::Certificate;
 use crate::connection::{Connections, Endpoint};
-use crate::process::Usage;
+use crate::process::{self, Usage};
 use crate::redis::Redis;
 use crate::sample::Failure;
 use crate::users;
@@ -272,10 +272,22 @@ impl Server {
     /// # Errors
     /// Its process has ended.
     pub(crate) fn usage_of(&self, member: usize) -> Result<Usage, Failure> {
-        if !self.members[member].is_running() {
-            return Err(self.failed("has ended"));
-        }
-        Usage::new(self.members[member].pid())
+        Usage::new(self.pid_of(member)?)
+    }
+
+    /// Returns the bytes that all processes together have written to the disk.
+    ///
+    /// # Errors
+    /// A process has ended.
+    pub(crate) fn written_bytes(&self) -> Result<u64, Failure> {
+        (0..self.members.len())
+            .map(|member| process::written_bytes(self.pid_of(member)?))
+            .sum()
+    }
+
+    /// Returns the disk space of a member, in bytes.
+    pub(crate) fn disk_bytes_of(&self, member: usize) -> u64 {
+        process::disk_bytes(&self.members[member].data)
     }
 
     /// Kills the processes, as a crash would.
@@ -326,6 +338,13 @@ impl Server {
     /// Returns the programs of the run.
     pub(crate) fn programs(&self) -> &Programs {
         &self.programs
+    }
+
+    fn pid_of(&self, member: usize) -> Result<u32, Failure> {
+        if !self.members[member].is_running() {
+            return Err(self.failed("has ended"));
+        }
+        Ok(self.members[member].pid())
     }
 
     /// Adds a member that does not run yet, and returns its number.

@@ -1,17 +1,16 @@
 //! Targets for Quorate's figures, and the check whether a run has reached them.
 
-use std::fmt;
-
 use crate::results::Results;
 use crate::sample::Metric;
+use crate::scenarios::large_store::{LARGER_VALUES, SUSTAINED};
 
 /// Number of members for which the targets are set.
 pub(crate) const MEMBERS: usize = 3;
 
 const ETCD: Reference = Reference::Server("etcd");
 
-/// All targets.
-pub(crate) const ALL: &[Target] = &[
+/// The targets of the short scenarios.
+pub(crate) const SHORT: &[Target] = &[
     Target {
         name: "p50 of a put, one client at the leader ÷ etcd",
         scenarios: &["put-1-leader"],
@@ -170,6 +169,45 @@ pub(crate) const ALL: &[Target] = &[
     },
 ];
 
+/// The targets of the large store.
+pub(crate) const LARGE_STORE: &[Target] = &[
+    Target {
+        name: "sustained puts of 4 KiB a second ÷ etcd",
+        scenarios: &[SUSTAINED],
+        metric: Metric::Throughput,
+        against: ETCD,
+        bound: Bound::AtLeast(1.2),
+    },
+    Target {
+        name: "their p99 ÷ etcd",
+        scenarios: &[SUSTAINED],
+        metric: Metric::P99,
+        against: ETCD,
+        bound: Bound::AtMost(1.0),
+    },
+    Target {
+        name: "their bytes written ÷ etcd",
+        scenarios: &[SUSTAINED],
+        metric: Metric::Written,
+        against: ETCD,
+        bound: Bound::AtMost(3.2),
+    },
+    Target {
+        name: "a member's RSS during them, MiB",
+        scenarios: &[SUSTAINED],
+        metric: Metric::Rss,
+        against: Reference::Itself,
+        bound: Bound::AtMost(250.0 * 1_024.0),
+    },
+    Target {
+        name: "puts of 64 KiB a second ÷ etcd",
+        scenarios: &[LARGER_VALUES],
+        metric: Metric::Throughput,
+        against: ETCD,
+        bound: Bound::AtLeast(1.0),
+    },
+];
+
 /// Target for one figure of Quorate.
 pub(crate) struct Target {
     /// Its text in the report.
@@ -225,6 +263,15 @@ impl Target {
         }
     }
 
+    /// Formats the bound, in the unit of [`Self::show`].
+    pub(crate) fn show_bound(&self) -> String {
+        match self.bound {
+            Bound::AtLeast(bound) => format!("≥ {}", self.show(bound)),
+            Bound::Above(bound) => format!("> {}", self.show(bound)),
+            Bound::AtMost(bound) => format!("≤ {}", self.show(bound)),
+        }
+    }
+
     fn value_in(&self, scenario: &str, results: &Results) -> Option<f64> {
         let own = |scenario: &str| results.figure(scenario, "quorate", self.metric);
         match self.against {
@@ -246,16 +293,6 @@ impl Bound {
     }
 }
 
-impl fmt::Display for Bound {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::AtLeast(bound) => write!(formatter, "≥ {bound}"),
-            Self::Above(bound) => write!(formatter, "> {bound}"),
-            Self::AtMost(bound) => write!(formatter, "≤ {bound}"),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -263,7 +300,7 @@ mod tests {
 
     #[test]
     fn the_default_run_has_the_scenarios_of_every_target() {
-        for target in ALL {
+        for target in SHORT {
             match target.against {
                 // A script runs these.
                 Reference::Server("zookeeper") => continue,

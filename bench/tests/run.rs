@@ -1,7 +1,10 @@
-//! Tests of the whole program, with a short trial of the baseline, which needs no other program.
+//! Tests of the whole program, with short trials. Most use the baseline, which needs no other
+//! program. The large store needs the `quorate` that Cargo builds for the tests of the workspace.
 
 use std::path::Path;
 use std::process::{Command, Output};
+
+use testkit_process::Program;
 
 fn bench(directory: &Path, arguments: &[&str]) -> Output {
     let data = directory.join("data");
@@ -99,6 +102,53 @@ fn each_build_has_its_own_trials_and_shares_those_of_other_servers() {
         baselines.push(servers[0].clone());
     }
     assert_eq!(baselines[0], baselines[1]);
+}
+
+#[test]
+fn the_large_store_reports_each_stage_and_keeps_the_rest_of_the_report() {
+    let directory = tempfile::tempdir().unwrap();
+    let out = directory.path().join("out");
+    let earlier = "# The short scenarios of an earlier run\n";
+    std::fs::create_dir(&out).unwrap();
+    std::fs::write(out.join("REPORT.md"), earlier).unwrap();
+    let quorate = format!(
+        "--quorate={}",
+        Program::Quorate.command().get_program().display()
+    );
+    // One member needs no election, which could fail puts on a busy machine.
+    let arguments = [
+        "--large-store",
+        "--servers=quorate",
+        "--members=1",
+        &quorate,
+    ];
+    let output = bench(directory.path(), &arguments);
+    assert!(output.status.success(), "{output:?}");
+
+    let report = std::fs::read_to_string(out.join("REPORT.md")).unwrap();
+    assert!(report.starts_with(earlier), "{report}");
+    let text = std::fs::read_to_string(out.join("large-store-results.json")).unwrap();
+    let results: serde_json::Value = serde_json::from_str(&text).unwrap();
+    let names = [
+        "fill", "period-1", "period-2", "period-3", "put-4k", "get", "range", "put-64k",
+    ];
+    for (index, name) in names.into_iter().enumerate() {
+        let stage = &results["scenarios"][index];
+        assert_eq!(stage["name"], name, "{text}");
+        assert!(report.contains(&format!("| {name} |")), "{report}");
+        let outcome = &stage["servers"][0]["rounds"][0];
+        // A busy machine can stall for the whole second of a stage.
+        if outcome["failed"] == "no operation ended inside the window" {
+            continue;
+        }
+        let sample = &outcome["measured"];
+        assert!(sample["first_error"].is_null(), "{stage}");
+        for figure in ["throughput", "disk", "rss"] {
+            assert!(sample["figures"][figure].as_f64() > Some(0.0), "{stage}");
+        }
+        let overwrites = !["fill", "get", "range"].contains(&name);
+        assert_eq!(sample["figures"]["written"].is_f64(), overwrites, "{stage}");
+    }
 }
 
 #[test]

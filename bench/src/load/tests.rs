@@ -43,6 +43,31 @@ async fn errors_are_counted_beside_successes() {
     assert_eq!(load.plain_sample().first_error.as_deref(), Some("no"));
 }
 
+#[test]
+fn joined_loads_have_the_rate_and_the_percentiles_of_all_operations() {
+    let one_second = |completed, latency_ms| {
+        let latencies = Latencies::new();
+        for _ in 0..completed {
+            latencies.record(Duration::from_millis(latency_ms));
+        }
+        Load {
+            latencies,
+            completed,
+            errors: Errors::default(),
+            duration: Duration::from_secs(1),
+            server_cpu_per_s: 1.0,
+            client_cpu_per_s: 0.0,
+            usage: Usage::default(),
+        }
+    };
+    let joined = one_second(90, 1).followed_by(one_second(10, 100));
+    let figures = joined.plain_sample().figures;
+    assert_eq!(figures[&Metric::Throughput], 50.0);
+    assert_eq!(figures[&Metric::ServerCpu], 20_000.0);
+    assert!(figures[&Metric::P50] < 2_000.0);
+    assert!(figures[&Metric::P99] >= 100_000.0);
+}
+
 #[tokio::test]
 async fn a_run_without_a_success_fails_with_the_first_error() {
     let failure = run(vec![Timed(Err(Failure::broken("the first")))])

@@ -31,7 +31,8 @@ pub(crate) enum At {
     Follower,
 }
 
-type Kv = proto::etcdserverpb::kv_client::KvClient<Connection>;
+/// A client of the KV service.
+pub(super) type Kv = proto::etcdserverpb::kv_client::KvClient<Connection>;
 
 /// Maximum number of open requests at a fixed rate.
 const OPEN_LOOP_CLIENTS: usize = 256;

@@ -9,6 +9,7 @@ mod flag;
 mod hash;
 mod idle;
 mod kv;
+pub(crate) mod large_store;
 mod lease;
 mod limits;
 mod lock;

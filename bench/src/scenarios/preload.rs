@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use bytes::Bytes;
 use proto::etcdserverpb::PutRequest;
 use tokio::task::JoinSet;
 
@@ -23,6 +24,19 @@ const CLIENTS: usize = 256;
 /// # Errors
 /// A put fails.
 pub(super) async fn load(server: &Server, plan: &Plan, keys: &KeySpace) -> Result<(), Failure> {
+    load_values(server, plan, keys, KeySpace::value).await
+}
+
+/// Does the same as [`load`], with the value that `value_of` returns for the number of a key.
+///
+/// # Errors
+/// A put fails.
+pub(super) async fn load_values(
+    server: &Server,
+    plan: &Plan,
+    keys: &KeySpace,
+    value_of: fn(&KeySpace, usize) -> Bytes,
+) -> Result<(), Failure> {
     if matches!(server.kind(), ServerKind::Baseline(..)) {
         return Ok(());
     }
@@ -40,7 +54,7 @@ pub(super) async fn load(server: &Server, plan: &Plan, keys: &KeySpace) -> Resul
                     return Ok::<(), Failure>(());
                 }
                 let key = keys.key(number);
-                let value = keys.value(number);
+                let value = value_of(&keys, number);
                 kv.put(PutRequest {
                     key,
                     value,

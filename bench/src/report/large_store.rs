@@ -1,0 +1,101 @@
+//! The report's section about the large store.
+//!
+//! It can be measured without the rest of the report, so it names its own build and machine.
+
+use super::{
+    ABSENT, LARGE_STORE_HEADING, gaps, machine, ratio, row, rule, table_of_targets, versions,
+};
+use crate::results::{Results, ScenarioResults};
+use crate::sample::Metric;
+use crate::scenarios::large_store::PERIOD;
+use crate::targets;
+
+const FIGURES: [Metric; 7] = [
+    Metric::Throughput,
+    Metric::P99,
+    Metric::Written,
+    Metric::Disk,
+    Metric::Rss,
+    Metric::Heap,
+    Metric::PeakRss,
+];
+
+/// Formats the section, with its heading.
+pub(super) fn render(results: &Results) -> String {
+    let (periods, stages): (Vec<_>, Vec<_>) = results
+        .scenarios
+        .iter()
+        .partition(|stage| stage.name.starts_with(PERIOD));
+    let mut parts = vec![
+        LARGE_STORE_HEADING.to_owned(),
+        introduction(results),
+        machine(results) + &versions(results),
+        table_of_targets(results, targets::LARGE_STORE),
+        ratios(results, &stages),
+        "A pair is Quorate / etcd. Written bytes, disk space and memory are those of one member.\n"
+            .to_owned(),
+        figures(results, &stages),
+        figures(results, &periods),
+        gaps(results),
+    ];
+    parts.retain(|part| !part.is_empty());
+    parts.join("\n")
+}
+
+fn introduction(results: &Results) -> String {
+    let size = results.settings.large_store;
+    format!(
+        "Clusters of {} hold {} keys with random values of 4 KiB, which clients overwrite for {} \
+         periods of {} s. The sustained figures are those of the last {}. Each later stage takes \
+         {} s.\n\
+         Each server has one trial. Quorate is the `{}` build of commit {}.\n\
+         `make bench ARGS=--large-store` writes only this section, and \
+         [README.md](README.md#a-large-store) has the method.\n",
+        results.settings.members,
+        size.keys,
+        size.periods,
+        size.period_s,
+        size.sustained_periods(),
+        size.stage_s,
+        results.build,
+        results.commit,
+    )
+}
+
+fn ratios(results: &Results, stages: &[&ScenarioResults]) -> String {
+    let heading = [
+        "stage",
+        "load",
+        "throughput ÷ etcd",
+        "p99 ÷ etcd",
+        "bytes written ÷ etcd",
+    ];
+    let columns = [Metric::Throughput, Metric::P99, Metric::Written];
+    let mut table = row(&heading) + &rule(heading.len());
+    for stage in stages {
+        let mut cells = vec![stage.name.clone(), stage.about.to_owned()];
+        cells.extend(columns.map(|metric| ratio(results, &stage.name, "etcd", metric)));
+        table += &row(&cells);
+    }
+    table
+}
+
+fn figures(results: &Results, stages: &[&ScenarioResults]) -> String {
+    let mut heading = vec!["stage"];
+    heading.extend(FIGURES.map(Metric::heading));
+    let mut table = row(&heading) + &rule(heading.len());
+    for stage in stages {
+        let mut cells = vec![stage.name.clone()];
+        cells.extend(FIGURES.map(|metric| pair(results, &stage.name, metric)));
+        table += &row(&cells);
+    }
+    table
+}
+
+fn pair(results: &Results, stage: &str, metric: Metric) -> String {
+    let show = |server| {
+        let value = results.figure(stage, server, metric);
+        value.map_or_else(|| ABSENT.to_owned(), |value| metric.show(value))
+    };
+    format!("{} / {}", show("quorate"), show("etcd"))
+}

@@ -1,0 +1,310 @@
+//! A large store under sustained overwrites, with values as large as those of Kubernetes.
+//!
+//! A few seconds of load end before a server has to merge its files or drop its history, so they
+//! hide most of the cost of a write. This trial therefore runs for minutes on one cluster: it fills
+//! the store, overwrites random keys, reads, and finally puts larger values. Each stage is reported
+//! as soon as it ends. Memory, disk space and written bytes are those of one member.
+
+use std::time::{Duration, Instant};
+
+use proto::etcdserverpb::{CompactionRequest, PutRequest};
+use serde::Serialize;
+
+use super::kv::{self, Kv, Shape};
+use super::plan::Plan;
+use super::preload;
+use crate::connection::Connections;
+use crate::keys::{KeySpace, Picker};
+use crate::load::{Load, Operation, Window, drive};
+use crate::sample::{Failure, Metric, Sample};
+use crate::servers::{Programs, Server, ServerKind};
+
+/// Name of the summary of the last periods of overwrites.
+pub(crate) const SUSTAINED: &str = "put-4k";
+/// Name of the stage with larger values.
+pub(crate) const LARGER_VALUES: &str = "put-64k";
+/// Start of the name of each period of overwrites. Its number follows.
+pub(crate) const PERIOD: &str = "period-";
+
+const VALUE_BYTES: usize = 4 << 10;
+const LARGER_VALUE_BYTES: usize = 64 << 10;
+const CLIENTS: usize = 64;
+const RANGE_CLIENTS: usize = 16;
+const LARGER_VALUE_CLIENTS: usize = 8;
+/// The servers count their quotas differently and compact by different rules, so both are turned
+/// off. The compactions of [`Writer`] bound the size instead.
+const FLAGS: [&str; 2] = ["--quota-backend-bytes=-1", "--auto-compaction-retention=0"];
+
+/// Size and duration of the trial.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub(crate) struct Size {
+    /// Number of keys.
+    pub(crate) keys: usize,
+    /// Number of periods of overwrites. Each has its own figures.
+    pub(crate) periods: u16,
+    /// Duration of a period, in seconds.
+    pub(crate) period_s: u64,
+    /// Duration of each stage after the overwrites, in seconds.
+    pub(crate) stage_s: u64,
+}
+
+impl Size {
+    /// Returns the number of results of a trial: the periods, and the five other stages.
+    pub(crate) fn stages(self) -> usize {
+        usize::from(self.periods) + 5
+    }
+
+    /// Returns the number of periods in the summary: the later half, when the store has settled.
+    pub(crate) fn sustained_periods(self) -> u16 {
+        self.periods.div_ceil(2)
+    }
+}
+
+/// Runs the trial on a new cluster. Calls `report` with the name, the description and the result
+/// of each stage.
+///
+/// # Errors
+/// The cluster cannot be started or filled. A later failure is the result of its stage.
+pub(crate) async fn run(
+    kind: ServerKind,
+    programs: &Programs,
+    plan: &Plan,
+    size: Size,
+    mut report: impl FnMut(&str, &'static str, Result<Sample, Failure>),
+) -> Result<(), Failure> {
+    let mut server = Server::start(kind, programs).await?;
+    server.restart_with(&FLAGS).await?;
+    server.enable_auth().await?;
+    let plan = Plan {
+        keys: KeySpace::new(size.keys, plan.seed),
+        window: window_of(size.stage_s),
+        ..plan.clone()
+    };
+    let mut trial = Trial {
+        server,
+        plan,
+        pickers: size.keys,
+    };
+    let filled = trial.fill().await?;
+    report("fill", "the first put of each key", Ok(filled));
+
+    let mut periods = Vec::new();
+    for number in 1..=size.periods {
+        let period = trial.overwrite(VALUE_BYTES, CLIENTS, size.period_s).await;
+        let sample = period.as_ref().map(Puts::sample).map_err(Clone::clone);
+        report(&format!("{PERIOD}{number}"), "overwrites", sample);
+        periods.push(period);
+    }
+    let sustained = periods.split_off((size.periods - size.sustained_periods()).into());
+    let about = "sustained overwrites of 4 KiB, 64 clients";
+    report(SUSTAINED, about, summary(sustained));
+
+    let gets = trial.read(Shape::GET, CLIENTS).await;
+    report("get", "linearizable gets of random keys, 64 clients", gets);
+    let ranges = trial.read(Shape::Range, RANGE_CLIENTS).await;
+    report("range", "ranges of 100 keys, 16 clients", ranges);
+    let larger = trial
+        .overwrite(LARGER_VALUE_BYTES, LARGER_VALUE_CLIENTS, size.stage_s)
+        .await;
+    let about = "overwrites of 64 KiB, 8 clients";
+    report(LARGER_VALUES, about, larger.map(|puts| puts.sample()));
+    Ok(())
+}
+
+/// A stage needs no warm-up, because it follows the previous one without a pause.
+fn window_of(seconds: u64) -> Window {
+    Window {
+        warm_up: Duration::ZERO,
+        duration: Duration::from_secs(seconds),
+    }
+}
+
+/// Joins periods into one sample. It fails if a period has failed, because leaving that one out
+/// would favour the server.
+fn summary(periods: Vec<Result<Puts, Failure>>) -> Result<Sample, Failure> {
+    let periods: Vec<Puts> = periods.into_iter().collect::<Result<_, _>>()?;
+    let all = periods.into_iter().reduce(Puts::followed_by);
+    Ok(all.ok_or_else(|| Failure::broken("no period"))?.sample())
+}
+
+struct Trial {
+    server: Server,
+    plan: Plan,
+    /// Number of the last picker in use. Each writer gets a new one, or every period would repeat
+    /// the keys and values of the first.
+    pickers: usize,
+}
+
+impl Trial {
+    /// Puts each key once. It reports no written bytes, because the kernel counts too many in the
+    /// first segment of a log.
+    async fn fill(&self) -> Result<Sample, Failure> {
+        let keys = &self.plan.keys;
+        let begun = Instant::now();
+        let value = |keys: &KeySpace, number| keys.picker(number).value(VALUE_BYTES);
+        preload::load_values(&self.server, &self.plan, keys, value).await?;
+        let mut sample = Sample::default();
+        let throughput = keys.count() as f64 / begun.elapsed().as_secs_f64();
+        sample.set(Metric::Throughput, throughput);
+        Ok(Footprint::of(&self.server)?.added_to(sample))
+    }
+
+    async fn overwrite(
+        &mut self,
+        value_bytes: usize,
+        clients: usize,
+        seconds: u64,
+    ) -> Result<Puts, Failure> {
+        let server = &self.server;
+        let connections = self.plan.connect(server, clients).await?;
+        let root = Connections::open(&[server.root_endpoint_of(0)], 1).await?;
+        // Larger values go to fewer keys, so that a fast server does not fill the disk.
+        let key_count = self.plan.keys.count() * VALUE_BYTES / value_bytes;
+        let keys = KeySpace::new(key_count, self.plan.seed);
+        let mut writers = Vec::new();
+        for client in 0..clients {
+            self.pickers += 1;
+            writers.push(Writer {
+                kv: connections.kv(client),
+                root: root.kv(0),
+                keys: keys.clone(),
+                picker: keys.picker(self.pickers),
+                value_bytes,
+            });
+        }
+        let before = server.written_bytes()?;
+        let load = drive(writers, || server.usage(), window_of(seconds)).await?;
+        Ok(Puts {
+            load,
+            written_bytes: (server.written_bytes()? - before) / server.voters() as u64,
+            footprint: Footprint::of(server)?,
+        })
+    }
+
+    async fn read(&self, shape: Shape, clients: usize) -> Result<Sample, Failure> {
+        let sample = kv::run(&self.server, &self.plan, clients, shape).await?;
+        Ok(Footprint::of(&self.server)?.added_to(sample))
+    }
+}
+
+/// Results of overwrites.
+struct Puts {
+    load: Load,
+    /// The mean of the members.
+    written_bytes: u64,
+    footprint: Footprint,
+}
+
+impl Puts {
+    fn followed_by(self, next: Self) -> Self {
+        Self {
+            load: self.load.followed_by(next.load),
+            written_bytes: self.written_bytes + next.written_bytes,
+            footprint: self.footprint.max(next.footprint),
+        }
+    }
+
+    fn sample(&self) -> Sample {
+        let mut sample = self.load.plain_sample();
+        let puts = self.load.latencies().count();
+        sample.set(Metric::Written, self.written_bytes as f64 / puts as f64);
+        self.footprint.added_to(sample)
+    }
+}
+
+/// The highest memory and disk space among the members.
+#[derive(Clone, Copy, Default)]
+struct Footprint {
+    rss_kib: u64,
+    heap_kib: u64,
+    peak_rss_kib: u64,
+    disk_kib: u64,
+}
+
+impl Footprint {
+    fn of(server: &Server) -> Result<Self, Failure> {
+        let mut highest = Self::default();
+        for member in 0..server.voters() {
+            let usage = server.usage_of(member)?;
+            highest = highest.max(Self {
+                rss_kib: usage.rss_kib,
+                heap_kib: usage.heap_kib,
+                peak_rss_kib: usage.peak_rss_kib,
+                disk_kib: server.disk_bytes_of(member) / 1_024,
+            });
+        }
+        Ok(highest)
+    }
+
+    fn max(self, other: Self) -> Self {
+        Self {
+            rss_kib: self.rss_kib.max(other.rss_kib),
+            heap_kib: self.heap_kib.max(other.heap_kib),
+            peak_rss_kib: self.peak_rss_kib.max(other.peak_rss_kib),
+            disk_kib: self.disk_kib.max(other.disk_kib),
+        }
+    }
+
+    fn added_to(self, mut sample: Sample) -> Sample {
+        sample.set(Metric::Rss, self.rss_kib as f64);
+        sample.set(Metric::Heap, self.heap_kib as f64);
+        sample.set(Metric::PeakRss, self.peak_rss_kib as f64);
+        sample.set(Metric::Disk, self.disk_kib as f64);
+        sample
+    }
+}
+
+/// A client that overwrites random keys, and compacts when its put makes a compaction due.
+struct Writer {
+    kv: Kv,
+    root: Kv,
+    keys: KeySpace,
+    picker: Picker,
+    value_bytes: usize,
+}
+
+impl Operation for Writer {
+    async fn call(&mut self) -> Result<(), Failure> {
+        let request = PutRequest {
+            key: self.keys.key(self.picker.number()),
+            value: self.picker.value(self.value_bytes),
+            ..PutRequest::default()
+        };
+        let header = self.kv.put(request).await?.into_inner().header;
+        let header = header.ok_or_else(|| Failure::broken("a response has no header"))?;
+        let Some(revision) = due_compaction(header.revision, self.keys.count() as i64) else {
+            return Ok(());
+        };
+        let request = CompactionRequest {
+            revision,
+            physical: false,
+        };
+        match self.root.compact(request).await {
+            Ok(_) => Ok(()),
+            // The next compaction has overtaken this one.
+            Err(status) if status.code() == tonic::Code::OutOfRange => Ok(()),
+            Err(status) => Err(status.into()),
+        }
+    }
+}
+
+/// Returns the revision up to which the writer of `revision` must compact, if any.
+///
+/// As in Kubernetes, a compaction drops what is older than the previous one. But the interval
+/// counts puts instead of time, so that a faster server does not have to keep more history.
+fn due_compaction(revision: i64, interval: i64) -> Option<i64> {
+    (revision % interval == 0 && revision > interval).then_some(revision - interval)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_interval_has_one_compaction_which_keeps_that_interval() {
+        let compactions: Vec<_> = (1..400)
+            .filter_map(|revision| Some((revision, due_compaction(revision, 100)?)))
+            .collect();
+        assert_eq!(compactions, [(200, 100), (300, 200)]);
+    }
+}
