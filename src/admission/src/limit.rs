@@ -15,8 +15,6 @@ pub enum Limit {
     TxnRanges,
     /// The work budget of one write.
     WriteWork,
-    /// Bytes in the ranges of one write, or on one lease.
-    WriteData,
     /// Bytes of one response.
     ResponseSize,
     /// Bytes of a key.
@@ -62,13 +60,12 @@ pub struct LimitInfo {
 
 impl Limit {
     /// All limits, in the order of their declaration.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 19] = [
         Self::RequestSize,
         Self::TxnOps,
         Self::NestedTxnOps,
         Self::TxnRanges,
         Self::WriteWork,
-        Self::WriteData,
         Self::ResponseSize,
         Self::KeySize,
         Self::LeaseKeys,
@@ -115,21 +112,15 @@ impl Limit {
             },
             Self::WriteWork => LimitInfo {
                 name: "write-work",
-                subject: "work of a user's write",
+                subject: "work of a write",
                 flag: Some("--max-write-work"),
-                advice: "Read or delete the keys in parts.",
-            },
-            Self::WriteData => LimitInfo {
-                name: "write-data",
-                subject: "data in the ranges of a write, or on a lease",
-                flag: None,
-                advice: "Delete the keys in parts, or use several leases.",
+                advice: "Split the request. `quorate del --in-parts` deletes a range of any size.",
             },
             Self::ResponseSize => LimitInfo {
                 name: "response-size",
-                subject: "response to a transaction, or to a user's range",
-                flag: None,
-                advice: "Read page by page.",
+                subject: "response to a range or a transaction",
+                flag: Some("--max-client-memory"),
+                advice: "Read page by page, or give the member more memory.",
             },
             Self::KeySize => LimitInfo {
                 name: "key-size",
@@ -139,9 +130,10 @@ impl Limit {
             },
             Self::LeaseKeys => LimitInfo {
                 name: "lease-keys",
-                subject: "keys that a user attaches to a lease",
-                flag: None,
-                advice: "Use several leases.",
+                subject: "keys on a lease",
+                flag: Some("--max-write-work"),
+                advice: "Use several leases. `--max-write-work` raises only root's limit, which \
+                         all clients have while authentication is off.",
             },
             Self::Leases => LimitInfo {
                 name: "leases",

@@ -287,17 +287,17 @@ pub(crate) struct ServerFlags {
         value_parser = ctl::byte_size::<usize>
     )]
     max_client_memory: Option<usize>,
-    /// Maximum work of a write by a user other than root: 1 for each key or KiB that it reads, 4
-    /// for each that it writes or deletes
+    /// Maximum work of a write: 1 for each key or KiB that it reads, 4 for each that it writes or
+    /// deletes. The default is 400000, or less below 1 GiB of memory. Root always has at least
+    /// 400000 for each GiB, and so has everyone while authentication is off
     #[arg(
         long,
         help_heading = "Clients",
         env = "QUORATE_MAX_WRITE_WORK",
         value_name = "UNITS",
-        default_value_t = node::DEFAULT_WORK_MAX,
         value_parser = clap::value_parser!(u32).range(10_000..=1_000_000_000)
     )]
-    max_write_work: u32,
+    max_write_work: Option<u32>,
     #[command(flatten, next_help_heading = "Clients")]
     port: PortFlags,
     /// Automatic compaction: by age, or by number of revisions

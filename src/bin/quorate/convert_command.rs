@@ -79,6 +79,14 @@ pub(crate) fn print_imported(imported: EtcdImported, config: &RestoreConfig) -> 
          `quorate init`, turns it on and gives root that password."
     };
     writeln!(out, "{authentication}")?;
+    if imported.lease_memory_bytes > node::SAFE_MEMORY_BYTES as u64 {
+        eprintln!(
+            "Warning: one lease has so many keys or so much data that its end can exhaust a member \
+             with less than {} GiB of memory. Give each member that much, or delete the keys with \
+             `quorate del --in-parts` before the lease ends.",
+            imported.lease_memory_bytes.div_ceil(1 << 30)
+        );
+    }
     Ok(())
 }
 

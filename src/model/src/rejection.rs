@@ -82,7 +82,7 @@ pub enum Rejection {
     /// it again with a larger one. After the largest, the client has to split its request.
     #[error("etcdserver: request is too large")]
     OverBudget,
-    /// The request exceeds a bound that no budget raises. Do not repeat it unchanged.
+    /// The request exceeds a bound on a size. Do not repeat it unchanged.
     #[error("etcdserver: request is too large")]
     TooLarge(FixedBound),
     /// Authentication cannot be enabled without the user `root`. Add it first.
@@ -151,7 +151,8 @@ pub enum FixedBound {
     ResponseSize,
     /// The size of a wait queue or a work queue. Delete some of its keys.
     WaitQueueSize,
-    /// The number or the size of the keys on a lease. Use several leases.
+    /// The number or the size of the keys on a lease. Use several leases. For a trusted client, this
+    /// bound follows from the [budget](crate::Proposal::budget).
     LeaseKeys,
     /// The number of ranges in a transaction. Split it.
     TxnRanges,

@@ -51,10 +51,13 @@ pub struct Config {
     pub catch_up_entries: u64,
     /// Largest proposal in bytes.
     pub request_bytes_max: usize,
+    /// Memory that the machine and its cgroups allow the member, in bytes.
+    pub memory_bytes: usize,
     /// Memory for the requests, responses and streams of all clients, in bytes.
     pub client_memory_max: usize,
-    /// Largest budget of a write, in units of work. Trusted clients have no limit.
-    pub write_work_max: u32,
+    /// The operator's setting for the [largest budgets](crate::WorkLimits) of writes, in units of
+    /// work. With `None`, they follow from the memory alone.
+    pub write_work_max: Option<u32>,
     /// Largest budget of the first attempt of a write. Tests lower it to force retries.
     pub first_budget_max: u32,
     /// Bounds of a transaction.

@@ -56,12 +56,14 @@ mod lifecycle;
 mod limit_values;
 mod limiters;
 mod maintenance;
+mod memory_bounds;
 mod metrics;
 mod peer_checks;
 mod permission_watch;
 pub mod privileged;
 mod proposer;
 mod range_stream;
+mod read_memory;
 mod request_size;
 mod slow_requests;
 mod staleness;
@@ -113,8 +115,8 @@ pub use metrics::{BackupHealth, IssuerHealth, Metrics};
 pub use peer_checks::clocks::CLOCK_OFFSET_MS_MAX;
 pub use permission_watch::PermissionWatch;
 pub use range_stream::{RangeEnd, RangePart, RangeStream};
+pub use read_memory::ReadMemory;
 pub use staleness::{Consistency, Freshness};
-pub use state::price::DEFAULT_WORK_MAX;
 pub use state::{DataSize, LeaseInfo, Outcome, QuotaAccount, RevisionBump};
 pub use sub_handles::{AccessControl, Cluster, Leases, Maintenance, Namespaces};
 pub use traffic::{ClusterStep, ClusterTraffic, TRAFFIC_STEP, Traffic};
@@ -123,5 +125,6 @@ pub use watch::{
     Counters as WatchCounters, Filters, ReaderId, Refusal, Selection, WatchEvents, WatchMessage,
     WatchRequest, WatchStream,
 };
+pub use writes::budget::{SAFE_MEMORY_BYTES, WorkLimits};
 pub use writes::idempotency::RequestKey;
 pub use writes::wait_queues::WAIT_QUEUE_KEYS_MAX;

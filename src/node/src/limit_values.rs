@@ -7,8 +7,8 @@ use admission::{FOLLOWED_BYTES_MAX, Limit};
 use model::{AUTH_NAME_BYTES_MAX, KEY_BYTES_MAX, Limits, WIDE_RANGES_MAX};
 use state::{DataSize, USER_KEY_BYTES_MAX, USER_LEASES_MAX, price};
 
-use crate::request_size::{RESPONSE_BYTES_MAX, STEPS_PER_OPERATION, WIDE_RANGE_STEPS};
-use crate::writes::estimate::KIB_MAX;
+use crate::request_size::{STEPS_PER_OPERATION, WIDE_RANGE_STEPS};
+use crate::writes::budget::SAFE_MEMORY_BYTES;
 use crate::writes::response_leases::QUOTA_BYTES_OF_A_RESPONSE;
 use crate::writes::wait_queues::{SLASHES_MAX, WAIT_QUEUE_KEYS_MAX, WAIT_QUEUE_KIB_MAX};
 
@@ -19,6 +19,8 @@ pub const DEFAULT_REQUEST_SIZE: &str = "1.5MiB";
 #[must_use]
 pub fn limit_value(limit: Limit) -> String {
     let txn_ops = Limits::default().txn_ops_max;
+    let deleted = count(u64::from(price::DEFAULT_WORK_MAX) / price::WRITE);
+    let memory = size(SAFE_MEMORY_BYTES as u64);
     match limit {
         Limit::RequestSize => DEFAULT_REQUEST_SIZE.replace("MiB", " MiB"),
         Limit::TxnOps => count(txn_ops),
@@ -28,12 +30,14 @@ pub fn limit_value(limit: Limit) -> String {
         ),
         Limit::TxnRanges => count(WIDE_RANGES_MAX),
         Limit::WriteWork => format!(
-            "{} units: nearly {} deleted keys",
-            count(price::DEFAULT_WORK_MAX),
-            count(u64::from(price::DEFAULT_WORK_MAX) / price::WRITE)
+            "{} units: nearly {deleted} deleted keys; for root, that much for each {memory} of \
+             memory",
+            count(price::DEFAULT_WORK_MAX)
         ),
-        Limit::WriteData => size(KIB_MAX.unsigned_abs() * 1024),
-        Limit::ResponseSize => size(RESPONSE_BYTES_MAX as u64),
+        Limit::ResponseSize => format!(
+            "1/8 of the memory for clients, or 1/2 for root; at most {}, except for root's ranges",
+            size(price::RESPONSE_BYTES_MAX as u64)
+        ),
         Limit::KeySize => format!(
             "{} bytes; {} for a user's new key; {} for a name",
             count(KEY_BYTES_MAX),
@@ -41,7 +45,8 @@ pub fn limit_value(limit: Limit) -> String {
             size(AUTH_NAME_BYTES_MAX as u64)
         ),
         Limit::LeaseKeys => format!(
-            "{} keys and {} KiB; {} of each on another user's lease",
+            "for a user, {} keys and {} KiB, or {} of each on another user's lease; for root, \
+             {deleted} keys plus KiB for each {memory} of memory",
             count(DataSize::USER_LEASE_KEYS_MAX),
             count(DataSize::USER_KIB_MAX),
             count(DataSize::FOR_OTHERS_MAX)
@@ -56,7 +61,7 @@ pub fn limit_value(limit: Limit) -> String {
         Limit::ClientMemory => "half of the machine or cgroup".to_owned(),
         Limit::FollowedKeys => size(FOLLOWED_BYTES_MAX as u64),
         Limit::StoredResponses => format!(
-            "3 for each {} of the quota",
+            "3 for each {} of the quota, or of the memory if that is less",
             size(2 * QUOTA_BYTES_OF_A_RESPONSE)
         ),
         Limit::Backlog => "until their timeout, or until their queue is full".to_owned(),

@@ -1,6 +1,6 @@
 //! Proposals: from a command to a committed and applied outcome, with a deadline. The `propose`
-//! methods here are for commands that need no admission, so they take no permits and have no
-//! budget. All other commands come through `writes`, which calls `commit` or `commit_in`.
+//! methods here are for the cluster's own commands, which take no permits and have no budget. All
+//! other commands come through `writes`, which calls `commit` or `commit_in`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -94,23 +94,6 @@ impl Proposer {
         let committed = self.commit(payload, self.deadline(), None).await?;
         committed.reply.result?;
         Ok((committed.log_id.index, committed.reply.revision))
-    }
-
-    /// Proposes a small command of a trusted client, and waits until it is applied here. Returns
-    /// the revision for the header of the response, and the outcome.
-    ///
-    /// # Errors
-    ///
-    /// A rejection means that nothing happened. For other errors, [`Unavailable::outcome_unknown`]
-    /// returns whether the command may be applied.
-    pub(crate) async fn propose(
-        &self,
-        identity: Identity,
-        command: Command,
-    ) -> Result<(Revision, Outcome), Error> {
-        let payload = self.encode(identity, command, Proposal::UNLIMITED)?;
-        let reply = self.commit(payload, self.deadline(), None).await?.reply;
-        Ok((reply.revision, reply.result?))
     }
 
     /// The deadline of a request that begins now.

@@ -54,13 +54,14 @@ pub fn config(data_dir: PathBuf) -> Config {
         snapshot_count: 100_000,
         catch_up_entries: 5_000,
         request_bytes_max: 1 << 20,
-        write_work_max: crate::DEFAULT_WORK_MAX,
+        write_work_max: None,
         first_budget_max: u32::MAX,
         tuning: crate::Tuning {
             garbage_max: 5,
             response_lease_weight_max: 2,
             ..crate::Tuning::default()
         },
+        memory_bytes: 8 << 30,
         client_memory_max: 8 << 30,
         limits: Limits::default(),
         auto_compaction: AutoCompaction::Off,

@@ -31,6 +31,8 @@ pub(crate) struct Refusals([OfLimit; Limit::ALL.len()]);
 struct OfLimit {
     /// The value of the limit's flag at this member.
     setting: Option<usize>,
+    /// The value for trusted clients, if it is higher than the setting.
+    for_trusted: Option<u32>,
     count: AtomicU64,
     warning: LogThrottle,
 }
@@ -59,12 +61,13 @@ impl Refusals {
         user_rate: Option<NonZeroU32>,
     ) -> Self {
         let rate = |rate: NonZeroU32| rate.get() as usize;
+        let work = node::WorkLimits::new(config);
         Self(Limit::ALL.map(|limit| {
             OfLimit {
                 setting: match limit {
                     Limit::RequestSize => Some(config.request_bytes_max),
                     Limit::TxnOps | Limit::NestedTxnOps => Some(config.limits.txn_ops_max),
-                    Limit::WriteWork => Some(config.write_work_max as usize),
+                    Limit::WriteWork => Some(work.user as usize),
                     Limit::ClientMemory => Some(config.client_memory_max),
                     Limit::AddressRate => address_rate.map(rate),
                     Limit::UserRate => user_rate.map(rate),
@@ -74,6 +77,8 @@ impl Refusals {
                         .and_then(|bytes| bytes.try_into().ok()),
                     _ => None,
                 },
+                for_trusted: (limit == Limit::WriteWork && work.trusted > work.user)
+                    .then_some(work.trusted),
                 ..OfLimit::default()
             }
         }))
@@ -83,10 +88,13 @@ impl Refusals {
     pub(crate) fn report(&self, limit: Limit, user: &str) -> Refusal {
         let of_limit = &self.0[limit as usize];
         let info = limit.info();
-        let value = match info.flag.zip(of_limit.setting) {
+        let mut value = match info.flag.zip(of_limit.setting) {
             Some((flag, setting)) => format!("{flag}={setting}"),
             None => node::limit_value(limit),
         };
+        if let Some(higher) = of_limit.for_trusted {
+            value = format!("{value}; {higher} for root or without authentication");
+        }
         let detail = format!(
             "limit {}: {} ({value}). {}",
             info.name, info.subject, info.advice

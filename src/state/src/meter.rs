@@ -36,6 +36,14 @@ impl Meter {
         Self::new(Proposal::UNLIMITED)
     }
 
+    pub(crate) const fn budget(&self) -> u64 {
+        self.budget
+    }
+
+    pub(crate) const fn spent(&self) -> u64 {
+        self.spent.get()
+    }
+
     pub(crate) const fn left(&self) -> u64 {
         self.budget.saturating_sub(self.spent.get())
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use coordination::Coordinator;
 use model::{Identity, Limits};
-use node::{AuthConfig, AutoCompaction, Config, MaintenanceConfig, Node, RestoreConfig};
+use node::{AutoCompaction, Config, MaintenanceConfig, Node, RestoreConfig};
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
@@ -63,11 +63,11 @@ impl Member {
         Self::start_as(Options::default(), maintenance).await
     }
 
-    /// A member with other options for authentication.
-    pub async fn start_with_auth(options: Options, change: impl FnOnce(&mut AuthConfig)) -> Self {
+    /// Starts a member with other settings.
+    pub async fn start_with_config(options: Options, change: impl FnOnce(&mut Config)) -> Self {
         let data = tempfile::tempdir().expect("a directory");
         let mut config = config(&data, MaintenanceConfig::default());
-        change(&mut config.auth);
+        change(&mut config);
         let node = Node::start(config).await.expect("a member");
         node.announced().await;
         Self::serve(node, options, data).await
@@ -292,9 +292,10 @@ fn config(data: &TempDir, maintenance: MaintenanceConfig) -> Config {
         snapshot_count: 10_000,
         catch_up_entries: node::CATCH_UP_ENTRIES,
         request_bytes_max: 1_572_864,
-        write_work_max: node::DEFAULT_WORK_MAX,
+        write_work_max: None,
         first_budget_max: u32::MAX,
         tuning: node::Tuning::default(),
+        memory_bytes: 8 << 30,
         client_memory_max: 2 << 30,
         limits: Limits::default(),
         auto_compaction: AutoCompaction::Off,

@@ -174,8 +174,9 @@ impl MemberSetup {
             // This is also the largest number of entries in a message.
             catch_up_entries: (self.snapshot_count / 2).min(16),
             request_bytes_max: 1536 << 10,
-            write_work_max: node::DEFAULT_WORK_MAX,
+            write_work_max: None,
             first_budget_max: self.first_budget_max,
+            memory_bytes: 8 << 30,
             client_memory_max: 8 << 30,
             limits: Limits::default(),
             auto_compaction: AutoCompaction::BySize,

@@ -6,9 +6,21 @@ use std::path::Path;
 /// Assumed bytes of a machine without `/proc`.
 const ASSUMED_BYTES: usize = 8 << 30;
 
-/// The default of `--max-client-memory`, in bytes.
-pub(super) fn default_for_clients() -> usize {
-    available(|path| read_to_string(path).ok()) / 2
+/// The lowest limit of the machine and the cgroups, in bytes.
+pub(super) fn limit_bytes() -> usize {
+    available(|path| read_to_string(path).ok())
+}
+
+/// The warning for a member that is too small to survive each request.
+pub(super) fn warning(limit_bytes: usize) -> Option<String> {
+    (limit_bytes < node::SAFE_MEMORY_BYTES).then(|| {
+        format!(
+            "this member has only {} MiB of memory, so the default of --max-write-work is lower, \
+             and a large transaction or lease can still exhaust the memory: give it {} MiB or more",
+            limit_bytes >> 20,
+            node::SAFE_MEMORY_BYTES >> 20
+        )
+    })
 }
 
 fn available(read: impl Fn(&Path) -> Option<String>) -> usize {
@@ -44,6 +56,12 @@ fn available(read: impl Fn(&Path) -> Option<String>) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_member_below_1_gib_warns() {
+        assert!(warning(256 << 20).unwrap().contains("only 256 MiB"));
+        assert_eq!(warning(1 << 30), None);
+    }
 
     #[test]
     fn the_lowest_limit_of_the_machine_and_all_enclosing_cgroups_counts() {

@@ -113,6 +113,8 @@ impl ServerFlags {
             .tls
             .warnings(client_tls.is_some(), self.serves_peers_with_tls())?;
         warnings.extend(self.port.warning());
+        let memory_bytes = super::memory::limit_bytes();
+        warnings.extend(super::memory::warning(memory_bytes));
         let backups = self.backup.schedule()?;
         Ok(Settings {
             node: node::Config {
@@ -143,9 +145,8 @@ impl ServerFlags {
                     entries => entries,
                 },
                 request_bytes_max: self.max_request_bytes,
-                client_memory_max: self
-                    .max_client_memory
-                    .unwrap_or_else(super::memory::default_for_clients),
+                memory_bytes,
+                client_memory_max: self.max_client_memory.unwrap_or(memory_bytes / 2),
                 write_work_max: self.max_write_work,
                 first_budget_max: u32::MAX,
                 tuning: node::Tuning::default(),

@@ -72,7 +72,7 @@ async fn a_refusal_has_the_text_of_etcd_and_names_its_limit() {
             [counts(77), write(2, 0)].concat(),
             LARGE,
             "write-work",
-            "--max-write-work=400000",
+            "--max-write-work=400000; 3200000 for root",
         ),
         (&user, counts(129), MANY, "txn-ops", "--max-txn-ops=128"),
         (
@@ -108,6 +108,45 @@ async fn a_refusal_has_the_text_of_etcd_and_names_its_limit() {
         .expect_err("too deep");
     assert_eq!(refused.code(), Code::InvalidArgument);
     assert_eq!(metadata(&refused, "quorate-limit"), "name-depth");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_write_beyond_the_memory_names_its_remedy() {
+    let member =
+        Member::start_with_config(Options::default(), |config| config.memory_bytes = 32 << 20)
+            .await;
+    let grant = pb::LeaseGrantRequest { id: 7, ttl: 600 };
+    member
+        .lease()
+        .await
+        .lease_grant(grant)
+        .await
+        .expect("a lease");
+    let mut kv = member.kv().await;
+    let leased = |key_bytes| pb::PutRequest {
+        lease: 7,
+        ..put_of(key_bytes, 900_000)
+    };
+    for put in [leased(1), leased(2), leased(3), put_of(4, 900_000)] {
+        kv.put(put).await.expect("a put");
+    }
+    let full = kv.put(leased(5)).await.expect_err("a full lease");
+    assert_eq!(metadata(&full, "quorate-limit"), "lease-keys");
+    assert!(metadata(&full, "quorate-limit-detail").contains("--max-write-work"));
+
+    let all = pb::DeleteRangeRequest {
+        key: "b".into(),
+        range_end: "c".into(),
+        prev_kv: false,
+    };
+    let of_grpc = kv.delete_range(all).await.expect_err("too much");
+    let all = r#"{"key":"Yg==","range_end":"Yw=="}"#;
+    let of_gateway = post(&member, "/v3/kv/deleterange", all).await;
+    for refusal in [metadata(&of_grpc, "quorate-limit-detail"), &of_gateway] {
+        assert!(refusal.contains("(--max-write-work=12500)"), "{refusal}");
+        assert!(refusal.contains("quorate del --in-parts"), "{refusal}");
+    }
     member.stop().await;
 }
 

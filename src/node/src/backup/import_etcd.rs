@@ -15,7 +15,9 @@ use model::{
     Access, ClusterId, Event, EventKind, KEY_BYTES_MAX, KeyRange, KeyValue, LeaseId, LogId,
     LogIndex, Permission, Revision, Term,
 };
-use state::{Fault, FjallLocation, Machine, PageBounds, ReadError, Rebuild};
+use state::{
+    Fault, FjallLocation, Machine, Options, PageBounds, ReadError, Reader, Rebuild, price,
+};
 
 use crate::backup::export_etcd::etcd_key_value;
 use crate::backup::restore::{
@@ -23,6 +25,7 @@ use crate::backup::restore::{
 };
 use crate::ids::hash;
 use crate::lifecycle::data_dir::STATE;
+use crate::writes::budget::memory_for;
 
 /// Size of the pieces in which the state goes into the store, in bytes.
 const CHUNK_BYTES_MAX: usize = 256 * 1024;
@@ -45,6 +48,9 @@ pub struct EtcdImported {
     pub keys: usize,
     /// Leases.
     pub leases: usize,
+    /// Memory in bytes that a member needs to end the largest lease safely. etcd does not limit
+    /// the keys on a lease.
+    pub lease_memory_bytes: u64,
     /// Users.
     pub users: usize,
     /// Roles.
@@ -115,21 +121,12 @@ impl EtcdImport {
         // This frees the space of a temporary file.
         drop(snapshot);
         let mut rebuilt = rebuild.finish(last).map_err(failed)?;
-        let summary = EtcdImported {
-            revision: rebuilt.revision,
-            compact_revision,
-            keys: rebuilt.keys,
-            leases: leases.len(),
-            users: auth.users.len(),
-            roles: auth.roles.len(),
-            is_auth_enabled: auth.is_enabled,
-        };
         let source = Source {
             digest,
             // etcd's snapshots do not name their cluster.
             cluster: ClusterId::new(digest),
             last,
-            revision: summary.revision,
+            revision: rebuilt.revision,
         };
         let staged = stage(config, bootstrap, source, |restoration| {
             while let Some(piece) = rebuilt.next_chunk(CHUNK_BYTES_MAX).map_err(failed)? {
@@ -139,10 +136,20 @@ impl EtcdImport {
             Ok(())
         })?;
         let location = FjallLocation::at(staged.path.join(STATE)).map_err(failed)?;
+        let machine = Machine::open(Arc::new(location), Options::default()).map_err(failed)?;
+        let summary = EtcdImported {
+            revision: rebuilt.revision,
+            compact_revision,
+            keys: rebuilt.keys,
+            leases: leases.len(),
+            lease_memory_bytes: memory_for_largest_lease(&machine.reader()),
+            users: auth.users.len(),
+            roles: auth.roles.len(),
+            is_auth_enabled: auth.is_enabled,
+        };
         Ok(Self {
             summary,
-            machine: Machine::open(Arc::new(location), state::Options::default())
-                .map_err(failed)?,
+            machine,
             staged,
         })
     }
@@ -180,6 +187,12 @@ impl EtcdImport {
         self.staged.commit()?;
         Ok(self.summary)
     }
+}
+
+fn memory_for_largest_lease(reader: &Reader) -> u64 {
+    let leases = reader.leases().into_iter();
+    let work = leases.map(|(id, ..)| price::write(reader.size_on_lease(id)));
+    memory_for(work.max().unwrap_or(0))
 }
 
 fn add_auth(rebuild: &mut Rebuild, auth: &EtcdAuth) -> Result<(), Fault> {
@@ -247,4 +260,43 @@ fn translate(event: EtcdEvent) -> Result<Event, String> {
         kv,
         previous: None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use bolt::{EtcdLease, EtcdWriter};
+
+    use super::*;
+    use crate::{RevisionBump, testing};
+
+    #[test]
+    fn the_summary_has_the_memory_for_the_largest_lease() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let mut writer = EtcdWriter::new(file.as_file()).unwrap();
+        for (key, lease) in [("a", 1), ("b", 2), ("c", 2), ("d", 0)] {
+            let kv = EtcdKeyValue {
+                key: key.into(),
+                value: vec![0; 49 * 1024].into(),
+                create_revision: 2,
+                mod_revision: 2,
+                version: 1,
+                lease,
+            };
+            writer.event(kv, false).unwrap();
+        }
+        let leases = [1, 2].map(|id| EtcdLease { id, ttl: 60 });
+        writer.finish(0, leases, EtcdAuth::default()).unwrap();
+        let config = RestoreConfig {
+            data_dir: directory.path().join("data"),
+            wal_dir: None,
+            name: "a".to_owned(),
+            peer_urls: vec![testing::URL.to_owned()],
+            initial_cluster: testing::alone("a", "new"),
+            bump: Some(RevisionBump(0)),
+        };
+        let import = EtcdImport::stage("db", file.reopen().unwrap(), &config, &|_| {}).unwrap();
+        // The lease 2 has a weight of 100, and 1 GiB affords 100,000.
+        assert_eq!(import.summary().lease_memory_bytes, (1 << 30) / 1000);
+    }
 }

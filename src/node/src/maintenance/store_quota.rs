@@ -15,9 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::Leadership;
-use model::{
-    Alarm, AlarmCause, AlarmChange, AlarmKind, Command, Identity, KeyRange, MemberId, Rejection,
-};
+use model::{Alarm, AlarmCause, AlarmChange, AlarmKind, Command, KeyRange, MemberId, Rejection};
 use state::{Reader, TableCounts};
 use tokio::sync::watch as latest;
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -101,7 +99,7 @@ impl Maintenance<'_> {
                 self.handle
                     .context()
                     .proposer
-                    .propose(Identity::cluster(), raise(alarm)),
+                    .propose_as_cluster(raise(alarm)),
             )
             .await;
             match raised {
@@ -249,12 +247,7 @@ impl QuotaWatch {
             }),
             (false, true) | (true, false) => return,
         };
-        if let Err(error) = self
-            .context
-            .proposer
-            .propose(Identity::cluster(), change)
-            .await
-        {
+        if let Err(error) = self.context.proposer.propose_as_cluster(change).await {
             tracing::warn!(
                 %error,
                 "could not report the state of this member's disk, will try again"

@@ -1,12 +1,64 @@
-//! The work budgets of the attempts of one write.
+//! The work budgets of writes.
 //!
-//! The first attempt gets the estimate. If the state machine finds that too small, it changes
-//! nothing, and the write is proposed again with a much larger budget, up to the maximum.
+//! Each member holds in memory what an entry deletes, so an entry that is too large would kill all
+//! of them, and again at each replay. The largest budgets therefore follow from the memory.
+//!
+//! The first attempt of a tenant's write gets the estimate. If the state machine finds that too
+//! small, it changes nothing, and the write is proposed again with a much larger budget, up to the
+//! maximum. A trusted client's write gets its maximum at once.
 
-use model::{Command, Proposal};
+use model::{Command, Identity, KeyRange, Op, Proposal};
+use state::price::DEFAULT_WORK_MAX;
+
+use crate::config::Config;
+
+/// Memory in bytes with which a member survives each write of the default budget. Such a write
+/// takes up to 150 MB, and the memtables can hold two of them.
+pub const SAFE_MEMORY_BYTES: usize = 1 << 30;
 
 /// Factor between the budgets of two attempts.
 const GROWTH: u32 = 16;
+
+/// The largest budgets that a member gives to writes, in units of [work](state::price).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WorkLimits {
+    /// For users other than root. It does not grow with the memory, because it also bounds how long
+    /// one tenant delays the others.
+    pub user: u32,
+    /// For root, and for all clients while authentication is off.
+    pub trusted: u32,
+}
+
+impl WorkLimits {
+    /// The limits for puts, deletes and transactions.
+    #[must_use]
+    pub fn new(config: &Config) -> Self {
+        Self::from_memory(config.memory_bytes, config.write_work_max)
+    }
+
+    /// The limits for recipes, which do not shrink on a small member. Recipes bound their own data,
+    /// and rely on the default budget: with less, a queue would accept more messages than a
+    /// consumer can pay for.
+    pub(super) fn for_recipes(config: &Config) -> Self {
+        let memory_bytes = config.memory_bytes.max(SAFE_MEMORY_BYTES);
+        Self::from_memory(memory_bytes, config.write_work_max)
+    }
+
+    fn from_memory(bytes: usize, setting: Option<u32>) -> Self {
+        let units = bytes as u128 * u128::from(DEFAULT_WORK_MAX) / SAFE_MEMORY_BYTES as u128;
+        let affordable = u32::try_from(units).unwrap_or(u32::MAX);
+        let user = setting.unwrap_or(affordable.min(DEFAULT_WORK_MAX));
+        Self {
+            user,
+            trusted: affordable.max(user),
+        }
+    }
+}
+
+/// The memory in bytes with which a member can afford this work in one entry.
+pub(crate) fn memory_for(work: u64) -> u64 {
+    work.saturating_mul(SAFE_MEMORY_BYTES as u64) / u64::from(DEFAULT_WORK_MAX)
+}
 
 /// The budget of the present attempt, in units of [work](state::price).
 #[derive(Clone, Copy, Debug)]
@@ -18,15 +70,26 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    pub(super) const UNLIMITED: Self = Self {
-        wanted: Proposal::UNLIMITED,
-        max: Proposal::UNLIMITED,
-        last: Proposal::UNLIMITED,
-    };
+    /// The budget of a trusted client's only attempt.
+    ///
+    /// A release, or the deletion of one key, can end a lease with all its keys. Nobody can split
+    /// that work, and the lease was limited while it grew, so these commands have no limit.
+    pub(super) fn trusted(identity: &Identity, command: &Command, max: u32) -> Self {
+        let last = if deletes_one_key(command) || state::frees(command) || identity.is_cluster() {
+            Proposal::UNLIMITED
+        } else {
+            max
+        };
+        Self {
+            wanted: max,
+            max,
+            last,
+        }
+    }
 
-    /// The budget of the first attempt. A command that frees something gets more than `max` in its
-    /// last attempt, because a client must be able to give up all that it has acquired. The end of
-    /// a lease even gets an unlimited one, because its keys would otherwise stay for ever.
+    /// The budget of a tenant's first attempt. A command that frees something gets more than `max`
+    /// in its last attempt, because a client must be able to give up all that it has acquired. The
+    /// end of a lease even gets an unlimited one, because its keys would otherwise stay for ever.
     pub(super) fn first(command: &Command, wanted: u32, max: u32) -> Self {
         let last = match command {
             Command::LeaseRevoke { .. } | Command::LeaseExpire { .. } => Proposal::UNLIMITED,
@@ -57,6 +120,18 @@ impl Budget {
     }
 }
 
+/// Whether a command only deletes one key, with or without a condition.
+fn deletes_one_key(command: &Command) -> bool {
+    match command {
+        Command::Delete(delete) => !delete.range.is_wide(),
+        Command::Txn(txn) => {
+            matches!((&txn.success[..], &txn.failure[..]), ([Op::Delete(_)], []))
+                && !txn.ranges().any(KeyRange::is_wide)
+        }
+        _ => false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use model::{LeaseId, PutRequest};
@@ -64,10 +139,44 @@ mod tests {
     use super::*;
 
     fn attempts(command: &Command, estimate: u32) -> Vec<u32> {
-        let first = Budget::first(command, estimate, state::price::DEFAULT_WORK_MAX);
+        let first = Budget::first(command, estimate, DEFAULT_WORK_MAX);
         std::iter::successors(Some(first), |budget| budget.next())
             .map(Budget::units)
             .collect()
+    }
+
+    #[test]
+    fn the_limits_follow_from_the_memory_and_the_setting() {
+        for (mib, setting, user, trusted) in [
+            (256, None, 100_000, 100_000),
+            (1024, None, 400_000, 400_000),
+            (16 * 1024, None, 400_000, 6_400_000),
+            (2048, Some(10_000), 10_000, 800_000),
+            (256, Some(900_000), 900_000, 900_000),
+        ] {
+            let limits = WorkLimits::from_memory(mib << 20, setting);
+            assert_eq!(limits, WorkLimits { user, trusted }, "{mib} MiB");
+        }
+        assert_eq!(memory_for(6_400_000), 16 << 30);
+    }
+
+    #[test]
+    fn a_trusted_transaction_is_unlimited_only_if_it_deletes_one_key() {
+        let units = |range, count| {
+            let delete = Op::Delete(model::DeleteRequest {
+                range,
+                prev_kv: false,
+            });
+            let txn = Command::Txn(model::TxnRequest {
+                compares: Vec::new(),
+                success: vec![delete; count],
+                failure: Vec::new(),
+            });
+            Budget::trusted(&Identity::default(), &txn, 7).units()
+        };
+        assert_eq!(units(KeyRange::Single("k".into()), 1), Proposal::UNLIMITED);
+        assert_eq!(units(KeyRange::Single("k".into()), 2), 7);
+        assert_eq!(units(KeyRange::From("k".into()), 1), 7);
     }
 
     #[test]

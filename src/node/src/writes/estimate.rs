@@ -1,11 +1,10 @@
 //! Estimates the work of a write before it is proposed, from the store's counts of keys per block
 //! and the [prices](price) of the state machine. The estimate becomes the budget of the first
-//! attempt. Trusted clients have no budget, so their estimate only decides which permits they take.
+//! attempt. For trusted clients, it only decides which permits they take.
 
 use std::iter::Sum;
 use std::ops::Add;
 
-use admission::Limit;
 use model::{
     Command, Compare, Identity, KeyRange, LeaseId, Op, Operand, PutRequest, RangeRequest, Revision,
     Right, SortOrder, TxnRequest,
@@ -13,7 +12,6 @@ use model::{
 use recipes::Work;
 use state::{DataSize, Reader, price};
 
-use crate::error::Error;
 use crate::limiters::SMALL_WRITE_MAX;
 
 /// Fixed cost of each entry, in units of work. Together with [`BYTES_PER_UNIT`], it makes a tenant
@@ -30,10 +28,6 @@ const END_OF_LEASE: u64 = 1_000;
 /// Units for a recipe that reads ranges which it does not name, such as those of a configuration.
 const UNNAMED_RANGES: u64 = 2_000;
 
-/// Maximum data in the ranges of one write, and on one lease, in KiB. It also applies to trusted
-/// clients, because each member holds in memory what a write deletes.
-pub(crate) const KIB_MAX: i64 = 2 * 1024 * 1024;
-
 const SMALL_KEY: DataSize = DataSize { keys: 1, kib: 0 };
 
 /// The expected cost of a write, or of a part of it.
@@ -45,10 +39,6 @@ pub(super) struct Estimate {
     bytes: usize,
     /// [Weight](DataSize::weight) of the garbage in its ranges and wait queues.
     pub(super) garbage: u64,
-    /// Data that its ranges certainly have.
-    kib_in_ranges: i64,
-    /// Data on the largest lease to which it attaches a key.
-    pub(super) kib_on_lease: i64,
 }
 
 impl Estimate {
@@ -78,18 +68,6 @@ impl Estimate {
         self.units() <= SMALL_WRITE_MAX
     }
 
-    /// Refuses a write that touches so much data that it could exhaust the memory. All members
-    /// apply it, so all of them would fail together.
-    pub(super) fn check_memory(&self) -> Result<(), Error> {
-        if self.kib_in_ranges > KIB_MAX {
-            return Err(Limit::WriteData.into());
-        }
-        if self.kib_on_lease > KIB_MAX {
-            return Err(Limit::WriteData.into());
-        }
-        Ok(())
-    }
-
     fn from_work(work: u64) -> Self {
         Self {
             work,
@@ -109,7 +87,6 @@ impl Estimate {
         Self {
             work: self.work.max(other.work),
             garbage: self.garbage.max(other.garbage),
-            kib_in_ranges: self.kib_in_ranges.max(other.kib_in_ranges),
             ..self + other
         }
     }
@@ -123,8 +100,6 @@ impl Add for Estimate {
             work: self.work.saturating_add(other.work),
             bytes: self.bytes.saturating_add(other.bytes),
             garbage: self.garbage.saturating_add(other.garbage),
-            kib_in_ranges: self.kib_in_ranges.saturating_add(other.kib_in_ranges),
-            kib_on_lease: self.kib_on_lease.max(other.kib_on_lease),
         }
     }
 }
@@ -138,8 +113,8 @@ impl Sum for Estimate {
 struct Estimator<'a> {
     reader: &'a Reader,
     identity: &'a Identity,
-    /// Trusted writes have no budget, so a rough estimate is enough. It leaves out wait queues,
-    /// garbage, and the partly covered blocks at the edges of ranges.
+    /// The budget of a trusted write does not depend on its estimate, so a rough one is enough. It
+    /// leaves out wait queues, garbage, and the partly covered blocks at the edges of ranges.
     is_trusted: bool,
 }
 
@@ -182,7 +157,7 @@ impl Estimator<'_> {
         if price::read(self.reader.size_around(&range)) < weight {
             return Estimate::from_work(price::OPEN);
         }
-        self.open(&range, self.reader.size_within(&range)) + Estimate::from_work(price::COUNT)
+        self.open(&range) + Estimate::from_work(price::COUNT)
     }
 
     fn txn(&self, txn: &TxnRequest) -> Estimate {
@@ -198,30 +173,22 @@ impl Estimator<'_> {
     }
 
     fn put(&self, put: &PutRequest) -> Estimate {
-        // With `ignore_lease`, the key keeps its present lease, and finding that lease means
-        // reading the key on this thread. That is only done for trusted clients. The state machine
-        // limits the leases of all others more strictly than `KIB_MAX`.
-        let lease = if put.ignore_lease && self.is_trusted {
-            self.reader.lease_of(&put.key).unwrap_or(LeaseId::NONE)
-        } else {
-            put.lease
-        };
         let mut estimate = Estimate::from_bytes(put.key.len() + put.value.len());
         estimate.work = price::write(DataSize::from_put(&put.key, &put.value));
-        if lease.is_some() {
+        if put.lease.is_some() {
             estimate.work += 2 * price::ATTACH;
-            estimate.kib_on_lease = self.reader.size_on_lease(lease).kib;
         }
         estimate
     }
 
     fn delete(&self, range: &KeyRange) -> Estimate {
-        let (certain, possible) = self.sizes(range);
         // A range that covers no whole block is estimated as empty, which is the usual case. If it
         // does have many keys, the write is retried with a larger budget, and that costs little
         // compared with the puts that created them.
-        let deleted = if certain.keys == 0 { certain } else { possible };
-        self.open(range, certain) + Estimate::from_work(price::write(deleted))
+        if range.is_wide() && self.reader.size_within(range).keys == 0 {
+            return self.open(range);
+        }
+        self.open(range) + Estimate::from_work(price::write(self.size(range)))
     }
 
     fn compare(&self, compare: &Compare) -> Estimate {
@@ -229,9 +196,8 @@ impl Estimator<'_> {
             Operand::Value(value) => value.len(),
             _ => 0,
         };
-        let (certain, possible) = self.sizes(&compare.range);
-        self.open(&compare.range, certain)
-            + Estimate::from_work(price::read(possible))
+        self.open(&compare.range)
+            + Estimate::from_work(price::read(self.size(&compare.range)))
             + Estimate::from_bytes(bytes)
     }
 
@@ -242,7 +208,7 @@ impl Estimator<'_> {
         if request.revision > Revision::ZERO {
             return Estimate::from_bytes(bytes_of(range));
         }
-        let (certain, possible) = self.sizes(range);
+        let possible = self.size(range);
         let is_sorted = request.order != SortOrder::None;
         let limit = if request.count_only {
             0
@@ -256,7 +222,7 @@ impl Estimator<'_> {
         if range.is_wide() && limit < possible.keys {
             work = work.saturating_add(price::COUNT);
         }
-        self.open(range, first_keys(certain, limit)) + Estimate::from_work(work)
+        self.open(range) + Estimate::from_work(work)
     }
 
     fn end_of_lease(&self, id: LeaseId) -> Estimate {
@@ -275,7 +241,7 @@ impl Estimator<'_> {
         };
         let read = |range: &KeyRange| {
             let work = price::read(self.size_with_margin(range));
-            self.open(range, DataSize::default()) + Estimate::from_work(work)
+            self.open(range) + Estimate::from_work(work)
         };
         ranges()
             .iter()
@@ -284,12 +250,11 @@ impl Estimator<'_> {
             .sum()
     }
 
-    /// The cost of a range, without the work for its keys. The write holds `data` of it in memory.
-    fn open(&self, range: &KeyRange, data: DataSize) -> Estimate {
+    /// The cost of a range, without the work for its keys.
+    fn open(&self, range: &KeyRange) -> Estimate {
         let mut estimate = Estimate::from_bytes(bytes_of(range));
         if range.is_wide() {
             estimate.work = price::OPEN;
-            estimate.kib_in_ranges = data.kib;
             if !self.is_trusted {
                 estimate.garbage = self.reader.garbage_within(range).unsigned_abs();
             }
@@ -297,16 +262,14 @@ impl Estimator<'_> {
         estimate
     }
 
-    /// The data that a range certainly has, and the data that the budget shall cover.
-    fn sizes(&self, range: &KeyRange) -> (DataSize, DataSize) {
+    /// The data of a range that the estimate covers.
+    fn size(&self, range: &KeyRange) -> DataSize {
         if !range.is_wide() {
-            return (SMALL_KEY, SMALL_KEY);
-        }
-        let certain = self.reader.size_within(range);
-        if self.is_trusted {
-            (certain, certain)
+            SMALL_KEY
+        } else if self.is_trusted {
+            self.reader.size_within(range)
         } else {
-            (certain, self.size_with_margin(range))
+            self.size_with_margin(range)
         }
     }
 

@@ -5,11 +5,11 @@
 //! the entry is in flight, the member holds as many of its tenant's permits as the budget has
 //! units, which bounds how long one tenant can delay the others. The budget comes from an estimate.
 //! If that is too low, the write is retried with a larger budget, so a wrong estimate alone never
-//! refuses a write.
+//! refuses a write. The largest [budget] also keeps an entry within the memory of the members.
 
 pub(crate) mod backpressure;
-mod budget;
-pub(crate) mod estimate;
+pub(crate) mod budget;
+mod estimate;
 pub(crate) mod idempotency;
 pub(crate) mod response_leases;
 mod response_limits;
@@ -42,7 +42,6 @@ impl Handle {
     ) -> Result<(Revision, Outcome), Error> {
         let Context {
             reader,
-            proposer,
             writer,
             metrics,
             ..
@@ -70,11 +69,10 @@ impl Handle {
 
         // Estimate.
         let estimate = Estimate::new(reader, &identity, is_trusted, &command, recipe);
-        estimate.check_memory()?;
 
-        // Admit and propose. A small write of a trusted client needs neither budget nor permits.
+        // Admit and propose. A small write of a trusted client needs no permits.
         if is_trusted && estimate.is_small() {
-            return proposer.propose(identity, command).await;
+            return writer.execute_small(identity, command).await;
         }
         let write = Write {
             identity,

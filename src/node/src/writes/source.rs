@@ -25,7 +25,7 @@ const LARGE_WEIGHT_MAX: u32 = 100_000;
 /// The tenant whose permits a write takes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Payer {
-    /// Trusted clients, whose budgets have no limit.
+    /// Root, and all clients while authentication is off.
     Trusted,
     /// The tenant with this name.
     Tenant(String),

@@ -2,6 +2,7 @@
 
 mod admitting;
 mod estimates;
+mod memory;
 mod retries;
 
 use std::sync::Arc;

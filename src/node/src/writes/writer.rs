@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use admission::{Limit, Permit, Share};
 use consensus::{Committed, in_own_task};
-use model::{Command, Identity, LeaseId, LogIndex, Rejection, Revision, Term};
+use model::{Command, FixedBound, Identity, LeaseId, LogIndex, Rejection, Revision, Term};
 use state::{Outcome, Reader};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -22,7 +22,7 @@ use crate::limiters::{Limiters, SMALL_WRITE_MAX};
 use crate::metrics::Metrics;
 use crate::proposer::Proposer;
 use crate::writes::backpressure::{has_much_garbage, is_store_ready, wait_for_store};
-use crate::writes::budget::Budget;
+use crate::writes::budget::{Budget, WorkLimits};
 use crate::writes::estimate::Estimate;
 use crate::writes::source::{Job, Payer};
 
@@ -86,7 +86,7 @@ struct Attempts {
     ending: Option<EndingLease>,
 }
 
-/// Admits and proposes the writes that take permits.
+/// Gives writes their budgets, and admits and proposes them.
 pub(crate) struct Writer {
     proposer: Arc<Proposer>,
     reader: Reader,
@@ -94,7 +94,8 @@ pub(crate) struct Writer {
     pub(crate) limiters: Limiters,
     /// Notified when a write has much garbage in its ranges.
     pub(crate) merge_wanted: Notify,
-    work_max: u32,
+    work_limits: WorkLimits,
+    recipe_work_limits: WorkLimits,
     first_budget_max: u32,
     garbage_max: i64,
 }
@@ -106,16 +107,31 @@ impl Writer {
         reader: Reader,
         metrics: Arc<Metrics>,
     ) -> Self {
+        let recipe_work_limits = WorkLimits::for_recipes(config);
         Self {
             proposer,
             reader,
             metrics,
-            limiters: Limiters::new(config.write_work_max),
+            limiters: Limiters::new(recipe_work_limits.user, config.limiter_threads_max()),
             merge_wanted: Notify::new(),
-            work_max: config.write_work_max,
+            work_limits: WorkLimits::new(config),
+            recipe_work_limits,
             first_budget_max: config.first_budget_max,
             garbage_max: config.tuning.garbage_max,
         }
+    }
+
+    /// Executes a write of a trusted client that is estimated to be small, without permits. It has
+    /// a budget all the same, because its ranges can have grown when it is applied.
+    ///
+    /// # Errors
+    ///
+    /// [`Limit::WriteWork`]: the budget was too small. Or the error of its proposal.
+    pub(super) async fn execute_small(&self, identity: Identity, command: Command) -> Response {
+        let budget = Budget::trusted(&identity, &command, self.limits_of(&command).trusted);
+        let proposer = &self.proposer;
+        let payload = proposer.encode(identity, command, budget.units())?;
+        respond(proposer.commit(payload, proposer.deadline(), None).await?)
     }
 
     /// Executes a write through any leader.
@@ -171,6 +187,14 @@ impl Writer {
         self.run(attempts).await
     }
 
+    fn limits_of(&self, command: &Command) -> WorkLimits {
+        match command {
+            Command::Guarded { command, .. } => self.limits_of(command),
+            Command::Recipe(_) => self.recipe_work_limits,
+            _ => self.work_limits,
+        }
+    }
+
     fn begin(&self, write: Write) -> Attempts {
         if write.estimate.garbage >= self.garbage_max.unsigned_abs() / 4 {
             // `notify_waiters` stores no permit, unlike `notify_one`. So a write that arrives
@@ -178,9 +202,10 @@ impl Writer {
             self.merge_wanted.notify_waiters();
         }
         let wanted = write.estimate.units().min(self.first_budget_max);
+        let limits = self.limits_of(&write.command);
         let budget = match write.payer {
-            Payer::Trusted => Budget::UNLIMITED,
-            Payer::Tenant(_) => Budget::first(&write.command, wanted, self.work_max),
+            Payer::Trusted => Budget::trusted(&write.identity, &write.command, limits.trusted),
+            Payer::Tenant(_) => Budget::first(&write.command, wanted, limits.user),
         };
         Attempts {
             budget,
@@ -273,17 +298,22 @@ impl Writer {
 
     /// Proposes the write once. Continues if it needs a larger budget, and may have one.
     async fn attempt(&self, attempts: &mut Attempts, permit: Permit) -> ControlFlow<Response> {
-        let reply = match self.propose(attempts, permit).await {
-            Ok(committed) => committed.reply,
+        let committed = match self.propose(attempts, permit).await {
+            Ok(committed) => committed,
             Err(error) => return ControlFlow::Break(Err(error)),
         };
-        match reply.result {
-            Ok(outcome) => return ControlFlow::Break(Ok((reply.revision, outcome))),
-            Err(Rejection::OverBudget) => {}
-            Err(rejection) => return ControlFlow::Break(Err(rejection.into())),
-        }
-        let Some(budget) = attempts.budget.next() else {
-            return ControlFlow::Break(Err(Limit::WriteWork.into()));
+        let needs_more = match committed.reply.result {
+            Err(Rejection::OverBudget) => true,
+            // The client may have become trusted since its budget was estimated, for example
+            // because authentication was disabled. Then that small budget has limited its lease.
+            Err(Rejection::TooLarge(FixedBound::LeaseKeys)) => {
+                let auth = self.reader.auth();
+                auth.permit_root(&attempts.write.identity).is_ok()
+            }
+            _ => false,
+        };
+        let Some(budget) = attempts.budget.next().filter(|_| needs_more) else {
+            return ControlFlow::Break(respond(committed));
         };
         self.metrics.write_retries.fetch_add(1, Ordering::Relaxed);
         attempts.budget = budget;
@@ -306,5 +336,14 @@ impl Writer {
             None => proposer.commit(payload, deadline, Some(permit)).await?,
         };
         Ok(committed)
+    }
+}
+
+/// The response to the last attempt of a write.
+fn respond(Committed { reply, .. }: Committed) -> Response {
+    match reply.result {
+        Ok(outcome) => Ok((reply.revision, outcome)),
+        Err(Rejection::OverBudget) => Err(Limit::WriteWork.into()),
+        Err(rejection) => Err(rejection.into()),
     }
 }

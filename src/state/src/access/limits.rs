@@ -1,14 +1,15 @@
-//! The limits for what a user other than root stores. Like the [prices](crate::price), they are
-//! part of the log format.
+//! The limits for what a client stores. Like the [prices](crate::price), they are part of the log
+//! format.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::{Event, FixedBound, Identity, LeaseId, Rejection};
+use model::{Event, FixedBound, Identity, KeyValue, LeaseId, Rejection};
+use parking_lot::RwLock;
 
 use super::role::Role;
-use crate::DataSize;
 use crate::apply::write_batch::Written;
 use crate::metadata::lease::{LeaseTable, attaches_key};
+use crate::{DataSize, price};
 
 /// Maximum [length](model::stored_key_bytes) in bytes of a key that a user other than root creates.
 /// The longest name of a recipe fits.
@@ -30,7 +31,7 @@ const SIZE_FOR_OTHERS_MAX: DataSize = DataSize {
     kib: DataSize::FOR_OTHERS_MAX,
 };
 
-/// Refuses writes beyond the limits of `client`. Sets [`Written::charged`].
+/// Refuses writes beyond the limits of a user other than root. Sets [`Written::charged`].
 pub(crate) fn admit(
     client: &Identity,
     written: &mut Written,
@@ -46,22 +47,19 @@ pub(crate) fn admit(
             return Err(Rejection::TooLarge(FixedBound::KeySize));
         }
         let role = Role::from_kv(kv);
-        // Notices and stored responses do not count, because the members attach them, whichever
-        // client causes them.
-        if !kv.lease.is_some() || matches!(role, Role::Notice | Role::Response) {
+        if !counts_for_lease(kv, role) {
             continue;
         }
         if matches!(role, Role::Metadata(kind) if kind.has_parties()) {
             of_barriers.insert(kv.lease);
         }
         let sum = growth.entry(kv.lease).or_default();
-        if attaches_key(event) {
-            *sum = *sum + DataSize::from_kv(kv);
-            if !of_barriers.contains(&kv.lease) && leases.needs_charge(kv.lease, client) {
-                charged.insert(kv.lease);
-            }
-        } else {
-            *sum = *sum + DataSize::step(event);
+        *sum = *sum + added_to_lease(event);
+        if attaches_key(event)
+            && !of_barriers.contains(&kv.lease)
+            && leases.needs_charge(kv.lease, client)
+        {
+            charged.insert(kv.lease);
         }
     }
     let owned = written
@@ -82,6 +80,43 @@ pub(crate) fn admit(
     }
     written.charged = (!charged.is_empty()).then(|| (charged, client.owner().into_owned()));
     Ok(())
+}
+
+/// Refuses writes of a trusted client that grow a lease beyond the weight that `budget` could
+/// delete. The end of a lease holds all its keys in memory, and cannot be refused.
+pub(crate) fn admit_trusted(
+    events: &[Event],
+    leases: &RwLock<LeaseTable>,
+    budget: u64,
+) -> Result<(), Rejection> {
+    let mut growth = BTreeMap::<LeaseId, DataSize>::new();
+    for event @ Event { kv, .. } in events {
+        if counts_for_lease(kv, Role::from_kv(kv)) {
+            let sum = growth.entry(kv.lease).or_default();
+            *sum = *sum + added_to_lease(event);
+        }
+    }
+    for (id, added) in growth {
+        if added.weight() > 0 && price::write(leases.read().size(id) + added) > budget {
+            return Err(Rejection::TooLarge(FixedBound::LeaseKeys));
+        }
+    }
+    Ok(())
+}
+
+/// Notices and stored responses do not count, because the members attach them, whichever client
+/// causes them.
+fn counts_for_lease(kv: &KeyValue, role: Role) -> bool {
+    kv.lease.is_some() && !matches!(role, Role::Notice | Role::Response)
+}
+
+/// The data that a put adds to the lease of its key.
+fn added_to_lease(event: &Event) -> DataSize {
+    if attaches_key(event) {
+        DataSize::from_kv(&event.kv)
+    } else {
+        DataSize::step(event)
+    }
 }
 
 /// Only growth is refused, so a client can still overwrite the keys of a full lease.

@@ -23,7 +23,7 @@ pub(crate) use self::commands::permit_command;
 pub(crate) use self::events::permit_events;
 pub(crate) use self::leases::LeaseAction;
 pub use self::limits::USER_KEY_BYTES_MAX;
-pub(crate) use self::limits::admit;
+pub(crate) use self::limits::{admit, admit_trusted};
 
 /// Identity of a command's proposer, and its rights.
 #[derive(Clone, Copy)]

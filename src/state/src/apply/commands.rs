@@ -289,10 +289,12 @@ impl Machine {
         let outcome = command(&mut batch, &mut self.wait_queues)?;
         expiry::end_without_key(&mut batch, caller)?;
         let mut written = batch.finish();
+        let leases = &self.shared.leases;
         if !caller.rights.is_all() {
-            let leases = &self.shared.leases;
             access::permit_events(caller, recipe, &written, leases, &group.meter)?;
             access::admit(caller.identity, &mut written, &leases.read())?;
+        } else if !caller.identity.is_cluster() {
+            access::admit_trusted(&written.events, leases, group.meter.budget())?;
         }
         // Some steps only record their price. This last check refuses the entry if they have
         // exceeded the budget, before the state changes.

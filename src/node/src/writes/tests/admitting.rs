@@ -52,7 +52,7 @@ async fn small_trusted_writes_and_keepalives_take_no_permits() {
 
 #[tokio::test(start_paused = true)]
 async fn a_refusal_does_not_show_the_size_of_forbidden_data() {
-    let member = Member::start_with(|config| config.write_work_max = 10_000).await;
+    let member = Member::start_with(|config| config.write_work_max = Some(10_000)).await;
     let granted = member
         .handle
         .leases()

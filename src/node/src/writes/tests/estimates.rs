@@ -5,7 +5,6 @@ use model::{Command, Revision};
 use recipes::lock::Guard;
 
 use super::*;
-use crate::writes::estimate::Estimate;
 
 fn small_put() -> Op {
     Op::Put(put("/eve/a", 0, LeaseId::NONE))
@@ -26,7 +25,7 @@ async fn a_user_overwrites_a_key_of_a_full_lease_but_adds_none() {
 
 #[tokio::test(start_paused = true)]
 async fn an_untaken_branch_may_exceed_the_maximum() {
-    let member = Member::start_with(|config| config.write_work_max = 10_000).await;
+    let member = Member::start_with(|config| config.write_work_max = Some(10_000)).await;
     member.fill("/eve/", 11_000, 0, LeaseId::NONE).await;
     let taken = txn(vec![small_put(), Op::Range(range("/eve/"))]);
     let untaken = TxnRequest {
@@ -57,7 +56,7 @@ async fn a_put_may_come_with_many_counts_of_empty_ranges() {
 
 #[tokio::test(start_paused = true)]
 async fn root_reads_35_mib_twice_in_a_write() {
-    let member = Member::start_with(|config| config.write_work_max = 10_000).await;
+    let member = Member::start_with(|config| config.write_work_max = Some(10_000)).await;
     member.fill("/large/", 70, 512 * 1024, LeaseId::NONE).await;
     let read = Op::Range(range("/large/"));
     let twice = txn(vec![read.clone(), read.clone(), small_put()]);
@@ -66,13 +65,13 @@ async fn root_reads_35_mib_twice_in_a_write() {
     let mut ops = vec![read; 100];
     ops.push(small_put());
     let refusal = member.handle.txn(member.root.clone(), txn(ops)).await.err();
-    assert_eq!(refusal, Some(Limit::WriteData.into()));
+    assert_eq!(refusal.unwrap().limit(), Some(Limit::ResponseSize));
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_setting_decides_how_many_keys_a_user_deletes() {
     for (max, expected) in [(10_000, Err(Limit::WriteWork.into())), (13_000, Ok(3_000))] {
-        let member = Member::start_with(|config| config.write_work_max = max).await;
+        let member = Member::start_with(|config| config.write_work_max = Some(max)).await;
         member.fill("/eve/", 3_000, 0, LeaseId::NONE).await;
         let response = member
             .handle
@@ -125,15 +124,6 @@ async fn the_estimate_counts_a_wait_queue_only_if_the_user_may_read_it() {
     let _occupied = occupy(member.large());
     let refusal = claim("/other/l/").await.err();
     assert_eq!(refusal, Some(model::Rejection::PermissionDenied.into()));
-}
-
-#[test]
-fn a_lease_has_at_most_2_gib() {
-    let mut estimate = Estimate::default();
-    estimate.kib_on_lease = 2 << 20;
-    assert_eq!(estimate.check_memory(), Ok(()));
-    estimate.kib_on_lease += 1;
-    assert_eq!(estimate.check_memory(), Err(Limit::WriteData.into()));
 }
 
 /// Too many slashes get the same check as too many keys.

@@ -160,7 +160,7 @@ async fn a_small_expiry_passes_a_large_one_which_has_no_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn a_lease_ends_above_the_maximum_with_all_large_permits_of_its_tenant() {
-    let member = Member::start_with(|config| config.write_work_max = 10_000).await;
+    let member = Member::start_with(|config| config.write_work_max = Some(10_000)).await;
     let id = member.grant(LeaseId::NONE, 600).await;
     member.fill("/eve/", 1_000, 0, id).await;
     let deleted = member.handle.delete(member.eve.clone(), delete("/eve/"));

@@ -1,0 +1,239 @@
+//! The budgets and leases of trusted clients follow from the memory of the member.
+
+use admission::Limit;
+use futures::future::join_all;
+use model::{AuthCommand, Command};
+use recipes::{Remove, RemoveOutcome};
+use tokio::task::JoinHandle;
+
+use super::*;
+use crate::{Error, PeerListen};
+
+/// Memory that affords 12,500 units of work.
+const SMALL_MEMORY: usize = 32 << 20;
+
+/// The weight that these units delete.
+const WEIGHT_MAX: usize = 3_125;
+
+/// Three values of this size have less than that weight, and four have more.
+const LARGE_VALUE: usize = 900_000;
+
+async fn small_member() -> Member {
+    Member::start_with(|config| config.memory_bytes = SMALL_MEMORY).await
+}
+
+impl Member {
+    async fn as_root(&self, command: Command) -> Result<(), Limit> {
+        let response = self.handle.propose(self.root.clone(), command).await;
+        response.map(drop).map_err(|error| error.limit().unwrap())
+    }
+
+    /// Proposes a command that the member cannot apply until its disk responds again.
+    async fn propose_unapplied(
+        &self,
+        client: &Identity,
+        command: Command,
+    ) -> JoinHandle<Result<(), Error>> {
+        self.disk_responds.send_replace(false);
+        let pending = &self.handle.metrics().proposals_pending;
+        let before = pending.load(Ordering::Relaxed);
+        let handle = self.handle.clone();
+        let client = client.clone();
+        let write = tokio::spawn(async move { handle.propose(client, command).await.map(drop) });
+        until(|| pending.load(Ordering::Relaxed) > before).await;
+        write
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn root_cannot_delete_or_replace_more_than_the_memory_affords() {
+    let member = small_member().await;
+    member.fill("/few/", 4, LARGE_VALUE, LeaseId::NONE).await;
+    member.fill("/many/", WEIGHT_MAX, 0, LeaseId::NONE).await;
+    let before = member.handle.revision();
+    let keys = ["/few/0", "/few/1", "/few/2", "/few/3"];
+    let each = |op: fn(&'static str) -> Op| Command::Txn(txn(keys.map(op).to_vec()));
+    for command in [
+        Command::Delete(delete("/few/")),
+        Command::Delete(delete("/many/")),
+        Command::Txn(txn(vec![Op::Txn(txn(vec![Op::Delete(delete("/few/"))]))])),
+        each(|key| Op::Delete(delete(key))),
+        each(|key| Op::Put(put(key, 0, LeaseId::NONE))),
+    ] {
+        assert_eq!(member.as_root(command).await, Err(Limit::WriteWork));
+    }
+    assert_eq!((member.handle.revision(), member.retries()), (before, 0));
+    for part in ["/few/0", "/few/", "/many/1", "/many/"] {
+        member.as_root(Command::Delete(delete(part))).await.unwrap();
+    }
+    assert_eq!(member.count("/"), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_setting_raises_the_budget_and_the_leases_of_root() {
+    let member = Member::start_with(|config| {
+        config.memory_bytes = SMALL_MEMORY;
+        config.write_work_max = Some(20_000);
+    })
+    .await;
+    let id = member.grant(LeaseId::NONE, 600).await;
+    member.fill("/a/", 4, LARGE_VALUE, id).await;
+    assert_eq!(member.as_root(Command::Delete(delete("/a/"))).await, Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "slow: writes over 100 MB"]
+async fn a_large_member_lets_root_attach_and_delete_more_than_a_user() {
+    let member = Member::start_with(|config| config.memory_bytes = 16 << 30).await;
+    let id = member.grant(LeaseId::NONE, 600).await;
+    member.fill("/eve/", 120, LARGE_VALUE, id).await;
+    let delete_as = |client: &Identity| member.handle.delete(client.clone(), delete("/eve/"));
+    assert_eq!(delete_as(&member.eve).await, Err(Limit::WriteWork.into()));
+    assert_eq!(delete_as(&member.root).await.unwrap().deleted, 120);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deletion_is_refused_although_its_lagging_proposer_saw_an_empty_range() {
+    let member = small_member().await;
+    for number in 0..4 {
+        let put = Command::Put(put(&format!("/a/{number}"), LARGE_VALUE, LeaseId::NONE));
+        member.propose_unapplied(&member.root, put).await;
+    }
+    let deletion = Command::Delete(delete("/a/"));
+    let deletion = member.propose_unapplied(&member.root, deletion).await;
+    assert_eq!(member.count("/a/"), 0);
+    member.disk_responds.send_replace(true);
+    assert_eq!(deletion.await.unwrap(), Err(Limit::WriteWork.into()));
+    assert_eq!(member.count("/a/"), 4);
+}
+
+#[tokio::test]
+#[ignore = "slow: starts a cluster"]
+async fn all_members_follow_the_budget_of_the_proposer() {
+    let directory = tempfile::tempdir().unwrap();
+    let urls = [(); 2].map(|()| vec![format!("http://127.0.0.1:{}", testkit::free_port())]);
+    let names = ["small", "large"].map(String::from);
+    let start = async |index: usize, memory_bytes| {
+        let mut config = testing::config(directory.path().join(&names[index]));
+        std::fs::create_dir(&config.data_dir).unwrap();
+        config.name.clone_from(&names[index]);
+        config.initial_cluster.members = names.clone().into_iter().zip(urls.clone()).collect();
+        config.peer_urls.clone_from(&urls[index]);
+        config.peer_listen = PeerListen::At(urls[index].clone());
+        config.election_timeout = Duration::from_secs(5);
+        config.memory_bytes = memory_bytes;
+        testing::leading(testing::start_with_peers(Arc::new(wall_clock_ms), config).await).await
+    };
+    let nodes = join_all([start(0, SMALL_MEMORY), start(1, 16 << 30)]).await;
+    let [small, large] = [&nodes[0], &nodes[1]].map(Node::handle);
+    let anyone = Identity::default;
+    for number in 0..4 {
+        let put = put(&format!("/a/{number}"), LARGE_VALUE, LeaseId::NONE);
+        large.put(anyone(), put).await.unwrap();
+    }
+    for (proposer, refusal, left) in [
+        (&small, Some(Limit::WriteWork.into()), 4),
+        (&large, None, 0),
+    ] {
+        assert_eq!(
+            proposer.delete(anyone(), delete("/a/")).await.err(),
+            refusal
+        );
+        for member in [&small, &large] {
+            let found = member.range(&anyone(), range("/a/")).await;
+            assert_eq!(found.unwrap().count, left);
+        }
+    }
+    for node in nodes {
+        node.stop().await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn root_can_overwrite_and_revoke_a_full_lease_but_not_grow_it() {
+    let member = small_member().await;
+    let id = member.grant(LeaseId::NONE, 600).await;
+    member.fill("/a/", WEIGHT_MAX, 0, id).await;
+    member.fill("/free/", 1, 0, LeaseId::NONE).await;
+    let with_kept_lease = |bytes| PutRequest {
+        ignore_lease: true,
+        ..put("/a/0", bytes, LeaseId::NONE)
+    };
+    let with_kept_value = PutRequest {
+        ignore_value: true,
+        ..put("/free/0", 0, id)
+    };
+    for put in [
+        put("/a/new", 0, id),
+        put("/a/0", 1024, id),
+        with_kept_lease(1024),
+        with_kept_value,
+    ] {
+        for command in [
+            Command::Put(put.clone()),
+            Command::Txn(txn(vec![Op::Put(put)])),
+        ] {
+            assert_eq!(member.as_root(command).await, Err(Limit::LeaseKeys));
+        }
+    }
+    member
+        .as_root(Command::Put(with_kept_lease(100)))
+        .await
+        .unwrap();
+    let revoked = member.handle.leases().revoke(member.root.clone(), id);
+    revoked.await.unwrap();
+    assert_eq!((member.count("/a/"), member.retries()), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_lease_expires() {
+    let member = small_member().await;
+    let id = member.grant(LeaseId::NONE, 5).await;
+    member.fill("/a/", WEIGHT_MAX, 0, id).await;
+    until(|| !member.handle.leases().exists(id)).await;
+    until(|| member.count("/a/") == 0).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn root_deletes_the_one_key_with_which_a_large_lease_ends() {
+    let member = small_member().await;
+    let session = member.handle.leases().new_lease(600).unwrap();
+    let id = session.lease;
+    let claim = mutex_claim("/a/locks/l/", Session::New(session));
+    member.handle.run(member.root.clone(), claim).await.unwrap();
+    member.fill("/a/data/", 1_000, 0, id).await;
+    let mut deletion = delete("/a/locks/l/");
+    let of_range = member.as_root(Command::Delete(deletion.clone())).await;
+    assert_eq!(of_range, Err(Limit::WriteWork));
+    deletion.range = KeyRange::Single(format!("/a/locks/l/{:x}", id.get()).into());
+    member.as_root(Command::Delete(deletion)).await.unwrap();
+    assert_eq!(member.count("/a/"), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_small_member_deletes_a_large_resource() {
+    let member = small_member().await;
+    for client in [&member.root, &member.eve] {
+        member.fill("/eve/q/", 4, LARGE_VALUE, LeaseId::NONE).await;
+        let remove = Remove {
+            keys: vec![KeyRange::prefix("/eve/q/".into())],
+            ..Remove::default()
+        };
+        let (_, outcome) = member.handle.run(client.clone(), remove).await.unwrap();
+        assert_eq!(outcome, RemoveOutcome::Removed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_put_on_a_lease_succeeds_while_authentication_is_being_disabled() {
+    let member = Member::start().await;
+    let id = member.grant(LeaseId::NONE, 600).await;
+    member.fill("/eve/", 100, 0, id).await;
+    let disable = Command::Auth(AuthCommand::Disable);
+    member.propose_unapplied(&member.root, disable).await;
+    let put = Command::Put(put("/eve/new", 0, id));
+    let put = member.propose_unapplied(&member.eve, put).await;
+    member.disk_responds.send_replace(true);
+    assert_eq!(put.await.unwrap(), Ok(()));
+    assert_eq!(member.retries(), 1);
+}
