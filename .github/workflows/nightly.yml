@@ -32,6 +32,7 @@ jobs:
           - faults
           - kills
           - overload
+          - memory
           - soak
           - age
           - wan

@@ -2,6 +2,7 @@
 //! program, and use it over the network.
 
 mod background;
+mod cgroup;
 mod prerequisites;
 mod s3;
 mod small_disk;

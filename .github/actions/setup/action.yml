@@ -32,3 +32,8 @@ runs:
     - name: Allow the user namespaces and the tracing that some tests need
       run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0 kernel.yama.ptrace_scope=0
       shell: bash
+    - name: Start the user's systemd, which makes the cgroups of the memory tests
+      run: |
+        sudo loginctl enable-linger "$USER"
+        echo "XDG_RUNTIME_DIR=/run/user/$UID" >> "$GITHUB_ENV"
+      shell: bash

@@ -76,7 +76,7 @@ impl Coordinator {
             party_names: SharedNames::default(),
             take_permits: KeyedSemaphore::new(1),
             woken_consumers: Source::default(),
-            configs: ConfigState::default(),
+            configs: ConfigState::new(handle.config().release_cache_bytes_max()),
             publish_permits: KeyedSemaphore::new(1),
             read_permits: ReadPermits::default(),
         };

@@ -24,8 +24,8 @@ pub struct Limiters {
 }
 
 impl Limiters {
-    pub(crate) fn new(write_work_max: u32) -> Self {
-        let threads = u32::from(threads_of_limiter());
+    pub(crate) fn new(write_work_max: u32, threads_max: usize) -> Self {
+        let threads = u32::from(threads_of_limiter(cores().min(threads_max)));
         Self {
             small_writes: FairLimiter::new(SMALL_WRITES_OF_TENANT, SMALL_WRITES_OF_MEMBER),
             large_writes: FairLimiter::new(write_work_max, write_work_max.saturating_mul(2)),
@@ -37,7 +37,7 @@ impl Limiters {
     /// Number of threads that scans and encoding can occupy. Tokio's blocking pool must be larger.
     #[must_use]
     pub fn threads() -> usize {
-        2 * usize::from(threads_of_limiter())
+        2 * usize::from(threads_of_limiter(cores()))
     }
 
     /// The name of each limiter, with the number of jobs that had to wait for its permits.
@@ -52,9 +52,14 @@ impl Limiters {
     }
 }
 
-fn threads_of_limiter() -> u16 {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    u16::try_from(cores).unwrap_or(u16::MAX).max(2)
+/// An even number, so that no more than two jobs can each hold a tenant's whole share.
+fn threads_of_limiter(wanted: usize) -> u16 {
+    let half = u16::try_from(wanted).unwrap_or(u16::MAX) / 2;
+    2 * half.max(1)
+}
+
+fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use net::socket::Socket;
 use node::Handle;
 use tls::Acceptor;
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, watch as latest};
+use tokio::sync::watch as latest;
 
 use crate::access::{Access, GuardedRouter};
 use crate::apis::{ApiContext, EtcdApi, RestApi};
@@ -95,7 +95,7 @@ impl Server {
         Self {
             connections: Connections::new(router, &options, draining),
             admission: Admission::new(
-                connections_max(&options),
+                connections_max(&options, handle.config()),
                 options.connections_per_address_max,
                 options.requests_per_second,
             )
@@ -161,12 +161,12 @@ fn guarded(router: Router, handle: &Handle, options: &Options) -> GuardedRouter 
 }
 
 /// The limit of connections. Without one, clients could use up the process's open files, and the
-/// log could not open its next segment.
-fn connections_max(options: &Options) -> usize {
+/// log could not open its next segment. They could also use up its memory.
+fn connections_max(options: &Options, config: &node::Config) -> usize {
     let for_clients =
         process::open_files_max().map_or(usize::MAX, |files| files - RESERVED_FILES.min(files / 2));
     options
         .connections_max
         .min(for_clients)
-        .min(Semaphore::MAX_PERMITS)
+        .min(config.connections_max())
 }

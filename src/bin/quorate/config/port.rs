@@ -16,7 +16,7 @@ pub(crate) struct PortFlags {
     /// Maximum number of HTTP/2 streams per connection, at most 65536
     #[arg(long, env = "ETCD_MAX_CONCURRENT_STREAMS", default_value_t = u32::MAX)]
     max_concurrent_streams: u32,
-    /// Maximum number of client connections; the process's limit of open files applies too
+    /// Maximum number of client connections; the limit of open files and the memory can lower it
     #[arg(long, env = "QUORATE_MAX_CONNECTIONS", default_value_t = 65_536)]
     max_connections: usize,
     /// Maximum number of client connections per address, except for those of trusted proxies. 0:

@@ -116,7 +116,7 @@ mod tests {
     fn check(program: &str, schema: &[u8]) -> Error {
         let checker = Checker {
             program: program.into(),
-            limits: Limits::default(),
+            limits: Limits::with_memory(128 << 20),
             timeout: Duration::from_secs(60),
         };
         checker.check(schema, Instance::new()).unwrap_err()

@@ -6,7 +6,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitCode};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
-use std::{env, io, thread};
+use std::{env, fs, io, thread};
 
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
@@ -72,6 +72,10 @@ fn supervise(program: &OsStr) -> io::Result<()> {
 }
 
 fn work() -> io::Result<()> {
+    // A check can exceed its limit between two polls. If that fills the cgroup, Linux should kill
+    // this process and not the member. Other systems lack the file, so a failure is ignored.
+    let _ = fs::write("/proc/self/oom_score_adj", "1000");
+
     let request: Request = protocol::receive(io::stdin().lock())?;
     let limits = request.limits;
     // This thread ends with the standard input, which closes when the member stops waiting or is
@@ -126,7 +130,8 @@ fn execute(request: Request) -> serde_json::Result<Response> {
 fn exceeded(limits: Limits) -> io::Result<Option<String>> {
     let usage = getrusage(UsageWho::RUSAGE_SELF)?;
     if usage.max_rss() > i64::from(limits.memory_mib) * RSS_PER_MIB {
-        return Ok(Some(format!("{} MiB of memory", limits.memory_mib)));
+        let limit = format!("{} MiB of memory at this member", limits.memory_mib);
+        return Ok(Some(limit));
     }
     let cpu_ms = (usage.user_time() + usage.system_time()).num_milliseconds();
     if Duration::from_millis(cpu_ms.unsigned_abs()) > limits.cpu_time {

@@ -40,11 +40,13 @@ pub(super) struct Request {
 
 pub(super) type Response = Result<(), SchemaError>;
 
-impl Default for Limits {
-    fn default() -> Self {
+impl Limits {
+    /// The usual CPU time, with `bytes` of memory.
+    #[must_use]
+    pub fn with_memory(bytes: usize) -> Self {
         Self {
             cpu_time: Duration::from_secs(3),
-            memory_mib: 768,
+            memory_mib: u32::try_from(bytes >> 20).unwrap_or(u32::MAX),
         }
     }
 }

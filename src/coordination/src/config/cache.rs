@@ -19,9 +19,6 @@ use tokio::sync::OnceCell;
 
 use crate::config::error::Error;
 
-/// Maximum memory of the entries in bytes.
-const BYTES_MAX: usize = 64 * 1024 * 1024;
-
 /// Memory of an entry in bytes, beside its key and its value.
 const ENTRY_BYTES: usize = 256;
 
@@ -57,17 +54,16 @@ struct Entry {
 #[derive(Debug)]
 struct ByMemory;
 
-impl Default for Cache {
-    fn default() -> Self {
-        let entries = unsync::Cache::with_weighter(ENTRIES_EXPECTED, BYTES_MAX as u64, ByMemory);
+impl Cache {
+    /// An empty cache whose entries may take `bytes_max` bytes of memory.
+    pub(super) fn new(bytes_max: usize) -> Self {
+        let entries = unsync::Cache::with_weighter(ENTRIES_EXPECTED, bytes_max as u64, ByMemory);
         Self {
             entries: Mutex::new(entries),
             pending: WeakMap::default(),
         }
     }
-}
 
-impl Cache {
     /// Returns the value of a key. On a miss, `make` returns the value and its memory in bytes.
     /// Concurrent requests of the tenant wait for that value, but do not share an error.
     pub(super) async fn get_or_make<T, F>(
@@ -133,6 +129,8 @@ mod tests {
 
     use super::*;
 
+    const BYTES_MAX: usize = 64 << 20;
+
     fn key(number: u8) -> Key {
         Key::Document(number.to_string())
     }
@@ -148,7 +146,7 @@ mod tests {
 
     #[tokio::test]
     async fn concurrent_requests_compute_a_cached_value_once() {
-        let cache = Cache::default();
+        let cache = Cache::new(BYTES_MAX);
         let (first, second) = join(get(&cache, "a", 0, 1), get(&cache, "a", 0, 2)).await;
         let later = get(&cache, "b", 0, 3).await;
         assert_eq!((*first, *second, *later), (1, 1, 1));
@@ -156,7 +154,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_tenant_does_not_wait_for_another() {
-        let cache = Cache::default();
+        let cache = Cache::new(BYTES_MAX);
         let mut stuck = pin!(cache.get_or_make::<u8, _>("a", key(0), pending));
         assert!(stuck.as_mut().now_or_never().is_none());
         let other = cache.get_or_make("b", key(0), || async { Ok((7_u8, 1)) });
@@ -165,7 +163,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_cache_is_bounded() {
-        let cache = Cache::default();
+        let cache = Cache::new(BYTES_MAX);
         let mut values = Vec::new();
         for number in 0..10 {
             values.push(Arc::downgrade(&get(&cache, "a", number, number).await));

@@ -14,7 +14,7 @@ use crate::config::held_release::ReleaseId;
 use crate::config::shared::{Shared, SharedValues};
 
 /// The shared state. Nothing in it checks rights: a request does so before it takes a value.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct ConfigState {
     pub(super) cache: Cache,
     pub(super) feeds: Feeds,
@@ -28,6 +28,19 @@ pub(crate) struct ConfigState {
     pub(super) texts: SharedValues<(String, Arc<str>, ReleaseId), Bytes>,
     /// The numbers of sets, by their prefixes, with the live release and that of the rollout.
     pub(super) counts: Mutex<BTreeMap<Bytes, ([ReleaseId; 2], SetCounts)>>,
+}
+
+impl ConfigState {
+    pub(crate) fn new(cache_bytes_max: usize) -> Self {
+        Self {
+            cache: Cache::new(cache_bytes_max),
+            feeds: Feeds::default(),
+            releases: SharedValues::default(),
+            transitions: SharedValues::default(),
+            texts: SharedValues::default(),
+            counts: Mutex::default(),
+        }
+    }
 }
 
 /// The result of moving a stream to its next configuration. Streams with the same key share it, so

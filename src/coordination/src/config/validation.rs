@@ -43,15 +43,7 @@ pub(super) async fn check_content(
     let Some(text) = content.schema.clone() else {
         return Ok(());
     };
-    let entry = |(key, item): (&String, &Item)| {
-        let value = (!is_sealed(&item.value)).then(|| plain(item));
-        (key.clone(), value)
-    };
-    let instance = || content.items.iter().map(entry).collect::<Instance>();
-    let instance = coordinator
-        .render(caller, size(&content.items), instance)
-        .await;
-    check_schema(coordinator, caller, settings, text.into(), instance).await
+    check_schema(coordinator, caller, settings, text.into(), &content.items).await
 }
 
 /// Checks the flags among `items`, which have their stored form.
@@ -94,30 +86,40 @@ async fn check_schema(
     caller: &Identity,
     settings: &Settings,
     text: Bytes,
-    items: Instance,
+    items: &Items,
 ) -> Result<(), Error> {
     let Some(program) = settings.schema_program.clone() else {
         let detail = "the member has no schema checker".to_owned();
         return Err(configuration::Error::Internal(detail).into());
     };
+    let handle = &coordinator.handle;
     let checker = Checker {
         program,
-        limits: Limits::default(),
+        limits: Limits::with_memory(handle.config().schema_check_bytes_max()),
         timeout: CHECK_TIMEOUT,
     };
     // A check can take seconds, so it takes a permit for scans, and not one for encoding, which
     // watch events need. It takes its tenant's whole share, which is half of all permits, so at
     // most two checks need memory at a time.
-    let handle = &coordinator.handle;
     let share = handle.limiters().scans.share(handle.tenant(caller));
     let permit = timeout(CHECK_TIMEOUT, share.acquire(u32::MAX))
         .await
         .map_err(|_| Error::Read(Unavailable::TooManyRequests.into()))?;
+    let items = items.clone();
     let checked = spawn_blocking(move || {
         // The blocking thread holds the permit, because the check continues even if the request is
         // dropped.
         let _permit = permit;
-        checker.check(&text, items)
+        // Parsed items can take a hundred times their size, so a check that waits has none.
+        checker.check(&text, instance_of(items))
     });
     Ok(node::output_of(checked.await).await?)
+}
+
+fn instance_of(items: Items) -> Instance {
+    let entry = |(key, item): (String, Item)| {
+        let value = (!is_sealed(&item.value)).then(|| plain(&item));
+        (key, value)
+    };
+    items.into_iter().map(entry).collect()
 }

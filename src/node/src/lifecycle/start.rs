@@ -319,12 +319,10 @@ fn spawn_services(
 ) -> Handle {
     let memory = MemoryAccount::new_root(config.client_memory_max);
     let keeper = keeper::spawn(&context, lease_events, config.timing().lease_grace(), tasks);
-    if let Some(quota_bytes) = config.maintenance.quota_bytes {
-        tasks.spawn(
-            "stored responses",
-            response_leases::run(context.clone(), quota_bytes),
-        );
-    }
+    tasks.spawn(
+        "stored responses",
+        response_leases::run(context.clone(), config.response_quota_bytes()),
+    );
     Handle::new(Inner {
         config,
         context,

@@ -5,8 +5,9 @@
 //! writes wait, so a busy minute continues on further leases.
 //!
 //! No tenant's quota counts these responses, and their clients can be many. So the leader ends the
-//! oldest leases early when all responses together are too many for the store's quota. It spares
-//! those of the last minute, so that a flood does not break the retries of others.
+//! oldest leases early when all responses together are too many for the store's quota or for its
+//! memory. It spares those of the last minute, so that a flood does not break the retries of
+//! others.
 
 use std::time::Duration;
 

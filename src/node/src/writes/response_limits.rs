@@ -74,8 +74,7 @@ impl Handle {
     /// reaches this limit only with responses that are too young to delete, and that would soon
     /// fill a small store.
     fn namespace_weight_max(&self) -> u64 {
-        let quota = self.config().maintenance.quota_bytes;
-        quota.map_or(u64::MAX, |bytes| bytes / QUOTA_BYTES_OF_A_RESPONSE * 3 / 2)
+        self.config().response_quota_bytes() / QUOTA_BYTES_OF_A_RESPONSE * 3 / 2
     }
 
     /// Trims a folder as its client, unless this member is already doing that.

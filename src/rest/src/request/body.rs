@@ -10,10 +10,12 @@ use axum::extract::{FromRequest, Request};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue, Method};
 use bytes::Bytes;
+use configuration::item::check_parsed_bytes;
 use coordination::wait_for_clients;
 use http_body::{Frame, SizeHint};
 use http_body_util::LengthLimitError;
 use model::Rejection;
+use recipes::json_memory;
 use serde::de::DeserializeOwned;
 use server::{ARRIVAL_DEADLINE, Allowance, Callers, RequestMemoryExceeded, whole_body};
 use tokio::time::Instant;
@@ -33,7 +35,7 @@ pub(crate) const LARGE_JSON_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// A JSON body with known fields only. A missing body is the default of `T`.
 pub(crate) struct Json<T>(pub(crate) T);
 
-/// As [`Json`], for a body with stored values, but never `null`. The encoding limiter parses it.
+/// As [`Json`], for the body of a release, but never `null`. The encoding limiter parses it.
 pub(crate) struct LargeJson<T>(pub(crate) T);
 
 impl<T: DeserializeOwned + Default, S: Sync> FromRequest<S> for Json<T> {
@@ -68,8 +70,13 @@ impl<T: DeserializeOwned + Default + Send> FromRequest<Rest> for LargeJson<T> {
             .await
             .map_err(Problem::from_read_error)?;
         let text = read_json(Request::from_parts(parts, body), LARGE_JSON_BYTES_MAX).await?;
+        let checked_parse = || {
+            // Small objects take a hundred times the memory of their text.
+            check_parsed_bytes(json_memory(&text))?;
+            parse(&text).map(Self)
+        };
         rest.coordinator
-            .render(&caller, text.len(), || parse(&text).map(Self))
+            .render(&caller, text.len(), checked_parse)
             .await
     }
 }

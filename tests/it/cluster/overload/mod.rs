@@ -6,11 +6,15 @@
 //! Each scenario has two forms. The small one has no time bounds. The full one runs if
 //! `QUORATE_OVERLOAD_PROGRAM` names an optimised program, as in `make overload`. Members have the
 //! memory of the Helm chart, unless `QUORATE_OVERLOAD_MEMORY` is `machine`.
+//!
+//! The scenarios in [`memory`] have the same two forms, but no users, and members in cgroups.
 
 mod bob;
 mod bursts;
 mod connection;
 mod honest;
+mod limited_cluster;
+mod memory;
 mod requests;
 mod slow_clients;
 mod stage;

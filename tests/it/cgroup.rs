@@ -1,0 +1,100 @@
+//! A real limit on the memory of a process and its children: the kernel kills what exceeds it.
+//!
+//! With version 1 of cgroups, the test makes a group below its own. Version 2 gives no limits to
+//! the children of a group that has processes, so there systemd makes a scope, and removes it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use testkit::TIMEOUT;
+
+use crate::prerequisites::is_available;
+
+/// A cgroup without swap. Drop it after its processes.
+pub(crate) struct Cgroup {
+    bytes: usize,
+    /// The group of version 1.
+    folder: Option<PathBuf>,
+}
+
+impl Cgroup {
+    /// Returns whether this user can limit memory, and reports the test as skipped if not.
+    pub(crate) fn is_supported() -> bool {
+        let cgroup = Self::new(1 << 30);
+        let launcher = cgroup.launcher();
+        let probe: Vec<_> = launcher
+            .iter()
+            .map(String::as_str)
+            .chain(["true"])
+            .collect();
+        is_available(&probe, "allow cgroups, as tests/README.md describes")
+    }
+
+    pub(crate) fn new(bytes: usize) -> Self {
+        let cgroup = Self {
+            bytes,
+            folder: create_child_group(),
+        };
+        if let Some(folder) = &cgroup.folder {
+            fs::write(folder.join("memory.limit_in_bytes"), bytes.to_string()).expect("a limit");
+            fs::write(folder.join("memory.swappiness"), "0").expect("no swap");
+        }
+        cgroup
+    }
+
+    /// Returns a command whose process enters the cgroup, and then becomes `command`.
+    pub(crate) fn confine(&self, command: &Command) -> Command {
+        let launcher = self.launcher();
+        let mut confined = Command::new(&launcher[0]);
+        confined
+            .args(&launcher[1..])
+            .arg(command.get_program())
+            .args(command.get_args());
+        for (name, value) in command.get_envs() {
+            match value {
+                Some(value) => confined.env(name, value),
+                None => confined.env_remove(name),
+            };
+        }
+        confined
+    }
+
+    fn launcher(&self) -> Vec<String> {
+        if let Some(folder) = &self.folder {
+            let script = r#"echo $$ > "$0/cgroup.procs"; exec "$@""#;
+            let folder = folder.display().to_string();
+            return ["sh", "-ec", script, &folder].map(String::from).into();
+        }
+        let is_root = rustix::process::geteuid().is_root();
+        let manager = if is_root { "--system" } else { "--user" };
+        let limits = format!("-pMemoryMax={} -pMemorySwapMax=0", self.bytes);
+        let line = format!("systemd-run {manager} --quiet --scope --collect {limits}");
+        line.split(' ').map(String::from).collect()
+    }
+}
+
+impl Drop for Cgroup {
+    fn drop(&mut self) {
+        let Some(folder) = &self.folder else {
+            return;
+        };
+        // The schema checks of a killed member stay in the group for a moment.
+        let deadline = Instant::now() + TIMEOUT;
+        while fs::remove_dir(folder).is_err() && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+}
+
+/// Makes a group of version 1 below that of this process, whose limits therefore still apply.
+fn create_child_group() -> Option<PathBuf> {
+    let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
+    let (_, own) = groups
+        .lines()
+        .find_map(|line| line.split_once(":memory:/"))?;
+    let parent = Path::new("/sys/fs/cgroup/memory").join(own);
+    let folder = tempfile::TempDir::with_prefix_in("quorate-", parent).ok()?;
+    Some(folder.keep())
+}
