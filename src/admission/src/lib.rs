@@ -7,10 +7,12 @@ mod fair_limiter;
 mod limit;
 mod log_throttle;
 mod memory;
+mod queue_memory;
 mod weak_map;
 
 pub use fair_limiter::{FairLimiter, Permit, Share, Tenant};
 pub use limit::{Limit, LimitInfo};
 pub use log_throttle::LogThrottle;
 pub use memory::{FOLLOWED_BYTES_MAX, MemoryAccount, MemoryReservation, MemoryWaiter, Purpose};
+pub use queue_memory::{QueueMemory, Queued};
 pub use weak_map::WeakMap;

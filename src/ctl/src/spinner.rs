@@ -29,6 +29,17 @@ pub fn byte_counter(message: &str) -> ProgressBar {
     start("{spinner} {msg}: {bytes} ({elapsed})", message)
 }
 
+/// Shows a bar that the caller fills up to `total`, followed by `message`, until the result is
+/// dropped.
+pub(crate) fn bar(total: u64, message: &str) -> ProgressBar {
+    let bar = start(
+        "{bar:30} {human_pos}/{human_len} {msg} ({eta} left)",
+        message,
+    );
+    bar.set_length(total);
+    bar
+}
+
 fn start(template: &'static str, message: &str) -> ProgressBar {
     let style = ProgressStyle::with_template(template).expect("the templates are valid");
     let spinner = ProgressBar::new_spinner()

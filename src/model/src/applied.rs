@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::{Event, LeaseEnd, LeaseId, LogId, LogIndex, Revision, TokenDigest};
+use crate::{Event, KeyValue, LeaseEnd, LeaseId, LogId, LogIndex, Revision, TokenDigest};
 
 /// All changes of one revision, in the order of the operations. Shared, never copied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,6 +15,18 @@ pub struct Change {
     pub revision: Revision,
     /// At least one event.
     pub events: Arc<[Event]>,
+}
+
+impl Change {
+    /// Approximate memory in bytes: keys, values and overhead, also of the previous versions.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        let version = |kv: &KeyValue| kv.key.len() + kv.value.len();
+        let event = |event: &Event| {
+            size_of::<Event>() + version(&event.kv) + event.previous.as_ref().map_or(0, version)
+        };
+        self.events.iter().map(event).sum()
+    }
 }
 
 /// A revision that changes claims or the records of sessions, with the facts of its log entry.
@@ -121,4 +133,12 @@ pub struct AppliedBatch {
     pub leases: Vec<LeaseChange>,
     /// Changes of tokens, in order.
     pub auth: Vec<AuthChange>,
+}
+
+impl AppliedBatch {
+    /// Approximate memory of its changes in bytes.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        self.changes.iter().map(Change::memory_bytes).sum()
+    }
 }

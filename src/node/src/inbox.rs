@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use admission::{QueueMemory, Queued};
 use model::{AppliedBatch, LogIndex};
 use tokio::sync::{Notify, mpsc};
 
@@ -13,7 +14,8 @@ const BATCHES_MAX: usize = 1024;
 /// Sender of the apply worker.
 #[derive(Clone, Debug)]
 pub struct ApplyEventSender {
-    batches: mpsc::Sender<Arc<AppliedBatch>>,
+    batches: mpsc::Sender<Queued<Arc<AppliedBatch>>>,
+    memory: QueueMemory,
     missed: Arc<Missed>,
 }
 
@@ -27,7 +29,7 @@ struct Missed {
 /// Receiver of the task.
 #[derive(Debug)]
 pub struct ApplyEventReceiver {
-    batches: mpsc::Receiver<Arc<AppliedBatch>>,
+    batches: mpsc::Receiver<Queued<Arc<AppliedBatch>>>,
     missed: Arc<Missed>,
     known: Option<LogIndex>,
 }
@@ -49,6 +51,7 @@ pub fn apply_events() -> (ApplyEventSender, ApplyEventReceiver) {
     (
         ApplyEventSender {
             batches: sender,
+            memory: QueueMemory::default(),
             missed: missed.clone(),
         },
         ApplyEventReceiver {
@@ -62,7 +65,8 @@ pub fn apply_events() -> (ApplyEventSender, ApplyEventReceiver) {
 impl ApplyEventSender {
     /// Sends a batch, or records that it was missed. Never waits.
     pub fn send(&self, batch: &Arc<AppliedBatch>) {
-        if let Err(mpsc::error::TrySendError::Full(_)) = self.batches.try_send(Arc::clone(batch)) {
+        let admitted = self.memory.admit(Arc::clone(batch), batch.memory_bytes());
+        if admitted.is_none_or(|batch| self.batches.try_send(batch).is_err()) {
             self.miss();
         }
     }
@@ -89,7 +93,7 @@ impl ApplyEventReceiver {
                 biased;
                 () = self.missed.wakeup.notified() => {}
                 batch = self.batches.recv() => {
-                    let batch = batch?;
+                    let batch = batch?.item;
                     if self.known.is_none_or(|known| batch.applied.index > known) {
                         return Some(ApplyEvent::Applied(batch));
                     }
@@ -103,7 +107,7 @@ impl ApplyEventReceiver {
         if self.take_missed() {
             return Some(ApplyEvent::Missed);
         }
-        while let Ok(batch) = self.batches.try_recv() {
+        while let Ok(Queued { item: batch, .. }) = self.batches.try_recv() {
             if self.known.is_none_or(|known| batch.applied.index > known) {
                 return Some(ApplyEvent::Applied(batch));
             }
@@ -132,7 +136,7 @@ impl ApplyEventReceiver {
 
 #[cfg(test)]
 mod tests {
-    use model::{LogId, Revision};
+    use model::{Change, Event, EventKind, KeyValue, LogId, Revision};
 
     use super::*;
 
@@ -166,6 +170,31 @@ mod tests {
         ));
         drop(sender);
         assert!(receiver.recv().await.is_none());
+    }
+
+    #[test]
+    fn an_inbox_keeps_only_one_huge_deletion() {
+        let deletion = Event {
+            kind: EventKind::Delete,
+            kv: KeyValue::default(),
+            previous: Some(KeyValue {
+                value: vec![0; 1 << 20].into(),
+                ..KeyValue::default()
+            }),
+        };
+        let mut huge = batch(7);
+        Arc::make_mut(&mut huge).changes.push(Change {
+            revision: Revision::FIRST,
+            events: vec![deletion; 100].into(),
+        });
+        let (sender, mut receiver) = apply_events();
+        for _ in 0..15 {
+            sender.send(&huge);
+        }
+        assert_eq!(Arc::strong_count(&huge), 2);
+        assert!(matches!(receiver.try_recv(), Some(ApplyEvent::Missed)));
+        sender.send(&huge);
+        assert!(matches!(receiver.try_recv(), Some(ApplyEvent::Applied(_))));
     }
 
     #[tokio::test]

@@ -1,11 +1,27 @@
 //! Sizes of the machine's buffers and indexes.
 
+/// Minimum ratio of a member's memory to one memtable.
+const MEMORY_PER_MEMTABLE: usize = 32;
+
+/// Minimum ratio of a member's memory to one index of queues.
+const MEMORY_PER_INDEX: usize = 16;
+
+/// Memory of the index of one full work queue with a short name. Even a small member allows this
+/// much, because each command would scan a queue that does not fit.
+const FULL_QUEUE_BYTES: usize = 32 << 20;
+
 /// Settings of the machine. They affect no outcome, so members may differ.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Size of the memtable in bytes at which a flush is due. At most twice as much is held: one
-    /// memtable fills while the other is flushed.
+    /// Size of the memtable in bytes at which a flush is due. While the disk has ample free space,
+    /// only the first 256 bytes of each value count.
     pub flush_bytes: usize,
+    /// Size of the memtable in bytes, with its whole values, at which a flush is always due. Twice
+    /// as much can be held, because one memtable fills while the other is flushed.
+    pub memtable_bytes_max: usize,
+    /// [Work](crate::price) after which a group of entries ends, so that a flush can begin. The
+    /// default deletes about 12,500 small keys or 12 MB.
+    pub group_work_max: u64,
     /// Number of neighbouring events with ascending keys that a memtable keeps as a sorted run.
     pub run_events_min: usize,
     /// Maximum number of keys that are counted as one block; at least 2. A larger block is split.
@@ -43,6 +59,8 @@ impl Options {
     /// Sizes that a test reaches with little data.
     pub const SMALL: Self = Self {
         flush_bytes: 4 * 1024,
+        memtable_bytes_max: 32 * 1024,
+        group_work_max: 20,
         run_events_min: 3,
         block_keys_max: 4,
         block_kib_max: 4,
@@ -58,12 +76,26 @@ impl Options {
         index_bytes_max: 256 * 1024,
         summary_keys_max: 4,
     };
+
+    /// Reduces the sizes to fit a member with this many bytes of memory.
+    #[must_use]
+    pub fn within_memory(self, memory_bytes: usize) -> Self {
+        let share = memory_bytes / MEMORY_PER_MEMTABLE;
+        let index_share = (memory_bytes / MEMORY_PER_INDEX).max(FULL_QUEUE_BYTES);
+        Self {
+            memtable_bytes_max: self.memtable_bytes_max.min(share),
+            index_bytes_max: self.index_bytes_max.min(index_share),
+            ..self
+        }
+    }
 }
 
 impl Default for Options {
     fn default() -> Self {
         Self {
             flush_bytes: 8 * 1024 * 1024,
+            memtable_bytes_max: 64 * 1024 * 1024,
+            group_work_max: 50_000,
             run_events_min: 4096,
             block_keys_max: 512,
             block_kib_max: 1024,

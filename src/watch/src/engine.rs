@@ -34,7 +34,7 @@ use crate::matches::{Matches, selections};
 use crate::message::{Selection, Selections, WatchEvents, WatchMessage};
 use crate::options::Options;
 use crate::queue::StreamQueue;
-use crate::recent_changes::{CHANGES_MAX, RecentChanges, size_of_change};
+use crate::recent_changes::{CHANGES_MAX, RecentChanges};
 use crate::scan_queue::ScanQueue;
 use crate::serve_queue::ServeQueue;
 use crate::watcher::{Position, Stream, Watcher};
@@ -152,7 +152,7 @@ impl Engine {
             });
         }
         self.visits += visits;
-        let bytes = size_of_change(change);
+        let bytes = change.memory_bytes();
         let mut delivered = 0;
         for (key, selection) in selections(&mut matches, &change.events) {
             delivered += self.deliver(key, selection, bytes);
@@ -181,7 +181,7 @@ impl Engine {
         let postponed: Vec<(WatcherKey, StreamKey)> = watchers
             .map(|(key, watcher)| (key, watcher.stream))
             .collect();
-        self.recent.push(change.clone(), size_of_change(change));
+        self.recent.push(change.clone(), change.memory_bytes());
         for (watcher, stream) in postponed {
             self.put(watcher, Position::Behind, change.revision);
             self.start_serving(stream);

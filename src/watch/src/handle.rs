@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use admission::{QueueMemory, Queued};
 use model::AppliedBatch;
 use tokio::sync::mpsc;
 
@@ -13,7 +14,8 @@ use crate::stream::WatchStream;
 /// Handle of the hub. Cheap to clone. The hub stops when the last handle is dropped.
 #[derive(Clone, Debug)]
 pub struct HubHandle {
-    pub(crate) batches: mpsc::Sender<Arc<AppliedBatch>>,
+    pub(crate) batches: mpsc::Sender<Queued<Arc<AppliedBatch>>>,
+    pub(crate) memory: QueueMemory,
     pub(crate) waker: Arc<HubWaker>,
     pub(crate) counters: Arc<Counters>,
 }
@@ -26,7 +28,9 @@ impl HubHandle {
         if batch.changes.is_empty() {
             return;
         }
-        if let Err(mpsc::error::TrySendError::Full(_)) = self.batches.try_send(batch) {
+        let bytes = batch.memory_bytes();
+        let admitted = self.memory.admit(batch, bytes);
+        if admitted.is_none_or(|batch| self.batches.try_send(batch).is_err()) {
             self.waker.wake_for_missed();
         }
     }

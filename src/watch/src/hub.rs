@@ -5,7 +5,7 @@ use std::panic;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admission::LogThrottle;
+use admission::{LogThrottle, QueueMemory, Queued};
 use model::AppliedBatch;
 use tokio::sync::{mpsc, watch as latest};
 use tokio::task::{JoinError, JoinSet, block_in_place, yield_now};
@@ -35,7 +35,7 @@ const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 pub struct Hub {
     engine: Engine,
     history: Arc<dyn History>,
-    batches: mpsc::Receiver<Arc<AppliedBatch>>,
+    batches: mpsc::Receiver<Queued<Arc<AppliedBatch>>>,
     waker: Arc<HubWaker>,
     progress_interval: Duration,
     reads: Reads,
@@ -83,6 +83,7 @@ impl Hub {
         );
         let handle = HubHandle {
             batches: sender,
+            memory: QueueMemory::default(),
             waker: Arc::clone(&waker),
             counters,
         };
@@ -139,7 +140,7 @@ impl Hub {
                         return Ok(());
                     }
                     for batch in batches.drain(..) {
-                        while !self.take_batch(&batch) {
+                        while !self.take_batch(&batch.item) {
                             yield_now().await;
                         }
                     }

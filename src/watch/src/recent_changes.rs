@@ -4,12 +4,12 @@
 
 use std::collections::VecDeque;
 
-use model::{Change, Event, KeyValue, Revision};
+use model::{Change, Revision};
 
 /// Maximum number of changes in memory.
 pub(crate) const CHANGES_MAX: usize = 1024;
 
-/// Maximum size of all changes in bytes, by [`size_of_change`].
+/// Maximum size of all changes in bytes, by [`Change::memory_bytes`].
 const BYTES_MAX: usize = 4 << 20;
 
 /// The changes of the revisions from [`start`](Self::start) to just below [`next`](Self::next),
@@ -81,21 +81,12 @@ impl RecentChanges {
     }
 }
 
-/// Approximate memory of a change: keys, values and overhead.
-pub(crate) fn size_of_change(change: &Change) -> usize {
-    let version = |kv: &KeyValue| kv.key.len() + kv.value.len();
-    let event = |event: &Event| {
-        size_of::<Event>() + version(&event.kv) + event.previous.as_ref().map_or(0, version)
-    };
-    change.events.iter().map(event).sum()
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
     use bytes::Bytes;
-    use model::EventKind;
+    use model::{Event, EventKind, KeyValue};
 
     use super::*;
 
@@ -121,7 +112,7 @@ mod tests {
     }
 
     fn push(recent: &mut RecentChanges, change: Change) {
-        let bytes = size_of_change(&change);
+        let bytes = change.memory_bytes();
         recent.push(change, bytes);
     }
 

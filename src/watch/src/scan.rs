@@ -11,7 +11,6 @@ use crate::interval::IntervalIndex;
 use crate::keys::WatcherKey;
 use crate::message::{EventIndexes, Selection};
 use crate::reader_id::ReaderId;
-use crate::recent_changes::size_of_change;
 use crate::request::Filters;
 
 /// Maximum size in bytes of the changes in one read.
@@ -137,7 +136,7 @@ impl Scan {
             self.visit(history, &mut index, change, &mut findings)
         })?;
         let next = end(&changes, from, revision);
-        let bytes = changes.iter().map(size_of_change).sum();
+        let bytes = changes.iter().map(Change::memory_bytes).sum();
         Ok(Scanned {
             reader,
             revision: revision.max(next.previous()),
@@ -193,7 +192,7 @@ impl Scan {
             }
         };
         look_up_previous(history, change, wanted.iter().map(|index| index as usize))?;
-        let size = size_of_change(change);
+        let size = change.memory_bytes();
         for (indexes, (_, finding)) in matches.into_iter().zip(findings) {
             if let Finding::Events { selections, bytes } = finding
                 && let Some(selection) = Selection::new(&change.events, indexes)
@@ -259,7 +258,7 @@ fn complete(
     let mut bytes = 0;
     while completed < changes.len() && bytes < WITH_PREVIOUS_BYTES_MAX {
         add_previous(&mut changes[completed])?;
-        bytes += size_of_change(&changes[completed]);
+        bytes += changes[completed].memory_bytes();
         completed += 1;
     }
     changes.truncate(completed);

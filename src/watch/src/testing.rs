@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
+use admission::{QueueMemory, Queued};
 use bytes::Bytes;
 use model::{AppliedBatch, Change, Event, EventKind, KeyRange, KeyValue, LogId, Revision};
 use parking_lot::Mutex;
@@ -14,7 +15,6 @@ use crate::counters::Counters;
 use crate::engine::Engine;
 use crate::hub_waker::HubWaker;
 use crate::options::Options;
-use crate::recent_changes::size_of_change;
 use crate::scan::MissedChanges;
 use crate::{History, HistoryError, HubHandle, WatchMessage, WatchRequest, WatchStream};
 
@@ -202,7 +202,7 @@ impl History for Arc<TestStore> {
         });
         let read = read.take_while(|change| {
             let is_first = bytes == 0;
-            bytes += size_of_change(change);
+            bytes += change.memory_bytes();
             is_first || bytes <= bytes_max
         });
         Ok(read.collect())
@@ -225,7 +225,7 @@ pub(crate) struct Harness {
     pub(crate) store: Arc<TestStore>,
     pub(crate) engine: Engine,
     pub(crate) handle: HubHandle,
-    batches: mpsc::Receiver<Arc<AppliedBatch>>,
+    batches: mpsc::Receiver<Queued<Arc<AppliedBatch>>>,
     waker: Arc<HubWaker>,
 }
 
@@ -242,6 +242,7 @@ impl Harness {
             Options::SMALL,
         );
         let handle = HubHandle {
+            memory: QueueMemory::default(),
             batches: sender,
             waker: Arc::clone(&waker),
             counters,
@@ -272,7 +273,7 @@ impl Harness {
         let Ok(batch) = self.batches.try_recv() else {
             return false;
         };
-        while !self.engine.take_batch(&batch) {}
+        while !self.engine.take_batch(&batch.item) {}
         true
     }
 

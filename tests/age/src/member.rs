@@ -46,16 +46,21 @@ impl Member {
         })
     }
 
-    /// Applies commands as one group, and flushes if that is due. Fails on a rejection.
+    /// Applies commands, and flushes whenever that is due. Fails on a rejection.
     pub(crate) fn apply(
         &mut self,
         commands: impl IntoIterator<Item = Command>,
     ) -> Result<Vec<Outcome>> {
-        let entries: Vec<Entry> = (self.writes..).zip(commands).map(entry).collect();
+        let mut entries: Vec<Entry> = (self.writes..).zip(commands).map(entry).collect();
         self.writes += entries.len() as u64;
-        let replies = self.machine.apply(entries)?.replies;
-        if self.machine.is_full() {
-            self.flush()?;
+        let mut replies = Vec::new();
+        while !entries.is_empty() {
+            let applied = self.machine.apply(entries)?;
+            replies.extend(applied.replies);
+            entries = applied.remaining;
+            if self.machine.is_full() {
+                self.flush()?;
+            }
         }
         replies.into_iter().map(|reply| Ok(reply.result?)).collect()
     }

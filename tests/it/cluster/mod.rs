@@ -24,6 +24,7 @@ mod compaction;
 mod confirmed_recovery;
 mod crashes;
 mod damage;
+mod deletion_in_parts;
 mod disk;
 mod divergence;
 mod force_new_cluster;

@@ -14,7 +14,7 @@ use model::{AppliedBatch, ClusterVersion};
 use openraft::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use parking_lot::Mutex;
-use state::Machine;
+use state::{Applied, Machine, Reply};
 use tokio::runtime::RuntimeFlavor;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -113,47 +113,59 @@ enum Waiter {
     /// A proposer on this member, which is the leader.
     Here(ApplyResponder<TypeConfig>),
     /// A proposer on this member, whose proposal the leader has logged.
-    Forwarded(model::LogId, oneshot::Sender<ProposeResult>),
+    Forwarded(oneshot::Sender<ProposeResult>),
 }
 
-/// Entries that are applied together.
-#[derive(Default)]
-struct Group {
+/// What the adapter must know of an entry once the machine has applied it.
+struct Note {
+    id: RaftLogId,
+    waiter: Waiter,
+    kind: Kind,
+}
+
+enum Kind {
+    Blank,
+    Command { bytes: usize },
+    Membership(Box<StoredMembership>),
+}
+
+/// Entries that go to the machine together. It applies them as one group, unless they take much
+/// work.
+struct Ready {
     entries: Vec<state::Entry>,
-    responses: Vec<Waiter>,
+    notes: Vec<Note>,
     bytes: usize,
-    last: Option<RaftLogId>,
-    blank_term: Option<u64>,
-    membership: Option<StoredMembership>,
 }
 
-impl Group {
+impl Ready {
     fn with_capacity(entries: usize) -> Self {
         Self {
             entries: Vec::with_capacity(entries),
-            responses: Vec::with_capacity(entries),
-            ..Self::default()
+            notes: Vec::with_capacity(entries),
+            bytes: 0,
         }
     }
 
     fn push(&mut self, entry: Entry, reply: Option<ApplyResponder<TypeConfig>>, pending: &Pending) {
         let id = entry.log_id;
         let mut waiter = reply.map_or(Waiter::Nobody, Waiter::Here);
-        match &entry.payload {
-            Payload::Blank => self.blank_term = Some(id.leader_id.term),
+        let kind = match &entry.payload {
+            Payload::Blank => Kind::Blank,
             Payload::Normal(command) => {
-                self.bytes += command.0.len();
+                let bytes = command.0.len();
+                self.bytes += bytes;
                 if let Some(forwarded) = pending.take(&command.0) {
-                    waiter = Waiter::Forwarded(model_log_id(id), forwarded);
+                    waiter = Waiter::Forwarded(forwarded);
                 }
+                Kind::Command { bytes }
             }
             Payload::Membership(membership) => {
-                self.membership = Some(StoredMembership::new(Some(id), membership.clone()));
+                let stored = StoredMembership::new(Some(id), membership.clone());
+                Kind::Membership(Box::new(stored))
             }
-        }
+        };
         self.entries.push(state_entry(entry));
-        self.responses.push(waiter);
-        self.last = Some(id);
+        self.notes.push(Note { id, waiter, kind });
     }
 
     fn is_full(&self) -> bool {
@@ -229,34 +241,69 @@ impl StateMachine {
         })
     }
 
-    async fn apply_group(&mut self, group: Group) -> Result<(), io::Error> {
-        let Some(last) = group.last else {
+    /// Applies the entries group by group. It waits between two groups while the memory is full,
+    /// so the memtables hold at most two large entries, however slow the flush is.
+    async fn apply_ready(&mut self, ready: Ready) -> io::Result<()> {
+        let Ready {
+            mut entries,
+            mut notes,
+            ..
+        } = ready;
+        if entries.is_empty() {
             return Ok(());
-        };
+        }
         self.parts.execution.delay_apply().await;
-        let count = group.entries.len();
-        self.group_entries = count;
-        let ids: Vec<_> = group.entries.iter().map(|entry| entry.log_id).collect();
-        let owned = self.owned.get_mut();
-        let begun = Instant::now();
-        let applied = owned
-            .machine
-            .apply(group.entries)
-            .map_err(|fault| failed(&self.parts.fault, fault))?;
-        let took = begun.elapsed();
-        self.parts.metrics.applied(took);
-        assert_eq!(applied.replies.len(), count, "one reply for each entry");
+        self.group_entries = entries.len();
+        while !entries.is_empty() {
+            let machine = &mut self.owned.get_mut().machine;
+            let begun = Instant::now();
+            let Applied {
+                replies,
+                batch,
+                remaining,
+            } = machine
+                .apply(entries)
+                .map_err(|fault| failed(&self.parts.fault, fault))?;
+            let took = begun.elapsed();
+            self.parts.metrics.applied(took);
+            self.unflushed.apply_time += took;
+
+            let last = raft_log_id(batch.applied);
+            let remaining_notes = notes.split_off(notes.len() - remaining.len());
+            self.report(notes, replies, batch);
+            self.record_cluster_version();
+            self.maintain(last).await?;
+            (entries, notes) = (remaining, remaining_notes);
+        }
+        Ok(())
+    }
+
+    /// Records an applied group, and hands out its replies and changes.
+    fn report(&mut self, notes: Vec<Note>, replies: Vec<Reply>, batch: AppliedBatch) {
+        let count = notes.len();
+        let last = raft_log_id(batch.applied);
+        assert_eq!(replies.len(), count, "one reply for each entry");
         assert_eq!(
-            applied.batch.applied,
-            model_log_id(last),
+            notes.last().map(|note| note.id),
+            Some(last),
             "the state is at the last entry of the group"
         );
-        let revisions = applied.replies.iter().map(|reply| reply.revision);
-        self.revisions.record(ids.into_iter().zip(revisions));
+        let ids = notes.iter().map(|note| model_log_id(note.id));
+        let revisions = replies.iter().map(|reply| reply.revision);
+        self.revisions.record(ids.zip(revisions));
 
-        if let Some(membership) = group.membership {
+        let (mut blank_term, mut membership) = (None, None);
+        for note in &notes {
+            match &note.kind {
+                Kind::Blank => blank_term = Some(note.id.leader_id.term),
+                Kind::Command { bytes } => self.unflushed.bytes += *bytes as u64,
+                Kind::Membership(stored) => membership = Some(stored.as_ref()),
+            }
+        }
+        self.unflushed.entries += count as u64;
+        if let Some(membership) = membership {
             self.roster.set(membership.clone());
-            self.membership = membership;
+            self.membership = membership.clone();
         }
         assert_eq!(
             self.parts.watermark.next() + count as u64,
@@ -264,28 +311,23 @@ impl StateMachine {
             "a group of {count} entries must begin at the watermark"
         );
         self.parts.watermark.advance(last.index + 1);
-        for (waiter, reply) in group.responses.into_iter().zip(applied.replies) {
-            match waiter {
+        for (note, reply) in notes.into_iter().zip(replies) {
+            match note.waiter {
                 Waiter::Nobody => {}
                 Waiter::Here(response) => response.send(reply),
                 // The proposer may have given up.
-                Waiter::Forwarded(log_id, waiting) => {
+                Waiter::Forwarded(waiting) => {
+                    let log_id = model_log_id(note.id);
                     drop(waiting.send(Ok(Committed { log_id, reply })))
                 }
             }
         }
-        owned.sink.applied(Arc::new(applied.batch));
+        self.owned.get_mut().sink.applied(Arc::new(batch));
         // Comes last, so that all changes of earlier terms have been reported when this member is
         // known as the leader.
-        if let Some(term) = group.blank_term {
+        if let Some(term) = blank_term {
             self.blank_term.send_replace(term);
         }
-
-        self.unflushed.entries += count as u64;
-        self.unflushed.bytes += group.bytes as u64;
-        self.unflushed.apply_time += took;
-        self.record_cluster_version();
-        self.maintain(last).await
     }
 }
 
@@ -381,16 +423,16 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + Send,
     {
-        let mut group = Group::with_capacity(self.group_entries);
+        let mut ready = Ready::with_capacity(self.group_entries);
         while let Some((entry, reply)) = entries.try_next().await? {
-            group.push(entry, reply, &self.pending);
-            if group.is_full() {
-                let next = Group::with_capacity(self.group_entries);
-                self.apply_group(std::mem::replace(&mut group, next))
+            ready.push(entry, reply, &self.pending);
+            if ready.is_full() {
+                let next = Ready::with_capacity(self.group_entries);
+                self.apply_ready(std::mem::replace(&mut ready, next))
                     .await?;
             }
         }
-        self.apply_group(group).await
+        self.apply_ready(ready).await
     }
 
     async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<SnapshotBuilder> {

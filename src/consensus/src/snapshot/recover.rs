@@ -90,11 +90,7 @@ impl RecoveredState {
         let mut machine = Machine::open_imported(import.finish()?, Options::default())?;
         if !applied.is_some_and(|applied| log.is_replaced_by(applied)) {
             log.read_from(next(applied), |entries| {
-                machine.apply(entries.into_iter().map(state_entry).collect())?;
-                if let Some(flush) = machine.take_flush() {
-                    flush.run()?;
-                }
-                Ok(())
+                Ok(machine.replay(entries.into_iter().map(state_entry).collect())?)
             })?;
         }
         machine.start_flush().run()?;

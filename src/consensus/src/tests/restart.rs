@@ -1,14 +1,15 @@
 //! Restarts of a member: after an orderly end, after a crash, and with directories that do not
 //! belong together.
 
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use model::{ClusterId, MemberId, Term};
+use model::{AppliedBatch, ClusterId, Event, MemberId, Term};
 use openraft::async_runtime::watch::WatchReceiver;
 use state::MemoryLocation;
 
 use super::{Disks, RaftMember, config, soon};
-use crate::{Config, Error, LogLocation};
+use crate::{ApplySink, Config, Error, LogLocation};
 
 async fn put_numbered(member: &RaftMember, range: std::ops::Range<u64>) {
     futures::future::join_all(
@@ -84,6 +85,60 @@ async fn after_a_power_cut_a_confirmed_read_sees_everything_acknowledged() {
     let member = disks.start().await;
     member.handle.read_index(soon()).await.unwrap();
     assert_numbered(&member, 0..300);
+    member.stop().await;
+}
+
+/// A sink that fails if more than two changes are in memory.
+#[derive(Default)]
+struct AtMostTwoChanges(Vec<Weak<[Event]>>);
+
+impl ApplySink for AtMostTwoChanges {
+    fn applied(&mut self, batch: Arc<AppliedBatch>) {
+        self.0.retain(|events| events.strong_count() > 0);
+        for change in &batch.changes {
+            self.0.push(Arc::downgrade(&change.events));
+        }
+        assert!(self.0.len() <= 2, "{} changes are in memory", self.0.len());
+    }
+
+    fn replaced(&mut self) {}
+}
+
+/// The runtime has one thread, so a flush begins only when the apply worker waits.
+#[tokio::test]
+async fn large_entries_and_their_replay_wait_for_slow_flushes() {
+    // Each put is large by these limits.
+    let options = state::Options {
+        flush_bytes: 1,
+        group_work_max: 1,
+        ..state::Options::default()
+    };
+    let start = async |disks: &Disks| {
+        let sink = Box::new(AtMostTwoChanges::default());
+        let member = disks.try_start_with(config(), options, sink).await.unwrap();
+        member.handle.read_index(soon()).await.unwrap();
+        member
+    };
+    let disks = Disks::new();
+    let member = start(&disks).await;
+    let puts = futures::future::join_all((0..15).map(|_| member.put("k", "v"))).await;
+    for put in puts {
+        // Log indexes and revisions of puts both begin at 2.
+        let revision = put.reply.revision.get().unsigned_abs();
+        assert_eq!(revision, put.log_id.index.get(), "the reply of another put");
+    }
+    let hash = member.reader.hash().unwrap();
+    let without_state = Disks {
+        fs: disks.fs.fork(),
+        ..Disks::new()
+    };
+    without_state
+        .fs
+        .power_cycle(testkit_disk::SurvivingWrites::Nothing);
+    member.stop().await;
+
+    let member = start(&without_state).await;
+    assert_eq!(member.reader.hash().unwrap(), hash);
     member.stop().await;
 }
 

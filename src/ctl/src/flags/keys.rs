@@ -95,6 +95,9 @@ pub(crate) struct Del {
     /// Takes two keys as a range
     #[arg(long)]
     pub(crate) range: bool,
+    /// Deletes a range of any size, about 1,000 keys at a time. This is not atomic
+    #[arg(long, conflicts_with = "prev_kv")]
+    pub(crate) in_parts: bool,
 }
 
 #[derive(Clone, Debug, Args)]

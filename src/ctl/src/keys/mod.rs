@@ -1,6 +1,7 @@
 //! Commands for keys, leases, locks and elections.
 
 pub(crate) mod get;
+pub(crate) mod in_parts;
 pub(crate) mod lease;
 pub(crate) mod lock;
 pub(crate) mod mirror;

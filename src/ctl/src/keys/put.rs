@@ -9,6 +9,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::{Compaction, Del, Put};
 use crate::keys::get::range;
+use crate::keys::in_parts;
 use crate::number::signed;
 use crate::spinner;
 use crate::stdout::write;
@@ -54,9 +55,13 @@ pub(crate) fn request(flags: &Put) -> Result<PutRequest, Exit> {
 }
 
 pub(crate) async fn del(context: &Context, flags: &Del) -> Result<(), Exit> {
-    context
-        .out
-        .show_message(&context.client.delete(del_request(flags)?).await?)
+    let request = del_request(flags)?;
+    let response = if flags.in_parts {
+        in_parts::delete(&context.config, (request.key, request.range_end)).await?
+    } else {
+        context.client.delete(request).await?
+    };
+    context.out.show_message(&response)
 }
 
 /// Makes the request from the flags. Transactions use it too.

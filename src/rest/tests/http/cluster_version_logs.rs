@@ -63,7 +63,7 @@ fn replay(proposals: &[Bytes]) -> u32 {
         },
     });
     machine
-        .apply(entries.collect())
+        .replay(entries.collect())
         .expect("a log that this build understands");
     machine.reader().hash().expect("a state in memory")
 }

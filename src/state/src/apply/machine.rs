@@ -38,9 +38,6 @@ use crate::storage::Storage;
 use crate::storage::location::StoreLocation;
 use crate::{Fault, Options, Reader};
 
-/// Maximum factor by which the limit of a memtable [rises](Machine::is_full) during a flush.
-const RAISED_LIMIT_FACTOR_MAX: usize = 8;
-
 /// The state machine.
 pub struct Machine {
     pub(super) shared: Arc<Shared>,
@@ -253,6 +250,10 @@ impl Machine {
     /// and the last applied one without a gap; the first entry of a log has index 0. Pass all
     /// entries that are ready, because each group has a fixed cost.
     ///
+    /// The group ends with the entry that reaches [`Options::group_work_max`], because a short
+    /// entry can delete much data, which stay in memory until they are flushed. Flush as after any
+    /// group, and then continue with [`Applied::remaining`].
+    ///
     /// # Errors
     ///
     /// [`Fault`]: the machine has applied a part of the group and must not be used again.
@@ -275,7 +276,9 @@ impl Machine {
             auth: Vec::new(),
         };
         let mut replies = Vec::with_capacity(entries.len());
-        for Entry { log_id, payload } in entries {
+        let mut entries = entries.into_iter();
+        let mut work_left = self.shared.options.group_work_max;
+        for Entry { log_id, payload } in entries.by_ref() {
             self.check_order(log_id)?;
             let result = match payload {
                 Payload::Blank => Ok(Outcome::Nothing),
@@ -283,13 +286,20 @@ impl Machine {
                     self.membership = membership;
                     Ok(Outcome::Nothing)
                 }
-                Payload::Command(encoded) => self.execute(&mut group, log_id, encoded)?,
+                Payload::Command(encoded) => {
+                    let result = self.execute(&mut group, log_id, encoded)?;
+                    work_left = work_left.saturating_sub(group.meter.spent());
+                    result
+                }
             };
             self.head.applied = Some(log_id);
             replies.push(Reply {
                 revision: self.head.revision,
                 result,
             });
+            if work_left == 0 {
+                break;
+            }
         }
         assert_eq!(
             (group.view.revision, group.view.compact_revision),
@@ -302,30 +312,35 @@ impl Machine {
             applied: None,
         })?;
         self.publish();
-        let Head {
-            revision,
-            compact_revision,
-            ..
-        } = self.head;
-        let Group {
-            changes,
-            claims,
-            leases,
-            auth,
-            ..
-        } = group;
         Ok(Applied {
             replies,
             batch: AppliedBatch {
                 applied,
-                revision,
-                compact_revision,
-                changes,
-                claims,
-                leases,
-                auth,
+                revision: self.head.revision,
+                compact_revision: self.head.compact_revision,
+                changes: group.changes,
+                claims: group.claims,
+                leases: group.leases,
+                auth: group.auth,
             },
+            remaining: entries.collect(),
         })
+    }
+
+    /// Applies all these entries, and runs the flushes that become due between their groups. It
+    /// blocks on the disk and reports no changes, so it is for a machine that serves no clients.
+    ///
+    /// # Errors
+    ///
+    /// [`Fault`]: the machine must not be used again.
+    pub fn replay(&mut self, mut entries: Vec<Entry>) -> Result<(), Fault> {
+        while !entries.is_empty() {
+            entries = self.apply(entries)?.remaining;
+            if let Some(flush) = self.take_flush() {
+                flush.run()?;
+            }
+        }
+        Ok(())
     }
 
     /// Shows the applied group to readers.
@@ -360,25 +375,16 @@ impl Machine {
         }
     }
 
-    /// Whether the memtable has reached its limit. During a flush: wait for the flush before
-    /// applying more.
-    ///
-    /// One command can fill a memtable many times over, and its flush then takes seconds. With the
-    /// usual limit, all writes would soon wait for that flush. So the limit rises during the flush
-    /// of a large memtable. It stays below the size of that memtable, so later memtables shrink
-    /// again.
+    /// Whether the memtable has reached one of its limits (`flush_limits.rs`). During a flush: wait
+    /// for the flush before applying more.
     #[must_use]
     pub fn is_full(&self) -> bool {
         let layers = self.shared.layers.load();
-        let flush_bytes = self.shared.options.flush_bytes;
-        let flushing = layers.frozen.as_ref().map_or(0, |frozen| frozen.bytes());
-        layers.active.bytes()
-            + self.shared.leases.read().unflushed_bytes()
-            + self.metadata.unflushed_bytes()
-            >= (flushing - flushing / 4).clamp(
-                flush_bytes,
-                RAISED_LIMIT_FACTOR_MAX.saturating_mul(flush_bytes),
-            )
+        let other_bytes =
+            self.shared.leases.read().unflushed_bytes() + self.metadata.unflushed_bytes();
+        self.shared
+            .flush_limits
+            .is_full(&layers.active, layers.frozen.as_deref(), other_bytes)
     }
 
     /// A flush, if the memtable has reached its limit and no earlier flush is unfinished.

@@ -29,10 +29,12 @@ pub enum Payload {
 /// Outcome of a group of entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// The reply to each entry, in order.
+    /// The reply to each applied entry, in order.
     pub replies: Vec<Reply>,
     /// The changes.
     pub batch: AppliedBatch,
+    /// The entries after the end of the group, which are not applied yet.
+    pub remaining: Vec<Entry>,
 }
 
 /// Reply to one entry, equal on all members.

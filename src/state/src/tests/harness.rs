@@ -20,6 +20,12 @@ use crate::{
     Outcome, Payload, Reader, Reply, Storage, StoreLocation,
 };
 
+/// No group ends early, because tests choose their own groups.
+pub(super) const OPTIONS: Options = Options {
+    group_work_max: u64::MAX,
+    ..Options::SMALL
+};
+
 /// Deletes the directory of a test on disk.
 pub(super) struct Disk(Option<TempDir>);
 
@@ -47,7 +53,7 @@ impl Harness {
     }
 
     fn over(location: Arc<dyn StoreLocation>, disk: Disk) -> Self {
-        let machine = Machine::open(Arc::clone(&location), Options::SMALL).unwrap();
+        let machine = Machine::open(Arc::clone(&location), OPTIONS).unwrap();
         Self {
             machine: Some(machine),
             location,
@@ -76,7 +82,7 @@ impl Harness {
     }
 
     /// The path of the current store.
-    fn store_path(&self) -> PathBuf {
+    pub(super) fn store_path(&self) -> PathBuf {
         self.path().join(
             std::fs::read_to_string(self.path().join("current"))
                 .unwrap()
@@ -267,8 +273,13 @@ impl Harness {
 
     /// As [`Self::crash`], without the replay.
     pub(super) fn restart(&mut self) {
+        self.restart_with(OPTIONS);
+    }
+
+    /// As [`Self::restart`], with other options until the next restart.
+    pub(super) fn restart_with(&mut self, options: Options) {
         self.machine = None;
-        self.machine = Some(Machine::open(Arc::clone(&self.location), Options::SMALL).unwrap());
+        self.machine = Some(Machine::open(Arc::clone(&self.location), options).unwrap());
     }
 
     /// Number of records with this tag in the storage.

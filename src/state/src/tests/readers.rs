@@ -8,11 +8,9 @@ use bytes::Bytes;
 use model::{Command, Op, RangeRequest, Revision};
 use parking_lot::Mutex;
 
-use super::harness::{Harness, compact, delete, entry, put, put_request, read, txn};
+use super::harness::{Harness, OPTIONS, compact, delete, entry, put, put_request, read, txn};
 use crate::storage::Edit;
-use crate::{
-    Entries, Fault, Machine, MemoryLocation, MemoryStorage, Options, Reader, Storage, View,
-};
+use crate::{Entries, Fault, Machine, MemoryLocation, MemoryStorage, Reader, Storage, View};
 
 type Hook = Box<dyn FnOnce() + Send>;
 
@@ -87,11 +85,8 @@ impl Setup {
     /// In the store: k at version 3, and d deleted. In memory: k at version 4, and e, which is new.
     fn new() -> Self {
         let storage = Arc::new(Hooked::default());
-        let machine = Machine::open(
-            Arc::new(MemoryLocation::over(storage.clone())),
-            Options::SMALL,
-        )
-        .unwrap();
+        let machine =
+            Machine::open(Arc::new(MemoryLocation::over(storage.clone())), OPTIONS).unwrap();
         let setup = Self {
             storage,
             reader: machine.reader(),

@@ -144,6 +144,22 @@ async fn events_that_overflow_the_hub_are_read_from_history() {
 }
 
 #[tokio::test]
+async fn a_slow_hub_keeps_one_huge_batch_and_reads_the_others_from_history() {
+    let hub = Running::start(&TestStore::with_read_max(700));
+    let live = hub.handle.open_stream(16);
+    create_many(&live, 1, &WatchRequest::new(prefix(""))).await;
+    let huge = "v".repeat(40 << 20);
+    let is_kept = [("a", huge.as_str()), ("b", &huge), ("c", "small")].map(|(key, value)| {
+        let batch = hub.store.write(&[(key, Some(value))]);
+        hub.handle.publish(Arc::clone(&batch));
+        Arc::strong_count(&batch) > 1
+    });
+    assert_eq!(is_kept, [true, false, true]);
+    receive_all(&live, 1, revision(2), revision(4)).await;
+    hub.stop().await;
+}
+
+#[tokio::test]
 async fn reconnecting_clients_share_what_they_read() {
     const STREAMS: i64 = 600;
     let store = TestStore::with_read_max(100);

@@ -7,12 +7,13 @@ mod perf;
 use std::time::Duration;
 
 use etcd_client::pb::{CompactionRequest, RangeRequest};
-use etcd_client::request::{delete_prefix, get_prefix};
+use etcd_client::request::get_prefix;
 use etcd_client::{Client, Config};
 
 use crate::exit::Exit;
 use crate::flags::Workload;
-use crate::spinner;
+use crate::keys::get::prefix_range;
+use crate::keys::in_parts;
 use crate::stdout::write;
 
 pub(crate) use datascale::datascale;
@@ -20,7 +21,7 @@ pub(crate) use datascale::datascale;
 pub(crate) use datascale::{Load, growth};
 pub(crate) use perf::perf;
 
-/// Timeout of the cleanup: deletion of millions of keys, compaction and defragmentation.
+/// Timeout of each request of the cleanup, which compacts and defragments millions of keys.
 const CLEANING_MAX: Duration = Duration::from_secs(3600);
 
 /// Picks the load of a size: small, medium, large or very large, with etcdctl's names.
@@ -61,12 +62,12 @@ fn padded(start: &str, length: usize) -> String {
 /// Deletes the keys of a check. If the flags ask for it, also compacts the history and defragments
 /// the endpoints.
 async fn clean(config: &Config, flags: &Workload) -> Result<(), Exit> {
-    let client = Client::new(Config {
+    let config = Config {
         request_timeout: CLEANING_MAX,
         ..config.clone()
-    })?;
-    let deletion = client.delete(delete_prefix(flags.prefix.clone()));
-    let deleted = spinner::during("Deleting the keys of the test", deletion).await?;
+    };
+    let deleted = in_parts::delete(&config, prefix_range(flags.prefix.clone().into())).await?;
+    let client = Client::new(config)?;
     if flags.auto_compact {
         let revision = deleted.header.map_or(0, |header| header.revision);
         write(format!("Compacting with revision {revision}\n").as_bytes())?;

@@ -1,0 +1,87 @@
+//! Groups end after much work, so that many large deletions are never in memory together.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use model::{Command, Identity, LeaseId, PutRequest};
+
+use super::harness::{delete, entry, entry_of, grant, put, put_request, revoke};
+use crate::{Entry, Machine, MemoryLocation, Options};
+
+const LEASES: i64 = 3;
+
+fn open(options: Options) -> Machine {
+    Machine::open(Arc::new(MemoryLocation::new()), options).unwrap()
+}
+
+/// Numbers commands of the cluster as the next entries of `machine`.
+fn next_entries(machine: &Machine, commands: impl IntoIterator<Item = Command>) -> Vec<Entry> {
+    let next = machine.applied().0.map_or(0, |last| last.index.get() + 1);
+    (next..)
+        .zip(commands)
+        .map(|(index, command)| entry_of(index, Identity::cluster(), command))
+        .collect()
+}
+
+/// Gives each lease one key, whose deletion takes more work than a default group has.
+fn fill_leases(machine: &mut Machine) {
+    let value = Bytes::from(vec![0; 13 << 20]);
+    for lease in 1..=LEASES {
+        let put = Command::Put(PutRequest {
+            lease: LeaseId::new(lease),
+            value: value.clone(),
+            ..put_request(&format!("{lease}/key"), "")
+        });
+        let entries = next_entries(machine, [grant(lease), put]);
+        machine.replay(entries).unwrap();
+    }
+}
+
+#[test]
+fn a_large_deletion_revocation_or_expiry_ends_its_group() {
+    let mut machine = open(Options::default());
+    fill_leases(&mut machine);
+    let expiry = Command::LeaseExpire {
+        id: LeaseId::new(3),
+        stay: LeaseId::new(4),
+        owner: Identity::cluster().lease_owner().into(),
+    };
+    let large = [delete("1/", "10"), revoke(2), expiry];
+    let commands = large.into_iter().flat_map(|large| [put("k", ""), large]);
+    let mut entries = next_entries(&machine, commands.chain([put("k", "")]));
+    for _ in 0..LEASES {
+        let applied = machine.apply(entries.clone()).unwrap();
+        assert_eq!((applied.replies.len(), applied.batch.changes.len()), (2, 2));
+        assert_eq!(applied.batch.applied, entries[1].log_id);
+        assert_eq!(applied.batch.revision, machine.reader().revision());
+        assert_eq!(applied.remaining, entries[2..]);
+        entries = applied.remaining;
+    }
+}
+
+#[test]
+fn the_work_of_small_entries_adds_up() {
+    let mut machine = open(Options::SMALL);
+    let entries = next_entries(&machine, vec![put("k", ""); 50]);
+    let applied = machine.apply(entries).unwrap();
+    assert!(applied.replies.len() > 1 && !applied.remaining.is_empty());
+}
+
+#[test]
+fn a_replay_in_many_groups_flushes_and_gives_the_state_of_one_group() {
+    let commands = (1..=100).flat_map(|n| [put(&format!("k{n}"), "v"), delete("k2", "k5")]);
+    let entries: Vec<Entry> = (0..)
+        .zip(commands)
+        .map(|(index, command)| entry(index, command))
+        .collect();
+    let mut whole = open(Options::default());
+    assert_eq!(whole.apply(entries.clone()).unwrap().remaining, []);
+    let mut split = open(Options::SMALL);
+    split.replay(entries).unwrap();
+    assert!(!split.is_full());
+    assert_eq!(split.applied(), whole.applied());
+    assert_eq!(
+        split.reader().hash().unwrap(),
+        whole.reader().hash().unwrap()
+    );
+}
