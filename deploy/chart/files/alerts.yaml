@@ -255,7 +255,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} writes out its state slowly."
-          description: A flush of up to 32 MiB takes {{ $value }} s. Take other load off the disk before proposals have to wait.
+          description: A flush takes {{ $value }} s. Take other load off the disk before proposals have to wait.
           runbook: docs/runbooks/QuorateHighCommitDurations.md
       - alert: QuorateDatabaseQuotaLowSpace
         expr: |

@@ -98,6 +98,7 @@ impl FlushJob {
                 *key != format::HEAD_KEY || !model::seeded_bug("applied index outside the group")
             });
             self.shared.storage.ingest(&mut group)?;
+            self.shared.flush_limits.sample_space(&*self.shared.storage);
             let garbage = Garbage::new(
                 by_key(&versions).filter_map(garbage),
                 self.shared.options.garbage_sample_weight,

@@ -40,6 +40,7 @@ use model::{ClusterVersion, KeyRange, KeyValue, LogId, Rejection, Revision};
 use parking_lot::{Mutex, RwLock};
 
 use crate::apply::wait_queue_summaries::WaitQueueSummaries;
+use crate::flush_limits::FlushLimits;
 use crate::format::{Cursor, HISTORY_PARTITION, Head, LIVE_PARTITION, LOG_PARTITION};
 use crate::garbage::Garbage;
 use crate::history_bytes::HistoryBytes;
@@ -82,6 +83,7 @@ impl Layers {
 pub(crate) struct Shared {
     pub(crate) storage: Arc<dyn Storage>,
     pub(crate) options: Options,
+    pub(crate) flush_limits: FlushLimits,
     pub(crate) layers: ArcSwap<Layers>,
     cluster_version: AtomicU32,
     revision: AtomicI64,
@@ -148,6 +150,7 @@ impl Shared {
         };
         let garbage = Garbage::anywhere(i64::try_from(storage.tombstones()).unwrap_or_default());
         Self {
+            flush_limits: FlushLimits::new(&options, &*storage),
             storage,
             options,
             layers: ArcSwap::from_pointee(layers),

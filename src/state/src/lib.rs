@@ -15,6 +15,7 @@ mod data_size;
 mod default_compaction;
 mod error;
 mod flush;
+mod flush_limits;
 mod format;
 mod garbage;
 mod history_bytes;

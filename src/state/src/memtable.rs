@@ -170,6 +170,9 @@ const EVENT_BYTES: usize = size_of::<Event>()
 /// and the frame of its log entry.
 const REVISION_BYTES: usize = 168;
 
+/// Number of bytes of each value that [`Memtable::capped_bytes`] counts.
+const VALUE_CAP_BYTES: usize = 256;
+
 /// Number of events that are sorted together while ranges are read, unless a reader needs them
 /// sooner. Sorting them one by one takes three times as long. A reader that finds this many waits
 /// for 4 ms. The first range after many puts may find a whole unsorted memtable, and waits for some
@@ -234,6 +237,7 @@ pub(crate) struct Memtable {
     /// Number of events since the last full batch.
     batch_len: AtomicUsize,
     bytes: AtomicUsize,
+    capped_bytes: AtomicUsize,
     metadata: OnceLock<FlushMetadata>,
 }
 
@@ -253,6 +257,7 @@ impl Memtable {
             has_readers: AtomicBool::new(false),
             batch_len: AtomicUsize::new(0),
             bytes: AtomicUsize::new(0),
+            capped_bytes: AtomicUsize::new(0),
             metadata: OnceLock::new(),
         }
     }
@@ -277,17 +282,24 @@ impl Memtable {
         self.bytes.load(Ordering::Relaxed)
     }
 
+    /// As [`Self::bytes`], but with at most [`VALUE_CAP_BYTES`] of each value.
+    pub(crate) fn capped_bytes(&self) -> usize {
+        self.capped_bytes.load(Ordering::Relaxed)
+    }
+
     /// Adds the next revision. Only the machine calls this.
     pub(crate) fn add(&self, change: &Change) {
         let at = self.log.push(change.clone());
         assert!(self.last_revision(at) < change.revision, "revisions rise");
         let mut bytes = REVISION_BYTES;
+        let mut capped_bytes = REVISION_BYTES;
         let mut batch_len = self.batch_len.load(Ordering::Relaxed);
         for indexes in ascending(&change.events) {
             let is_run = indexes.len() >= self.run_events_min;
             for at in indexes.clone() {
                 let event = &change.events[at];
-                bytes += memory_of_event(event);
+                bytes += memory_of_event(event, usize::MAX);
+                capped_bytes += memory_of_event(event, VALUE_CAP_BYTES);
                 if !is_run {
                     self.newest.insert(
                         event.kv.key.clone(),
@@ -300,7 +312,8 @@ impl Memtable {
                 self.runs.push(Run::new(change, indexes));
             }
         }
-        self.account(bytes);
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.capped_bytes.fetch_add(capped_bytes, Ordering::Relaxed);
         self.batch_len
             .store(batch_len % SORT_BATCH, Ordering::Relaxed);
         if batch_len >= SORT_BATCH
@@ -308,11 +321,6 @@ impl Memtable {
         {
             self.sort(change.revision);
         }
-    }
-
-    /// Counts further memory that is kept alive.
-    pub(crate) fn account(&self, bytes: usize) {
-        self.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
     /// The event that created the newest version of `key` at or before `at`, if it is in this
@@ -447,13 +455,12 @@ impl Memtable {
     }
 }
 
-/// The memory that an event keeps alive in a memtable, in bytes.
-pub(crate) fn memory_of_event(event: &Event) -> usize {
-    let previous = event
-        .previous
-        .as_ref()
-        .map_or(0, |previous| previous.value.len());
-    EVENT_BYTES + event.kv.key.len() + event.kv.value.len() + previous
+/// The memory that an event keeps alive in a memtable, in bytes. Counts at most `value_bytes_max`
+/// of each value.
+fn memory_of_event(event: &Event, value_bytes_max: usize) -> usize {
+    let value_bytes = |kv: &KeyValue| kv.value.len().min(value_bytes_max);
+    let previous = event.previous.as_ref().map_or(0, value_bytes);
+    EVENT_BYTES + event.kv.key.len() + value_bytes(&event.kv) + previous
 }
 
 #[cfg(test)]

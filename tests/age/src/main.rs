@@ -1,4 +1,4 @@
-//! `make age`: applies small writes to a real store, and checks that no cost grows with its age.
+//! `make age`: applies many writes to a real store, and checks that no cost grows with its age.
 //!
 //! The store has the default settings and the default compaction. The run has no network and no
 //! Raft log, and its clock is virtual. All measured times are CPU times, so other load matters
@@ -18,7 +18,7 @@ use state::HistoryBounds;
 
 use crate::member::Member;
 use crate::sample::{Sample, process_time};
-use crate::traffic::Traffic;
+use crate::traffic::{Traffic, write_large_values};
 
 /// The allocator of the server.
 #[cfg(target_os = "linux")]
@@ -38,6 +38,9 @@ const TIME_MAX: Duration = Duration::from_secs(3600);
 
 /// Number of samples in a complete run. A fifth spans many cycles of merges and compactions.
 const SAMPLES: u64 = 500;
+
+/// Number of samples from one burst of large values to the next. Each fifth has as many bursts.
+const SAMPLES_PER_BURST: u64 = 5;
 
 fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -66,6 +69,9 @@ fn main() -> Result<()> {
         if bounds.is_none() && (is_full || process_time() >= TIME_MAX) {
             break;
         }
+        if count % SAMPLES_PER_BURST == 1 {
+            write_large_values(&mut member)?;
+        }
     }
     report::check_flushes(&samples)?;
     if bounds.is_some() {
@@ -78,6 +84,16 @@ fn main() -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[ignore = "slow: flushes 64 MiB"]
+    fn large_values_reach_their_limit_after_a_sample() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut member = Member::open(directory.path(), None).unwrap();
+        let mut traffic = Traffic::start(&mut member).unwrap();
+        Sample::take(&mut member, &mut traffic, 0).unwrap();
+        write_large_values(&mut member).unwrap();
+    }
 
     /// Times are too short to compare at this size.
     #[test]

@@ -2,14 +2,14 @@
 //!
 //! The live data stay the same. Each session, claim and message has a new key.
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
-use model::{Command, LeaseId};
+use model::{Command, LeaseId, PutRequest};
 use recipes::counter::Increment;
 use recipes::lock::{Claim, ClaimOutcome, ClaimTarget, Enqueue, Suffix, Unlock, contender_key};
 use recipes::queue::{Send, Settle, Take, TakeOutcome, Verdict};
 use recipes::session::{OpenSession, Session, SessionRecord};
-use state::Outcome;
+use state::{Options, Outcome};
 
 use crate::member::Member;
 
@@ -24,6 +24,9 @@ const WORKERS: usize = 16;
 
 /// Number of messages that wait in the queue.
 const BACKLOG: usize = 1_000;
+
+/// Size of a large value in bytes.
+const LARGE_VALUE_BYTES: usize = 8 * 1024;
 
 const MESSAGES: Bytes = Bytes::from_static(b"/default/queues/jobs/");
 const HOLDS: Bytes = Bytes::from_static(b"/default/_meta/queues/jobs/holds/");
@@ -67,6 +70,30 @@ impl Traffic {
         self.sessions += 1;
         LeaseId::new(self.sessions.wrapping_mul(0x1e37_79b9_7f4a_7c15) & (i64::MAX >> 1))
     }
+}
+
+/// Overwrites large values until the next flush. Fails unless they reach the memtable's limit for
+/// whole values, so call it when the memtable is nearly empty.
+pub(crate) fn write_large_values(member: &mut Member) -> Result<()> {
+    let flushes = member.flushes;
+    let mut unflushed = 0;
+    while member.flushes == flushes {
+        unflushed = member.reader.unflushed_bytes();
+        member.apply((0..WORKERS).map(put_large))?;
+    }
+    ensure!(
+        unflushed > Options::default().memtable_bytes_max / 10 * 9,
+        "large values were flushed at {unflushed} bytes; is the disk nearly full?"
+    );
+    Ok(())
+}
+
+fn put_large(number: usize) -> Command {
+    Command::Put(PutRequest {
+        key: format!("/objects/{number}").into(),
+        value: vec![b'v'; LARGE_VALUE_BYTES].into(),
+        ..PutRequest::default()
+    })
 }
 
 fn recipe(command: impl Into<recipes::Command>) -> Command {

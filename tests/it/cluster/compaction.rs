@@ -72,7 +72,8 @@ async fn a_compaction_frees_disk_space_and_memory_without_further_writes() {
     if Program::chosen() == Program::Etcd {
         return; // etcd needs a defragmentation.
     }
-    let cluster = Cluster::start(1, 0, &[]).await;
+    // Most of the puts are flushed, and the last ones stay in the memtable.
+    let cluster = Cluster::start(1, 0, &["--snapshot-count=120"]).await;
     let store = cluster.members[0].data.join("state");
     for _ in 0..145 {
         put(&cluster, "key").await;

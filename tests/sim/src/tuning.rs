@@ -14,6 +14,9 @@ use crate::condition::Condition;
 use crate::network::NodeIndex;
 use crate::trace::violation;
 
+/// A limit of the memtable that about 50 writes reach.
+const SMALL_MEMTABLE_BYTES: usize = 32 * 1024;
+
 /// Whether a run has small sizes. They cost retries and snapshots, which the checks of progress
 /// would measure under a slow condition.
 fn is_small(seed: u64) -> bool {
@@ -41,9 +44,16 @@ pub(crate) fn choose(seed: u64, node: NodeIndex) -> Tuning {
         return shipped;
     }
     let mut rng = Rng::for_part(seed, &format!("tuning {node}"));
+    // With both shipped limits, the member's `snapshot_count` decides how often it flushes.
+    let (flush_bytes, memtable_bytes_max) =
+        Rng::for_part(seed, &format!("memtable {node}")).pick(&[
+            (SMALL_MEMTABLE_BYTES, shipped.state.memtable_bytes_max),
+            (shipped.state.flush_bytes, SMALL_MEMTABLE_BYTES),
+            (shipped.state.flush_bytes, shipped.state.memtable_bytes_max),
+        ]);
     let small = state::Options {
-        // The member's `snapshot_count` decides how often it flushes.
-        flush_bytes: shipped.state.flush_bytes,
+        flush_bytes,
+        memtable_bytes_max,
         // The check of the leases' keys needs a read that never yields.
         little_garbage: shipped.state.little_garbage,
         index_bytes_max: rng.pick(&[256, 4096]),
@@ -88,4 +98,11 @@ pub(crate) fn check_compaction(seed: u64, cluster: &Cluster, recorded: &History)
 fn the_default_seeds_have_small_and_shipped_sizes() {
     assert!((0..crate::SEEDS).any(|seed| history(seed).is_some()));
     assert!((0..crate::SEEDS).any(|seed| !is_small(seed)));
+}
+
+#[test]
+fn the_default_seeds_make_each_limit_of_the_memtable_small() {
+    let members = || (0..crate::SEEDS).flat_map(|seed| [1, 2, 3].map(|node| choose(seed, node)));
+    assert!(members().any(|member| member.state.flush_bytes == SMALL_MEMTABLE_BYTES));
+    assert!(members().any(|member| member.state.memtable_bytes_max == SMALL_MEMTABLE_BYTES));
 }

@@ -11,7 +11,7 @@ use crate::snapshot::log_retention::LogRetention;
 use crate::snapshot::slow_followers::SlowFollowers;
 
 /// Maximum number of flushes whose log is kept for members that receive a snapshot. By default each
-/// is 10,000 entries or 64 MiB.
+/// is at most 64 MiB.
 const FLUSHES_KEPT_MAX: u32 = 128;
 
 /// Makes openraft take a snapshot, and purge the log up to it except for `kept_entries`, whenever a

@@ -509,7 +509,7 @@ async fn memory_that_fills_during_a_flush_is_flushed_without_another_entry() {
     };
     open.send(()).unwrap();
     let options = state::Options {
-        flush_bytes: 20_000,
+        memtable_bytes_max: 20_000,
         ..state::Options::default()
     };
     let member = disks

@@ -4,6 +4,7 @@
 mod agreement;
 mod alone;
 mod cluster;
+mod flush_limits;
 mod force_new_cluster;
 mod growth;
 mod inline;

@@ -17,7 +17,7 @@ async fn a_leader_that_applies_nothing_yields_and_does_not_exit() {
         cluster.stop(full).await;
         let storage = cluster.exchange_store(full);
         cluster.options = state::Options {
-            flush_bytes: 20_000,
+            memtable_bytes_max: 20_000,
             ..state::Options::default()
         };
         cluster.start(full).await;

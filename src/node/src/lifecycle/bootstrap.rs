@@ -79,7 +79,8 @@ async fn open_store(
     location: Arc<dyn StoreLocation>,
     dialer: &dyn Dialer,
 ) -> Result<(OpenedLog, Machine), Failure> {
-    let opened = consensus::open_state(log, location, dialer, config.tuning.state).await;
+    let options = config.tuning.state.within_memory(config.memory_bytes);
+    let opened = consensus::open_state(log, location, dialer, options).await;
     opened.map_err(|error| match error {
         consensus::Error::State(source) => Failure::Store {
             path: config.data_dir.join("state"),

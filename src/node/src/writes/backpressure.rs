@@ -7,10 +7,6 @@ use std::time::Duration;
 use model::{Identity, Rights};
 use state::Reader;
 
-/// Unflushed bytes above which large writes wait. Small writes leave about as many at most: they
-/// fill two memtables.
-const UNFLUSHED_BYTES_MAX: usize = 16 * 1024 * 1024;
-
 /// Interval of the checks whether the store has caught up.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -22,10 +18,7 @@ pub(super) async fn wait_for_store(reader: &Reader, identity: &Identity, garbage
 }
 
 pub(super) fn is_store_ready(reader: &Reader, identity: &Identity, garbage_max: i64) -> bool {
-    // Wait only while a flush is running. Otherwise the wait would never end, because it takes
-    // another write to start the next flush.
-    let is_behind = reader.is_flushing() && reader.unflushed_bytes() > UNFLUSHED_BYTES_MAX;
-    !is_behind && !has_much_garbage(reader, identity, garbage_max)
+    !reader.is_flush_behind() && !has_much_garbage(reader, identity, garbage_max)
 }
 
 /// Whether a merge is due, and much of the garbage is among the keys that `identity` may change.

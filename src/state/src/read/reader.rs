@@ -27,6 +27,7 @@ use crate::metadata::quota_accounts::QuotaAccount;
 use crate::metadata::{Metadata, alarm, cluster_record, downgrade};
 use crate::meter::Meter;
 use crate::read::abandon::CallerView;
+use crate::read::estimate;
 use crate::read::hash::{self, HashKv};
 use crate::read::history;
 use crate::read::page::{self, Page, PageBounds};
@@ -133,10 +134,7 @@ impl Reader {
     ) -> Result<RangeResponse, ReadError> {
         let view = self.view();
         let at = view.resolve(request.revision)?;
-        let bounds = ReadBounds {
-            bytes_max,
-            ..ReadBounds::NONE
-        };
+        let bounds = ReadBounds::up_to(bytes_max);
         let response = range::read(&KeysAt { view: &view, at }, request, view.revision, bounds)?;
         Ok(response.expect("there is no bound").response)
     }
@@ -157,7 +155,7 @@ impl Reader {
         let at = view.resolve(request.revision)?;
         let bounds = ReadBounds {
             cost_max: keys_max,
-            ..ReadBounds::NONE
+            ..ReadBounds::up_to(usize::MAX)
         };
         let response = range::read(&KeysAt { view: &view, at }, request, view.revision, bounds)?;
         Ok(response.map(|response| response.response))
@@ -177,6 +175,12 @@ impl Reader {
         bounds: PageBounds,
     ) -> Result<Page, ReadError> {
         page::page(&self.view(), range, requested, bounds)
+    }
+
+    /// Estimates the bytes that reading a range keeps. It is zero for up to a thousand keys.
+    #[must_use]
+    pub fn estimate_range(&self, request: &RangeRequest) -> usize {
+        estimate::range_bytes(request, self.size_within(&request.range))
     }
 
     /// Approximate amount of data in a range, without reading it. It can lack a thousand keys and
@@ -219,27 +223,34 @@ impl Reader {
     /// # Errors
     ///
     /// [`Rejection::FutureRevision`], [`Rejection::Compacted`]: the store does not have the
-    /// revision; request another one. A fault: the store cannot be read; end the process.
+    /// revision; request another one. [`Rejection::TooLarge`]: the responses exceed `bytes_max` or
+    /// their fixed bound; read less. A fault: the store cannot be read; end the process.
     ///
     /// # Panics
     ///
     /// When the transaction is not [read-only](TxnRequest::is_read_only): the caller has to check
     /// that.
-    pub fn read_txn(&self, request: &TxnRequest) -> Result<TxnResponse, ReadError> {
+    pub fn read_txn(
+        &self,
+        request: &TxnRequest,
+        bytes_max: usize,
+    ) -> Result<TxnResponse, ReadError> {
         assert!(
             request.is_read_only(),
             "a transaction that writes goes through the log"
         );
         let view = self.view();
-        let mut response = txn::execute(&mut WriteBatch::new(&view, &Meter::unlimited()), request)?;
+        let meter = Meter::unlimited();
+        let mut response =
+            txn::execute_up_to(&mut WriteBatch::new(&view, &meter), request, bytes_max)?;
         if request.reads_past() {
-            txn::read_past_ranges(&view, request, &mut response)?;
+            txn::read_past_ranges(&view, request, &mut response, bytes_max)?;
         }
         Ok(response)
     }
 
     /// Serves the ranges of a given revision in a transaction that has written: the machine leaves
-    /// them out.
+    /// them out. The whole response takes at most `bytes_max` bytes.
     ///
     /// # Errors
     ///
@@ -249,8 +260,9 @@ impl Reader {
         &self,
         request: &TxnRequest,
         response: &mut TxnResponse,
+        bytes_max: usize,
     ) -> Result<(), ReadError> {
-        txn::read_past_ranges(&self.view(), request, response)
+        txn::read_past_ranges(&self.view(), request, response, bytes_max)
     }
 
     /// A key as of `revision`, or of the latest revision if that is zero.
@@ -709,10 +721,14 @@ impl Reader {
             .sum()
     }
 
-    /// Whether a memtable is being flushed, or waits for its flush.
+    /// Whether so much is unflushed that large writes should wait for the running flush. It is
+    /// false without such a flush, because it takes another write to start the next one.
     #[must_use]
-    pub fn is_flushing(&self) -> bool {
-        self.shared.load().layers.load().frozen.is_some()
+    pub fn is_flush_behind(&self) -> bool {
+        let shared = self.shared.load();
+        let layers = shared.layers.load();
+        let frozen = layers.frozen.as_ref();
+        frozen.is_some_and(|frozen| shared.flush_limits.is_behind(&layers.active, frozen))
     }
 
     /// The size of the state.

@@ -81,6 +81,10 @@ const REWRITTEN_BYTES_PER_TOMBSTONE: u64 = 8 * 1024;
 /// Size in bytes below which a table is [merged with the next ones](FjallStorage::overlap).
 const SMALL_TABLE_BYTES: u64 = 4 * 1024 * 1024;
 
+/// Number of the newest tables whose average size decides that. A compaction or a backup can cause
+/// two small flushes in a row.
+const AVERAGED_TABLES: usize = 3;
+
 /// Number of new tables of events at which a merge is due.
 const EVENT_TABLES_PER_MERGE: u8 = 32;
 
@@ -502,14 +506,24 @@ impl FjallStorage {
     }
 
     /// An edit that changes nothing, but makes the next table of a partition overlap the newest
-    /// one, if that is small.
+    /// ones, if they are small.
     ///
     /// fjall never merges tables that do not overlap. So ascending keys would leave a table for
     /// each flush, and the cost of a flush grows with the square of their number (`lsm-tree`:
     /// `version/optimize.rs`). In the first partition, all flushes overlap in the head.
+    ///
+    /// One overlap has all tables up to the next merge rewritten, however large they are. So a
+    /// small table among large ones stays as it is, such as the rest of a flush that fjall has
+    /// split at 64 MiB.
     fn overlap(&self, number: usize, view: &FjallView) -> Option<Edit> {
-        let (key, _) = fjall_internals::newest_table(&self.partitions[number])
-            .filter(|(_, bytes)| number > 0 && *bytes < SMALL_TABLE_BYTES)?;
+        let newest = fjall_internals::newest_tables(&self.partitions[number], AVERAGED_TABLES)?;
+        let total_bytes: u64 = newest.iter().map(|(_, bytes)| bytes).sum();
+        if number == 0 || total_bytes >= AVERAGED_TABLES as u64 * SMALL_TABLE_BYTES {
+            return None;
+        }
+        let (key, _) = newest
+            .into_iter()
+            .find(|(_, bytes)| *bytes < SMALL_TABLE_BYTES)?;
         // A damaged table must fail neither this write nor a merge.
         let value = view.tables[number].get(&key).ok()?;
         Some((key, value))

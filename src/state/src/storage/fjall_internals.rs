@@ -148,15 +148,18 @@ pub(super) fn run_count(keyspace: &Keyspace) -> usize {
     tables.iter_levels().map(|level| level.run_count()).sum()
 }
 
-/// The last key and the size in bytes of the table with the newest record. The public API shows no
-/// tables.
-pub(super) fn newest_table(keyspace: &Keyspace) -> Option<(Bytes, u64)> {
-    let tables = keyspace.tree.current_version();
-    let newest = tables
-        .iter_tables()
-        .max_by_key(|table| table.get_highest_seqno())?;
-    let last_key = Bytes::copy_from_slice(newest.metadata.key_range.max());
-    Some((last_key, newest.metadata.file_size))
+/// The last key and the size in bytes of the `count` tables with the newest records, oldest first.
+/// Returns `None` if there are fewer. The public API shows no tables.
+pub(super) fn newest_tables(keyspace: &Keyspace, count: usize) -> Option<Vec<(Bytes, u64)>> {
+    let version = keyspace.tree.current_version();
+    let mut tables: Vec<_> = version.iter_tables().collect();
+    tables.sort_by_key(|table| table.get_highest_seqno());
+    let older = tables.len().checked_sub(count)?;
+    let newest = tables.into_iter().skip(older).map(|table| {
+        let last_key = Bytes::copy_from_slice(table.metadata.key_range.max());
+        (last_key, table.metadata.file_size)
+    });
+    Some(newest.collect())
 }
 
 /// Drops fjall's own handles of merged and dropped tables. It keeps them for snapshots, and the

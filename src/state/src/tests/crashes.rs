@@ -137,6 +137,40 @@ fn wherever_an_ingestion_fails_the_log_makes_up_for_it() {
     }
 }
 
+/// The later partitions then hold one large flush, which the replay repeats in many small ones.
+#[test]
+fn a_torn_flush_is_replayed_with_a_smaller_limit() {
+    let script: Vec<_> = (0..40)
+        .map(|number| put(&format!("k{}", number % 7), &format!("{number:4096}")))
+        .collect();
+    for partitions in 0..PARTITION_STARTS.len() {
+        let storage = Arc::new(Failing {
+            inner: MemoryStorage::new(),
+            left: AtomicUsize::new(1),
+            partitions,
+        });
+        let mut harness = Harness::on(storage.clone());
+        harness.restart_with(Options::default().within_memory(8 << 20));
+        harness.apply(script.clone());
+        harness.machine().take_flush().unwrap().run().unwrap_err();
+        storage.left.store(usize::MAX, Ordering::Relaxed);
+        harness.restart_with(Options::default().within_memory(1 << 20));
+        let mut intact = Harness::in_memory();
+        let mut flushes = 0;
+        for command in script.clone() {
+            intact.ok(command);
+            harness.replay_at_most(1);
+            if harness.machine().is_full() {
+                harness.flush();
+                flushes += 1;
+                assert_eq!(harness.everything(), intact.everything());
+            }
+        }
+        assert!(flushes > 5, "{flushes} flushes");
+        assert_eq!(harness.everything(), intact.everything());
+    }
+}
+
 #[test]
 fn a_flush_says_which_entry_it_reached_and_holds_it() {
     for mut harness in Harness::both() {
@@ -232,10 +266,7 @@ fn the_flush_of_a_large_memtable_leaves_more_capacity_for_the_next() {
         (0..10_000).take_while(is_written).count()
     };
     let usual = fill(&mut harness);
-    harness.put(
-        "large",
-        &"x".repeat(100 * harness.reader().unflushed_bytes()),
-    );
+    harness.repeat(put("many", &"x".repeat(100)), 100 * usual);
     let _running = harness.machine().take_flush().unwrap();
     assert!((2 * usual..=8 * usual).contains(&fill(&mut harness)));
 }
