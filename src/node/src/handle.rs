@@ -17,6 +17,7 @@ use model::{
 };
 use recipes::lock::Guard;
 use recipes::{InUse, Invalid, Recipe};
+use state::price::RESPONSE_BYTES_MAX;
 use state::{Outcome, ReadError, Reader};
 use tokio::sync::watch as latest;
 use watch::{HubHandle, ReaderId, WatchStream};
@@ -33,7 +34,8 @@ use crate::leases::keeper::KeeperHandle;
 use crate::limiters::Limiters;
 use crate::maintenance::defragment_requests::DefragmentRequests;
 use crate::metrics::Metrics;
-use crate::request_size::{self, RESPONSE_BYTES_MAX};
+use crate::read_memory::{ReadMemory, UNRESERVED_BYTES_MAX, larger_branch};
+use crate::request_size;
 use crate::slow_requests::{Cause, SlowRequests, describe_range};
 use crate::traffic::Traffic;
 use crate::writes::idempotency::{self, RequestKey};
@@ -363,28 +365,48 @@ impl Handle {
     /// `outcome_unknown()` is true, the write may still commit. It may also commit after
     /// [`Error::Fault`]. One exception: ranges at past revisions are read after the commit, so a
     /// transaction that has them may have committed despite any error.
-    pub async fn txn(&self, identity: Identity, txn: TxnRequest) -> Result<TxnResponse, Error> {
+    pub fn txn(
+        &self,
+        identity: Identity,
+        txn: TxnRequest,
+    ) -> impl Future<Output = Result<TxnResponse, Error>> {
+        self.txn_with_memory(identity, txn, ReadMemory::UNRESERVED)
+    }
+
+    /// As [`Self::txn`], but it reserves the memory of large ranges before it reads or writes.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::txn`], or the limit that has refused the reservation.
+    pub async fn txn_with_memory(
+        &self,
+        identity: Identity,
+        txn: TxnRequest,
+        memory: ReadMemory,
+    ) -> Result<TxnResponse, Error> {
         // This limit comes first, because it bounds the search for duplicate keys.
         request_size::admit_steps(&txn, self.limits(), || self.is_root(&identity))?;
         txn.check(self.limits())?;
         self.context().metrics.txns.fetch_add(1, Ordering::Relaxed);
         if txn.is_read_only() {
-            return self.read_txn(&identity, txn).await;
+            return self.read_txn(&identity, txn, memory).await;
         }
         let past = txn.reads_past().then(|| txn.clone());
-        if past.is_some() {
+        if past.is_some() || self.returns_much(&identity, &txn) {
             // On the heap, so that the futures of other transactions stay small.
-            Box::pin(self.check_response_size(&identity, &txn)).await?;
+            Box::pin(self.reserve_response(&identity, &txn, memory)).await?;
         }
         let mut response = match self.propose(identity.clone(), Command::Txn(txn)).await? {
             (_, Outcome::Txn(response)) => response,
             (_, other) => unreachable!("a transaction had the outcome {other:?}"),
         };
         if let Some(txn) = past {
+            let reads = request_size::reads_of(&txn);
             response = self
-                .read_blocking(&identity, move |reader| {
-                    reader.read_past_ranges(&txn, &mut response)?;
-                    Ok(response)
+                .scan_txn(&identity, memory, &reads, move |reader, bytes_max| {
+                    let mut completed = response.clone();
+                    reader.read_past_ranges(&txn, &mut completed, bytes_max)?;
+                    Ok(completed)
                 })
                 .await
                 .map_err(|error| match error {
@@ -399,7 +421,12 @@ impl Handle {
         Ok(response)
     }
 
-    async fn read_txn(&self, identity: &Identity, txn: TxnRequest) -> Result<TxnResponse, Error> {
+    async fn read_txn(
+        &self,
+        identity: &Identity,
+        txn: TxnRequest,
+        memory: ReadMemory,
+    ) -> Result<TxnResponse, Error> {
         if !txn.is_serializable() {
             self.confirm_reads().await?;
         }
@@ -412,28 +439,65 @@ impl Handle {
             .slow_requests()
             .begin(Cause::StoreRead, || "read-only transaction".to_owned());
         let response = if is_short(&txn) {
-            self.context().reader.read_txn(&txn)?
+            self.context().reader.read_txn(&txn, usize::MAX)?
         } else {
-            let txn = Arc::clone(&txn);
-            self.read_blocking(identity, move |reader| reader.read_txn(&txn))
-                .await?
+            let shared = Arc::clone(&txn);
+            let read = move |reader: &Reader, bytes_max| reader.read_txn(&shared, bytes_max);
+            self.scan_txn(identity, memory, &txn, read).await?
         };
         permission.check_again(&self.auth().current())?;
         Ok(response)
     }
 
-    /// Refuses a transaction whose response would be too large, before it writes. The state machine
-    /// cannot do that for ranges at past revisions, because it does not read them.
-    async fn check_response_size(
+    /// Runs `read` with the memory for the ranges of the read-only transaction `reads`. It gets the
+    /// number of bytes that it may keep.
+    async fn scan_txn<T: Send + 'static>(
+        &self,
+        identity: &Identity,
+        memory: ReadMemory,
+        reads: &TxnRequest,
+        read: impl Fn(&Reader, usize) -> Result<T, ReadError> + Send + Sync + 'static,
+    ) -> Result<T, Error> {
+        let reader = &self.context().reader;
+        let estimate = larger_branch(reads, |range| reader.estimate_range(range));
+        let bytes_max = memory.bytes_max(self.memory(), self.tenant(identity));
+        let read = Arc::new(read);
+        let attempt = |bytes| {
+            let read = Arc::clone(&read);
+            self.read_blocking(identity, move |reader| read(reader, bytes))
+        };
+        // On the heap, so that the futures of short transactions stay small.
+        Box::pin(memory.scan(estimate, bytes_max.min(RESPONSE_BYTES_MAX), attempt)).await
+    }
+
+    /// Whether the ranges of a writing transaction are expected to need a reservation.
+    fn returns_much(&self, identity: &Identity, txn: &TxnRequest) -> bool {
+        if !txn.ranges().any(|range| range.is_wide()) {
+            return false;
+        }
+        // A client must not be able to make the member measure the ranges of others.
+        let bytes_of = |range: &RangeRequest| match self.auth().permit_read(identity, &range.range)
+        {
+            Ok(()) => self.context().reader.estimate_range(range),
+            Err(_) => 0,
+        };
+        larger_branch(&request_size::reads_of(txn), bytes_of) > UNRESERVED_BYTES_MAX
+    }
+
+    /// Tries the reads of a transaction before it writes. That reserves their memory, or refuses a
+    /// response that would be too large. The state machine cannot do this, because it does not know
+    /// the member's memory, and does not read ranges at past revisions.
+    async fn reserve_response(
         &self,
         identity: &Identity,
         txn: &TxnRequest,
+        memory: ReadMemory,
     ) -> Result<(), Error> {
         let reads = request_size::reads_of(txn);
         if is_short(&reads) {
             return Ok(());
         }
-        match self.read_txn(identity, reads).await {
+        match self.read_txn(identity, reads, memory).await {
             // The state machine reports other rejections, in etcd's order.
             Err(error @ Error::Rejected(_)) if error.limit().is_none() => Ok(()),
             read => read.map(drop),
@@ -447,10 +511,24 @@ impl Handle {
     /// A rejection, such as a missing permission or a compacted revision: report it to the client.
     /// [`Error::Unavailable`] or [`Error::Fault`]: this member cannot serve the read; retry with
     /// backoff, or at another member.
-    pub async fn range(
+    pub fn range(
         &self,
         identity: &Identity,
         range: RangeRequest,
+    ) -> impl Future<Output = Result<RangeResponse, Error>> {
+        self.range_with_memory(identity, range, ReadMemory::UNRESERVED)
+    }
+
+    /// As [`Self::range`], but it reserves the memory of a large range before it reads.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::range`], or the limit that has refused the reservation.
+    pub async fn range_with_memory(
+        &self,
+        identity: &Identity,
+        range: RangeRequest,
+        memory: ReadMemory,
     ) -> Result<RangeResponse, Error> {
         range.check()?;
         if !range.serializable {
@@ -466,7 +544,7 @@ impl Handle {
         let phase = self.slow_requests().begin(Cause::StoreRead, || {
             format!("range {}", describe_range(&keys))
         });
-        let response = self.read_range(identity, range).await;
+        let response = self.read_range(identity, range, memory).await;
         let metrics = &self.context().metrics;
         let durations = if response.is_ok() {
             &metrics.ranges_read
@@ -491,6 +569,7 @@ impl Handle {
         &self,
         identity: &Identity,
         range: RangeRequest,
+        memory: ReadMemory,
     ) -> Result<RangeResponse, Error> {
         if !range.range.is_wide() {
             return self.context().reader.range(&range).map_err(Error::from);
@@ -501,15 +580,14 @@ impl Handle {
         {
             return Ok(response);
         }
-        let is_root = self.is_root(identity);
-        let bytes_max = if is_root {
-            usize::MAX
-        } else {
-            RESPONSE_BYTES_MAX
+        let estimate = reader.estimate_range(&range);
+        let bytes_max = memory.bytes_max(self.memory(), self.tenant(identity));
+        let attempt = |bytes| {
+            let range = range.clone();
+            self.read_blocking(identity, move |reader| reader.range_up_to(&range, bytes))
         };
-        let scan = move |reader: &Reader| reader.range_up_to(&range, bytes_max);
         // On the heap, so that the futures of short reads stay small.
-        Box::pin(self.read_blocking(identity, scan)).await
+        Box::pin(memory.scan(estimate, bytes_max, attempt)).await
     }
 
     /// Counts memory that a stream or a request keeps for a user, together with the keys that the
@@ -533,19 +611,6 @@ impl Handle {
     #[must_use]
     pub fn memory(&self) -> &MemoryAccount {
         &self.inner.memory
-    }
-
-    /// Estimates the bytes of the response to a range. It can lack several MiB. It is zero for a
-    /// range that the caller may not read.
-    #[must_use]
-    pub fn estimate_response(&self, caller: &Identity, range: &RangeRequest) -> usize {
-        let kib = request_size::response_kib(&self.context().reader, range);
-        if kib == 0 || self.auth().permit_read(caller, &range.range).is_err() {
-            return 0;
-        }
-        usize::try_from(kib * 1024)
-            .unwrap_or_default()
-            .min(RESPONSE_BYTES_MAX)
     }
 
     /// Returns a client's stream of watchers with a queue of `capacity` messages. Events from the

@@ -12,8 +12,8 @@ use crate::handle::{Handle, KEYS_AT_ONCE};
 /// once.
 const FIRST_PART_KEYS: usize = 10;
 
-/// Stream of the parts of a range.
-#[derive(Debug)]
+/// Stream of the parts of a range. A clone continues from the same position.
+#[derive(Clone, Debug)]
 pub struct RangeStream {
     handle: Handle,
     identity: Identity,

@@ -4,10 +4,6 @@ use admission::Limit;
 use model::{KeyRange, Limits, Op, RangeRequest, Revision, TxnRequest};
 use state::{DataSize, Reader};
 
-/// Maximum memory of the response to a range in bytes, for users other than root. Root may read as
-/// much as with etcd.
-pub(crate) const RESPONSE_BYTES_MAX: usize = state::price::RESPONSE_BYTES_MAX;
-
 /// Maximum steps of a transaction of a user other than root, as a multiple of `--max-txn-ops`.
 pub(crate) const STEPS_PER_OPERATION: usize = 10;
 
@@ -72,18 +68,6 @@ fn reads_of_operation(op: &Op) -> Vec<Op> {
         }
     };
     vec![Op::Range(range)]
-}
-
-/// Approximate size of the response to a range.
-pub(crate) fn response_kib(reader: &Reader, range: &RangeRequest) -> i64 {
-    let data = reader.size_within(&range.range);
-    if range.count_only || range.keys_only {
-        0
-    } else if range.limit > 0 && range.limit < data.keys {
-        data.kib * range.limit / data.keys
-    } else {
-        data.kib
-    }
 }
 
 /// Whether a scan of all present keys of a range is short.

@@ -20,6 +20,7 @@ use recipes::queue::{
 use recipes::{Resource, ResourceKind};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use server::{Encoded, read_range};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::deletion;
@@ -273,8 +274,11 @@ async fn state(rest: &Rest, caller: &Identity, queue: &Resource) -> Result<Respo
 impl QueueState {
     async fn read(at: ReadAt<'_>, queue: &Resource) -> Result<Self, node::Error> {
         let parts = QueueKeys::new(queue);
-        let meta = at
-            .range(RangeRequest::new(KeyRange::prefix(queue.meta())))
+        let meta = RangeRequest {
+            serializable: true,
+            ..RangeRequest::new(KeyRange::prefix(queue.meta())).at(at.revision)
+        };
+        let meta = read_range(at.coordinator.handle(), at.caller, meta, Encoded::Once)
             .await?
             .kvs;
         let holds = meta.iter().filter(|kv| kv.key.starts_with(&parts.holds));

@@ -26,7 +26,7 @@ use server::audit::SharedOrigin;
 use server::encoding_limiter::share_of;
 use server::frame::{CallBody, Outbound, bytes_max_of};
 use server::methods::{GATEWAY_PREFIXES, Method};
-use server::{Account, ApiContext, ClientCertificate, Traffic, admit_call, json_errors};
+use server::{Account, ApiContext, ClientCertificate, Encoded, Traffic, admit_call, json_errors};
 use tokio::time::{Instant, timeout_at};
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
@@ -119,6 +119,7 @@ impl Gateway {
         let (mut parts, body) = request.into_parts();
         admit_call(Some(route.method), &parts.extensions)?;
         SharedOrigin::translate(&mut parts.extensions);
+        parts.extensions.insert(Encoded::Twice);
         if route.responses == Responses::Stream {
             parts
                 .extensions

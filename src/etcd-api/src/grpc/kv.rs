@@ -4,8 +4,9 @@
 use model::Revision;
 use proto::etcdserverpb as pb;
 use server::error::status;
+use server::frame::response_encoding;
 use server::methods::Method;
-use server::{range_bytes, read_with_memory, txn_bytes};
+use server::{Encoded, read_range, read_with_memory, txn_bytes};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Status};
 
@@ -36,6 +37,7 @@ impl Kv {
         &self,
         request: Request<pb::RangeRequest>,
     ) -> GrpcResult<BoxStream<pb::RangeStreamResponse>> {
+        let encoded = encoded(&request);
         let begun = self.context.stream(
             Method::RangeStream,
             request,
@@ -49,6 +51,7 @@ impl Kv {
                 Ok(RangeResponses {
                     context: self.context.clone(),
                     stream,
+                    encoded,
                     end,
                 })
             },
@@ -105,6 +108,7 @@ impl Kv {
         &self,
         request: Request<pb::TxnRequest>,
     ) -> GrpcResult<pb::TxnResponse> {
+        let encoded = encoded(&request);
         let result = self
             .context
             .respond(Method::Txn, request, async |caller, request| {
@@ -113,10 +117,12 @@ impl Kv {
                 let response = if txn.is_read_only() {
                     // Only a read may wait for memory this way, because `read_with_memory` can run
                     // its request more than once.
-                    read_with_memory(0, || handle.txn(caller.clone(), txn.clone()), txn_bytes).await
+                    let read =
+                        || handle.txn_with_memory(caller.clone(), txn.clone(), encoded.memory());
+                    read_with_memory(encoded, read, txn_bytes).await
                 } else {
                     self.context.write_rates(&caller).txn(&txn)?;
-                    handle.txn(caller, txn).await
+                    handle.txn_with_memory(caller, txn, encoded.memory()).await
                 };
                 let response = response.map_err(status)?;
                 Ok(convert::txn_response(
@@ -162,19 +168,22 @@ impl Kv {
             .context
             .caller(Method::Range, request.metadata(), request.extensions())
             .await?;
+        let encoded = encoded(&request);
         let range = convert::range(request.into_inner()).map_err(status)?;
-        let handle = self.context.handle();
-        let estimate = handle.estimate_response(&caller, &range);
-        let response = read_with_memory(
-            estimate,
-            || handle.range(&caller, range.clone()),
-            range_bytes,
-        )
-        .await
-        .map_err(status)?;
+        let response = read_range(self.context.handle(), &caller, range, encoded)
+            .await
+            .map_err(status)?;
         Ok(convert::range_response(
             self.context.header(response.revision),
             response,
         ))
     }
+}
+
+/// How often the response to a request is encoded. The gateway says so in an extension.
+fn encoded<T>(request: &Request<T>) -> Encoded {
+    if response_encoding(request.metadata()).is_some() {
+        return Encoded::Twice;
+    }
+    request.extensions().get().copied().unwrap_or(Encoded::Once)
 }

@@ -8,6 +8,7 @@ use model::{RangeRequest, Rejection, SortOrder, SortTarget};
 use node::{RangePart, RangeStream};
 use proto::etcdserverpb as pb;
 use server::error::status;
+use server::{Encoded, keys_bytes, read_with_memory};
 use tonic::Status;
 
 use crate::convert;
@@ -19,6 +20,7 @@ use crate::grpc::stream_handler::{StreamCall, StreamHandler};
 pub(crate) struct RangeResponses {
     pub(crate) context: ServiceContext,
     pub(crate) stream: RangeStream,
+    pub(crate) encoded: Encoded,
     pub(crate) end: StreamEnd,
 }
 
@@ -32,7 +34,7 @@ impl StreamHandler for RangeResponses {
         let part = tokio::select! {
             biased;
             end = self.end.reached() => return Err(status(end)),
-            part = self.stream.next() => part.map_err(status)?,
+            part = next_part(&mut self.stream, self.encoded) => part.map_err(status)?,
         };
         Ok(part.map(|RangePart { kvs, end }| {
             let header = end.map(|end| self.context.header(end.revision));
@@ -43,6 +45,24 @@ impl StreamHandler for RangeResponses {
             }
         }))
     }
+}
+
+/// Reads the next part. It reads from a clone of the stream, so that a part without memory can be
+/// dropped and read again. Otherwise each waiting stream would hold a part that nothing counts.
+async fn next_part(
+    stream: &mut RangeStream,
+    encoded: Encoded,
+) -> Result<Option<RangePart>, node::Error> {
+    let read = || {
+        let mut advanced = stream.clone();
+        async move { Ok((advanced.next().await?, advanced)) }
+    };
+    let (part, advanced) = read_with_memory(encoded, read, |(part, _)| {
+        part.as_ref().map_or(0, |part| keys_bytes(&part.kvs))
+    })
+    .await?;
+    *stream = advanced;
+    Ok(part)
 }
 
 /// The read for `wire`, if it can be streamed. Sorted and filtered reads cannot, because they need

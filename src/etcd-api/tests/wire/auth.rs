@@ -115,7 +115,11 @@ async fn secured() -> Member {
 
 /// A member with authentication and these options.
 pub(crate) async fn secured_with(options: Options) -> Member {
-    let member = Member::start_with(options).await;
+    secure(Member::start_with(options).await).await
+}
+
+/// Adds the users and keys of [`secured`], and enables authentication.
+pub(crate) async fn secure(member: Member) -> Member {
     let mut auth = auth(&member).await;
     for name in ["root", "writer", "reader", "none"] {
         auth.user_add(add_user(name)).await.expect("a user");
@@ -161,7 +165,7 @@ pub(crate) async fn secured_with_signed_tokens(options: Options) -> Member {
     let tokens = format!("jwt,sign-method=HS256,priv-key={}", secret.display())
         .parse()
         .expect("tokens");
-    let member = Member::start_with_auth(options, |auth| auth.tokens = tokens).await;
+    let member = Member::start_with_config(options, |config| config.auth.tokens = tokens).await;
     let mut auth = auth(&member).await;
     auth.user_add(add_user("root")).await.expect("a user");
     auth.user_grant_role(grant_role("root", "root"))

@@ -129,8 +129,8 @@ fn a_file_of_issuers_is_refused_if_the_rights_of_a_subject_would_grant_nothing()
 #[tokio::test]
 async fn more_passwords_than_can_wait_are_too_many_requests() {
     // Hashing takes far longer than sending all requests.
-    let member = Member::start_with_auth(Options::default(), |auth| {
-        auth.bcrypt_cost = "12".parse().expect("a cost")
+    let member = Member::start_with_config(Options::default(), |config| {
+        config.auth.bcrypt_cost = "12".parse().expect("a cost")
     })
     .await;
     let client = auth(&member).await;

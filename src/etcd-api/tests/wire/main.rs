@@ -24,6 +24,7 @@ mod past_bugs;
 mod port;
 mod proxies;
 mod range_stream;
+mod read_memory;
 mod support;
 mod tls;
 mod traces;

@@ -14,6 +14,7 @@ use model::{RangeRequest, Revision};
 use recipes::config::{AckOutcome, part};
 use recipes::names::{SessionId, escape_in_path};
 use serde::{Deserialize, Serialize};
+use server::{Encoded, read_range};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::config::item::permit_secrets;
@@ -327,9 +328,7 @@ pub(crate) async fn list(
     let page = Page::new(page, &folder)?;
     let labels = parse_labels(filter.labels.as_deref().unwrap_or_default())?;
     let read = RangeRequest::new(set.folder(part::CLIENTS)).at(page.revision());
-    let read = rest
-        .handle()
-        .range(&caller, read)
+    let read = read_range(rest.handle(), &caller, read, Encoded::Once)
         .await
         .map_err(|error| page.problem(error))?;
     let revision = page

@@ -12,7 +12,7 @@ use model::{Identity, KeyRange};
 use node::{Entry, FolderRequest};
 use recipes::is_managed;
 use serde::{Deserialize, Serialize};
-use server::{range_bytes, read_with_memory};
+use server::{Encoded, keys_bytes, read_with_memory};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::events::cursor::Cursor;
@@ -149,9 +149,9 @@ pub(crate) async fn list(
     let pinned = request.revision;
     let request = request.with_limit(page.limit);
     let read = read_with_memory(
-        0,
+        Encoded::Once,
         || rest.handle().first_of_range(&caller, request.clone()),
-        range_bytes,
+        |read| keys_bytes(&read.kvs),
     )
     .await;
     let mut read = read.map_err(|error| page.problem(error))?;
@@ -215,7 +215,7 @@ async fn list_folder(
         names_only: false,
     };
     let read = || rest.handle().folder(caller, request.clone());
-    let mut part = read_with_memory(0, read, |part| bytes_of_entries(&part.entries))
+    let mut part = read_with_memory(Encoded::Once, read, |part| bytes_of_entries(&part.entries))
         .await
         .map_err(|error| page.problem(error))?;
     let bytes = bytes_of_entries(&part.entries);

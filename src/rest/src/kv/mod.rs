@@ -19,7 +19,7 @@ use bytes::Bytes;
 use coordination::Keys;
 use model::{KeyRange, KeyValue, RangeRequest, Revision};
 use serde::Deserialize;
-use server::{range_bytes, read_with_memory};
+use server::{Encoded, read_range};
 use utoipa::IntoParams;
 
 use crate::middleware::envelope::REVISION;
@@ -268,13 +268,9 @@ async fn find(
     }
     consistency.wait_for_min_revision(rest).await?;
     let request = consistency.read(KeyRange::Single(key));
-    let read = read_with_memory(
-        0,
-        || rest.handle().range(caller, request.clone()),
-        range_bytes,
-    )
-    .await
-    .map_err(Problem::from_read_error)?;
+    let read = read_range(rest.handle(), caller, request, Encoded::Once)
+        .await
+        .map_err(Problem::from_read_error)?;
     let Some(kv) = read.kvs.into_iter().next() else {
         return Err(Problem::new(Kind::KeyNotFound, "there is no such key").seen_at(read.revision));
     };

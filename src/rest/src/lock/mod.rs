@@ -18,6 +18,7 @@ use coordination::ReadAt;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, Revision, SortOrder, SortTarget};
 use recipes::Resource;
 use serde::Serialize;
+use server::{Encoded, read_range};
 use utoipa::ToSchema;
 
 use crate::lists::{Item, list_of};
@@ -214,10 +215,8 @@ impl WaitQueuePage {
         page: &Page,
     ) -> Result<Self, node::Error> {
         let Some(cursor) = &page.from else {
-            let read = rest
-                .handle()
-                .range(caller, by_creation(prefix).with_limit(page.limit + 1))
-                .await?;
+            let first = by_creation(prefix).with_limit(page.limit + 1);
+            let read = read_range(rest.handle(), caller, first, Encoded::Once).await?;
             let mut kvs = read.kvs.into_iter();
             let holder = kvs.next();
             let waiters = kvs.collect();
@@ -240,7 +239,7 @@ impl WaitQueuePage {
             ..at
         }
         .with_limit(page.limit);
-        let read = rest.handle().range(caller, rest_of_queue).await?;
+        let read = read_range(rest.handle(), caller, rest_of_queue, Encoded::Once).await?;
         Ok(Self {
             holder: head.kvs.into_iter().next(),
             waiters: read.kvs,
@@ -276,9 +275,8 @@ impl Claims {
             min_create_revision,
             ..by_creation(prefix).at(page.revision())
         };
-        let read = rest
-            .handle()
-            .range(caller, range.with_limit(page.limit))
+        let range = range.with_limit(page.limit);
+        let read = read_range(rest.handle(), caller, range, Encoded::Once)
             .await
             .map_err(|error| page.problem(error))?;
         let revision = page.from.map_or(read.revision, |from| from.revision);

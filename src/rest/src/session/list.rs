@@ -8,6 +8,7 @@ use coordination::session::SessionRecord;
 use model::{Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Revision};
 use recipes::names::{Namespace, SessionId};
 use serde::Deserialize;
+use server::{Encoded, keys_bytes, read_with_memory};
 use utoipa::IntoParams;
 
 use crate::lists::Listing;
@@ -75,9 +76,8 @@ pub(crate) async fn list(
     let request = RangeRequest::new(range)
         .with_limit(page.limit)
         .at(page.revision());
-    let read = rest
-        .handle()
-        .first_of_range(&caller, request)
+    let read = || rest.handle().first_of_range(&caller, request.clone());
+    let read = read_with_memory(Encoded::Once, read, |read| keys_bytes(&read.kvs))
         .await
         .map_err(|error| page.problem(error))?;
     let revision = page

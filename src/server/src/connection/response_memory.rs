@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use admission::{Limit, MemoryReservation, Purpose};
 use bytes::{Buf, Bytes};
-use model::{KeyValue, OpResponse, RangeResponse, TxnResponse};
-use node::in_own_task;
+use model::{Identity, KeyValue, OpResponse, RangeRequest, RangeResponse, TxnResponse};
+use node::{Handle, ReadMemory, in_own_task};
 use tokio::time::timeout;
 
 use crate::connection::account::{Account, INCLUDED_BYTES};
@@ -23,6 +23,19 @@ const KEY_BYTES: usize = 128;
 /// Longest wait of a read whose client has no deadline. etcd does not time reads out, so this is
 /// far above the request timeout.
 const READ_WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// Largest reservation that skips an empty queue. Several threads can do that at the same moment,
+/// and each would exceed the account by its reservation. The queue admits one at a time.
+const UNQUEUED_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// How often the result of a read is encoded, which decides how much memory it takes.
+#[derive(Clone, Copy, Debug)]
+pub enum Encoded {
+    /// The keys and their encoded copy exist together.
+    Once,
+    /// The encoded copy is then compressed or translated to JSON, in a buffer that grows.
+    Twice,
+}
 
 /// Memory for a message that the current request is about to build.
 #[derive(Debug)]
@@ -39,46 +52,83 @@ pub(crate) struct Sending {
     _memory: Option<MemoryReservation>,
 }
 
-/// Runs a read whose result becomes the response to the current request. It first waits for
-/// `estimate` bytes. If the result is much larger and there is no memory for it, this function
-/// drops it, waits, and reads again.
+impl Encoded {
+    /// Lets a read reserve its memory for the current request, until the next frame is sent.
+    #[must_use]
+    pub fn memory(self) -> ReadMemory {
+        ReadMemory::new(self.copies(), |bytes| Box::pin(reserve_for_read(bytes)))
+    }
+
+    const fn copies(self) -> usize {
+        match self {
+            Self::Once => 2,
+            Self::Twice => 4,
+        }
+    }
+}
+
+/// Reads a range for the response to the current request, and waits for its memory.
+///
+/// # Errors
+///
+/// Those of [`Handle::range`], or [`Limit::ClientMemory`] after a long wait.
+pub fn read_range(
+    handle: &Handle,
+    caller: &Identity,
+    range: RangeRequest,
+    encoded: Encoded,
+) -> impl Future<Output = Result<RangeResponse, node::Error>> {
+    let read = move || handle.range_with_memory(caller, range.clone(), encoded.memory());
+    read_with_memory(encoded, read, |response| keys_bytes(&response.kvs))
+}
+
+/// Runs a read whose result becomes the response to the current request, and counts that result. If
+/// there is no memory for it, this function drops it, waits, and reads again. A read that can
+/// return more than a few MiB must also reserve them first, with [`Encoded::memory`].
 ///
 /// # Errors
 ///
 /// The error of the read, or [`Limit::ClientMemory`] after a long wait.
 pub async fn read_with_memory<T, F: Future<Output = Result<T, node::Error>>>(
-    estimate: usize,
+    encoded: Encoded,
     mut read: impl FnMut() -> F,
     bytes_of: fn(&T) -> usize,
 ) -> Result<T, node::Error> {
-    let mut wanted = estimate;
     loop {
-        let mut permit = ResponsePermit(None);
-        if wanted > SMALL_BYTES_MAX {
-            // Boxed, because this rare case would otherwise enlarge the future of every read.
-            let waiting = Box::pin(timeout(READ_WAIT_MAX, ResponsePermit::wait(wanted)));
-            permit = waiting.await.map_err(|_elapsed| Limit::ClientMemory)?;
+        let result = read().await;
+        let mut permit = ResponsePermit(Account::current().0.unsent.permit.lock().take());
+        let bytes = result.as_ref().map_or(0, bytes_of);
+        if bytes <= SMALL_BYTES_MAX {
+            return result;
         }
-        let response = read().await?;
-        wanted = bytes_of(&response);
+        let wanted = bytes * encoded.copies();
         if permit.resize(wanted) {
             permit.attach();
-            return Ok(response);
+            return result;
         }
+        drop((result, permit));
+        // Boxed, because this rare case would otherwise enlarge the future of every read.
+        Box::pin(reserve_for_read(wanted)).await?;
     }
 }
 
-/// The memory of the response to a range, in bytes.
+async fn reserve_for_read(bytes: usize) -> Result<(), Limit> {
+    let permit = timeout(READ_WAIT_MAX, ResponsePermit::wait(bytes)).await;
+    permit.map_err(|_elapsed| Limit::ClientMemory)?.attach();
+    Ok(())
+}
+
+/// The memory of keys in a response, in bytes.
 #[must_use]
-pub fn range_bytes(response: &RangeResponse) -> usize {
+pub fn keys_bytes(kvs: &[KeyValue]) -> usize {
     let bytes = |kv: &KeyValue| KEY_BYTES + kv.key.len() + kv.value.len();
-    response.kvs.iter().map(bytes).sum()
+    kvs.iter().map(bytes).sum()
 }
 
 /// Bytes of the ranges in the response of a transaction.
 pub fn txn_bytes(response: &TxnResponse) -> usize {
     let bytes = |response: &OpResponse| match response {
-        OpResponse::Range(range) => range_bytes(range),
+        OpResponse::Range(range) => keys_bytes(&range.kvs),
         OpResponse::Txn(txn) => txn_bytes(txn),
         OpResponse::Put(_) | OpResponse::Delete(_) => 0,
     };
@@ -92,15 +142,20 @@ impl ResponsePermit {
             return Self(None);
         }
         let account = Account::current();
-        // Release any earlier permit first. Requests that held memory while they waited for more
-        // could deadlock.
-        *account.0.unsent.permit.lock() = None;
+        // An earlier permit is either large enough, or released. Requests that held memory while
+        // they waited for more could deadlock.
+        let earlier = account.0.unsent.permit.lock().take();
+        if let Some(earlier) = earlier.filter(|earlier| earlier.bytes() >= bytes) {
+            return Self(Some(earlier));
+        }
         let memory = if account.0.purpose == Purpose::Streams {
             account.connection_memory()
         } else {
             account.memory()
         };
-        if let Some(reserved) = memory.try_wait(Purpose::Responses, bytes) {
+        if bytes <= UNQUEUED_BYTES_MAX
+            && let Some(reserved) = memory.try_wait(Purpose::Responses, bytes)
+        {
             return Self(Some(reserved));
         }
         // The wait runs in a separate task. A stream is not polled while its client does not read,
@@ -121,7 +176,6 @@ impl ResponsePermit {
         match &mut self.0 {
             Some(memory) if bytes <= 2 * memory.bytes() => memory.set(bytes),
             Some(memory) => return memory.grow(bytes - memory.bytes()).is_ok(),
-            None if bytes <= SMALL_BYTES_MAX => {}
             None => {
                 self.0 = Account::current()
                     .memory()
@@ -221,19 +275,18 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_large_read_holds_no_result_while_it_waits() {
         const BYTES: usize = 2 << 20;
-        for (estimate, early_reads) in [(BYTES, 0), (0, 1)] {
-            let account = request(&server(), Purpose::Requests);
-            let full = account.memory().count(Purpose::Responses, BYTES);
-            let reads = AtomicUsize::new(0);
-            let read = || ready(Ok(reads.fetch_add(1, SeqCst)));
-            let mut reading = pin!(read_with_memory(estimate, read, |_| BYTES));
-            let mut reading = poll_fn(|cx| account.scope(|| reading.as_mut().poll(cx)));
-            assert!(timeout(READ_WAIT_MAX / 2, &mut reading).await.is_err());
-            assert_eq!(reads.load(SeqCst), early_reads);
-            drop(full);
-            assert_eq!(reading.await, Ok(early_reads));
-            let _frame = account.sending(vec![7; BYTES + 1].into()).unwrap();
-            assert_eq!(account.memory().used(Purpose::Responses), BYTES + 1);
-        }
+        let account = request(&server(), Purpose::Requests);
+        let full = account.memory().count(Purpose::Responses, BYTES);
+        let reads = AtomicUsize::new(0);
+        let read = || ready(Ok(reads.fetch_add(1, SeqCst)));
+        let mut reading = pin!(read_with_memory(Encoded::Once, read, |_| BYTES));
+        let mut reading = poll_fn(|cx| account.scope(|| reading.as_mut().poll(cx)));
+        assert!(timeout(READ_WAIT_MAX / 2, &mut reading).await.is_err());
+        assert_eq!(reads.load(SeqCst), 1);
+        drop(full);
+        assert_eq!(reading.await, Ok(1));
+        assert_eq!(account.memory().used(Purpose::Responses), 2 * BYTES);
+        let _frame = account.sending(vec![7; BYTES + 1].into()).unwrap();
+        assert_eq!(account.memory().used(Purpose::Responses), BYTES + 1);
     }
 }

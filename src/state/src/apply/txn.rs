@@ -18,16 +18,26 @@ use crate::meter::Meter;
 use crate::read::range::{self, CostedResponse, Keys, KeysAt, ReadBounds, cost, response_bytes};
 use crate::{ReadError, price};
 
-/// The size in bytes of the responses of a transaction so far.
-#[derive(Default)]
-struct ResponseSize(usize);
+/// Limits the size of the responses of a transaction.
+struct ResponseSize {
+    bytes_max: usize,
+    bytes_left: usize,
+}
 
 impl ResponseSize {
-    fn add(&mut self, kvs: &[KeyValue]) -> Result<(), Rejection> {
-        self.0 += kvs.iter().map(response_bytes).sum::<usize>();
-        if self.0 > price::RESPONSE_BYTES_MAX {
-            return Err(Rejection::TooLarge(FixedBound::ResponseSize));
+    fn up_to(bytes_max: usize) -> Self {
+        let bytes_max = bytes_max.min(price::RESPONSE_BYTES_MAX);
+        Self {
+            bytes_max,
+            bytes_left: bytes_max,
         }
+    }
+
+    fn add(&mut self, kvs: &[KeyValue]) -> Result<(), Rejection> {
+        self.bytes_left = self
+            .bytes_left
+            .checked_sub(kvs.iter().map(response_bytes).sum())
+            .ok_or(Rejection::TooLarge(FixedBound::ResponseSize))?;
         Ok(())
     }
 
@@ -50,6 +60,17 @@ pub(crate) fn execute(
     batch: &mut WriteBatch<'_>,
     txn: &TxnRequest,
 ) -> Result<TxnResponse, ReadError> {
+    execute_up_to(batch, txn, price::RESPONSE_BYTES_MAX)
+}
+
+/// As [`execute`], with responses of at most `bytes_max` bytes. Members differ in that bound, so it
+/// is only for transactions that are not in the log.
+pub(crate) fn execute_up_to(
+    batch: &mut WriteBatch<'_>,
+    txn: &TxnRequest,
+    bytes_max: usize,
+) -> Result<TxnResponse, ReadError> {
+    batch.record_at_most(bytes_max);
     let has_inner = txn
         .success
         .iter()
@@ -60,7 +81,7 @@ pub(crate) fn execute(
     }
     let path = Path::choose(batch, txn)?;
     path.check(batch)?;
-    let mut response = path.execute(batch, &mut ResponseSize::default())?;
+    let mut response = path.execute(batch, &mut ResponseSize::up_to(bytes_max))?;
     response.revision = batch.header();
     Ok(response)
 }
@@ -71,8 +92,9 @@ pub(crate) fn read_past_ranges(
     view: &ReadView,
     txn: &TxnRequest,
     response: &mut TxnResponse,
+    bytes_max: usize,
 ) -> Result<(), ReadError> {
-    let mut size = ResponseSize::default();
+    let mut size = ResponseSize::up_to(bytes_max);
     size.add_all(response)?;
     read_past_ranges_within(view, txn, response, &mut size)
 }
@@ -223,7 +245,8 @@ fn read_range(
     }
     let bounds = ReadBounds {
         cost_max: usize::try_from(meter.left()).unwrap_or(usize::MAX),
-        bytes_max: price::RESPONSE_BYTES_MAX - size.0,
+        bytes_max: size.bytes_left,
+        ..ReadBounds::up_to(size.bytes_max)
     };
     let CostedResponse { response, cost } =
         range::read(keys, request, header, bounds)?.ok_or(Rejection::OverBudget)?;

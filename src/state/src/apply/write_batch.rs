@@ -46,6 +46,8 @@ pub(crate) struct WriteBatch<'a> {
     unrecorded: RefCell<ReadParts>,
     /// Whether scans record what they read.
     records_scans: bool,
+    /// Size of the keys that scans and counts may record, in units of work.
+    recorded_size_max: u64,
     granted: Vec<Granted>,
     bound: Option<(LeaseId, Bytes)>,
     ended: Vec<LeaseId>,
@@ -81,6 +83,7 @@ impl<'a> WriteBatch<'a> {
             deleted: ReadParts::default(),
             unrecorded: RefCell::default(),
             records_scans: false,
+            recorded_size_max: view.shared.options.recorded_size_max,
             granted: Vec::new(),
             bound: None,
             ended: Vec::new(),
@@ -101,6 +104,11 @@ impl<'a> WriteBatch<'a> {
     /// Makes each scan record what it reads, because the same range may be read often.
     pub(crate) const fn record_scans(&mut self) {
         self.records_scans = true;
+    }
+
+    /// Limits the memory of the recorded keys. A unit of work stands for up to a KiB.
+    pub(crate) fn record_at_most(&mut self, bytes: usize) {
+        self.recorded_size_max = self.recorded_size_max.min(bytes as u64 / 1024);
     }
 
     /// Time of the proposal in milliseconds since 1970.
@@ -534,7 +542,7 @@ impl<'a> WriteBatch<'a> {
         match piece {
             Piece::Read(keys) => Box::new(keys.candidates().map(Ok)),
             Piece::Unread(part) if records => {
-                let size_max = self.view.shared.options.recorded_size_max;
+                let size_max = self.recorded_size_max;
                 Box::new(Recorder::new(open(&part), part, &self.parts, size_max))
             }
             Piece::Unread(part) => Box::new(open(&part).map(|found| Ok(found?.into_candidate()))),

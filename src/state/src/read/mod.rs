@@ -2,6 +2,7 @@
 
 mod abandon;
 pub(crate) mod count;
+pub(crate) mod estimate;
 pub(crate) mod hash;
 pub(crate) mod history;
 pub(crate) mod key_counts;

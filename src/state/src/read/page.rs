@@ -9,6 +9,7 @@ use model::{KeyRange, KeyValue, Revision};
 
 use crate::ReadError;
 use crate::layers::ReadView;
+use crate::read::range::drop_value;
 use crate::read::scan::Merge;
 
 /// Maximum size of a page.
@@ -60,7 +61,7 @@ pub(crate) fn page(
         }
         let mut kv = found.into_kv()?;
         if bounds.keys_only {
-            kv.value.clear();
+            drop_value(&mut kv);
         }
         page.bytes += kv.key.len() + kv.value.len();
         page.kvs.push(kv);

@@ -26,6 +26,9 @@ const SORT_KEYS: usize = 1024;
 /// Size of the keys and values that such a range keeps between two sorts.
 const SORT_BYTES: usize = 16 * 1024 * 1024;
 
+/// Length of a value up to which it can be a small part of a block of the store.
+const SMALL_VALUE_BYTES: usize = 8 * 1024;
+
 /// The keys at one revision.
 pub(crate) trait Keys {
     /// One key.
@@ -97,13 +100,20 @@ pub(crate) struct ReadBounds {
     pub(crate) cost_max: usize,
     /// Maximum memory of the response in bytes. Beyond it the request is refused.
     pub(crate) bytes_max: usize,
+    /// Bytes that a sorted range with a limit adds between two sorts.
+    pub(crate) sort_bytes: usize,
 }
 
 impl ReadBounds {
-    pub(crate) const NONE: Self = Self {
-        cost_max: usize::MAX,
-        bytes_max: usize::MAX,
-    };
+    /// The bounds of a read that may keep `bytes_max` bytes. With little memory it sorts more
+    /// often, so that a small page of a large sorted range still fits.
+    pub(crate) fn up_to(bytes_max: usize) -> Self {
+        Self {
+            cost_max: usize::MAX,
+            bytes_max,
+            sort_bytes: SORT_BYTES.min(bytes_max / 4),
+        }
+    }
 }
 
 /// Serves a request, with `revision` in the header; none if reading the keys costs too much.
@@ -146,7 +156,8 @@ pub(crate) fn read(
     let more = limit.is_some_and(|limit| kvs.len() > limit);
     kvs.truncate(limit.unwrap_or(usize::MAX));
     if request.keys_only {
-        kvs.iter_mut().for_each(|kv| kv.value.clear());
+        let with_values = kvs.iter_mut().filter(|kv| !kv.value.is_empty());
+        with_values.for_each(drop_value);
     }
     let count = i64::try_from(keys_read).unwrap_or(i64::MAX) + keys_behind;
     Ok(Some(CostedResponse {
@@ -183,6 +194,7 @@ fn find(
     ReadBounds {
         cost_max,
         bytes_max,
+        sort_bytes,
     }: ReadBounds,
 ) -> Result<Option<Found>, ReadError> {
     let mut found = Found::default();
@@ -201,31 +213,28 @@ fn find(
         .filter(|_| is_in_order(request))
         .map_or(usize::MAX, |limit| limit.saturating_add(1));
     let is_sorted = request.target != SortTarget::Key || request.order == SortOrder::Descend;
+    let mut has_gaps = false;
     let mut kept_bytes = 0;
     let mut unsorted_bytes = 0;
     for next in keys.scan(&request.range) {
         if found.cost >= cost_max as u64 {
             return Ok(None);
         }
-        let kv = next?.into_kv()?;
+        let mut kv = next?.into_kv()?;
         found.keys_read += 1;
         found.cost += cost(&kv);
         if !passes_filters(request, &kv) {
+            has_gaps = true;
             continue;
         }
         if is_sorted {
             found.cost += cost(&kv);
         }
-        // Otherwise the key would keep the memory of its value.
-        let kv = if request.keys_only && request.target != SortTarget::Value {
-            KeyValue {
-                key: Bytes::copy_from_slice(&kv.key),
-                value: Bytes::new(),
-                ..kv
-            }
-        } else {
-            kv
-        };
+        if request.keys_only && request.target != SortTarget::Value {
+            drop_value(&mut kv);
+        } else if has_gaps {
+            detach_from_block(&mut kv);
+        }
         let is_last = found.kvs.len() + 1 == wanted;
         if is_last {
             let behind = keys.count(&request.range.starting_at(after(&kv.key)), cost_max)?;
@@ -246,14 +255,30 @@ fn find(
         // Sorted ranges keep only the keys that can still be in the response.
         if let Some(limit) = limit
             && (found.kvs.len() / 2 > limit.max(SORT_KEYS)
-                || (unsorted_bytes > SORT_BYTES && found.kvs.len() > limit + 1))
+                || (unsorted_bytes > sort_bytes && found.kvs.len() > limit + 1))
         {
             sort(&mut found.kvs, request);
             found.kvs.truncate(limit + 1);
+            found.kvs.iter_mut().for_each(detach_from_block);
             (kept_bytes, unsorted_bytes) = (found.kvs.iter().map(response_bytes).sum(), 0);
         }
     }
     Ok(Some(found))
+}
+
+/// Frees the value. The key is copied, because it can be in the same memory.
+pub(super) fn drop_value(kv: &mut KeyValue) {
+    kv.key = Bytes::copy_from_slice(&kv.key);
+    kv.value = Bytes::new();
+}
+
+/// Copies a small pair that is kept without its neighbours. It would otherwise keep their whole
+/// block in memory, which the size of the response does not count.
+fn detach_from_block(kv: &mut KeyValue) {
+    if kv.value.len() <= SMALL_VALUE_BYTES {
+        kv.key = Bytes::copy_from_slice(&kv.key);
+        kv.value = Bytes::copy_from_slice(&kv.value);
+    }
 }
 
 /// The size of a key in a response.
@@ -271,7 +296,7 @@ pub(crate) fn after(key: &[u8]) -> Bytes {
 
 /// Whether the first keys of a range are also the first of the response. A limit without an order
 /// is applied before sorting, but after filtering.
-fn is_in_order(request: &RangeRequest) -> bool {
+pub(super) fn is_in_order(request: &RangeRequest) -> bool {
     request.order == SortOrder::None
         && (request.target == SortTarget::Key || !request.has_filters())
 }

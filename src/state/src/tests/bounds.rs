@@ -90,7 +90,10 @@ fn the_responses_of_a_transaction_are_whole_up_to_256_mib_and_then_refused() {
             let mut ops = vec![Op::Range(read("a", "b")); 63];
             ops.push(Op::Range(read(last, "").at(revision)));
             assert_eq!(
-                harness.reader().read_txn(&txn(ops.clone())).is_ok(),
+                harness
+                    .reader()
+                    .read_txn(&txn(ops.clone()), usize::MAX)
+                    .is_ok(),
                 is_served
             );
             let outer = ops.pop().unwrap();
@@ -104,7 +107,9 @@ fn the_responses_of_a_transaction_are_whole_up_to_256_mib_and_then_refused() {
                 let Outcome::Txn(mut response) = outcome else {
                     panic!("no transaction")
                 };
-                harness.reader().read_past_ranges(&request, &mut response)?;
+                harness
+                    .reader()
+                    .read_past_ranges(&request, &mut response, usize::MAX)?;
                 let OpResponse::Range(range) = &response.responses[1] else {
                     panic!("no range")
                 };

@@ -365,7 +365,10 @@ fn apply(harness: &mut Harness, reference: &mut Reference, commands: &[Command])
             if is_compacted && txn.reads_past() {
                 continue;
             }
-            harness.reader().read_past_ranges(txn, response).unwrap();
+            harness
+                .reader()
+                .read_past_ranges(txn, response, usize::MAX)
+                .unwrap();
         }
         assert_eq!(reply, *expected);
     }

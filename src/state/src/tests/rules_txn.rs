@@ -22,7 +22,7 @@ fn run(harness: &mut Harness, txn: TxnRequest) -> TxnResponse {
         Outcome::Txn(mut response) => {
             harness
                 .reader()
-                .read_past_ranges(&txn, &mut response)
+                .read_past_ranges(&txn, &mut response, usize::MAX)
                 .unwrap();
             response
         }
@@ -102,7 +102,11 @@ fn conditions_on_present_absent_and_many_keys() {
             "{compare:?}"
         );
         assert_eq!(
-            harness.reader().read_txn(&txn).unwrap().succeeded,
+            harness
+                .reader()
+                .read_txn(&txn, usize::MAX)
+                .unwrap()
+                .succeeded,
             expected,
             "{compare:?}"
         );
@@ -396,7 +400,7 @@ fn read_only_transactions_are_of_one_revision_and_refused_like_ranges() {
     harness.put("k", "");
     let response = harness
         .reader()
-        .read_txn(&txn(vec![get("k"), get("x")]))
+        .read_txn(&txn(vec![get("k"), get("x")]), usize::MAX)
         .unwrap();
     assert_eq!(
         (headers(&response), response.revision.get()),
@@ -404,7 +408,7 @@ fn read_only_transactions_are_of_one_revision_and_refused_like_ranges() {
     );
     let future = txn(vec![Op::Range(read("k", "").at(Revision::new(3)))]);
     assert!(matches!(
-        harness.reader().read_txn(&future),
+        harness.reader().read_txn(&future, usize::MAX),
         Err(ReadError::Rejected(Rejection::FutureRevision))
     ));
 }
@@ -457,10 +461,15 @@ fn a_guarded_command_is_executed_only_while_its_claims_hold() {
 #[test]
 fn a_transaction_reads_each_part_of_the_store_once() {
     let found = |batch: &WriteBatch<'_>, request: &RangeRequest| {
-        range::read(batch, request, Revision::ZERO, ReadBounds::NONE)
-            .unwrap()
-            .unwrap()
-            .response
+        range::read(
+            batch,
+            request,
+            Revision::ZERO,
+            ReadBounds::up_to(usize::MAX),
+        )
+        .unwrap()
+        .unwrap()
+        .response
     };
     for mut harness in Harness::both() {
         harness.apply((10..40).map(|n| Command::Put(put_request(&format!("k{n}"), "v"))));

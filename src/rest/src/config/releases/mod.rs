@@ -21,6 +21,7 @@ use coordination::config::{ReleaseMetadata, release, secrets};
 use model::{KeyRange, KeyValue, RangeRequest, RangeResponse, Revision};
 use recipes::config::{about_key, number, part, version_of_release};
 use serde::{Deserialize, Serialize};
+use server::{Encoded, read_range};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::config::item::{ItemDocument, Plain, View, ViewParams, document};
@@ -268,8 +269,7 @@ async fn read(
         serializable: at > Revision::ZERO,
         ..RangeRequest::new(range).at(at)
     };
-    rest.handle()
-        .range(caller, read)
+    read_range(rest.handle(), caller, read, Encoded::Once)
         .await
         .map_err(|error| page.problem(error))
 }

@@ -1,0 +1,234 @@
+//! Large reads at a member with little memory: they wait for it, or are refused if they cannot fit.
+
+use std::fmt::Debug;
+
+use admission::Purpose::Responses;
+use futures::future::try_join_all;
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use proto::etcdserverpb::request_op::Request::{self, RequestPut, RequestRange};
+use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
+use server::Options;
+use testkit::{Poller, TIMEOUT};
+use testkit_member::Member;
+use tokio::time::timeout;
+use tonic::Status;
+use tonic::transport::Channel;
+
+use crate::auth::{get, log_in, secure, with};
+use crate::gateway::post;
+use crate::support::put;
+
+/// Root can read 8 MiB at once, and a user 2 MiB.
+const CLIENT_MEMORY: usize = 16 << 20;
+
+const VALUE_BYTES: usize = 250_000;
+
+/// With 10 MB, they fit for nobody.
+const KEYS: usize = 40;
+
+/// As large beside the memory as 300 MB of Kubernetes objects with the Helm chart's 2 GiB.
+const LARGE_PAGE: usize = 19;
+
+/// Starts a member with [`KEYS`] keys below `prefix`, and returns their revision.
+async fn filled(prefix: &str) -> (Member, KvClient<Channel>, i64) {
+    let member = Member::start_with_config(Options::default(), |config| {
+        config.client_memory_max = CLIENT_MEMORY;
+    })
+    .await;
+    let mut kv = member.kv().await.max_decoding_message_size(usize::MAX);
+    for number in 0..KEYS {
+        let put = PutRequest {
+            key: format!("{prefix}{number:02}").into(),
+            value: vec![b'v'; VALUE_BYTES].into(),
+            ..PutRequest::default()
+        };
+        kv.put(put).await.expect("a put");
+    }
+    let revision = member.handle().revision().get();
+    (member, kv, revision)
+}
+
+fn first(keys: usize, revision: i64) -> RangeRequest {
+    RangeRequest {
+        limit: keys as i64,
+        revision,
+        ..get("k", "l")
+    }
+}
+
+fn txn(requests: impl IntoIterator<Item = Request>) -> TxnRequest {
+    let operation = |request| RequestOp {
+        request: Some(request),
+    };
+    TxnRequest {
+        success: requests.into_iter().map(operation).collect(),
+        ..TxnRequest::default()
+    }
+}
+
+fn writing(range: RangeRequest) -> TxnRequest {
+    txn([RequestRange(range), RequestPut(put("written", ""))])
+}
+
+#[track_caller]
+fn assert_too_large<T>(response: Result<T, Status>) {
+    let refusal = response.map(drop).expect_err("a refusal");
+    let limit = refusal.metadata().get("quorate-limit").expect("a limit");
+    assert_eq!(limit, "response-size");
+}
+
+/// Checks that `read` waits for memory before it scans or writes, and succeeds afterwards.
+async fn assert_waits_first<T, E: Debug>(
+    member: &Member,
+    read: impl Future<Output = Result<T, E>>,
+) {
+    let handle = member.handle();
+    let (memory, revision) = (handle.memory(), handle.revision());
+    let full = memory.count(Responses, memory.bytes_max(Responses) + 1);
+    // A read that began with its scan would wait for these permits, and never ask for memory.
+    let scans = handle.limiters().scans.share(admission::Tenant::Trusted);
+    let permits: Vec<_> = std::iter::from_fn(|| scans.try_acquire(1)).collect();
+    let release = async {
+        let poller = Poller::start();
+        while !memory.is_contended() {
+            poller.wait("the read does not wait for memory").await;
+        }
+        assert_eq!(handle.revision(), revision);
+        drop((full, permits));
+    };
+    let (response, ()) = tokio::join!(read, release);
+    response.expect("a response");
+    until_released(member).await;
+}
+
+async fn until_released(member: &Member) {
+    let poller = Poller::start();
+    while member.handle().memory().used(Responses) > 0 {
+        poller.wait("memory stays reserved").await;
+    }
+}
+
+#[tokio::test]
+async fn a_read_that_cannot_fit_is_refused_and_writes_nothing() {
+    let (member, mut kv, revision) = filled("k").await;
+    let sorted_names = RangeRequest {
+        sort_order: SortOrder::Descend.into(),
+        sort_target: SortTarget::Value.into(),
+        keys_only: true,
+        ..get("k", "l")
+    };
+    for range in [get("k", "l"), first(KEYS, revision), sorted_names] {
+        assert_too_large(kv.range(range.clone()).await);
+        assert_too_large(kv.txn(txn([RequestRange(range.clone())])).await);
+        assert_too_large(kv.txn(writing(range)).await);
+    }
+    assert_too_large(kv.txn(txn(vec![RequestRange(get("k00", "")); KEYS])).await);
+    assert_eq!(member.handle().revision().get(), revision);
+    until_released(&member).await;
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn root_reads_more_than_a_user_and_grpc_more_than_json() {
+    let (member, mut kv, _) = filled("k").await;
+    let body = format!(r#"{{"key":"aw==","range_end":"bA==","limit":{LARGE_PAGE}}}"#);
+    let response = post(&member, "/v3/kv/range", &body).await;
+    assert!(response.contains("response-size"));
+    let member = secure(member).await;
+    let page = || first(LARGE_PAGE, 0);
+    let root = log_in(&member, "root").await;
+    let read = kv.range(with(Some(&root), page())).await.expect("a page");
+    assert_eq!(read.get_ref().kvs.len(), LARGE_PAGE);
+    let user = log_in(&member, "reader").await;
+    assert_too_large(kv.range(with(Some(&user), page())).await);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_user_reads_a_large_range_in_pages_or_as_a_stream() {
+    let (member, mut kv, revision) = filled("k").await;
+    let member = secure(member).await;
+    let user = log_in(&member, "reader").await;
+    let changed = |change: &dyn Fn(&mut RangeRequest)| {
+        let mut range = get("k", "l");
+        change(&mut range);
+        with(Some(&user), range)
+    };
+    let (ascend, descend) = (SortOrder::Ascend.into(), SortOrder::Descend.into());
+    for (request, keys) in [
+        (changed(&|it| it.limit = 7), 7),
+        (changed(&|it| (it.limit, it.sort_order) = (3, ascend)), 3),
+        (changed(&|it| (it.limit, it.sort_order) = (2, descend)), 2),
+        (changed(&|it| it.keys_only = true), KEYS),
+        (changed(&|it| it.count_only = true), 0),
+        (changed(&|it| it.min_mod_revision = revision), 1),
+    ] {
+        let read = kv.range(request).await.expect("it fits").into_inner();
+        assert_eq!((read.kvs.len(), read.count), (keys, KEYS as i64));
+    }
+    let streams = try_join_all((0..8).map(async |_| {
+        let request = with(Some(&user), get("k", "l"));
+        let mut stream = member.kv().await.range_stream(request).await?.into_inner();
+        let mut keys = 0;
+        while let Some(part) = stream.message().await? {
+            keys += part.range_response.expect("a part").kvs.len();
+        }
+        Ok::<_, Status>(keys)
+    }));
+    assert_eq!(streams.await.expect("no refusal"), [KEYS; 8]);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_read_that_fits_waits_for_memory_first() {
+    let (member, mut kv, past) = filled("k").await;
+    for revision in [0, past] {
+        let page = || first(LARGE_PAGE, revision);
+        assert_waits_first(&member, kv.range(page())).await;
+        assert_waits_first(&member, kv.txn(txn([RequestRange(page())]))).await;
+        assert_waits_first(&member, kv.txn(writing(page()))).await;
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_wait_queue_over_rest_waits_or_is_refused_too() {
+    let (member, _, _) = filled("/default/locks/large/").await;
+    let refused = member.http("GET /v1/locks/large?limit=100 HTTP/1.1").await;
+    assert!(refused.contains("response-size"), "{refused:.300}");
+    let page = async {
+        let response = member.http("GET /v1/locks/large?limit=3 HTTP/1.1").await;
+        response
+            .starts_with("HTTP/1.1 200")
+            .then_some(())
+            .ok_or(response)
+    };
+    assert_waits_first(&member, page).await;
+    member.stop().await;
+}
+
+/// The estimate of a deleted range is zero, so each read must enlarge its reservation twice.
+#[tokio::test]
+async fn many_underestimated_reads_do_not_deadlock() {
+    let (member, mut kv, past) = filled("k").await;
+    let all = DeleteRangeRequest {
+        key: "k".into(),
+        range_end: "l".into(),
+        prev_kv: false,
+    };
+    kv.delete_range(all).await.expect("a deletion");
+    assert_too_large(kv.range(first(KEYS, past)).await);
+    let reads = try_join_all((0..8).map(async |_| {
+        let read = kv.clone().range(first(LARGE_PAGE, past)).await?;
+        assert_eq!(read.get_ref().kvs.len(), LARGE_PAGE);
+        kv.clone()
+            .txn(writing(first(LARGE_PAGE, past)))
+            .await
+            .map(drop)
+    }));
+    let served = timeout(TIMEOUT, reads).await.expect("no deadlock");
+    served.expect("no refusal");
+    until_released(&member).await;
+    member.stop().await;
+}

@@ -1,0 +1,67 @@
+//! Estimates the memory of a range from the counts of its blocks, without reading it.
+//!
+//! The counts describe the present keys, and only their average size. So an estimate can be too
+//! low, and the read itself must be bounded too.
+
+use model::{RangeRequest, SortTarget};
+
+use crate::read::range::is_in_order;
+use crate::{DataSize, price};
+
+/// Assumed length of a key whose value is left out.
+const KEY_BYTES: usize = 256;
+
+/// Size of the two partly covered blocks at the edges of a range.
+const EDGES_BYTES: usize = 3 * 1024 * 1024;
+
+/// The bytes that a read is expected to keep. `within` is the data of its whole blocks.
+pub(crate) fn range_bytes(request: &RangeRequest, within: DataSize) -> usize {
+    let [keys, kib, limit] =
+        [within.keys, within.kib, request.limit].map(|n| usize::try_from(n).unwrap_or(0));
+    if request.count_only || keys == 0 {
+        return 0;
+    }
+    let data_bytes = if request.keys_only && request.target != SortTarget::Value {
+        KEY_BYTES
+    } else {
+        // The counts round each key down to whole KiB, so small values would count as nothing.
+        kib.saturating_add(keys).saturating_mul(1024) / keys
+    };
+    let key_bytes = data_bytes.saturating_add(price::RESPONSE_KEY_BYTES);
+    let all = key_bytes.saturating_mul(keys).saturating_add(EDGES_BYTES);
+    // The keys of one page can be larger than the average. A sorted page also keeps further keys
+    // between two sorts.
+    let margin = if is_in_order(request) {
+        limit / 4 + 1
+    } else {
+        limit + 2
+    };
+    match limit {
+        0 => all,
+        _ => all.min(key_bytes.saturating_mul(limit.saturating_add(margin))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::{KeyRange, SortOrder};
+
+    use super::*;
+
+    #[test]
+    fn the_estimate_follows_what_the_request_keeps() {
+        let megabytes = |kib, change: fn(&mut RangeRequest)| {
+            let mut request = RangeRequest::new(KeyRange::prefix("k".into()));
+            change(&mut request);
+            range_bytes(&request, DataSize { keys: 10_000, kib }) / 1_000_000
+        };
+        assert_eq!(megabytes(0, |_| ()), 14, "small values count");
+        assert_eq!(megabytes(290_000, |_| ()), 311);
+        assert_eq!(megabytes(290_000, |it| it.limit = i64::MAX), 311);
+        assert_eq!(megabytes(290_000, |it| it.limit = 100), 3);
+        assert_eq!(megabytes(290_000, |it| it.keys_only = true), 6);
+        assert_eq!(megabytes(290_000, |it| it.count_only = true), 0);
+        let last = |it: &mut RangeRequest| (it.limit, it.order) = (100, SortOrder::Descend);
+        assert_eq!(megabytes(290_000, last), 6);
+    }
+}
