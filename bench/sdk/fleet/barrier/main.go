@@ -23,7 +23,7 @@ import (
 
 const (
 	// How many double barriers the measure "rounds" passes.
-	passes = 200
+	passes = 50
 	// Early parties arrive one by one, since the measure "opening" is not about their burst.
 	arrivalInterval = 10 * time.Millisecond
 	// After this time, the parties that have arrived only wait.
