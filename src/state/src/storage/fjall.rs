@@ -231,12 +231,13 @@ fn current_options() -> KeyspaceCreateOptions {
 }
 
 /// Options for the history. It is read seldom and never by key, so it needs no filters and is
-/// merged late.
+/// merged late. A merge frees nothing before a compaction, and each chunk of a cleanup counts as a
+/// table too. With half as many, merges raised the p99 of large puts above etcd's.
 fn history_options() -> KeyspaceCreateOptions {
     merged_options()
         .data_block_size_policy(BlockSizePolicy::all(16 * 1024))
         .filter_policy(FilterPolicy::disabled())
-        .compaction_strategy(merge_every(16))
+        .compaction_strategy(merge_every(32))
 }
 
 /// Options for the log of events. It is written in order, so only its small tables are merged.
@@ -512,7 +513,7 @@ impl FjallStorage {
     /// each flush, and the cost of a flush grows with the square of their number (`lsm-tree`:
     /// `version/optimize.rs`). In the first partition, all flushes overlap in the head.
     ///
-    /// One overlap has all tables up to the next merge rewritten, however large they are. So a
+    /// One overlap makes the next merge rewrite all new tables, however large they are. So a
     /// small table among large ones stays as it is, such as the rest of a flush that fjall has
     /// split at 64 MiB.
     fn overlap(&self, number: usize, view: &FjallView) -> Option<Edit> {
