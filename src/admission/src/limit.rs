@@ -114,13 +114,16 @@ impl Limit {
                 name: "write-work",
                 subject: "work of a write",
                 flag: Some("--max-write-work"),
-                advice: "Split the request. `quorate del --in-parts` deletes a range of any size.",
+                advice: "Split the request. `quorate del --in-parts --prefix PREFIX` deletes a \
+                         range of any size.",
             },
             Self::ResponseSize => LimitInfo {
                 name: "response-size",
                 subject: "response to a range or a transaction",
                 flag: Some("--max-client-memory"),
-                advice: "Read page by page, or give the member more memory.",
+                advice: "Read page by page (`quorate get --limit`), or without values \
+                         (`--keys-only`). Or give the member more memory, which raises the \
+                         default of `--max-client-memory`.",
             },
             Self::KeySize => LimitInfo {
                 name: "key-size",

@@ -83,7 +83,7 @@ pub(crate) fn print_imported(imported: EtcdImported, config: &RestoreConfig) -> 
         eprintln!(
             "Warning: one lease has so many keys or so much data that its end can exhaust a member \
              with less than {} GiB of memory. Give each member that much, or delete the keys with \
-             `quorate del --in-parts` before the lease ends.",
+             `quorate del --in-parts --prefix PREFIX` before the lease ends.",
             imported.lease_memory_bytes.div_ceil(1 << 30)
         );
     }

@@ -151,8 +151,8 @@ pub enum FixedBound {
     ResponseSize,
     /// The size of a wait queue or a work queue. Delete some of its keys.
     WaitQueueSize,
-    /// The number or the size of the keys on a lease. Use several leases. For a trusted client, this
-    /// bound follows from the [budget](crate::Proposal::budget).
+    /// The number or the size of the keys on a lease. Use several leases. For a trusted client,
+    /// this bound follows from the [budget](crate::Proposal::budget).
     LeaseKeys,
     /// The number of ranges in a transaction. Split it.
     TxnRanges,

@@ -55,8 +55,8 @@ pub struct Config {
     pub memory_bytes: usize,
     /// Memory for the requests, responses and streams of all clients, in bytes.
     pub client_memory_max: usize,
-    /// The operator's setting for the [largest budgets](crate::WorkLimits) of writes, in units of
-    /// work. With `None`, they follow from the memory alone.
+    /// The operator's setting for the largest budgets of writes, in units of work. With `None`,
+    /// they follow from the memory alone.
     pub write_work_max: Option<u32>,
     /// Largest budget of the first attempt of a write. Tests lower it to force retries.
     pub first_budget_max: u32,

@@ -98,6 +98,12 @@ pub enum Unavailable {
     /// The member is stopping. A write that was under way may have happened.
     #[error("etcdserver: server stopped")]
     Stopped,
+    /// A write has happened, but the keys that it returns have outgrown their memory, or were
+    /// compacted. Do not repeat it. etcd has no such error.
+    #[error(
+        "etcdserver: the write took effect, but the member cannot return its keys: do not repeat it"
+    )]
+    ResponseDropped,
 }
 
 impl From<consensus::NotLeading> for Unavailable {
@@ -111,7 +117,7 @@ impl Unavailable {
     #[must_use]
     pub const fn outcome_unknown(self) -> bool {
         match self {
-            Self::LeaderChanged | Self::Timeout | Self::Stopped => true,
+            Self::LeaderChanged | Self::Timeout | Self::Stopped | Self::ResponseDropped => true,
             Self::NoLeader | Self::TooManyRequests => false,
         }
     }

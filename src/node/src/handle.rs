@@ -3,6 +3,7 @@
 //!
 //! Its other methods are in `sub_handles`, by subject.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,9 +12,9 @@ use admission::{MemoryAccount, MemoryReservation, Tenant};
 use bytes::Bytes;
 use consensus::{RaftMetrics, ReadIndexError, in_own_task};
 use model::{
-    ClusterId, Command, DeleteRequest, DeleteResponse, Identity, Limits, LogIndex, MemberId, Op,
-    PutRequest, PutResponse, RangeRequest, RangeResponse, Revision, Right, Rights, Term,
-    TxnRequest, TxnResponse,
+    ClusterId, Command, DeleteRequest, DeleteResponse, FixedBound, Identity, Limits, LogIndex,
+    MemberId, Op, PutRequest, PutResponse, RangeRequest, RangeResponse, Rejection, Revision, Right,
+    Rights, Term, TxnRequest, TxnResponse,
 };
 use recipes::lock::Guard;
 use recipes::{InUse, Invalid, Recipe};
@@ -34,7 +35,10 @@ use crate::leases::keeper::KeeperHandle;
 use crate::limiters::Limiters;
 use crate::maintenance::defragment_requests::DefragmentRequests;
 use crate::metrics::Metrics;
-use crate::read_memory::{ReadMemory, UNRESERVED_BYTES_MAX, larger_branch};
+use crate::read_memory::{
+    ReadMemory, UNRESERVED_BYTES_MAX, keys_bytes, larger_branch, reads_of, reread_bytes,
+    returns_few_keys, txn_bytes,
+};
 use crate::request_size;
 use crate::slow_requests::{Cause, SlowRequests, describe_range};
 use crate::traffic::Traffic;
@@ -357,14 +361,40 @@ impl Handle {
         }
     }
 
+    /// As [`Self::delete`], but it reserves the memory of the previous keys before it deletes.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::delete`], or the limit that has refused the reservation.
+    pub async fn delete_with_memory(
+        &self,
+        identity: Identity,
+        delete: DeleteRequest,
+        memory: ReadMemory,
+    ) -> Result<DeleteResponse, Error> {
+        let mut bytes_max = usize::MAX;
+        if delete.prev_kv && delete.range.is_wide() {
+            delete.check()?;
+            let txn = TxnRequest {
+                success: vec![Op::Delete(delete.clone())],
+                ..TxnRequest::default()
+            };
+            bytes_max = Box::pin(self.reserve_response(&identity, &txn, memory)).await?;
+        }
+        let response = self.delete(identity, delete).await?;
+        if keys_bytes(&response.previous) > bytes_max {
+            return Err(Unavailable::ResponseDropped.into());
+        }
+        Ok(response)
+    }
+
     /// Executes a transaction: through the log, or from a read view if it only reads.
     ///
     /// # Errors
     ///
     /// A rejection: nothing was written. [`Error::Unavailable`]: retry with backoff, but if
     /// `outcome_unknown()` is true, the write may still commit. It may also commit after
-    /// [`Error::Fault`]. One exception: ranges at past revisions are read after the commit, so a
-    /// transaction that has them may have committed despite any error.
+    /// [`Error::Fault`]. After [`Unavailable::ResponseDropped`] it has committed: do not retry.
     pub fn txn(
         &self,
         identity: Identity,
@@ -392,18 +422,23 @@ impl Handle {
             return self.read_txn(&identity, txn, memory).await;
         }
         let past = txn.reads_past().then(|| txn.clone());
-        if past.is_some() || self.returns_much(&identity, &txn) {
+        let scans_past = past.is_some() && txn.ranges().any(|range| range.is_wide());
+        let mut bytes_max = usize::MAX;
+        if scans_past || !returns_few_keys(&txn) {
             // On the heap, so that the futures of other transactions stay small.
-            Box::pin(self.reserve_response(&identity, &txn, memory)).await?;
+            bytes_max = Box::pin(self.reserve_response(&identity, &txn, memory)).await?;
         }
         let mut response = match self.propose(identity.clone(), Command::Txn(txn)).await? {
             (_, Outcome::Txn(response)) => response,
             (_, other) => unreachable!("a transaction had the outcome {other:?}"),
         };
+        if txn_bytes(&response) > bytes_max {
+            return Err(Unavailable::ResponseDropped.into());
+        }
         if let Some(txn) = past {
-            let reads = request_size::reads_of(&txn);
+            let estimate = self.estimate_txn(&txn);
             response = self
-                .scan_txn(&identity, memory, &reads, move |reader, bytes_max| {
+                .scan_txn(&identity, memory, estimate, move |reader, bytes_max| {
                     let mut completed = response.clone();
                     reader.read_past_ranges(&txn, &mut completed, bytes_max)?;
                     Ok(completed)
@@ -414,7 +449,7 @@ impl Handle {
                     // A refusal would tell the client that nothing was written.
                     _ => {
                         tracing::debug!(%error, "a transaction has written, but has no response");
-                        Unavailable::Timeout.into()
+                        Unavailable::ResponseDropped.into()
                     }
                 })?;
         }
@@ -443,64 +478,100 @@ impl Handle {
         } else {
             let shared = Arc::clone(&txn);
             let read = move |reader: &Reader, bytes_max| reader.read_txn(&shared, bytes_max);
-            self.scan_txn(identity, memory, &txn, read).await?
+            let estimate = self.estimate_txn(&txn);
+            self.scan_txn(identity, memory, estimate, read).await?
         };
         permission.check_again(&self.auth().current())?;
         Ok(response)
     }
 
-    /// Runs `read` with the memory for the ranges of the read-only transaction `reads`. It gets the
-    /// number of bytes that it may keep.
+    /// The expected size of the response to a transaction, in bytes.
+    fn estimate_txn(&self, txn: &TxnRequest) -> usize {
+        let reader = &self.context().reader;
+        larger_branch(txn, &|range: &RangeRequest| reader.estimate_range(range))
+    }
+
+    /// The size in bytes above which the response to a transaction is refused.
+    fn txn_bytes_max(&self, identity: &Identity, memory: ReadMemory) -> usize {
+        let bytes_max = memory.bytes_max(self.memory(), self.tenant(identity));
+        bytes_max.min(RESPONSE_BYTES_MAX)
+    }
+
+    /// Runs `read` with the memory for a transaction that returns about `estimate` bytes. It gets
+    /// the number of bytes that it may keep.
     async fn scan_txn<T: Send + 'static>(
         &self,
         identity: &Identity,
         memory: ReadMemory,
-        reads: &TxnRequest,
+        estimate: usize,
         read: impl Fn(&Reader, usize) -> Result<T, ReadError> + Send + Sync + 'static,
     ) -> Result<T, Error> {
-        let reader = &self.context().reader;
-        let estimate = larger_branch(reads, |range| reader.estimate_range(range));
-        let bytes_max = memory.bytes_max(self.memory(), self.tenant(identity));
+        let bytes_max = self.txn_bytes_max(identity, memory);
         let read = Arc::new(read);
         let attempt = |bytes| {
             let read = Arc::clone(&read);
             self.read_blocking(identity, move |reader| read(reader, bytes))
         };
         // On the heap, so that the futures of short transactions stay small.
-        Box::pin(memory.scan(estimate, bytes_max.min(RESPONSE_BYTES_MAX), attempt)).await
+        Box::pin(memory.scan(estimate, bytes_max, attempt)).await
     }
 
-    /// Whether the ranges of a writing transaction are expected to need a reservation.
-    fn returns_much(&self, identity: &Identity, txn: &TxnRequest) -> bool {
-        if !txn.ranges().any(|range| range.is_wide()) {
-            return false;
-        }
-        // A client must not be able to make the member measure the ranges of others.
-        let bytes_of = |range: &RangeRequest| match self.auth().permit_read(identity, &range.range)
-        {
-            Ok(()) => self.context().reader.estimate_range(range),
-            Err(_) => 0,
+    /// Whether the stored keys that a transaction returns may need a reservation. It looks up about
+    /// [`KEYS_AT_ONCE`] single keys at most, and scans nothing.
+    fn may_return_much(&self, txn: &TxnRequest) -> bool {
+        let reader = &self.context().reader;
+        let measured = Cell::new(0_usize);
+        let measure = |read: &RangeRequest| {
+            let bytes = if read.count_only {
+                0
+            } else if measured.get() > UNRESERVED_BYTES_MAX {
+                usize::MAX
+            } else if read.range.is_wide() {
+                let kib = reader.size_around(&read.range).weight();
+                usize::try_from(kib).unwrap_or(0).saturating_mul(1024)
+            } else {
+                let found = reader.range(read).map_or(0, |found| keys_bytes(&found.kvs));
+                found.max(UNRESERVED_BYTES_MAX / KEYS_AT_ONCE)
+            };
+            measured.set(measured.get().saturating_add(bytes));
+            bytes
         };
-        larger_branch(&request_size::reads_of(txn), bytes_of) > UNRESERVED_BYTES_MAX
+        larger_branch(txn, &measure) > UNRESERVED_BYTES_MAX
     }
 
     /// Tries the reads of a transaction before it writes. That reserves their memory, or refuses a
     /// response that would be too large. The state machine cannot do this, because it does not know
     /// the member's memory, and does not read ranges at past revisions.
+    ///
+    /// Returns the maximum size of the response in bytes. The caller checks it again after the
+    /// commit, because other writes can come first.
     async fn reserve_response(
         &self,
         identity: &Identity,
         txn: &TxnRequest,
         memory: ReadMemory,
-    ) -> Result<(), Error> {
-        let reads = request_size::reads_of(txn);
-        if is_short(&reads) {
-            return Ok(());
+    ) -> Result<usize, Error> {
+        // A client must not be able to make the member measure the ranges of others.
+        if !self.is_root(identity) {
+            let command = Command::Txn(txn.clone());
+            self.auth().permit_command(identity, &command).await?;
         }
-        match self.read_txn(identity, reads, memory).await {
+        let bytes_max = self.txn_bytes_max(identity, memory);
+        let reread = reread_bytes(txn);
+        if reread > bytes_max {
+            return Err(Rejection::TooLarge(FixedBound::ResponseSize).into());
+        }
+        if reread <= UNRESERVED_BYTES_MAX && !txn.reads_past() && !self.may_return_much(txn) {
+            return Ok(bytes_max);
+        }
+        self.confirm_reads().await?;
+        let estimate = self.estimate_txn(txn).saturating_add(reread);
+        let reads = reads_of(txn);
+        let read = move |reader: &Reader, bytes| reader.read_txn(&reads, bytes).map(drop);
+        match self.scan_txn(identity, memory, estimate, read).await {
             // The state machine reports other rejections, in etcd's order.
-            Err(error @ Error::Rejected(_)) if error.limit().is_none() => Ok(()),
-            read => read.map(drop),
+            Err(error @ Error::Rejected(_)) if error.limit().is_none() => Ok(bytes_max),
+            tried => tried.map(|()| bytes_max),
         }
     }
 

@@ -107,7 +107,7 @@ pub use lifecycle::failure::BootstrapError;
 pub use lifecycle::failure::Failure;
 pub use lifecycle::node::Node;
 pub use lifecycle::start::Environment;
-pub use limit_values::{DEFAULT_REQUEST_SIZE, limit_value};
+pub use limit_values::{DEFAULT_REQUEST_SIZE, derived_limit_value, limit_value};
 pub use limiters::Limiters;
 pub use maintenance::namespaces::NamePage;
 pub use maintenance::store_quota::StoreUsage;
@@ -115,7 +115,7 @@ pub use metrics::{BackupHealth, IssuerHealth, Metrics};
 pub use peer_checks::clocks::CLOCK_OFFSET_MS_MAX;
 pub use permission_watch::PermissionWatch;
 pub use range_stream::{RangeEnd, RangePart, RangeStream};
-pub use read_memory::ReadMemory;
+pub use read_memory::{ReadMemory, UNRESERVED_BYTES_MAX, keys_bytes, txn_bytes};
 pub use staleness::{Consistency, Freshness};
 pub use state::{DataSize, LeaseInfo, Outcome, QuotaAccount, RevisionBump};
 pub use sub_handles::{AccessControl, Cluster, Leases, Maintenance, Namespaces};
@@ -125,6 +125,6 @@ pub use watch::{
     Counters as WatchCounters, Filters, ReaderId, Refusal, Selection, WatchEvents, WatchMessage,
     WatchRequest, WatchStream,
 };
-pub use writes::budget::{SAFE_MEMORY_BYTES, WorkLimits};
+pub use writes::budget::{SAFE_MEMORY_BYTES, memory_for_work};
 pub use writes::idempotency::RequestKey;
 pub use writes::wait_queues::WAIT_QUEUE_KEYS_MAX;

@@ -3,12 +3,14 @@
 //! Where a constant enforces a limit, the text is built from it, so the two cannot differ. It is
 //! here and not beside [`Limit::info`], because `admission` lies below the crates of the constants.
 
-use admission::{FOLLOWED_BYTES_MAX, Limit};
+use admission::{FOLLOWED_BYTES_MAX, Limit, MemoryAccount, Tenant};
 use model::{AUTH_NAME_BYTES_MAX, KEY_BYTES_MAX, Limits, WIDE_RANGES_MAX};
 use state::{DataSize, USER_KEY_BYTES_MAX, USER_LEASES_MAX, price};
 
+use crate::config::Config;
+use crate::read_memory::ReadMemory;
 use crate::request_size::{STEPS_PER_OPERATION, WIDE_RANGE_STEPS};
-use crate::writes::budget::SAFE_MEMORY_BYTES;
+use crate::writes::budget::{SAFE_MEMORY_BYTES, WorkLimits};
 use crate::writes::response_leases::QUOTA_BYTES_OF_A_RESPONSE;
 use crate::writes::wait_queues::{SLASHES_MAX, WAIT_QUEUE_KEYS_MAX, WAIT_QUEUE_KIB_MAX};
 
@@ -45,11 +47,8 @@ pub fn limit_value(limit: Limit) -> String {
             size(AUTH_NAME_BYTES_MAX as u64)
         ),
         Limit::LeaseKeys => format!(
-            "for a user, {} keys and {} KiB, or {} of each on another user's lease; for root, \
-             {deleted} keys plus KiB for each {memory} of memory",
-            count(DataSize::USER_LEASE_KEYS_MAX),
-            count(DataSize::USER_KIB_MAX),
-            count(DataSize::FOR_OTHERS_MAX)
+            "{} for each {memory} of memory",
+            lease_keys(price::DEFAULT_WORK_MAX)
         ),
         Limit::Leases => count(USER_LEASES_MAX),
         Limit::WaitQueueSize => format!(
@@ -69,6 +68,48 @@ pub fn limit_value(limit: Limit) -> String {
         Limit::NamespaceRate => "as set by `quorate quota set`".to_owned(),
         Limit::PasswordRate => "1 per second".to_owned(),
     }
+}
+
+/// The value of a limit at a member, if it follows from that member's memory and differs by client.
+#[must_use]
+pub fn derived_limit_value(limit: Limit, config: &Config) -> Option<String> {
+    let work = WorkLimits::new(config);
+    match limit {
+        Limit::WriteWork => Some(write_work(work)),
+        Limit::LeaseKeys => Some(lease_keys(work.trusted)),
+        Limit::ResponseSize => Some(response_size(config.client_memory_max)),
+        _ => None,
+    }
+}
+
+fn write_work(WorkLimits { user, trusted }: WorkLimits) -> String {
+    let setting = format!("--max-write-work={user}");
+    if trusted == user {
+        return setting;
+    }
+    format!("{setting}; {trusted} for root or without authentication")
+}
+
+fn lease_keys(trusted_work_max: u32) -> String {
+    format!(
+        "for a user, {} keys and {} KiB, or {} of each on another user's lease; for root, {} keys \
+         plus KiB",
+        count(DataSize::USER_LEASE_KEYS_MAX),
+        count(DataSize::USER_KIB_MAX),
+        count(DataSize::FOR_OTHERS_MAX),
+        count(u64::from(trusted_work_max) / price::WRITE)
+    )
+}
+
+fn response_size(client_memory_max: usize) -> String {
+    let member = MemoryAccount::new_root(client_memory_max);
+    let [user, trusted] = [Tenant::Named(""), Tenant::Trusted]
+        .map(|tenant| count(ReadMemory::UNRESERVED.bytes_max(&member, tenant) >> 20));
+    format!(
+        "{user} MiB for a user, {trusted} MiB for root or without authentication; as little as \
+         half with gzip or etcd's JSON API; never over {} for a transaction",
+        size(price::RESPONSE_BYTES_MAX as u64)
+    )
 }
 
 /// A number with commas between its thousands.

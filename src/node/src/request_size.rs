@@ -1,7 +1,7 @@
 //! Sizes of a request that the member checks before it reads or proposes anything.
 
 use admission::Limit;
-use model::{KeyRange, Limits, Op, RangeRequest, Revision, TxnRequest};
+use model::{KeyRange, Limits, Op, Revision, TxnRequest};
 use state::{DataSize, Reader};
 
 /// Maximum steps of a transaction of a user other than root, as a multiple of `--max-txn-ops`.
@@ -43,33 +43,6 @@ fn steps(txn: &TxnRequest, of_branches: fn(usize, usize) -> usize) -> usize {
     compares.sum::<usize>() + of_branches(of_branch(&txn.success), of_branch(&txn.failure))
 }
 
-/// A linearizable, read-only transaction that returns the keys which `txn` would return. It reads
-/// both branches of a nested transaction.
-pub(crate) fn reads_of(txn: &TxnRequest) -> TxnRequest {
-    TxnRequest {
-        compares: txn.compares.clone(),
-        success: txn.success.iter().flat_map(reads_of_operation).collect(),
-        failure: txn.failure.iter().flat_map(reads_of_operation).collect(),
-    }
-}
-
-fn reads_of_operation(op: &Op) -> Vec<Op> {
-    let range = match op {
-        Op::Range(range) => RangeRequest {
-            serializable: false,
-            ..range.clone()
-        },
-        Op::Put(put) if put.prev_kv => RangeRequest::new(KeyRange::Single(put.key.clone())),
-        Op::Delete(delete) if delete.prev_kv => RangeRequest::new(delete.range.clone()),
-        Op::Put(_) | Op::Delete(_) => return Vec::new(),
-        Op::Txn(txn) => {
-            let ops = txn.success.iter().chain(&txn.failure);
-            return ops.flat_map(reads_of_operation).collect();
-        }
-    };
-    vec![Op::Range(range)]
-}
-
 /// Whether a scan of all present keys of a range is short.
 pub fn has_few_keys(reader: &Reader, range: &KeyRange) -> bool {
     reader.size_within(range) == DataSize::default() && reader.skips_little(range, Revision::ZERO)
@@ -77,7 +50,7 @@ pub fn has_few_keys(reader: &Reader, range: &KeyRange) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use model::PutRequest;
+    use model::{PutRequest, RangeRequest};
 
     use super::*;
 

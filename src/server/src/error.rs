@@ -112,6 +112,8 @@ const fn code_of_unavailable(unavailable: Unavailable) -> Code {
         | Unavailable::LeaderChanged
         | Unavailable::Timeout
         | Unavailable::Stopped => Code::Unavailable,
+        // Not Unavailable, which invites a retry.
+        Unavailable::ResponseDropped => Code::Unknown,
         // etcd declares ResourceExhausted, but what it sends is Unknown, in every release.
         Unavailable::TooManyRequests => Code::Unknown,
     }

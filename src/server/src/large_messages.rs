@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 
-use admission::{Limit, Share};
+use admission::Share;
 use bytes::Bytes;
 use http_body::Body;
 use model::{Event, KeyValue};
@@ -25,7 +25,7 @@ use tonic::codec::{CompressionEncoding, EncodeBody, EncodeBuf, Encoder};
 use tonic::{Code, Extensions, Response, Status};
 
 use crate::ResponsePermit;
-use crate::connection::account::{Account, report_refusal};
+use crate::connection::account::{Account, report_dropped_response};
 use crate::encoding_limiter::{self, INLINE_BYTES_MAX};
 
 /// Size in bytes from which a message of a stream is large.
@@ -97,7 +97,7 @@ impl LargeResponse {
         let bytes = response.get_ref().encoded_len();
         if bytes > INLINE_BYTES_MAX {
             if !Account::current().reserve_next_frame(bytes) {
-                let refusal = report_refusal(Limit::ClientMemory);
+                let refusal = report_dropped_response();
                 return Err(refusal.status(Code::Unavailable, refusal.to_string()));
             }
             let is_slow_to_encode = bytes >= LONG_ENCODING_BYTES;

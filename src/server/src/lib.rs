@@ -76,9 +76,7 @@ pub use connection::admission::{AddressRate, admit_call};
 pub use connection::request_memory::{
     ARRIVAL_DEADLINE, JSON_FACTOR, MemoryShare, RequestMemoryExceeded, whole_body,
 };
-pub use connection::response_memory::{
-    Encoded, ResponsePermit, keys_bytes, read_range, read_with_memory, txn_bytes,
-};
+pub use connection::response_memory::{Encoded, ResponsePermit, read_range, read_with_memory};
 pub use draining::{Draining, end_of};
 pub use encoding_limiter::INLINE_BYTES_MAX;
 pub use metrics::{

@@ -31,8 +31,8 @@ pub(crate) struct Refusals([OfLimit; Limit::ALL.len()]);
 struct OfLimit {
     /// The value of the limit's flag at this member.
     setting: Option<usize>,
-    /// The value for trusted clients, if it is higher than the setting.
-    for_trusted: Option<u32>,
+    /// The value as text, if it follows from this member's memory.
+    derived: Option<String>,
     count: AtomicU64,
     warning: LogThrottle,
 }
@@ -61,13 +61,11 @@ impl Refusals {
         user_rate: Option<NonZeroU32>,
     ) -> Self {
         let rate = |rate: NonZeroU32| rate.get() as usize;
-        let work = node::WorkLimits::new(config);
         Self(Limit::ALL.map(|limit| {
             OfLimit {
                 setting: match limit {
                     Limit::RequestSize => Some(config.request_bytes_max),
                     Limit::TxnOps | Limit::NestedTxnOps => Some(config.limits.txn_ops_max),
-                    Limit::WriteWork => Some(work.user as usize),
                     Limit::ClientMemory => Some(config.client_memory_max),
                     Limit::AddressRate => address_rate.map(rate),
                     Limit::UserRate => user_rate.map(rate),
@@ -77,8 +75,7 @@ impl Refusals {
                         .and_then(|bytes| bytes.try_into().ok()),
                     _ => None,
                 },
-                for_trusted: (limit == Limit::WriteWork && work.trusted > work.user)
-                    .then_some(work.trusted),
+                derived: node::derived_limit_value(limit, config),
                 ..OfLimit::default()
             }
         }))
@@ -86,19 +83,19 @@ impl Refusals {
 
     /// Counts and logs a refusal.
     pub(crate) fn report(&self, limit: Limit, user: &str) -> Refusal {
+        self.report_with_advice(limit, user, limit.info().advice)
+    }
+
+    /// As [`Self::report`], for a case in which the limit's usual advice is wrong.
+    pub(crate) fn report_with_advice(&self, limit: Limit, user: &str, advice: &str) -> Refusal {
         let of_limit = &self.0[limit as usize];
         let info = limit.info();
-        let mut value = match info.flag.zip(of_limit.setting) {
-            Some((flag, setting)) => format!("{flag}={setting}"),
-            None => node::limit_value(limit),
+        let value = match (&of_limit.derived, info.flag.zip(of_limit.setting)) {
+            (Some(derived), _) => derived.clone(),
+            (None, Some((flag, setting))) => format!("{flag}={setting}"),
+            (None, None) => node::limit_value(limit),
         };
-        if let Some(higher) = of_limit.for_trusted {
-            value = format!("{value}; {higher} for root or without authentication");
-        }
-        let detail = format!(
-            "limit {}: {} ({value}). {}",
-            info.name, info.subject, info.advice
-        );
+        let detail = format!("limit {}: {} ({value}). {advice}", info.name, info.subject);
         of_limit.count.fetch_add(1, Ordering::Relaxed);
         if let Some(suppressed) = of_limit.warning.admit() {
             tracing::warn!(user, suppressed, "refused a request by {detail}");

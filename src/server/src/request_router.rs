@@ -28,7 +28,9 @@ use crate::access::GuardedRouter;
 use crate::apis::{ApiContext, GrpcFuture, GrpcHandler};
 use crate::auth::client_info::ClientInfo;
 use crate::auth::{AccessTokens, Credentials};
-use crate::connection::account::{Account, Accounts, ConnectionAccounts, report_refusal};
+use crate::connection::account::{
+    Account, Accounts, ConnectionAccounts, report_dropped_response, report_refusal,
+};
 use crate::connection::activity::{ActiveRequest, Activity};
 use crate::connection::admission::{admit_call, network};
 use crate::connection::backpressure::{self, AdmittedBody, Framing};
@@ -652,7 +654,7 @@ impl Drop for ResponseBody {
 /// Ends a response whose account is full. A write has happened by now, and a watch can resume. So
 /// the code is `Unavailable`.
 fn refusal(content: &Content) -> Result<Frame<Sending>, Error> {
-    let refusal = report_refusal(Limit::ClientMemory);
+    let refusal = report_dropped_response();
     match content {
         Content::Left(_) => {
             let mut trailers = refusal.headers();

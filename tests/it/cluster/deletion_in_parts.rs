@@ -68,15 +68,15 @@ async fn parts_shrink_to_the_budget_and_stay_within_the_range() {
         command(&cluster, line).succeeds();
     }
     let bob = |line: &str| command(&cluster, &format!("{line} --user=bob:secret"));
-    bob("del --prefix old/").fails_with("--in-parts");
+    bob("del --prefix old/").fails_with("--in-parts --prefix PREFIX");
     bob("del --prefix old --in-parts").fails_with("permission denied");
     bob(DELETE).arg("--prev-kv").fails_with("--prev-kv");
-    assert_eq!(bob("del old/00000 --in-parts").succeeds(), "1\n");
+    bob("del --in-parts old/").fails_with("add `--prefix`");
     assert_eq!(
         bob("del old/00100 old/01100 --in-parts").succeeds(),
         "1000\n"
     );
-    assert_eq!(bob(DELETE).succeeds(), "1499\n");
+    assert_eq!(bob(DELETE).succeeds(), "1500\n");
     let mut neighbours = command(&cluster, "del a --from-key --in-parts --user=root:secret");
     assert_eq!(neighbours.succeeds(), "2\n");
 }
@@ -93,7 +93,7 @@ async fn a_deletion_at_a_full_quota_survives_a_failover_and_can_be_repeated() {
         client.put(put("new", vec![0; 100_000])).await.err()?;
         let status = command(&cluster, "status").output().ok()?.stdout;
         String::from_utf8_lossy(&status)
-            .contains("del --in-parts")
+            .contains("del --in-parts --prefix PREFIX")
             .then_some(())
     };
     cluster.until("the advice for a full store", is_full).await;

@@ -11,16 +11,42 @@ pub(super) fn limit_bytes() -> usize {
     available(|path| read_to_string(path).ok())
 }
 
-/// The warning for a member that is too small to survive each request.
-pub(super) fn warning(limit_bytes: usize) -> Option<String> {
-    (limit_bytes < node::SAFE_MEMORY_BYTES).then(|| {
-        format!(
-            "this member has only {} MiB of memory, so the default of --max-write-work is lower, \
-             and a large transaction or lease can still exhaust the memory: give it {} MiB or more",
-            limit_bytes >> 20,
+/// The default of `--max-client-memory`, in bytes.
+pub(super) const fn default_for_clients(limit_bytes: usize) -> usize {
+    limit_bytes / 2
+}
+
+/// The warnings for a member that is too small to survive each request, or too small for the values
+/// of `--max-write-work` and `--max-client-memory`.
+pub(super) fn warnings(
+    limit_bytes: usize,
+    write_work_max: Option<u32>,
+    client_memory_max: Option<usize>,
+) -> Vec<String> {
+    let mib = limit_bytes >> 20;
+    let mut warnings = Vec::new();
+    if limit_bytes < node::SAFE_MEMORY_BYTES {
+        warnings.push(format!(
+            "this member has only {mib} MiB of memory, which a large transaction or lease can \
+             exhaust: give it {} MiB or more",
             node::SAFE_MEMORY_BYTES >> 20
-        )
-    })
+        ));
+    }
+    let needed_bytes = write_work_max.map_or(0, |work| node::memory_for_work(work.into()));
+    if needed_bytes > limit_bytes as u64 {
+        warnings.push(format!(
+            "--max-write-work allows writes that need {} MiB of memory, but this member has {mib} \
+             MiB, so one write can kill it, and again at each start: lower the flag, or add memory",
+            needed_bytes.div_ceil(1 << 20)
+        ));
+    }
+    if client_memory_max.is_some_and(|bytes| bytes > default_for_clients(limit_bytes)) {
+        warnings.push(format!(
+            "--max-client-memory is more than half of this member's {mib} MiB of memory, so \
+             clients can exhaust it: lower the flag, or add memory"
+        ));
+    }
+    warnings
 }
 
 fn available(read: impl Fn(&Path) -> Option<String>) -> usize {
@@ -59,8 +85,16 @@ mod tests {
 
     #[test]
     fn a_member_below_1_gib_warns() {
-        assert!(warning(256 << 20).unwrap().contains("only 256 MiB"));
-        assert_eq!(warning(1 << 30), None);
+        assert!(warnings(256 << 20, None, None)[0].contains("only 256 MiB"));
+        assert!(warnings(1 << 30, None, None).is_empty());
+    }
+
+    #[test]
+    fn each_flag_beyond_the_memory_has_its_own_warning() {
+        assert!(warnings(1 << 30, Some(400_000), Some(512 << 20)).is_empty());
+        let both = warnings(1 << 30, Some(800_000), Some(513 << 20));
+        assert!(both[0].starts_with("--max-write-work allows writes that need 2048 MiB"));
+        assert!(both[1].starts_with("--max-client-memory"));
     }
 
     #[test]

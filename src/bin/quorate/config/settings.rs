@@ -114,7 +114,11 @@ impl ServerFlags {
             .warnings(client_tls.is_some(), self.serves_peers_with_tls())?;
         warnings.extend(self.port.warning());
         let memory_bytes = super::memory::limit_bytes();
-        warnings.extend(super::memory::warning(memory_bytes));
+        warnings.extend(super::memory::warnings(
+            memory_bytes,
+            self.max_write_work,
+            self.max_client_memory,
+        ));
         let backups = self.backup.schedule()?;
         Ok(Settings {
             node: node::Config {
@@ -146,7 +150,9 @@ impl ServerFlags {
                 },
                 request_bytes_max: self.max_request_bytes,
                 memory_bytes,
-                client_memory_max: self.max_client_memory.unwrap_or(memory_bytes / 2),
+                client_memory_max: self
+                    .max_client_memory
+                    .unwrap_or(super::memory::default_for_clients(memory_bytes)),
                 write_work_max: self.max_write_work,
                 first_budget_max: u32::MAX,
                 tuning: node::Tuning::default(),

@@ -95,7 +95,8 @@ pub(crate) struct Del {
     /// Takes two keys as a range
     #[arg(long)]
     pub(crate) range: bool,
-    /// Deletes a range of any size, about 1,000 keys at a time. This is not atomic
+    /// Deletes a range of any size, such as that of --prefix, about 1,000 keys at a time. This also
+    /// needs the right to read the keys. It is not atomic: after an interruption, run it again
     #[arg(long, conflicts_with = "prev_kv")]
     pub(crate) in_parts: bool,
 }

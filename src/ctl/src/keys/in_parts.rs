@@ -10,7 +10,7 @@ use etcd_client::pb::{DeleteRangeRequest, DeleteRangeResponse, RangeRequest};
 use etcd_client::request::{self, create_revision_is, then_delete, txn};
 use etcd_client::{Client, Config, Error};
 use indicatif::ProgressBar;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::exit::Exit;
 use crate::keys::get::Range;
@@ -29,6 +29,13 @@ const PART_TIMEOUT_MIN: Duration = Duration::from_secs(60);
 
 /// Delay before the retry of a part.
 const BACKOFF: Duration = Duration::from_millis(250);
+
+/// Time without progress after which the bar says so.
+const STALL_NOTICE_DELAY: Duration = Duration::from_secs(2);
+
+/// The texts of the bar.
+const PROGRESSING: &str = "keys deleted";
+const STALLED: &str = "keys deleted; the cluster is busy or unavailable, still trying";
 
 /// The API's texts for all limits of size, and for all limits of rate and load.
 const TOO_LARGE: &str = "etcdserver: request is too large";
@@ -63,7 +70,7 @@ pub(crate) async fn delete(config: &Config, range: Range) -> Result<DeleteRangeR
         rest: Some(range),
         part_keys: PART_KEYS_MAX,
         response: DeleteRangeResponse::default(),
-        progress: spinner::bar(total.unsigned_abs(), "keys deleted"),
+        progress: spinner::bar(total.unsigned_abs(), PROGRESSING),
     };
     match deletion.run(timeout).await {
         Ok(()) => Ok(deletion.response),
@@ -75,9 +82,13 @@ impl Deletion {
     async fn run(&mut self, timeout: Duration) -> Result<(), Error> {
         let mut last_success = Instant::now();
         let mut parts: u64 = 0;
+        let progress = self.progress.clone();
         while let Some(rest) = self.rest.clone() {
-            match self.delete_first_part(rest).await {
+            let part = Box::pin(self.delete_first_part(rest));
+            let result = show_stall(&progress, last_success, part).await;
+            match result {
                 Ok(()) => {
+                    progress.set_message(PROGRESSING);
                     last_success = Instant::now();
                     parts += 1;
                     if parts.is_multiple_of(PARTS_PER_DOUBLING) {
@@ -141,6 +152,20 @@ impl Deletion {
     }
 }
 
+/// Runs `part`, and changes the text of the bar if the last success is long ago. It goes by the
+/// time and not by errors, because the client retries most failures without returning.
+async fn show_stall<T>(
+    progress: &ProgressBar,
+    last_success: Instant,
+    mut part: impl Future<Output = T> + Unpin,
+) -> T {
+    if let Ok(result) = timeout_at(last_success + STALL_NOTICE_DELAY, &mut part).await {
+        return result;
+    }
+    progress.set_message(STALLED);
+    part.await
+}
+
 fn keys_of((key, range_end): Range) -> RangeRequest {
     RangeRequest {
         key,
@@ -165,7 +190,8 @@ fn incomplete(error: Error, deleted: i64) -> Exit {
         && deleted > 0
     {
         *text += &format!(
-            "\nAt least {deleted} keys are deleted. `del --in-parts` can delete the rest."
+            "\nAt least {deleted} keys are deleted. To delete the rest, run `del --in-parts` with \
+             the same `--prefix` or range."
         );
     }
     exit

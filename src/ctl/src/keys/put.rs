@@ -57,6 +57,12 @@ pub(crate) fn request(flags: &Put) -> Result<PutRequest, Exit> {
 pub(crate) async fn del(context: &Context, flags: &Del) -> Result<(), Exit> {
     let request = del_request(flags)?;
     let response = if flags.in_parts {
+        if request.range_end.is_empty() {
+            return Err(Exit::bad_args(
+                "`--in-parts` needs a range, but this is a single key: add `--prefix` to delete \
+                 all keys that begin with it",
+            ));
+        }
         in_parts::delete(&context.config, (request.key, request.range_end)).await?
     } else {
         context.client.delete(request).await?

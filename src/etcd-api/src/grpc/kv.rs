@@ -2,11 +2,12 @@
 //! compaction.
 
 use model::Revision;
+use node::txn_bytes;
 use proto::etcdserverpb as pb;
 use server::error::status;
 use server::frame::response_encoding;
 use server::methods::Method;
-use server::{Encoded, read_range, read_with_memory, txn_bytes};
+use server::{Encoded, read_range, read_with_memory};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Status};
 
@@ -85,6 +86,7 @@ impl Kv {
         &self,
         request: Request<pb::DeleteRangeRequest>,
     ) -> GrpcResult<pb::DeleteRangeResponse> {
+        let encoded = encoded(&request);
         let result = self
             .context
             .respond(Method::DeleteRange, request, async |caller, request| {
@@ -93,7 +95,7 @@ impl Kv {
                 let response = self
                     .context
                     .handle()
-                    .delete(caller, delete)
+                    .delete_with_memory(caller, delete, encoded.memory())
                     .await
                     .map_err(status)?;
                 Ok(convert::delete_response(

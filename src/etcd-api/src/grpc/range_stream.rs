@@ -5,10 +5,10 @@
 //! range.
 
 use model::{RangeRequest, Rejection, SortOrder, SortTarget};
-use node::{RangePart, RangeStream};
+use node::{RangePart, RangeStream, keys_bytes};
 use proto::etcdserverpb as pb;
 use server::error::status;
-use server::{Encoded, keys_bytes, read_with_memory};
+use server::{Encoded, read_with_memory};
 use tonic::Status;
 
 use crate::convert;

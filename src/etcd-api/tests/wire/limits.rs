@@ -133,7 +133,12 @@ async fn a_write_beyond_the_memory_names_its_remedy() {
     }
     let full = kv.put(leased(5)).await.expect_err("a full lease");
     assert_eq!(metadata(&full, "quorate-limit"), "lease-keys");
-    assert!(metadata(&full, "quorate-limit-detail").contains("--max-write-work"));
+    let detail = metadata(&full, "quorate-limit-detail");
+    assert!(
+        detail.contains("for root, 3,125 keys plus KiB)"),
+        "{detail}"
+    );
+    assert!(detail.contains("--max-write-work"), "{detail}");
 
     let all = pb::DeleteRangeRequest {
         key: "b".into(),
@@ -145,7 +150,7 @@ async fn a_write_beyond_the_memory_names_its_remedy() {
     let of_gateway = post(&member, "/v3/kv/deleterange", all).await;
     for refusal in [metadata(&of_grpc, "quorate-limit-detail"), &of_gateway] {
         assert!(refusal.contains("(--max-write-work=12500)"), "{refusal}");
-        assert!(refusal.contains("quorate del --in-parts"), "{refusal}");
+        assert!(refusal.contains("del --in-parts --prefix"), "{refusal}");
     }
     member.stop().await;
 }
@@ -154,7 +159,7 @@ async fn a_write_beyond_the_memory_names_its_remedy() {
 async fn a_large_read_waits_for_memory_while_small_requests_pass() {
     let member = Member::start().await;
     let mut kv = member.kv().await;
-    kv.put(put_of(1, 1_000_000)).await.expect("a put");
+    kv.put(put_of(1, 1_100_000)).await.expect("a put");
     let memory = member.handle().memory().clone();
     let fill = |purpose| memory.count(purpose, memory.bytes_max(purpose) + 1);
     let full = fill(Purpose::Responses);
@@ -173,7 +178,7 @@ async fn a_large_read_waits_for_memory_while_small_requests_pass() {
     assert!(!reading.is_finished());
     drop(full);
     let response = reading.await.expect("no panic").expect("no refusal");
-    assert_eq!(response.get_ref().kvs[0].value.len(), 1_000_000);
+    assert_eq!(response.get_ref().kvs[0].value.len(), 1_100_000);
     drop(others);
     while Purpose::ALL.iter().any(|purpose| memory.used(*purpose) > 0) {
         poller.wait("memory stays reserved").await;

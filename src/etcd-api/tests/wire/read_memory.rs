@@ -2,11 +2,11 @@
 
 use std::fmt::Debug;
 
-use admission::Purpose::Responses;
+use admission::Purpose::{Requests, Responses};
 use futures::future::try_join_all;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use proto::etcdserverpb::request_op::Request::{self, RequestPut, RequestRange};
+use proto::etcdserverpb::request_op::Request::{self, RequestPut, RequestRange, RequestTxn};
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
 use server::Options;
 use testkit::{Poller, TIMEOUT};
@@ -71,6 +71,34 @@ fn writing(range: RangeRequest) -> TxnRequest {
     txn([RequestRange(range), RequestPut(put("written", ""))])
 }
 
+/// Transactions that write, and return `count` large values without a wide range.
+fn writing_with_single_keys(count: usize) -> [TxnRequest; 4] {
+    let replace = |key: String, bytes: usize| {
+        RequestPut(PutRequest {
+            key: key.into(),
+            value: vec![b'v'; bytes].into(),
+            prev_kv: true,
+            ..PutRequest::default()
+        })
+    };
+    let gets = |key| vec![RequestRange(get(key, "")); count];
+    let write = || RequestPut(put("written", ""));
+    [
+        txn([vec![write()], gets("k00")].concat()),
+        txn([write(), RequestTxn(txn(gets("k00")))]),
+        txn([vec![replace("new".to_owned(), VALUE_BYTES)], gets("new")].concat()),
+        txn((0..count).map(|number| replace(format!("k{number:02}"), 0))),
+    ]
+}
+
+fn delete_and_return_all() -> DeleteRangeRequest {
+    DeleteRangeRequest {
+        key: "k".into(),
+        range_end: "l".into(),
+        prev_kv: true,
+    }
+}
+
 #[track_caller]
 fn assert_too_large<T>(response: Result<T, Status>) {
     let refusal = response.map(drop).expect_err("a refusal");
@@ -83,12 +111,22 @@ async fn assert_waits_first<T, E: Debug>(
     member: &Member,
     read: impl Future<Output = Result<T, E>>,
 ) {
+    // A read that began with its scan would wait for these permits, and never ask for memory.
+    let handle = member.handle();
+    let scans = handle.limiters().scans.share(admission::Tenant::Trusted);
+    let permits: Vec<_> = std::iter::from_fn(|| scans.try_acquire(1)).collect();
+    assert_waits(member, read, permits).await;
+}
+
+/// Checks that `read` waits for memory before it writes. Keeps `permits` until then.
+async fn assert_waits<T, E: Debug>(
+    member: &Member,
+    read: impl Future<Output = Result<T, E>>,
+    permits: impl Sized,
+) {
     let handle = member.handle();
     let (memory, revision) = (handle.memory(), handle.revision());
     let full = memory.count(Responses, memory.bytes_max(Responses) + 1);
-    // A read that began with its scan would wait for these permits, and never ask for memory.
-    let scans = handle.limiters().scans.share(admission::Tenant::Trusted);
-    let permits: Vec<_> = std::iter::from_fn(|| scans.try_acquire(1)).collect();
     let release = async {
         let poller = Poller::start();
         while !memory.is_contended() {
@@ -130,11 +168,62 @@ async fn a_read_that_cannot_fit_is_refused_and_writes_nothing() {
 }
 
 #[tokio::test]
+async fn a_write_whose_keys_cannot_fit_is_refused_and_changes_nothing() {
+    let (member, mut kv, revision) = filled("k").await;
+    for request in writing_with_single_keys(KEYS) {
+        assert_too_large(kv.txn(request).await);
+    }
+    assert_too_large(kv.delete_range(delete_and_return_all()).await);
+    assert_eq!(member.handle().revision().get(), revision);
+    until_released(&member).await;
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_write_waits_for_the_memory_of_its_keys_before_it_commits() {
+    let (member, mut kv, _) = filled("k").await;
+    for request in writing_with_single_keys(LARGE_PAGE) {
+        assert_waits(&member, kv.txn(request), ()).await;
+    }
+    assert_waits(&member, kv.delete_range(delete_and_return_all()), ()).await;
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_nested_branch_that_is_not_taken_refuses_nothing() {
+    let (member, mut kv, _) = filled("k").await;
+    let nested = TxnRequest {
+        failure: txn([RequestRange(get("k", "l"))]).success,
+        ..writing(first(LARGE_PAGE, 0))
+    };
+    kv.txn(txn([RequestTxn(nested)])).await.expect("it fits");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_dropped_response_says_that_the_write_took_effect() {
+    let (member, mut kv, revision) = filled("k").await;
+    let memory = member.handle().memory().clone();
+    let full = [Requests, Responses].map(|part| memory.count(part, memory.bytes_max(part) + 1));
+    let response = kv.txn(writing(get("k00", ""))).await;
+    let refusal = response.map(drop).expect_err("no memory");
+    let text = refusal.message();
+    assert!(
+        text.contains("took effect") && !text.contains("retry"),
+        "{text}"
+    );
+    assert_eq!(member.handle().revision().get(), revision + 1);
+    drop(full);
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn root_reads_more_than_a_user_and_grpc_more_than_json() {
     let (member, mut kv, _) = filled("k").await;
     let body = format!(r#"{{"key":"aw==","range_end":"bA==","limit":{LARGE_PAGE}}}"#);
     let response = post(&member, "/v3/kv/range", &body).await;
     assert!(response.contains("response-size"));
+    assert!(response.contains("(2 MiB for a user, 8 MiB for root"));
     let member = secure(member).await;
     let page = || first(LARGE_PAGE, 0);
     let root = log_in(&member, "root").await;

@@ -25,7 +25,7 @@ use crate::backup::restore::{
 };
 use crate::ids::hash;
 use crate::lifecycle::data_dir::STATE;
-use crate::writes::budget::memory_for;
+use crate::writes::budget::memory_for_work;
 
 /// Size of the pieces in which the state goes into the store, in bytes.
 const CHUNK_BYTES_MAX: usize = 256 * 1024;
@@ -192,7 +192,7 @@ impl EtcdImport {
 fn memory_for_largest_lease(reader: &Reader) -> u64 {
     let leases = reader.leases().into_iter();
     let work = leases.map(|(id, ..)| price::write(reader.size_on_lease(id)));
-    memory_for(work.max().unwrap_or(0))
+    memory_for_work(work.max().unwrap_or(0))
 }
 
 fn add_auth(rebuild: &mut Rebuild, auth: &EtcdAuth) -> Result<(), Fault> {

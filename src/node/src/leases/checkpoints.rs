@@ -215,6 +215,7 @@ impl Checkpoints {
                     Error::Unavailable(
                         other @ (Unavailable::Timeout
                         | Unavailable::TooManyRequests
+                        | Unavailable::ResponseDropped
                         | Unavailable::Stopped),
                     ) => other,
                 };

@@ -21,18 +21,17 @@ const GROWTH: u32 = 16;
 
 /// The largest budgets that a member gives to writes, in units of [work](state::price).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct WorkLimits {
+pub(crate) struct WorkLimits {
     /// For users other than root. It does not grow with the memory, because it also bounds how long
     /// one tenant delays the others.
-    pub user: u32,
+    pub(crate) user: u32,
     /// For root, and for all clients while authentication is off.
-    pub trusted: u32,
+    pub(crate) trusted: u32,
 }
 
 impl WorkLimits {
     /// The limits for puts, deletes and transactions.
-    #[must_use]
-    pub fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &Config) -> Self {
         Self::from_memory(config.memory_bytes, config.write_work_max)
     }
 
@@ -56,7 +55,8 @@ impl WorkLimits {
 }
 
 /// The memory in bytes with which a member can afford this work in one entry.
-pub(crate) fn memory_for(work: u64) -> u64 {
+#[must_use]
+pub fn memory_for_work(work: u64) -> u64 {
     work.saturating_mul(SAFE_MEMORY_BYTES as u64) / u64::from(DEFAULT_WORK_MAX)
 }
 
@@ -157,7 +157,7 @@ mod tests {
             let limits = WorkLimits::from_memory(mib << 20, setting);
             assert_eq!(limits, WorkLimits { user, trusted }, "{mib} MiB");
         }
-        assert_eq!(memory_for(6_400_000), 16 << 30);
+        assert_eq!(memory_for_work(6_400_000), 16 << 30);
     }
 
     #[test]

@@ -271,8 +271,8 @@ impl Observations<'_> {
         };
         let advice = match alarm.kind {
             AlarmKind::NoSpace => {
-                "Delete keys with \"quorate del --in-parts\", compact the history, or free disk \
-                 space"
+                "Delete keys with \"quorate del --in-parts --prefix PREFIX\", compact the \
+                 history, or free disk space"
             }
             AlarmKind::Corrupt => "Replace the members that differ, then disarm the alarm",
             AlarmKind::DiskPressure => "Free space on its disk",
@@ -414,7 +414,7 @@ fn store_findings(store: &StoreDocument) -> impl Iterator<Item = Finding> {
             "Live data",
             store.live_bytes,
             store.live_limit_bytes,
-            "Delete keys with \"quorate del --in-parts\", or raise the quota",
+            "Delete keys with \"quorate del --in-parts --prefix PREFIX\", or raise the quota",
         ),
         (
             "Old versions",

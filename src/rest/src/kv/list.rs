@@ -9,10 +9,10 @@ use axum::response::Response;
 use bytes::Bytes;
 use coordination::bytes_of;
 use model::{Identity, KeyRange};
-use node::{Entry, FolderRequest};
+use node::{Entry, FolderRequest, keys_bytes};
 use recipes::is_managed;
 use serde::{Deserialize, Serialize};
-use server::{Encoded, keys_bytes, read_with_memory};
+use server::{Encoded, read_with_memory};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::events::cursor::Cursor;

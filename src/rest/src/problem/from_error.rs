@@ -158,6 +158,8 @@ const fn kind_of_unavailable(unavailable: Unavailable) -> Kind {
         Unavailable::NoLeader => Kind::NoQuorum,
         Unavailable::LeaderChanged => Kind::LeaderChanged,
         Unavailable::Timeout => Kind::DeadlineExceeded,
+        // The writes of this API return too few keys for this error.
+        Unavailable::ResponseDropped => Kind::Internal,
         Unavailable::TooManyRequests => Kind::TooManyRequests,
         Unavailable::Stopped => Kind::NotReady,
     }

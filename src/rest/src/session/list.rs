@@ -6,9 +6,10 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use coordination::session::SessionRecord;
 use model::{Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Revision};
+use node::keys_bytes;
 use recipes::names::{Namespace, SessionId};
 use serde::Deserialize;
-use server::{Encoded, keys_bytes, read_with_memory};
+use server::{Encoded, read_with_memory};
 use utoipa::IntoParams;
 
 use crate::lists::Listing;

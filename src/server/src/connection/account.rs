@@ -135,6 +135,18 @@ pub fn report_refusal(limit: Limit) -> Refusal {
         .report(limit, account.user())
 }
 
+/// As [`report_refusal`], for a finished response that has found no memory.
+pub(crate) fn report_dropped_response() -> Refusal {
+    let account = Account::current();
+    if account.0.purpose == Purpose::Streams {
+        return report_refusal(Limit::ClientMemory);
+    }
+    let advice = "Only the response was dropped. If the request was a write, it took effect: do \
+                  not repeat it.";
+    let refusals = &account.connection().server.refusals;
+    refusals.report_with_advice(Limit::ClientMemory, account.user(), advice)
+}
+
 impl Default for ConnectionAccounts {
     fn default() -> Self {
         Self::new(

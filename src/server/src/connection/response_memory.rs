@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use admission::{Limit, MemoryReservation, Purpose};
 use bytes::{Buf, Bytes};
-use model::{Identity, KeyValue, OpResponse, RangeRequest, RangeResponse, TxnResponse};
-use node::{Handle, ReadMemory, in_own_task};
+use model::{Identity, RangeRequest, RangeResponse};
+use node::{Handle, ReadMemory, UNRESERVED_BYTES_MAX, in_own_task, keys_bytes};
 use tokio::time::timeout;
 
 use crate::connection::account::{Account, INCLUDED_BYTES};
@@ -17,8 +17,9 @@ use crate::connection::account::{Account, INCLUDED_BYTES};
 /// Unsent bytes that a request may have although its account is full. They never wait.
 const SMALL_BYTES_MAX: usize = 16 * 1024;
 
-/// Memory of a key in a response, beside its name and value.
-const KEY_BYTES: usize = 128;
+/// Percentage of a request's own part up to which short reads may borrow from it. The rest stays
+/// free for requests, and for the responses of writes, which cannot wait.
+const BORROWED_PERCENT_MAX: usize = 50;
 
 /// Longest wait of a read whose client has no deadline. etcd does not time reads out, so this is
 /// far above the request timeout.
@@ -102,7 +103,9 @@ pub async fn read_with_memory<T, F: Future<Output = Result<T, node::Error>>>(
             return result;
         }
         let wanted = bytes * encoded.copies();
-        if permit.resize(wanted) {
+        if permit.resize(wanted)
+            || (bytes <= UNRESERVED_BYTES_MAX && permit.borrow_own_part(wanted))
+        {
             permit.attach();
             return result;
         }
@@ -116,23 +119,6 @@ async fn reserve_for_read(bytes: usize) -> Result<(), Limit> {
     let permit = timeout(READ_WAIT_MAX, ResponsePermit::wait(bytes)).await;
     permit.map_err(|_elapsed| Limit::ClientMemory)?.attach();
     Ok(())
-}
-
-/// The memory of keys in a response, in bytes.
-#[must_use]
-pub fn keys_bytes(kvs: &[KeyValue]) -> usize {
-    let bytes = |kv: &KeyValue| KEY_BYTES + kv.key.len() + kv.value.len();
-    kvs.iter().map(bytes).sum()
-}
-
-/// Bytes of the ranges in the response of a transaction.
-pub fn txn_bytes(response: &TxnResponse) -> usize {
-    let bytes = |response: &OpResponse| match response {
-        OpResponse::Range(range) => keys_bytes(&range.kvs),
-        OpResponse::Txn(txn) => txn_bytes(txn),
-        OpResponse::Put(_) | OpResponse::Delete(_) => 0,
-    };
-    response.responses.iter().map(bytes).sum()
 }
 
 impl ResponsePermit {
@@ -169,6 +155,16 @@ impl ResponsePermit {
         if self.0.is_some() {
             *Account::current().0.unsent.permit.lock() = self.0;
         }
+    }
+
+    /// Takes `bytes` from the request's own part, so that a short read does not queue behind large
+    /// ones. Returns whether the permit now covers them.
+    fn borrow_own_part(&mut self, bytes: usize) -> bool {
+        let account = Account::current();
+        let (memory, purpose) = (account.memory(), account.0.purpose);
+        let has_room = memory.is_below(purpose, BORROWED_PERCENT_MAX);
+        self.0 = has_room.then(|| memory.count(purpose, bytes));
+        has_room
     }
 
     /// Corrects the estimate without a wait. Returns whether the permit now covers `bytes`.
@@ -271,6 +267,20 @@ mod tests {
 
     use super::*;
     use crate::connection::account::tests::{request, server};
+
+    #[tokio::test(start_paused = true)]
+    async fn short_reads_pass_large_ones_but_leave_memory_for_requests() {
+        let server = server();
+        let accounts = [(); 3].map(|()| request(&server, Purpose::Requests));
+        let _full = accounts[0].memory().count(Purpose::Responses, 2 << 20);
+        for (account, passes) in accounts.iter().zip([true, true, false]) {
+            let read = || ready(Ok(()));
+            let mut reading = pin!(read_with_memory(Encoded::Once, read, |_| 150_000));
+            let reading = poll_fn(|cx| account.scope(|| reading.as_mut().poll(cx)));
+            assert_eq!(timeout(READ_WAIT_MAX / 2, reading).await.is_ok(), passes);
+        }
+        assert!(accounts[0].memory().is_below(Purpose::Requests, 100));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_large_read_holds_no_result_while_it_waits() {

@@ -96,6 +96,16 @@ pub(crate) fn admit_trusted(
             *sum = *sum + added_to_lease(event);
         }
     }
+    // Keys that leave a lease make room for others.
+    for Event { kv, previous, .. } in events {
+        if let Some(previous) = previous
+            && previous.lease != kv.lease
+            && let Some(sum) = growth.get_mut(&previous.lease)
+            && counts_for_lease(previous, Role::from_kv(previous))
+        {
+            *sum = *sum - DataSize::from_kv(previous);
+        }
+    }
     for (id, added) in growth {
         if added.weight() > 0 && price::write(leases.read().size(id) + added) > budget {
             return Err(Rejection::TooLarge(FixedBound::LeaseKeys));

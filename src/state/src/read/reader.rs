@@ -12,7 +12,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use model::{
     Alarm, Change, ClusterVersion, Command, Event, Identity, KeyRange, KeyValue, LeaseId, LogId,
-    LogIndex, MemberId, RangeRequest, RangeResponse, Rejection, Revision, Rights, Succession,
+    LogIndex, MemberId, Op, RangeRequest, RangeResponse, Rejection, Revision, Rights, Succession,
     TxnRequest, TxnResponse,
 };
 use recipes::InUse;
@@ -228,15 +228,14 @@ impl Reader {
     ///
     /// # Panics
     ///
-    /// When the transaction is not [read-only](TxnRequest::is_read_only): the caller has to check
-    /// that.
+    /// When the transaction or a nested one has a write: the caller has to check that.
     pub fn read_txn(
         &self,
         request: &TxnRequest,
         bytes_max: usize,
     ) -> Result<TxnResponse, ReadError> {
         assert!(
-            request.is_read_only(),
+            only_reads(request),
             "a transaction that writes goes through the log"
         );
         let view = self.view();
@@ -762,6 +761,14 @@ impl std::fmt::Debug for Reader {
             .field("revision", &self.revision())
             .finish_non_exhaustive()
     }
+}
+
+fn only_reads(txn: &TxnRequest) -> bool {
+    txn.success.iter().chain(&txn.failure).all(|op| match op {
+        Op::Range(_) => true,
+        Op::Txn(nested) => only_reads(nested),
+        Op::Put(_) | Op::Delete(_) => false,
+    })
 }
 
 fn size_of_event(event: &Event) -> usize {

@@ -186,6 +186,36 @@ async fn root_can_overwrite_and_revoke_a_full_lease_but_not_grow_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn root_replaces_a_key_of_a_full_lease() {
+    let member = small_member().await;
+    let id = member.grant(LeaseId::NONE, 600).await;
+    member.fill("/a/", WEIGHT_MAX, 0, id).await;
+    for (bytes, expected) in [(1024, Err(Limit::LeaseKeys)), (0, Ok(()))] {
+        let ops = vec![
+            Op::Delete(delete("/a/0")),
+            Op::Put(put("/a/new", bytes, id)),
+        ];
+        assert_eq!(member.as_root(Command::Txn(txn(ops))).await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_response_that_outgrows_its_limit_before_the_commit_reports_the_write() {
+    let member = Member::start_with(|config| config.client_memory_max = 16 << 20).await;
+    let large = Command::Put(put("/a/large", LARGE_VALUE, LeaseId::NONE));
+    member.propose_unapplied(&member.root, large).await;
+    let mut ops = vec![Op::Range(RangeRequest::new(KeyRange::Single("/a/large".into()))); 10];
+    ops.push(Op::Put(put("/a/written", 0, LeaseId::NONE)));
+    let mut writing = Box::pin(member.handle.txn(member.root.clone(), txn(ops)));
+    // The first poll measures the response, while the large key is still absent.
+    assert!(futures::FutureExt::now_or_never(&mut writing).is_none());
+    member.disk_responds.send_replace(true);
+    let dropped = Error::from(crate::Unavailable::ResponseDropped);
+    assert_eq!(writing.await.err(), Some(dropped));
+    assert_eq!(member.count("/a/"), 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_full_lease_expires() {
     let member = small_member().await;
     let id = member.grant(LeaseId::NONE, 5).await;
