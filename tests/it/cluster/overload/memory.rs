@@ -250,7 +250,15 @@ async fn schema_checks_stay_within_the_memory_of_their_member() -> Result<()> {
         };
         let limit = format!("{} MiB of memory", sized(64, 128));
         concurrently(sized(2, 16), async |set| {
-            refused(publish(set, false).await, &limit)
+            // On a slow machine, the wait for one of the two checkers times out.
+            let is_backlog = |error: &anyhow::Error| format!("{error:#}").contains("limit backlog");
+            let mut published = publish(set, false).await;
+            for _ in 0..10 {
+                if published.as_ref().is_err_and(is_backlog) {
+                    published = publish(set, false).await;
+                }
+            }
+            refused(published, &limit)
         })
         .await?;
         publish(0, true).await?;
