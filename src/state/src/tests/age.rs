@@ -13,6 +13,9 @@ use crate::layers::ReadView;
 use crate::read::scan::Merge;
 use crate::{DefaultCompaction, Entries, Fault, HistoryBounds, View};
 
+/// The partitions merge every 6, 32 and 32 tables, and each also has its merged ones.
+const TABLES_MAX: usize = 80;
+
 /// A view that counts the records of its scans.
 struct CountingView {
     inner: Arc<dyn View>,
@@ -43,12 +46,12 @@ fn small_flushes_do_not_pile_up_tables() {
     let has_few_tables = (0..1_000).any(|_| {
         std::thread::sleep(Duration::from_millis(20));
         harness.reader().reclaim_space().unwrap();
-        harness.tables().len() < 64
+        harness.tables().len() < TABLES_MAX
     });
     assert!(has_few_tables, "{} tables", harness.tables().len());
     harness.restart();
     let counts = harness.reader().table_counts();
-    assert!(3 <= counts.runs && counts.runs <= counts.tables && counts.tables < 64);
+    assert!(3 <= counts.runs && counts.runs <= counts.tables && counts.tables < TABLES_MAX);
     unflushed.catch_up(&harness);
     assert_eq!(harness.everything(), unflushed.everything());
 }
