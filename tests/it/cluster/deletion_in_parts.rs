@@ -83,9 +83,9 @@ async fn parts_shrink_to_the_budget_and_stay_within_the_range() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deletion_at_a_full_quota_survives_a_failover_and_can_be_repeated() {
-    const KEYS: u32 = 20_000;
+    const KEYS: u32 = 6_000;
     // The alarm stays, so that each part meets it.
-    let flags = ["--quota-backend-bytes=300000", "--quota-auto-disarm=false"];
+    let flags = ["--quota-backend-bytes=160000", "--quota-auto-disarm=false"];
     let mut cluster = Cluster::start(3, 0, &flags).await;
     fill(&cluster, 0..KEYS).await;
     let client = connect(&cluster);

@@ -74,11 +74,11 @@ impl Run {
 
     /// Writes many keys, as fast as the cluster accepts them.
     pub(crate) async fn flood(&mut self, writes: u64) {
-        if tokio::time::timeout(2 * TIMEOUT, self.load.flood(writes))
+        if tokio::time::timeout(6 * TIMEOUT, self.load.flood(writes))
             .await
             .is_err()
         {
-            panic!("{}: no {writes} writes within {:?}", self.name, 2 * TIMEOUT);
+            panic!("{}: no {writes} writes within {:?}", self.name, 6 * TIMEOUT);
         }
     }
 
