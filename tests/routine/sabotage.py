@@ -1,0 +1,151 @@
+"""Shows that the check of each promise to a client can fail: sabotage.py PROGRAM
+
+Each case has a member of its own and one real client. The client's verdict must be
+clean at first, and must name the violation after the case has done real harm.
+"""
+
+import hashlib
+import json
+import os
+import shutil
+import signal
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from dataclasses import replace
+from pathlib import Path
+
+from quorate_harness import SecureCluster, work_directory
+
+from clients import PROMISES, Access, history, kinds
+from clients.client import Client
+from clients.store import KEY, Store
+
+
+def main(program):
+    program = os.path.abspath(program)
+    lock, go, python = kinds.Lock(program), kinds.EtcdGo(), kinds.Sdk("Python")
+    follower = kinds.ConfigExec(program)
+    cases = [
+        (move_a_replica_to_another_namespace, lock, history.ONE_HOLDER, "while"),
+        (erase_the_cluster, lock, history.TOKENS_RISE, "got the token"),
+        (delete_the_claims, go, history.NO_LOSS, "has no claim"),
+        (refuse_the_keepalives, kinds.Plain(), history.NO_LOSS, ""),
+        (revoke_the_role, go, history.COMPLETE_WATCH, "permission denied"),
+        (compact_past_a_frozen_watcher, python, history.COMPLETE_WATCH, "skipped"),
+        (revoke_the_token, follower, history.CURRENT_FOLLOWER, "has 1 instead of 2"),
+    ]
+    assert {promise for _, _, promise, _ in cases} == set(PROMISES)
+    with work_directory() as work:
+        go.build(work)
+        python.build(work)
+        # Most of the time is waiting, for example until a session expires.
+        with ThreadPoolExecutor(3) as threads:
+            for line in threads.map(lambda case: check(program, work, *case), cases):
+                print(line, flush=True)
+
+
+def check(program, work, harm, kind, promise, words):
+    with ExitStack() as stack:
+        site = Site(stack, program, work / harm.__name__)
+        client = Client(kind, site.store, work)
+        stack.callback(client.kill)
+        client.deploy(site.access)
+        assert not any(client.verdict().values()), client.verdict()
+        harm(site, client)
+        violation = client.verdict()[promise]
+        assert violation and words in violation, (harm.__name__, violation)
+        return f'ok {harm.__name__} violates "{promise}": {violation}'
+
+
+class Site:
+    """A member with a service token, a user, and a first release."""
+
+    def __init__(self, stack, program, directory):
+        cluster = SecureCluster(program, directory, 1, flags=["--bcrypt-cost=4"])
+        self.cluster = stack.enter_context(cluster)
+        self.member = cluster.members[0]
+        cluster.start()
+        cluster.run("role", "add", "app")
+        permission = ["readwrite", "--prefix=true", "/default/"]
+        cluster.run("role", "grant-permission", "app", *permission)
+        cluster.run("user", "add", "app:secret")
+        cluster.run("user", "grant-role", "app", "app")
+        token = self.issue_token("default")
+        self.access = Access(cluster.urls, Path(cluster.ca), token, "app", "secret")
+        self.store = stack.enter_context(Store(cluster.run, directory))
+        self.store.advance()
+
+    def issue_token(self, namespace):
+        file = self.cluster.directory / f"{namespace}.token"
+        file.write_text(
+            self.cluster.create_token(namespace, f"--namespace={namespace}")
+        )
+        return file
+
+    def revoke_token(self):
+        digest = hashlib.sha256(self.access.token_file.read_bytes()).hexdigest()
+        self.cluster.run("token", "revoke", digest[:16])
+
+    def revision(self):
+        response = json.loads(self.cluster.run("get", KEY, "--write-out=json"))
+        return response["header"]["revision"]
+
+
+def move_a_replica_to_another_namespace(site, client):
+    client.add_replica(replace(site.access, token_file=site.issue_token("payments")))
+
+
+def erase_the_cluster(site, client):
+    # Further writes would raise the new cluster's revision, the more the slower it is.
+    site.store.stop_writing()
+    client.reset()
+    site.member.kill()
+    shutil.rmtree(site.member.data_dir)
+    site.cluster.start()
+    site.issue_token("default")
+    client.deploy(site.access)
+
+
+def delete_the_claims(site, client):
+    """etcd's client does not notice this, so only the look at the cluster can."""
+    site.cluster.run("del", "--prefix", f"/default/{client.kind.resource}/")
+    client.exercise_lock()
+
+
+def refuse_the_keepalives(site, client):
+    """Only the holder has the revoked token, and its claim is still there at first."""
+    client.reset()
+    client.add_replica(site.access)
+    site.revoke_token()
+    client.lock.await_keepalive()
+
+
+def revoke_the_role(site, client):
+    site.cluster.run("user", "revoke-role", "app", "app")
+    site.store.advance()
+    client.catch_up()
+
+
+def compact_past_a_frozen_watcher(site, client):
+    process = client.replicas[0].process
+    process.signal_group(signal.SIGSTOP)
+    # Without the restart, the events would wait in the watcher's connection.
+    site.member.kill()
+    site.cluster.start()
+    site.store.advance()
+    site.store.advance()
+    site.cluster.run("compaction", str(site.revision()))
+    process.signal_group(signal.SIGCONT)
+    client.catch_up()
+
+
+def revoke_the_token(site, client):
+    site.revoke_token()
+    site.store.advance()
+    # The program runs on with its old values, so no longer wait would help.
+    client.catch_up(within=3)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
