@@ -9,7 +9,7 @@ package gocron
 
 import (
 	"context"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
@@ -47,36 +47,29 @@ func (l lock) Unlock(context.Context) error {
 }
 
 type elector struct {
-	mu    sync.Mutex
-	check func() error
+	check atomic.Value // a func() error
 }
 
 // NewElector returns an elector for [gocron.WithDistributedElector]. Only the leader runs jobs.
 // It campaigns until the client shuts down, also after errors, which the client reports.
 func NewElector(client *quorate.Client, election string) gocron.Elector {
-	e := &elector{check: func() error { return quorate.ErrHeld }}
+	e := &elector{}
+	e.check.Store(func() error { return quorate.ErrHeld })
 	go func() {
 		if err := client.Election(election).Run(context.Background(), "", e.lead); err != nil {
-			e.setCheck(func() error { return err })
+			e.check.Store(func() error { return err })
 		}
 	}()
 	return e
 }
 
 func (e *elector) IsLeader(context.Context) error {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.check()
+	check := e.check.Load().(func() error)
+	return check()
 }
 
 func (e *elector) lead(ctx context.Context, term quorate.Held) error {
-	e.setCheck(term.Check)
+	e.check.Store(term.Check)
 	<-ctx.Done()
 	return nil
-}
-
-func (e *elector) setCheck(check func() error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.check = check
 }

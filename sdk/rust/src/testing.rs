@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use crate::client::{Builder, Quorate};
 use crate::error::{Error, Result};
 use crate::holder::Holder;
-use crate::protocol::request::Resource;
+use crate::remote::Remote;
 
 /// It is long, so that neither a slow machine nor a breakpoint fails a test.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -82,22 +82,13 @@ impl Member {
     /// # Errors
     /// [`Error::Invalid`] if nobody holds the lock.
     pub async fn lose_lock(&self, name: &str) -> Result<()> {
-        let context = self.client().context;
-        let lock = Resource::new("locks", name);
-        let holder: Option<Holder> = context
-            .call(lock.request(Method::GET, ""))
-            .await?
-            .field("holder")?;
+        let lock = Remote::new(&self.client(), "locks", name);
+        let holder: Option<Holder> = lock.get().await?.field("holder")?;
         let id = holder
             .and_then(|holder| holder.id)
-            .ok_or_else(|| Error::Invalid(format!("nobody holds {lock}")))?;
-        context
-            .call(
-                lock.claim_request(Method::DELETE, &id)
-                    .query("force", "true"),
-            )
-            .await
-            .map(drop)
+            .ok_or_else(|| Error::Invalid(format!("nobody holds {}", lock.resource)))?;
+        let release = lock.resource.claim_request(Method::DELETE, &id);
+        lock.call(release.query("force", "true")).await.map(drop)
     }
 
     /// Sends a tick of a schedule now, with a due time in RFC 3339. Does not wait for the handler.

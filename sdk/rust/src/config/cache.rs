@@ -34,11 +34,7 @@ impl Cache {
                 "with a token, a cache needs the namespace: set the option or QUORATE_NAMESPACE",
             ));
         }
-        let lists = options.endpoints.iter();
-        let mut endpoints: Vec<_> = lists
-            .flat_map(|list| list.split(','))
-            .map(str::trim)
-            .collect();
+        let mut endpoints: Vec<_> = options.each_endpoint().collect();
         endpoints.sort_unstable();
         let namespace = options.namespace.as_deref().unwrap_or_default();
         let source = format!("{} {namespace}/{path}", endpoints.join(","));

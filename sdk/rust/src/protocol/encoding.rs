@@ -55,9 +55,5 @@ pub(crate) fn random_id() -> String {
 
 /// Parses a duration in a response, such as "6.666s". Returns zero if there is none.
 pub(crate) fn parse_seconds(duration: &Value) -> Duration {
-    duration
-        .as_str()
-        .and_then(|text| text.strip_suffix('s')?.parse().ok())
-        .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())
-        .unwrap_or_default()
+    humantime::parse_duration(duration.as_str().unwrap_or_default()).unwrap_or_default()
 }

@@ -64,10 +64,7 @@ pub(super) struct KeepaliveGuard<'a>(&'a Endpoints);
 impl Endpoints {
     pub(super) fn new(options: &Options) -> Result<Self> {
         let mut all: Vec<_> = options
-            .endpoints
-            .iter()
-            .flat_map(|list| list.split(','))
-            .map(str::trim)
+            .each_endpoint()
             .filter(|text| !text.is_empty())
             .map(|text| Name::parse(text, options.tls.as_ref()))
             .map(|name| name.map(Arc::new).map(Endpoint::new))

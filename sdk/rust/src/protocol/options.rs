@@ -50,4 +50,10 @@ impl Options {
             diagnostics: Diagnostics::default(),
         }
     }
+
+    /// Returns the single endpoints, because each text of the option can be a list with commas.
+    pub(crate) fn each_endpoint(&self) -> impl Iterator<Item = &str> {
+        let lists = self.endpoints.iter();
+        lists.flat_map(|list| list.split(',')).map(str::trim)
+    }
 }

@@ -4,7 +4,6 @@ import http from "node:http";
 import https from "node:https";
 import { isIP, type LookupFunction } from "node:net";
 import { setImmediate } from "node:timers/promises";
-import { urlToHttpOptions } from "node:url";
 import { LONGEST_TIMER_MS } from "../base/time.js";
 import type { HostName } from "./host-name.js";
 
@@ -26,14 +25,12 @@ export class Endpoint {
     isClosed = false;
     readonly #agents: Record<Pool, http.Agent>;
     readonly #module: typeof http | typeof https;
-    readonly #location: http.RequestOptions;
     readonly #prefix: string;
 
     constructor(readonly name: HostName) {
         const { host, url, tls } = name;
         this.ip = isIP(host) ? host : "";
         this.#module = url.protocol === "https:" ? https : http;
-        this.#location = urlToHttpOptions(url);
         this.#prefix = url.pathname.replace(/\/+$/, "");
         const options = {
             ...tls,
@@ -84,10 +81,9 @@ export class Endpoint {
         pool: Pool,
         { method, path, headers }: http.RequestOptions,
     ): http.ClientRequest {
-        const { hostname, port } = this.#location;
         return this.#module.request({
-            hostname,
-            port,
+            hostname: this.name.host,
+            port: this.name.url.port,
             method,
             headers,
             path: this.#prefix + path,

@@ -6,6 +6,7 @@ import { mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
 import { messageOf } from "../../base/caught.js";
 import type { Context } from "../../transport/context.js";
+import { isObject } from "./items.js";
 import type { Release } from "./release.js";
 
 export class Cache {
@@ -32,12 +33,10 @@ export class Cache {
             const { source, version, values, secrets, revision } = JSON.parse(
                 await readFile(this.path, "utf8"),
             );
-            const hasValues =
-                values && typeof values === "object" && !Array.isArray(values);
             const isRelease =
                 Number.isInteger(version) &&
                 Number.isInteger(revision) &&
-                hasValues &&
+                isObject(values) &&
                 Array.isArray(secrets);
             if (isRelease && source === this.source)
                 return { version, values, secrets, revision, stale: true };

@@ -125,8 +125,6 @@ export class Follower<M extends Model> extends Service {
         private readonly options: ConfigOptions<M>,
     ) {
         super(core.context, pathOf(name));
-        if (typeof options !== "object")
-            throw new TypeError("expected options");
         checkOptionNames(options, CONFIG_OPTIONS);
         const { cache, clientLabels, secrets, health } = options;
         const { applyTimeoutMs = APPLY_TIMEOUT_MS } = options;

@@ -113,7 +113,7 @@ function children(entry: Entry): [string, Entry][] {
     return members.map(([key, value]) => [key, { ...entry, value }]);
 }
 
-function isObject(value: unknown): value is object {
+export function isObject(value: unknown): value is Record<string, unknown> {
     return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 

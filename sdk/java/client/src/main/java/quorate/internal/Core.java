@@ -81,14 +81,10 @@ final class Core {
 
   /** Returns the stop signal for new background work. */
   Signal newStopSignal() {
-    requireOpen();
-    return closing.child();
-  }
-
-  void requireOpen() {
     if (closing.isFired()) {
       throw new ClosedException();
     }
+    return closing.child();
   }
 
   /** Makes a call of one request. */

@@ -91,9 +91,7 @@ final class Json {
 
   /** Returns the value of a key, message, leader or member. */
   byte[] value() {
-    return text("encoding").equals("json")
-        ? encode(object.get("value"))
-        : bytes("value", "encoding");
+    return bytes("value", "encoding");
   }
 
   /** Returns a nested object, or an empty one if the field is absent. */

@@ -13,6 +13,7 @@ import java.util.concurrent.Executor;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.apache.hc.client5.http.classic.methods.HttpGet;
+import org.apache.hc.client5.http.impl.DefaultSchemePortResolver;
 import org.apache.hc.core5.http.HttpHost;
 import org.apache.hc.core5.net.URIAuthority;
 
@@ -54,14 +55,9 @@ final class Name {
     return authority.getHostName();
   }
 
-  boolean hasTls() {
-    return url.getScheme().equals("https");
-  }
-
   /** Returns a target that connects to the address, but whose certificate must have the name. */
   HttpHost at(InetAddress address) {
-    int defaultPort = hasTls() ? 443 : 80;
-    int port = authority.getPort() < 0 ? defaultPort : authority.getPort();
+    int port = DefaultSchemePortResolver.INSTANCE.resolve(url.getScheme(), authority);
     return new HttpHost(url.getScheme(), address, host(), port);
   }
 

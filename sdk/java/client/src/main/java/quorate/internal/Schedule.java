@@ -4,7 +4,6 @@ import java.time.ZoneId;
 import java.time.ZoneOffset;
 import java.util.Map;
 import java.util.Objects;
-import java.util.UUID;
 import quorate.Handler;
 import quorate.Message;
 import quorate.UnavailableException;
@@ -24,24 +23,17 @@ record Schedule(Core core, Resource resource, String cron, ZoneId zone) {
             new Resource("queues", resource.name()),
             handler,
             options.withMaxAttempts(attempts));
-    // All attempts share it, so that a late one cannot undo another client's change.
-    String key = UUID.randomUUID().toString();
-    try {
-      store(key, Call.within(Call.TIMEOUT_MIN_MS, core.closing));
-      return worker.start(call -> {});
-    } catch (UnavailableException e) {
-      return worker.start(call -> store(key, call));
-    }
-  }
-
-  private void store(String key, Call call) {
     // The member knows +02:00, but not Java's GMT+02:00.
     ZoneId normalized = zone.normalized();
     String timeZone = normalized.equals(ZoneOffset.UTC) ? "UTC" : normalized.getId();
-    core.transport.send(
-        new Request("PUT", resource.path())
-            .header(Request.IDEMPOTENCY_KEY, key)
-            .body(Map.of("cron", cron, "time_zone", timeZone)),
-        call);
+    var body = Map.of("cron", cron, "time_zone", timeZone);
+    // All attempts share its key, so that a late one cannot undo another client's change.
+    Request store = new Request("PUT", resource.path()).idempotent().body(body);
+    try {
+      core.transport.send(store, Call.within(Call.TIMEOUT_MIN_MS, core.closing));
+      return worker.start(call -> {});
+    } catch (UnavailableException e) {
+      return worker.start(call -> core.transport.send(store, call));
+    }
   }
 }

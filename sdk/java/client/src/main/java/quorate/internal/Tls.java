@@ -13,7 +13,7 @@ import java.util.Objects;
 import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLPeerUnverifiedException;
-import javax.net.ssl.TrustManagerFactory;
+import org.apache.hc.core5.ssl.SSLContexts;
 
 /** Trust in a private CA, and the errors that no retry can mend. */
 final class Tls {
@@ -27,11 +27,7 @@ final class Tls {
         store.setCertificateEntry("ca-" + store.size(), ca);
       }
       Arguments.require(store.size() > 0, caFile + " has no certificate");
-      TrustManagerFactory trust = TrustManagerFactory.getInstance("PKIX");
-      trust.init(store);
-      SSLContext context = SSLContext.getInstance("TLS");
-      context.init(null, trust.getTrustManagers(), null);
-      return context;
+      return SSLContexts.custom().loadTrustMaterial(store, null).build();
     } catch (IOException | GeneralSecurityException e) {
       throw new IllegalArgumentException("cannot read CA certificates from " + caFile, e);
     }
