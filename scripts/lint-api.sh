@@ -42,9 +42,27 @@ with open(sys.argv[1], "rb") as document:
 PYTHON
 }
 
+# Prints the document without the operations that it calls provisional. If the baseline lacks them,
+# oasdiff takes them for additions, whatever has changed.
+without_provisional() { # DOCUMENT
+    python3 - "$1" <<'PYTHON'
+import json, sys
+
+with open(sys.argv[1], "rb") as file:
+    document = json.load(file)
+provisional = {tag["name"] for tag in document["tags"] if tag.get("x-provisional")}
+for operations in document["paths"].values():
+    for method, operation in list(operations.items()):
+        if "tags" in operation and provisional.intersection(operation["tags"]):
+            del operations[method]
+print(json.dumps(document))
+PYTHON
+}
+
 work=$(mktemp -d)
 trap 'rm -r "$work"' EXIT
-with_events_as_fields tests/compatibility/openapi.json >"$work/released.json"
+without_provisional tests/compatibility/openapi.json >"$work/promised.json"
+with_events_as_fields "$work/promised.json" >"$work/released.json"
 with_events_as_fields "${1:-openapi/openapi.json}" >"$work/current.json"
 
 status=0

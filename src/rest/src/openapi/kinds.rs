@@ -8,6 +8,10 @@ use utoipa::openapi::tag::{Tag, TagBuilder};
 /// The groups that most readers come for, in their order.
 const FIRST: [&str; 4] = ["locks", "elections", "configuration", "sessions"];
 
+/// The groups that the compatibility promise does not cover yet. `scripts/lint-api.sh` knows them
+/// by the extension `x-provisional`.
+const PROVISIONAL: [&str; 4] = ["queues", "schedules", "groups", "counters"];
+
 /// Describes the groups of recipes, and orders and titles all groups. Recipes are in the order of
 /// the kinds. The tag of a kind is that of its list. Kinds with the same tag share a description.
 pub(crate) fn add_tags(api: &mut OpenApi) {
@@ -41,6 +45,11 @@ pub(crate) fn add_tags(api: &mut OpenApi) {
     for tag in &mut tags {
         let extensions = tag.extensions.get_or_insert_default();
         extensions.insert("x-displayName".to_owned(), title(&tag.name).into());
+        if PROVISIONAL.contains(&tag.name.as_str()) {
+            extensions.insert("x-provisional".to_owned(), true.into());
+            *tag.description.get_or_insert_default() +=
+                " **Provisional:** a minor release of Quorate may change these operations.";
+        }
     }
     api.tags = Some(tags);
 }
@@ -102,6 +111,23 @@ mod tests {
             "docs/recipes.md",
             &[before, head, &rows.concat(), "\n", after].concat(),
         );
+    }
+
+    #[test]
+    fn the_promise_and_the_guides_name_the_provisional_groups() {
+        let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
+        let promise = std::fs::read_to_string(docs.join("compatibility.md")).unwrap();
+        let (_, section) = promise.split_once("## Provisional recipes\n\n").unwrap();
+        let (list, _) = section.split_once(" are provisional").unwrap();
+        let api = serde_json::to_value(document()).unwrap();
+        for tag in api["tags"].as_array().unwrap() {
+            let name = tag["name"].as_str().unwrap();
+            let is_provisional = tag["x-provisional"] == true;
+            let page = format!("recipes/{}.md", name.trim_end_matches('s'));
+            let guide = std::fs::read_to_string(docs.join(&page)).unwrap_or_default();
+            assert_eq!(list.contains(&page), is_provisional, "the promise: {name}");
+            assert_eq!(guide.contains("[provisional]"), is_provisional, "{page}");
+        }
     }
 
     #[test]
