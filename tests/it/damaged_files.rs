@@ -283,6 +283,28 @@ fn fingerprint(data: &Path) -> BTreeSet<(PathBuf, u64)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_with_peers_exits_and_keeps_a_store_of_a_newer_fjall() {
+    let (mut cluster, intact) = filled_cluster().await;
+    let data = cluster.members[1].data.clone();
+    stop(&mut cluster, 1).await;
+    let marker = events_of(&data).join("../../version");
+    fs::write(&marker, "FJL\x04").unwrap();
+    let before = fingerprint(&data.join("state"));
+    cluster.start_member(1);
+    assert!(!cluster.members[1].ended().await.success());
+    let output = cluster.members[1].log_tail();
+    let problem = "version names format 4 of the storage engine, this build reads format 3";
+    assert!(output.contains(problem), "{output}");
+    assert!(output.contains("Start the release that wrote"), "{output}");
+    quorate(&data, "snapshot save --data-dir . ../saved").fails_with(problem);
+    assert_eq!(fingerprint(&data.join("state")), before);
+    assert!(!data.join("gone").exists());
+
+    fs::write(&marker, "FJL\x03").unwrap();
+    heal(&mut cluster, 1, &intact).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_with_peers_exits_and_keeps_data_in_an_unknown_format() {
     let (mut cluster, intact) = filled_cluster().await;
     let data = cluster.members[1].data.clone();

@@ -8,7 +8,7 @@ use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{PutRequest, RangeRequest, SnapshotRequest};
 use testkit::free_port;
 use testkit_process::http::request;
-use testkit_process::{Server, fresh};
+use testkit_process::{Outcome, Server, fresh, quorate};
 
 /// Time limit for the members to have the same data. It is far longer than necessary.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -247,4 +247,29 @@ async fn a_restore_revives_old_claims_and_new_claims_get_higher_tokens() {
     assert_eq!(token(&server, &claims[0]).await, saved_token);
     send(&server, "DELETE", &claims[0], "").await;
     assert!(token(&server, &claims[1]).await > lost_token);
+}
+
+#[tokio::test]
+async fn a_raised_revision_survives_an_export_and_never_overtakes_the_clock() {
+    let (folder, data) = fresh();
+    let run = |line: &str| quorate(folder.path(), line);
+    let at = |server: &Server, line: &str| run(&format!("{line} --endpoints {}", server.url));
+    let server = Server::start(&data, &[]);
+    at(&server, "put k 1").succeeds();
+    at(&server, "put k 2").succeeds();
+    at(&server, "raise-revision --yes").succeeds();
+    let raised = read(&server, "k").await;
+    at(&server, "snapshot save saved").succeeds();
+
+    // No change has the raised revision, and etcd's format has no field for it.
+    run("export etcd-snapshot saved etcd.db").succeeds();
+    run("import etcd-snapshot etcd.db --data-dir imported").succeeds();
+    let imported = Server::start(&folder.path().join("imported"), &[]);
+    assert_eq!(read(&imported, "k").await, raised);
+
+    run("snapshot restore saved --data-dir ahead --bump-revision 1000000000000000").succeeds();
+    let ahead = Server::start(&folder.path().join("ahead"), &[]);
+    let before = read(&ahead, "k").await;
+    at(&ahead, "raise-revision --yes").fails_with("gives no revision above");
+    assert_eq!(read(&ahead, "k").await, before);
 }

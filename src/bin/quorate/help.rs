@@ -32,6 +32,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "check",
             "recover",
             "confirm-recovery",
+            "raise-revision",
             "wal",
         ],
     ),
@@ -41,8 +42,7 @@ const GROUPS: &[(&str, &[&str])] = &[
 const INTRODUCTION: &str = "\
 Locks, elections, queues and configuration, over HTTP and the etcd v3 API
 
-Usage: quorate COMMAND [FLAGS]
-       quorate [SERVER FLAGS]
+Usage: quorate COMMAND [FLAGS], or quorate [SERVER FLAGS]
 ";
 
 const FOOTER: &str = "

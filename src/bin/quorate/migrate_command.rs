@@ -5,7 +5,7 @@
 
 mod etcd;
 
-use std::io::{IsTerminal, Write};
+use std::io::Write;
 use std::time::Instant;
 
 use anyhow::{Result, anyhow, bail, ensure};
@@ -60,31 +60,16 @@ pub(crate) fn run(task: &MigrateTask) -> Result<()> {
     let runtime = runtime()?;
     let etcd = runtime.block_on(Etcd::connect(&flags.etcd))?;
     if !flags.dry_run {
-        confirm(flags.yes)?;
+        report(FENCE_WARNING);
+        if !flags.yes {
+            ctl::ask_to_continue()
+                .map_err(|error| anyhow!("{error}. To rehearse, use --dry-run"))?;
+        }
     }
     let migrated = runtime.block_on(run_until_signal(&etcd, &config, flags.dry_run));
     // An interrupted import may still run. The next attempt deletes its files.
     runtime.shutdown_background();
     migrated
-}
-
-fn confirm(is_confirmed: bool) -> Result<()> {
-    report(FENCE_WARNING);
-    if is_confirmed {
-        return Ok(());
-    }
-    ensure!(
-        std::io::stdin().is_terminal(),
-        "confirm this with --yes, or try --dry-run"
-    );
-    report("Continue? [y/N]");
-    let mut response = String::new();
-    std::io::stdin().read_line(&mut response)?;
-    ensure!(
-        matches!(response.trim(), "y" | "Y" | "yes"),
-        "cancelled: etcd is unchanged"
-    );
-    Ok(())
 }
 
 async fn run_until_signal(etcd: &Etcd, config: &RestoreConfig, is_dry_run: bool) -> Result<()> {

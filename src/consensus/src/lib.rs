@@ -106,12 +106,14 @@ pub use peers::metrics::{PeerMetrics, RaftMetrics, TransferMetrics};
 pub use peers::reports::ReportSource;
 pub use propose::PROPOSAL_BYTES_MAX;
 pub use proto::quoratepb::{
-    DiskSpace, LeaseLifetime, ReportResponse as Report, ReportScope, RevisionSample, SilentMember,
-    TrafficStep,
+    CertificateValidity, DiskSpace, LeaseLifetime, ReportResponse as Report, ReportScope,
+    RevisionSample, SilentMember, TrafficStep,
 };
+pub use recovery::first_entry::revision_by_clock;
 pub use recovery::forced::LostMajority;
 pub use recovery::restored::{RestorePlan, found_restored};
 pub use recovery::starting_member::StartingMember;
+pub use recovery::yield_mark::YIELD_MARK_PREFIX;
 pub use runtime::{SimProcess, by_clock, in_sim_process, secret, spawn};
 pub use snapshot::recover::{OtherVoters, RecoveredState};
 pub use snapshot::refetch::open_state;

@@ -31,12 +31,14 @@ mod cluster;
 mod keys;
 mod recipes;
 
+mod confirmation;
 mod printable;
 mod show;
 mod spinner;
 mod stdout;
 
 pub use cluster::snapshot::{SnapshotSink, SnapshotToSave};
+pub use confirmation::ask_to_continue;
 pub use flags::{ETCDCTL, command_at, commands};
 pub use run::{is_command, main};
 pub use show::table;

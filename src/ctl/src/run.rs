@@ -241,6 +241,9 @@ pub(crate) async fn dispatch(context: Context, command: Command) -> Result<(), E
         Command::Recipe(Recipe::ConfirmRecovery { old_id }) => {
             recovery::confirm(context, old_id).await
         }
+        Command::Recipe(Recipe::RaiseRevision { yes }) => {
+            recovery::raise_revision(context, yes).await
+        }
         Command::Recipe(Recipe::List { kinds }) => resource::list(context, &kinds).await,
         Command::Recipe(Recipe::Unlock { name, reason }) => {
             resource::unlock(context, &name, reason.as_deref()).await

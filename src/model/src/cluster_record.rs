@@ -18,8 +18,8 @@ pub enum ClusterRecord {
     Succession(Succession),
     /// The succession of this former cluster is final.
     Confirmation(ClusterId),
-    /// The revision rises to at least this one, above those of a cluster that has yielded. The
-    /// skipped revisions have no changes.
+    /// The revision rises to at least this one, above those of an abandoned history. The skipped
+    /// revisions have no changes.
     RevisionFloor(Revision),
     /// The key that seals stream tickets. Only the first such record has an effect.
     TicketKey(Bytes),

@@ -89,6 +89,11 @@ impl Revision {
     /// The revision of a store that has never been written.
     pub const FIRST: Self = Self(1);
 
+    /// A jump that a clock or an operator has chosen ends below this revision. Many JSON parsers
+    /// keep integers exact only below 2^53 (RFC 8259, section 6), so this leaves half of that range
+    /// for the cluster's own writes.
+    pub const JUMP_LIMIT: Self = Self(1 << 52);
+
     /// The revision after this one.
     ///
     /// # Panics

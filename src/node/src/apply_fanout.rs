@@ -6,7 +6,7 @@
 use std::sync::{Arc, Weak};
 
 use consensus::ApplySink;
-use model::{AppliedBatch, Revision};
+use model::{AppliedBatch, AuthVersion, Revision};
 use parking_lot::Mutex;
 use state::Reader;
 use tokio::sync::watch as latest;
@@ -33,19 +33,19 @@ pub(crate) struct ApplyFanout {
 #[derive(Debug)]
 pub(crate) struct AuthChangeNotifier {
     reader: Reader,
-    /// Last value of [`Reader::auth_revision`].
-    changes: latest::Sender<Option<u64>>,
+    /// Last value of [`Reader::auth_version`].
+    changes: latest::Sender<AuthVersion>,
 }
 
 impl AuthChangeNotifier {
     /// Creates the notifier, and a receiver of the changes.
-    pub(crate) fn new(reader: Reader) -> (Self, latest::Receiver<Option<u64>>) {
-        let (changes, followed) = latest::channel(reader.auth_revision());
+    pub(crate) fn new(reader: Reader) -> (Self, latest::Receiver<AuthVersion>) {
+        let (changes, followed) = latest::channel(reader.auth_version());
         (Self { reader, changes }, followed)
     }
 
     fn notify_if_changed(&self) {
-        let now = self.reader.auth_revision();
+        let now = self.reader.auth_version();
         if *self.changes.borrow() != now {
             self.changes.send_replace(now);
         }
@@ -116,9 +116,9 @@ impl ApplySink for ApplyFanout {
         if !batch.leases.is_empty() {
             self.keeper.send(&batch);
         }
-        // After a recovery, a revision floor raises the revision without changing a key. No filter
-        // would pass that batch, but clients that wait for a revision, and the progress reports of
-        // watches, must still learn of it.
+        // A revision floor raises the revision without changing a key. No filter would pass that
+        // batch, but clients that wait for a revision, and the progress reports of watches, must
+        // still learn of it.
         let is_floor = batch.changes.is_empty() && batch.revision != self.revision;
         self.revision = batch.revision;
         if is_floor {

@@ -7,7 +7,9 @@ mod recovery;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
-use node::{ClusterStep, DiskSpace, MemberHealth, TRAFFIC_STEP, WaitingMember};
+use node::{
+    CertificateValidity, ClusterStep, DiskSpace, MemberHealth, TRAFFIC_STEP, WaitingMember,
+};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -29,6 +31,7 @@ pub(crate) fn table() -> Vec<Route> {
         show: Users, Read, Nothing, scope None, audit Read;
         traffic: Users, Read, Nothing, scope None, audit Read;
         recovery::confirm: Admins, Write, Nothing, scope None, audit Change, retry Harmless;
+        recovery::raise_revision: Admins, Write, Nothing, scope None, audit Change, retry Harmless;
     }
 }
 
@@ -124,7 +127,7 @@ pub(crate) struct MemberDocument {
     role: Role,
     /// Whether it has a vote now.
     votes: bool,
-    /// Whether the leader can reach it; without a leader, whether `served_by` can.
+    /// Whether it has just responded to `served_by`, and the leader, if any, can reach it too.
     reachable: bool,
     /// The newest cluster version that its release supports; 0 until it has started.
     max_cluster_version: u32,
@@ -163,6 +166,9 @@ pub(crate) struct MemberDocument {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(examples("cannot create /backups: Permission denied"))]
     backup_error: Option<String>,
+    /// Earliest expiry of the certificates that it has loaded. Absent without TLS.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    certificate_expires_at: Option<Timestamp>,
     /// Number of committed log entries that it has not applied yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     behind: Option<u64>,
@@ -176,6 +182,12 @@ pub(crate) struct MemberDocument {
     /// difference between members as a finding.
     #[serde(skip)]
     backup_target: Option<String>,
+    /// The folder of an earlier cluster in that target. Clients see it as a finding.
+    #[serde(skip)]
+    unrestored_backups: Option<String>,
+    /// The certificates that it uses. Clients see those that expire soon as findings.
+    #[serde(skip)]
+    certificates: Vec<CertificateValidity>,
     /// Its disk and links that are slow for the timing. Clients see them as findings.
     #[serde(skip)]
     slow_parts: Vec<String>,
@@ -314,6 +326,10 @@ pub(crate) async fn show(
             behind,
             report,
         } = survey.members.get(&member.id).cloned().unwrap_or_default();
+        let certificates = report
+            .as_ref()
+            .map_or_else(Vec::new, |report| report.certificates.clone());
+        let expiry_ms = certificates.iter().map(|each| each.not_after_ms).min();
         MemberDocument {
             id: format!("{:x}", member.id.get()),
             role: match member.votes {
@@ -353,6 +369,11 @@ pub(crate) async fn show(
             backup_target: report
                 .as_ref()
                 .map(|report| report.backup_target().to_owned()),
+            unrestored_backups: report
+                .as_ref()
+                .and_then(|report| report.unrestored_backups.clone()),
+            certificate_expires_at: expiry_ms.and_then(Timestamp::from_ms),
+            certificates,
             lacks_authentication: !rest.handle().auth().is_enabled()
                 && report
                     .as_ref()

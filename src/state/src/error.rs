@@ -40,6 +40,10 @@ pub enum Fault {
         .0.display()
     )]
     DamagedFile(PathBuf),
+    /// A file or folder that fjall has not written keeps it from opening the store. The text has
+    /// the remedy.
+    #[error("{} does not belong to the store. Move it out of the data directory", .0.display())]
+    StrayFile(PathBuf),
     /// The store has data without our mark. Choose another directory.
     #[error("the store holds data of another program")]
     ForeignData,
@@ -49,6 +53,19 @@ pub enum Fault {
         /// The format number in the store.
         found: u8,
         /// The format number that this build reads and writes.
+        known: u8,
+    },
+    /// A later release of fjall has written the store's files. Start the release that wrote them.
+    #[error(
+        "{} names format {found} of the storage engine, this build reads format {known}",
+        .marker.display()
+    )]
+    NewerFjallFormat {
+        /// The file with the format number.
+        marker: PathBuf,
+        /// The number in that file.
+        found: u8,
+        /// The number that this build reads and writes.
         known: u8,
     },
     /// The store or a log entry is at a cluster version that this build does not support. Start the

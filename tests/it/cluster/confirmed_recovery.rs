@@ -267,6 +267,41 @@ fn a_member_with_a_quorum_discards_the_request_to_recover() {
     assert_undisturbed(&site);
 }
 
+#[test]
+fn fencing_tokens_rise_when_a_recovery_is_undone_as_in_the_runbook() {
+    let mut site = start_site();
+    serve_backup_alone(&mut site);
+    let mut highest = token(&site, "n1");
+    site.kill("n1");
+    site.empty("n1");
+    for name in ["n1", "n2", "n3"] {
+        site.start(name, &[]);
+    }
+    site.client("n2", "raise-revision")
+        .fails_with("confirm this with --yes");
+    assert!(token(&site, "n2") < highest, "only the command raises them");
+
+    // Two of the members have to forward it.
+    for name in ["n2", "n3", "n1"] {
+        let output = run(&site, name, "raise-revision --yes");
+        let revision = output.strip_prefix("raised the revision to ").unwrap();
+        let revision: u64 = revision.parse().unwrap();
+        assert!(revision > highest);
+        highest = token(&site, name);
+        assert!(highest > revision);
+    }
+    assert_eq!(value(&site, "n1"), "after");
+
+    // The backup knows nothing of these revisions.
+    for name in ["n1", "n2", "n3"] {
+        site.kill(name);
+        site.empty(name);
+    }
+    restore(&site, "n1");
+    site.start("n1", &[]);
+    assert!(token(&site, "n1") > highest);
+}
+
 /// Starts n1, n2 and n3, and saves the file `backup`. The folders of n4 and n5 exist too.
 fn start_site() -> Site {
     let mut site = Site::init(&["n1", "n2", "n3"], &["n4", "n5"]);

@@ -411,7 +411,8 @@ impl Search<'_> {
                 "waiting for {}: a new cluster begins when all members of --initial-cluster are \
                  there. If a member still has data, add it to the list, and this one joins its \
                  cluster. Only if none has: take those that will never come out of the list on all \
-                 members, which then begin an empty cluster",
+                 members, which then begin an empty cluster. If that replaces a lost one, see \
+                 docs/operations/raise-revision.md",
                 missing.join(", ")
             ),
             Some(why) => format!(

@@ -20,10 +20,6 @@ const EPOCH_MS: u64 = 1_735_689_600_000;
 /// most 14 digits until 2040. Lua prints no more digits, and would round a longer fencing token.
 const REVISIONS_PER_MS: u64 = 200;
 
-/// End of the scale. Many JSON parsers keep integers exact only below 2^53 (RFC 8259, section 6),
-/// so this leaves half of that range for the cluster's own writes.
-pub(super) const SCALE_END: i64 = 1 << 52;
-
 /// Increase of the revision if the clock is of no use.
 const FALLBACK_BUMP: i64 = 1_000_000_000;
 
@@ -35,12 +31,9 @@ pub(crate) fn first_revision(last: Revision, time_ms: u64) -> Revision {
     } else {
         time_ms
     };
-    let by_clock = time_ms
-        .saturating_sub(EPOCH_MS)
-        .saturating_mul(REVISIONS_PER_MS);
-    match i64::try_from(by_clock) {
-        Ok(revision) if last.get() < revision && revision < SCALE_END => Revision::new(revision),
-        Ok(_) | Err(_) => {
+    match revision_by_clock(time_ms) {
+        Some(revision) if last < revision => revision,
+        Some(_) | None => {
             tracing::warn!(
                 "the clock does not fit revision {last}, which rises by {FALLBACK_BUMP} instead. \
                  Another recovery from these data can repeat fencing tokens: check the clock"
@@ -48,6 +41,17 @@ pub(crate) fn first_revision(last: Revision, time_ms: u64) -> Revision {
             Revision::new(last.get().saturating_add(FALLBACK_BUMP))
         }
     }
+}
+
+/// A revision above all that clusters have reached by `time_ms`, in milliseconds since 1970. `None`
+/// if that time is so late that the revision would reach [`Revision::JUMP_LIMIT`].
+#[must_use]
+pub fn revision_by_clock(time_ms: u64) -> Option<Revision> {
+    let revision = time_ms
+        .saturating_sub(EPOCH_MS)
+        .saturating_mul(REVISIONS_PER_MS);
+    let revision = Revision::new(i64::try_from(revision).ok()?);
+    (revision < Revision::JUMP_LIMIT).then_some(revision)
 }
 
 /// The id of the next entry in the same term.

@@ -18,7 +18,6 @@ use futures::future::join;
 use model::{ClusterId, Revision, Succession, Wire};
 use transport::{Dialer, Peer, ProbeResponse};
 
-use super::first_entry::SCALE_END;
 use super::origin;
 use crate::Owner;
 use crate::membership::probe::{confirmed_leader, has_yielded, probe_with_yielded, successions};
@@ -104,7 +103,7 @@ impl Survey {
         let revisions = rivals.map(|reply| reply.yielded_revision);
         Revision::new(
             revisions
-                .filter(|revision| *revision < SCALE_END)
+                .filter(|revision| *revision < Revision::JUMP_LIMIT.get())
                 .max()
                 .unwrap_or(0),
         )

@@ -222,8 +222,9 @@ impl StartingMember {
             return Ok(Some(
                 "this member has yielded to a cluster that serves another history of its data. It \
                  keeps its data, and serves no clients. To give them up and join that cluster, move \
-                 the data directory away and start again. To keep them, stop that cluster, run \
-                 `quorate recover --data-dir DIR`, and restart this member".to_owned(),
+                 the data directory away and start again, after `quorate raise-revision` in that \
+                 cluster (see docs/operations/raise-revision.md). To keep them, stop that cluster, \
+                 run `quorate recover --data-dir DIR`, and restart this member".to_owned(),
             ));
         }
         Ok(sibling.map(|name| {
@@ -231,7 +232,8 @@ impl StartingMember {
                 "{name} serves another history of this cluster's data, which lacks entries of this \
                  member. This member waits. To give them up and join {name}, move the data \
                  directory away and start again. To keep them, stop the cluster of {name}, and \
-                 restart this member"
+                 restart this member. In both cases, the remaining cluster needs `quorate \
+                 raise-revision` before it grants locks (see docs/operations/raise-revision.md)"
             )
         }))
     }

@@ -8,6 +8,9 @@ use std::path::PathBuf;
 use crate::log::small_file;
 use crate::{Error, LogLocation, Owner};
 
+/// The name of the file that marks a member as yielded, without the member's id.
+pub const YIELD_MARK_PREFIX: &str = "yielded-";
+
 /// The location of the mark.
 #[derive(Clone, Debug)]
 pub(crate) struct YieldMark {
@@ -17,7 +20,7 @@ pub(crate) struct YieldMark {
 
 impl YieldMark {
     pub(crate) fn new(log: &LogLocation, owner: Owner) -> Self {
-        let name = format!("yielded-{:x}", owner.member.get());
+        let name = format!("{YIELD_MARK_PREFIX}{:x}", owner.member.get());
         Self {
             log: log.clone(),
             path: log.dir.with_file_name(name),

@@ -127,11 +127,16 @@ pub fn open_state(
 /// ours, or if this build does not know its format.
 const fn is_lost(fault: &Fault) -> bool {
     match fault {
-        Fault::Storage(_) | Fault::Unread | Fault::DamagedFile(_) | Fault::Damaged(_) => true,
+        Fault::Storage(_)
+        | Fault::Unread
+        | Fault::DamagedFile(_)
+        | Fault::StrayFile(_)
+        | Fault::Damaged(_) => true,
         Fault::Locked(_)
         | Fault::ForeignDirectory { .. }
         | Fault::ForeignData
         | Fault::UnknownFormat { .. }
+        | Fault::NewerFjallFormat { .. }
         | Fault::UnsupportedClusterVersion(_)
         | Fault::MalformedChunk(_)
         | Fault::Superseded

@@ -1,26 +1,51 @@
-//! Command `confirm-recovery`.
+//! Commands `confirm-recovery` and `raise-revision`.
 
-use client::Method;
+use client::{Method, Quorate};
 use serde_json::json;
 
+use crate::confirmation::ask_to_continue;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::recipes::rest::{Document, send_with_key};
+use crate::recipes::rest::{Document, send_with_key, with_key};
+
+const RAISE_WARNING: &str = "This raises the revision, and so all new fencing tokens, to a number \
+    of about 14 digits. Whatever stores them needs 64-bit integers. You cannot undo this.";
 
 pub(crate) async fn confirm(context: &Context, former: u64) -> Result<(), Exit> {
     let path = format!("cluster/recoveries/{former:x}/confirmation");
-    // Members of the former cluster may still run without a quorum. The request can be repeated, so
-    // it leaves a silent endpoint, unlike other writes, and gets the time to try each.
+    send_with_key(client(context)?.request(Method::PUT, &path)).await?;
+    context.out.show(&Document {
+        json: json!({ "confirmed": true }),
+        lines: |_| "the recovery is confirmed\n".to_owned(),
+    })
+}
+
+pub(crate) async fn raise_revision(context: &Context, is_confirmed: bool) -> Result<(), Exit> {
+    if !is_confirmed {
+        eprintln!("{RAISE_WARNING}");
+        ask_to_continue().map_err(|error| Exit::failed(error.to_string()))?;
+    }
+    let client = client(context)?;
+    let response = with_key(client.request(Method::POST, "cluster/revision/raise")).await?;
+    let revision: i64 = response
+        .headers
+        .get("revision")
+        .and_then(|value| value.to_str().ok()?.parse().ok())
+        .ok_or_else(|| Exit::failed("the response lacks the header Revision"))?;
+    context.out.show(&Document {
+        json: json!({ "revision": revision }),
+        lines: |json| format!("raised the revision to {}\n", json["revision"]),
+    })
+}
+
+/// Members of an abandoned cluster may still run without a quorum. These requests can be repeated,
+/// so they leave a silent endpoint, unlike other writes, and this client has the time to try each.
+fn client(context: &Context) -> Result<Quorate, Exit> {
     let config = &context.config;
     let timeout = config
         .endpoints
         .iter()
         .map(|_| config.request_timeout)
         .sum();
-    let client = context.sdk_builder().timeout(timeout).build()?;
-    send_with_key(client.request(Method::PUT, &path)).await?;
-    context.out.show(&Document {
-        json: json!({ "confirmed": true }),
-        lines: |_| "the recovery is confirmed\n".to_owned(),
-    })
+    Ok(context.sdk_builder().timeout(timeout).build()?)
 }

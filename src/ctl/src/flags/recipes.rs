@@ -39,6 +39,16 @@ pub(crate) enum Recipe {
         #[arg(value_parser = |text: &str| u64::from_str_radix(text, 16))]
         old_id: u64,
     },
+    /// Raises new fencing tokens above those of lost writes
+    ///
+    /// Run it as root before clients take locks again, if you have undone a recovery, rolled back
+    /// the volumes, or replaced a cluster by an empty one. The new revision comes from the member's
+    /// clock, as after a restore. Keys, held locks and watches stay, and a repetition is harmless.
+    RaiseRevision {
+        /// Does not ask for confirmation
+        #[arg(short, long)]
+        yes: bool,
+    },
     /// Lists the locks, elections, queues and all else in a namespace
     #[command(after_help = EXIT_CODES)]
     List {

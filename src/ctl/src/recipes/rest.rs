@@ -168,8 +168,13 @@ pub(crate) async fn call(
 /// As [`send`], but the SDK also retries a PUT or DELETE after an unknown outcome, because it has
 /// an idempotency key. The member refuses that key if a duplicate could still do harm.
 pub(crate) async fn send_with_key(request: RawRequest) -> Result<Value, Exit> {
+    send(with_key(request)).await
+}
+
+/// Adds a random idempotency key.
+pub(crate) fn with_key(request: RawRequest) -> RawRequest {
     let [high, low] = [0, 1].map(|half| RandomState::new().hash_one(half));
-    send(request.header("idempotency-key", &format!("{high:016x}{low:016x}"))).await
+    request.header("idempotency-key", &format!("{high:016x}{low:016x}"))
 }
 
 /// Returns the document of the response, or its text if it is not JSON.

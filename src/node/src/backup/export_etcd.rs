@@ -9,7 +9,7 @@ use std::path::Path;
 use bolt::{
     EtcdAccess, EtcdAuth, EtcdKeyValue, EtcdLease, EtcdPermission, EtcdRole, EtcdUser, EtcdWriter,
 };
-use model::{Access, EventKind, KeyValue, Permission};
+use model::{Access, EventKind, KeyValue, Permission, Revision};
 use state::{Auth, EventDump, Fault};
 use thiserror::Error;
 
@@ -50,15 +50,24 @@ pub fn export_etcd(
         dump.read(&piece)?;
     }
     let mut writer = EtcdWriter::new(output)?;
+    let mut last_change = Revision::FIRST;
     for event in dump.finish()? {
         let event = event?;
+        last_change = event.kv.mod_revision;
         writer.event(etcd_key_value(event.kv), event.kind == EventKind::Delete)?;
     }
     let leases = state
         .leases
         .iter()
         .map(|&(id, ttl)| EtcdLease { id: id.get(), ttl });
-    writer.finish(state.compact_revision.get(), leases, etcd_auth(&state.auth))?;
+    // etcd continues after its last change or compaction. So if the revision was raised after the
+    // last change, only a compaction keeps the fencing tokens from falling.
+    let compacted = if last_change < state.revision {
+        state.revision
+    } else {
+        state.compact_revision
+    };
+    writer.finish(compacted.get(), leases, etcd_auth(&state.auth))?;
     output.sync_all()?;
     Ok(status)
 }

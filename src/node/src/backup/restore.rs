@@ -120,7 +120,11 @@ pub enum RestoreError {
     )]
     NeverFlushed(String),
     /// The increase of the revision is too large.
-    #[error("--bump-revision leads to a revision beyond all that there are")]
+    #[error(
+        "--bump-revision must lead to a revision below {}, so that clients do not round fencing \
+         tokens",
+        Revision::JUMP_LIMIT
+    )]
     BumpTooLarge,
     /// The members of the new cluster contradict each other.
     #[error(transparent)]
@@ -391,6 +395,7 @@ fn make_at(
             .revision
             .get()
             .checked_add_unsigned(by)
+            .filter(|sum| by == 0 || *sum < Revision::JUMP_LIMIT.get())
             .ok_or(RestoreError::BumpTooLarge)
     };
     let revision = config.bump.map(bumped).transpose()?;

@@ -20,6 +20,8 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use consensus::YIELD_MARK_PREFIX;
+
 use crate::lifecycle::failure::Failure;
 use crate::lifecycle::log_dir::{CURRENT, move_dir, sync_folder_of};
 
@@ -99,6 +101,7 @@ impl DataDir<'_> {
         if self.at(LEFT).exists() {
             self.set_aside(LOG)?;
             self.set_aside(STATE)?;
+            self.forget_yielding()?;
             fs::remove_file(self.at(LEFT))?;
             sync_folder_of(&self.at(LEFT))?;
         }
@@ -203,10 +206,23 @@ impl DataDir<'_> {
             self.set_aside(STATE)?;
             move_dir(&next.join(STATE), &self.at(STATE), CURRENT)?;
         }
+        self.forget_yielding()?;
         self.forget_request()?;
         // One rename both ends the exchange and uses up the flag, so no crash can separate the two.
         fs::rename(next.join(COMPLETE), self.at(FORCED))?;
         sync_folder_of(&next)
+    }
+
+    /// Deletes the mark of a member whose data were set aside. It has no effect on later data, but
+    /// would tell an operator that they are the only copy of some writes.
+    fn forget_yielding(self) -> io::Result<()> {
+        for entry in fs::read_dir(self.0)? {
+            let name = entry?.file_name();
+            if name.to_string_lossy().starts_with(YIELD_MARK_PREFIX) {
+                fs::remove_file(self.0.join(name))?;
+            }
+        }
+        Ok(())
     }
 
     fn set_aside(self, name: &str) -> io::Result<()> {
@@ -246,6 +262,27 @@ mod tests {
 
     fn both(content: &str) -> [Option<String>; 2] {
         [LOG, STATE].map(|_| Some(content.to_owned()))
+    }
+
+    #[test]
+    fn the_mark_of_a_yielded_member_stays_as_long_as_its_data() {
+        let folder = tempfile::tempdir().unwrap();
+        let data = DataDir(folder.path());
+        let mark = data.at("yielded-1f");
+        fill(folder.path(), "yielded");
+        record(&mark).unwrap();
+        fill(&data.at(NEXT), "interrupted");
+        data.settle().unwrap();
+        assert!(mark.exists());
+
+        fill(&data.at(NEXT), "recovered");
+        data.begin_next().unwrap();
+        assert!(!mark.exists());
+
+        record(&mark).unwrap();
+        data.leave().unwrap();
+        data.settle().unwrap();
+        assert!(!mark.exists());
     }
 
     #[test]

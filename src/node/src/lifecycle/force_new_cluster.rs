@@ -4,8 +4,8 @@
 //! The request counts for one start, whatever its outcome. Otherwise a flag that stays in the
 //! settings would split the cluster after the next power failure. For the same reason, a running
 //! member discards the request as soon as a quorum confirms its leader. A sole voter keeps it,
-//! because it is its own quorum, so a confirmation proves nothing. It still needs a recovery if its
-//! disk was rolled back.
+//! because it is its own quorum, so a confirmation proves nothing. It may still need a recovery if
+//! its disk was rolled back.
 
 use std::io;
 use std::path::Path;

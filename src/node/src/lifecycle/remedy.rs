@@ -127,11 +127,16 @@ const fn for_log(error: &LogError) -> &'static str {
 /// The remedy, unless the text of `fault` has one.
 const fn for_store(fault: &Fault) -> Option<&'static str> {
     match fault {
-        Fault::Unread | Fault::DamagedFile(_) | Fault::UnsupportedClusterVersion(_) => None,
+        Fault::Unread
+        | Fault::DamagedFile(_)
+        | Fault::StrayFile(_)
+        | Fault::UnsupportedClusterVersion(_) => None,
         Fault::Storage(_) | Fault::NoSpace => Some(CHECK_ACCESS),
         Fault::Locked(_) => Some(END_PROCESS),
         Fault::ForeignDirectory { .. } | Fault::ForeignData => Some(CHECK_PATH),
-        Fault::UnknownFormat { .. } | Fault::MalformedEntry { .. } => Some(USE_ITS_RELEASE),
+        Fault::UnknownFormat { .. }
+        | Fault::NewerFjallFormat { .. }
+        | Fault::MalformedEntry { .. } => Some(USE_ITS_RELEASE),
         Fault::Damaged(_) => Some(RESTORE),
         Fault::MalformedChunk(_)
         | Fault::Superseded

@@ -1,10 +1,10 @@
-//! Proposals that follow a recovery: an operator's confirmation, and a revision above that of a
-//! cluster that has yielded.
+//! Proposals that follow a recovery: an operator's confirmation, and a revision above those of an
+//! abandoned history.
 
 use std::time::Duration;
 
-use consensus::Leadership;
-use model::{ClusterId, ClusterRecord, Command, Identity, Succession};
+use consensus::{Leadership, revision_by_clock};
+use model::{ClusterId, ClusterRecord, Command, Identity, Revision, Succession};
 use tokio::time::sleep;
 
 use crate::context::Context;
@@ -49,6 +49,32 @@ impl Cluster<'_> {
         let command = Command::Cluster(ClusterRecord::Confirmation(former));
         self.handle.propose(identity, command).await?;
         Ok(true)
+    }
+
+    /// Raises the revision to the one at which a recovery would begin now, and returns the new
+    /// revision. Returns `None`, and writes nothing, if this member's clock does not fit the
+    /// present one, because the clock then says nothing about the revisions of other histories.
+    ///
+    /// The caller cannot choose the revision. A later restore would begin below one that is ahead
+    /// of the clock, and repeated calls would add up.
+    ///
+    /// # Errors
+    ///
+    /// A rejection of a client that is not root. [`Error::Unavailable`], [`Error::Fault`]: a retry
+    /// is safe.
+    pub async fn raise_revision(self, identity: Identity) -> Result<Option<Revision>, Error> {
+        // Catch up first, so that the rights and the revision are current.
+        self.handle.confirm_reads().await?;
+        self.handle.auth().permit_root(&identity)?;
+        let before = self.handle.revision();
+        let by_clock = revision_by_clock(self.handle.wall_clock_ms());
+        let Some(floor) = by_clock.filter(|floor| *floor >= before) else {
+            return Ok(None);
+        };
+        let command = Command::Cluster(ClusterRecord::RevisionFloor(floor));
+        let (revision, _) = self.handle.propose(identity, command).await?;
+        tracing::info!(from = %before, to = %revision, "an operator has raised the revision");
+        Ok(Some(revision))
     }
 }
 

@@ -1,4 +1,4 @@
-//! The confirmation of a recovery.
+//! An operator's steps after a disaster: confirming a recovery, and raising the revision.
 
 use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
@@ -7,7 +7,9 @@ use model::ClusterId;
 
 use crate::problem::{Kind, Problem};
 use crate::request::call::Call;
+use crate::request::caller::Caller;
 use crate::request::path::Params;
+use crate::request::query::Query;
 use crate::request::reply::no_content;
 use crate::state::Rest;
 
@@ -62,6 +64,41 @@ pub(crate) async fn confirm(
                 former.get()
             ),
         ))
+    }
+}
+
+/// Raise the revision. New fencing tokens are then above those of a cluster or of writes that were
+/// given up. For administrators.
+///
+/// The new revision comes from the member's clock, as after a restore, and is below 2^52. Keys,
+/// claims and watches stay as they are. This cannot be undone.
+#[utoipa::path(
+    post,
+    path = "/cluster/revision/raise",
+    operation_id = "raiseRevision",
+    tag = "cluster",
+    responses(
+        (status = 204, description = "The header `Revision` has the new revision"),
+        (status = 403, description = "`permission-denied`"),
+        (status = 409, description = "`revision-ahead-of-clock`"),
+    )
+)]
+pub(crate) async fn raise_revision(
+    State(rest): State<Rest>,
+    caller: Caller,
+    _: Query<()>,
+) -> Result<Response, Problem> {
+    let raised = rest.handle().cluster().raise_revision(caller.identity());
+    match raised.await.map_err(Problem::from_write_error)? {
+        Some(revision) => Ok(no_content(revision)),
+        None => Err(Problem::new(
+            Kind::RevisionAheadOfClock,
+            format!(
+                "the clock of this member gives no revision above {}, so nothing has changed. \
+                 Check that clock, and see docs/operations/raise-revision.md",
+                rest.handle().revision()
+            ),
+        )),
     }
 }
 

@@ -47,7 +47,8 @@ problems! {
     Unauthenticated("unauthenticated", UNAUTHORIZED, "The request is not authenticated"):
         "Authentication is on, and the request has no valid token. Send one as `Authorization: \
          Bearer …`; POST /v3/auth/authenticate issues a token for a name and a password. A token \
-         is invalid after it has expired, and after a change of users or roles. Nothing was \
+         is invalid after it has expired, and after a change of users or roles. An invalid \
+         service token or OIDC token is refused also while authentication is off. Nothing was \
          changed.";
     PermissionDenied("permission-denied", FORBIDDEN, "The caller lacks a permission"):
         "No role of the user covers all keys that the request reads or writes. A lock needs read \
@@ -115,6 +116,10 @@ problems! {
         "A semaphore with claims and a configuration with clients cannot \
          be deleted. Neither can the newest release of a configuration, or the live one. GET \
          shows the users of the resource. Try again when they are gone.";
+    RevisionAheadOfClock("revision-ahead-of-clock", CONFLICT, "The clock gives no higher revision"):
+        "A member derives a raised revision from its clock. That clock is wrong, or an earlier \
+         jump of the revision went further. Nothing was written. Correct the clock, or restore a \
+         backup with --bump-revision.";
     RevisionCompacted("revision-compacted", GONE, "The revision was compacted"):
         "The store has no history before the compact revision. Read at the latest revision, and \
          continue from there.";

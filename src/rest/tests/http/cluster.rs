@@ -4,7 +4,7 @@ use http::Method;
 use serde_json::{Value, json};
 use testkit::Poller;
 
-use crate::support::{Issuer, RestMember, log_in, seconds, secured};
+use crate::support::{Issuer, RestMember, joined, log_in, seconds, secured};
 
 #[tokio::test]
 async fn a_member_reports_its_health_and_traffic() {
@@ -120,5 +120,41 @@ async fn callers_can_read_their_identity() {
     for path in ["/v1/me", "/v1/cluster", "/v1/cluster/traffic"] {
         client.get(path).await.problem(401, "unauthenticated");
     }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_raised_revision_harms_no_holder_waiter_or_watcher() {
+    const CLAIMS: &str = "/v1/locks/job/claims";
+    let member = RestMember::start().await;
+    let client = member.client;
+    let holder = client.post(CLAIMS, r#"{"ttl":"5m"}"#).await;
+    holder.expect(201);
+    let waiter = tokio::spawn(client.post(CLAIMS, r#"{"ttl":"5m","wait":"1m"}"#));
+    client.until_waiting("job", 1).await;
+    let mut live = client.watch("prefix=a/", &[]).await;
+    assert_eq!(live.line().await, "retry: 2000");
+    let cursor = live.expect("snapshot").await.id;
+
+    let raised = client.post("/v1/cluster/revision/raise", "").await;
+    assert_eq!(raised.status, 204);
+    let raised: i64 = raised.header("revision").parse().unwrap();
+    assert!((1 << 40..1 << 52).contains(&raised), "{raised}");
+
+    let written = client.put("/v1/kv/a/1", "1").await.expect(201);
+    assert!(written["mod_revision"].as_i64().unwrap() > raised);
+    let mut resumed = client
+        .watch("prefix=a/", &[("last-event-id", &cursor)])
+        .await;
+    assert_eq!(resumed.line().await, "retry: 2000");
+    for mut events in [live, resumed] {
+        let change = events.expect("change").await;
+        assert_eq!(change.data["revision"], written["mod_revision"]);
+    }
+    let claim = client.get(holder.header("location")).await.expect(200);
+    assert_eq!(claim["state"], "held");
+    assert_eq!(claim["token"], holder.json()["token"]);
+    client.delete(holder.header("location")).await;
+    assert_eq!(joined(waiter).await.expect(201)["state"], "held");
     member.stop().await;
 }

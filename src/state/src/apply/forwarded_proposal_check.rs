@@ -3,7 +3,7 @@
 //! again at each restart.
 
 use bytes::Bytes;
-use model::{AuthCommand, ClusterRecord, Command, Proposal};
+use model::{AuthCommand, ClusterRecord, Command, Proposal, Revision};
 use recipes::Proposer;
 use thiserror::Error;
 
@@ -57,14 +57,14 @@ pub fn check_forwarded(encoded: &Bytes) -> Result<(), ForwardError> {
         Command::LeaseCheckpoint(checkpoints) => checkpoints.is_empty(),
         _ => false,
     };
-    // No client requests these, and only the leader proposes them. They are refused under any
-    // identity, because an unsupported cluster version, or a revision that overflows, would stop
-    // all members.
-    let is_the_leaders = matches!(
-        command,
-        Command::RaiseClusterVersion(_) | Command::Cluster(ClusterRecord::RevisionFloor(_))
-    );
-    let is_refused = is_the_leaders || proposal.identity.is_cluster() && !is_a_followers;
+    // No client can request these. They are refused under any identity, because an unsupported
+    // cluster version, or a revision that overflows, would stop all members.
+    let is_dangerous = match command {
+        Command::RaiseClusterVersion(_) => true,
+        Command::Cluster(ClusterRecord::RevisionFloor(floor)) => *floor >= Revision::JUMP_LIMIT,
+        _ => false,
+    };
+    let is_refused = is_dangerous || proposal.identity.is_cluster() && !is_a_followers;
     if is_refused {
         Err(ForwardError::OfTheCluster)
     } else {

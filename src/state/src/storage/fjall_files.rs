@@ -26,6 +26,9 @@ use xxhash_rust::xxh3::Xxh3Default;
 use crate::Fault;
 use crate::storage::PARTITION_STARTS;
 
+/// The format number that the pinned fjall writes.
+const FORMAT: u8 = 3;
+
 /// The keyspace of the first partition. fjall numbers keyspaces in the order of their creation.
 const LIVE_KEYSPACE: usize = 1;
 
@@ -60,6 +63,7 @@ pub(super) fn prepare(store: &Path) -> Result<(), Fault> {
     // fjall's own tables are small, and list the keyspaces that it keeps.
     let (_, catalog) = read_manifest(&keyspace(store, 0))?;
     catalog.iter().try_for_each(TableFile::verify)?;
+    check_names(store)?;
     // Without its journal, fjall would begin its sequence numbers again. Old records would then
     // hide new ones.
     for name in ["0.jnl", "lock"] {
@@ -108,15 +112,59 @@ pub(super) fn read<T>(path: &Path, decode: impl FnOnce(File) -> io::Result<T>) -
 
 /// The tables in the verified manifests of a store.
 fn tables(store: &Path) -> Result<Vec<TableFile>, Fault> {
-    read(&store.join("version"), |file| {
-        require(read_array(file)? == *b"FJL\x03")
-    })?;
+    check_format(store)?;
     let mut all = Vec::new();
     for id in 0..=PARTITION_STARTS.len() {
         let (_, tables) = read_manifest(&keyspace(store, id))?;
         all.extend(tables);
     }
     Ok(all)
+}
+
+/// Tells a newer format from a damaged marker, because a member replaces a damaged store.
+///
+/// The marker has no checksum, so a higher number could be damage too. But a refusal loses nothing,
+/// whereas a replacement on each member would lose all data. No release has written a lower number.
+fn check_format(store: &Path) -> Result<(), Fault> {
+    let marker = store.join("version");
+    match read(&marker, read_array::<4>)? {
+        [b'F', b'J', b'L', FORMAT] => Ok(()),
+        [b'F', b'J', b'L', found] if found > FORMAT => Err(Fault::NewerFjallFormat {
+            marker,
+            found,
+            known: FORMAT,
+        }),
+        _ => Err(Fault::DamagedFile(marker)),
+    }
+}
+
+/// Finds the files and folders at which fjall would panic, or fail without naming them.
+fn check_names(store: &Path) -> Result<(), Fault> {
+    let is_number = |name: &str| name.parse::<u64>().is_ok();
+    check_entries(&store.join("keyspaces"), |path, name| {
+        path.is_file() || is_number(name)
+    })?;
+    for id in 0..=PARTITION_STARTS.len() {
+        check_entries(&keyspace(store, id).join("tables"), |path, name| {
+            let is_from_macos = name == ".DS_Store" || name.starts_with("._");
+            is_from_macos || is_number(name) && !path.is_dir()
+        })?;
+    }
+    Ok(())
+}
+
+fn check_entries(folder: &Path, is_accepted: impl Fn(&Path, &str) -> bool) -> Result<(), Fault> {
+    // fjall creates a missing folder, and reports one that it cannot read.
+    let Ok(entries) = fs::read_dir(folder) else {
+        return Ok(());
+    };
+    for entry in entries {
+        let entry = entry.map_err(Fault::storage)?;
+        if !is_accepted(&entry.path(), &entry.file_name().to_string_lossy()) {
+            return Err(Fault::StrayFile(entry.path()));
+        }
+    }
+    Ok(())
 }
 
 fn keyspace(store: &Path, id: usize) -> PathBuf {

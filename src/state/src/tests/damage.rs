@@ -96,6 +96,42 @@ fn a_truncated_or_missing_file_is_named_and_nothing_else_is_deleted() {
 }
 
 #[test]
+fn only_a_higher_number_in_the_version_marker_is_no_damage() {
+    let harness = closed();
+    let marker = harness.path().join("1/version");
+    for content in ["FJL\x02", "FJL\0", "FKL\x04", "\0\0\0\0"] {
+        fs::write(&marker, content).unwrap();
+        let fault = harness.location.open().err();
+        assert!(matches!(fault, Some(Fault::DamagedFile(_))), "{fault:?}");
+    }
+    // A newer format may have other files.
+    fs::write(&marker, "FJL\x04").unwrap();
+    fs::remove_dir_all(harness.path().join("1/keyspaces")).unwrap();
+    assert!(matches!(
+        harness.location.open(),
+        Err(Fault::NewerFjallFormat { found: 4, .. })
+    ));
+}
+
+#[test]
+fn a_stray_file_or_folder_is_named_and_its_removal_suffices() {
+    let harness = closed();
+    let before = records(&harness);
+    let tables = keyspaces(&harness)[1].join("tables");
+    let file = tables.join("7.bak");
+    fs::write(&file, "").unwrap();
+    assert_refused(&harness, &file);
+    fs::remove_file(file).unwrap();
+    for folder in [tables.join("999"), harness.path().join("1/keyspaces/1.bak")] {
+        fs::create_dir(&folder).unwrap();
+        assert_refused(&harness, &folder);
+        fs::remove_dir(folder).unwrap();
+    }
+    fs::write(tables.join(".DS_Store"), "").unwrap();
+    assert_eq!(records(&harness), before);
+}
+
+#[test]
 fn a_table_of_another_partition_is_refused() {
     let mut harness = Harness::on_disk();
     // One flush gives the tables of old versions and of events the same number.

@@ -1,8 +1,9 @@
 //! A revision floor leaves a gap in the revisions, and keeps the history.
 
-use model::{ClusterRecord, Command, RangeRequest, Revision};
+use model::{ClusterRecord, Command, Identity, Proposal, RangeRequest, Revision};
 
 use super::harness::{Harness, compact, put, read};
+use crate::check_forwarded;
 
 fn floor(revision: i64) -> Command {
     Command::Cluster(ClusterRecord::RevisionFloor(Revision::new(revision)))
@@ -47,4 +48,21 @@ fn a_revision_floor_only_raises_the_revision() {
         assert_history(&harness, 50);
         assert_eq!(harness.put("k", "e").get(), 201);
     }
+}
+
+#[test]
+fn a_member_forwards_a_revision_floor_only_for_a_client_and_below_the_limit() {
+    let is_accepted = |identity, revision| {
+        let proposal = Proposal {
+            id: 1,
+            proposed_at_ms: 0,
+            budget: Proposal::UNLIMITED,
+            identity,
+            command: floor(revision),
+        };
+        check_forwarded(&proposal.encode()).is_ok()
+    };
+    assert!(is_accepted(Identity::default(), (1 << 52) - 1));
+    assert!(!is_accepted(Identity::default(), 1 << 52));
+    assert!(!is_accepted(Identity::cluster(), 100));
 }

@@ -335,20 +335,18 @@ async fn a_revision_that_was_set_forward_makes_all_before_it_compacted() {
     );
     node.stop().await.unwrap();
 
-    let too_far = RestoreConfig {
-        bump: Some(RevisionBump(u64::MAX)),
-        ..into(folder.path().join("far"))
-    };
-    assert!(
-        restore(&file, &too_far)
-            .unwrap_err()
-            .to_string()
-            .contains("a revision beyond all that there are")
-    );
-    assert!(!folder.path().join("far").exists());
+    for bump in [1 << 52, u64::MAX] {
+        let too_far = RestoreConfig {
+            bump: Some(RevisionBump(bump)),
+            ..into(folder.path().join("far"))
+        };
+        let refusal = restore(&file, &too_far).unwrap_err().to_string();
+        assert!(refusal.contains("below 4503599627370496"), "{refusal}");
+        assert!(!folder.path().join("far").exists());
+    }
 }
 
-/// Its disk may have been rolled back, and only a recovery raises the fencing tokens.
+/// Its disk may have been rolled back, and a recovery raises the fencing tokens before it serves.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sole_voter_begins_a_new_cluster_once_for_each_request() {
     let (folder, _) = saved().await;
