@@ -140,10 +140,10 @@ lint-other: ## Checks the dependencies, the API's compatibility, the console, sc
 
 ##@ Long campaigns
 .PHONY: test-long long-clients sim sim-validated bugs faults kills overload memory soak churn age wan fuzz
-.PHONY: upgrade scenarios restarts fleet macos kubernetes round-trip keycloak advisories
+.PHONY: upgrade scenarios fleet routine macos kubernetes round-trip keycloak deployments advisories
 
 # .github/workflows/nightly.yml has a job for each of these.
-test-long: CAMPAIGNS = long-clients macos upgrade round-trip keycloak scenarios restarts fleet faults kills overload memory soak age wan fuzz sim sim-validated bugs
+test-long: CAMPAIGNS = long-clients macos upgrade round-trip keycloak deployments scenarios fleet routine faults kills overload memory soak age wan fuzz sim sim-validated bugs
 test-long: ## The targets of this group except churn, kubernetes and advisories, or only CAMPAIGNS="kills sim"
 	SEEDS=2000 scripts/stages.sh $(CAMPAIGNS)
 
@@ -215,14 +215,13 @@ scenarios: test-program ## Each scenario of sdk/tests with each SDK
 	tests/clients/run.sh --install sdk
 	tests/clients/sdk.sh each "$(TARGET_DIR)/debug/quorate"
 
-restarts: ROUNDS ?= 10
-restarts: test-program ## Restarts three replicas of each example service under load, ROUNDS=n times
-	tests/clients/run.sh --install services
-	ROUNDS=$(ROUNDS) tests/clients/sdk.sh services "$(TARGET_DIR)/debug/quorate"
-
 fleet: test-program ## nginx, a browser and each SDK follow a configuration through bad releases and outages
 	tests/clients/run.sh --install fleet
 	tests/clients/sdk.sh full-fleet "$(TARGET_DIR)/debug/quorate"
+
+routine: $(if $(PROGRAM),,build) ## Clients run through an operator's routine work; takes PROGRAM and ONLY="rotate_ca restart"
+	tests/routine/run.sh full "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" \
+		--output "$(TARGET_DIR)/routine" --only $(ONLY)
 
 macos: ## Checks that the program compiles for macOS
 	scripts/macos.sh
@@ -235,6 +234,9 @@ round-trip: $(if $(PROGRAM),,test-program) ## Moves kube-apiserver from etcd to 
 
 keycloak: $(if $(PROGRAM),,test-program) ## Follows the OIDC guide with a real Keycloak; takes PROGRAM
 	tests/keycloak/run.sh "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)"
+
+deployments: $(if $(PROGRAM),,test-program) ## The deb under systemd, and the compose file in Docker; needs root; takes PROGRAM and ONLY=compose
+	tests/deployments/run.sh "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)" $(ONLY)
 
 advisories: ## Known vulnerabilities of dependencies; needs the network
 	scripts/deny.sh advisories

@@ -15,6 +15,7 @@ ready_program=${1:+$(realpath "$1")}
 cd "$(dirname "$0")/.."
 umask 022
 . deploy/zig.sh
+. deploy/pack.sh
 
 python_packages=(zstandard==0.26.0 certifi==2026.10.19.post1 setuptools==80.9.0)
 cargo_packages=(cargo-cyclonedx@0.5.10)
@@ -35,7 +36,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 main() {
-    local architecture folders=()
+    local architecture folder folders=()
     install_tools
     [ -n "$ready_program" ] || compile
     rm -rf dist
@@ -43,8 +44,10 @@ main() {
     write_common_files
     for architecture in "${architectures[@]}"; do
         pack "$architecture"
-        pack_deb_and_rpm "$architecture"
-        folders+=("$architecture=$work/quorate-$version-linux-$architecture")
+        folder=$work/quorate-$version-linux-$architecture
+        pack_package deb "$architecture" "$version" "$folder" "$PWD/dist"
+        pack_package rpm "$architecture" "$version" "$folder" "$PWD/dist"
+        folders+=("$architecture=$folder")
     done
     deploy/image.sh "dist/quorate-$version-image.tar" "$version" "$(python3 -m certifi)" "${folders[@]}"
     pack_chart
@@ -87,15 +90,7 @@ compiled() { # ARCHITECTURE
 
 # Writes the files that all archives contain besides the program.
 write_common_files() {
-    local program
-    program=$(compiled "$own_architecture")
-    mkdir -p "$work/common/completions"
-    # The shells find their completions by these names.
-    "$program" completion bash >"$work/common/completions/quorate.bash"
-    "$program" completion fish >"$work/common/completions/quorate.fish"
-    "$program" completion zsh >"$work/common/completions/_quorate"
-    "$program" man "$work/common/man"
-    cp -r LICENSE deploy/systemd "$work/common"
+    write_support_files "$(compiled "$own_architecture")" "$work/common"
     deploy/licenses.py "${targets[@]}" >"$work/common/THIRD-PARTY-LICENSES"
 }
 
@@ -111,17 +106,6 @@ pack() { # ARCHITECTURE
     python3 -c 'import sys, zstandard; zstandard.ZstdCompressor(level=12).copy_stream(sys.stdin.buffer, sys.stdout.buffer)' \
         <"$work/$name.debug" >"dist/$name.debug.zst"
 }
-
-# Packs the files of an archive for the package managers.
-pack_deb_and_rpm() ( # ARCHITECTURE
-    local dist=$PWD/dist format
-    cp -r deploy/packages "$work/packages-$1"
-    cd "$work/packages-$1"
-    cp -r "$work/quorate-$version-linux-$1" archive
-    for format in deb rpm; do
-        ARCHITECTURE=$1 VERSION=$version nfpm package --packager "$format" --target "$dist"
-    done
-)
 
 pack_chart() {
     helm package deploy/chart --destination "$work" >/dev/null

@@ -55,7 +55,8 @@ install_tool() { # TOOL
     node-packages) node_packages ;;
     go-client) go_modules "$root/tests/clients/go" ;;
     go-sse) go_modules "$root/tests/clients/sse" ;;
-    java-sse) java_sse ;;
+    java-sse) java_libraries sse "$root/tests/clients/sse/pom.xml" ;;
+    jetcd) java_libraries jetcd "$root/tests/routine/clients/jetcd/pom.xml" ;;
     go-sdk) go_modules "$sdk/go" "$sdk/go/gocron" ;;
     libfaketime) libfaketime || missing "apt-get or micromamba, for libfaketime" ;;
 
@@ -67,7 +68,9 @@ install_tool() { # TOOL
     nginx) has nginx || from_conda nginx=1.31.1 nginx || from_debian nginx nginx || missing nginx ;;
     uwsgi) has uwsgi || install_uwsgi ;;
     keycloak) keycloak ;;
+    debian-machine) debian_machine ;;
     minio) has minio || from_conda minio-server=2025.01.20.14.49.07 minio || missing MinIO ;;
+    prometheus) has "$1" || from_conda "$1=2.34.0" "$1" || from_debian "$1" "$1" || missing "$1" ;;
     redis)
         has redis-server || from_conda redis-server=8 redis-server ||
             from_debian redis-server redis-server || missing redis-server
@@ -144,6 +147,22 @@ container_runtime() {
     [ -x /usr/lib/cni/bridge ] || packages+=(containernetworking-plugins)
     # Run level 1 prevents that the package starts its own containerd.
     [ "${#packages[@]}" = 0 ] || RUNLEVEL=1 from_system "${packages[@]}"
+}
+
+# The files of a minimal Debian with systemd and Docker, and with systemd-nspawn, which boots them.
+# Needs root. It is an archive, so that the cache has no set-user-id programs.
+debian_machine() {
+    local archive=$tools/debian-13.tar keys=$tools/debian/debian-archive-keyring
+    local packages=(systemd{,-container} dbus iproute2 iptables curl ca-certificates passwd
+        docker{.io,-cli,-compose,-buildx})
+    [ ! -e "$archive" ] || return 0
+    { from_debian mmdebstrap mmdebstrap && unpack_debian debian-archive-keyring; } ||
+        missing "apt-get, for mmdebstrap"
+    echo "installing Debian 13 into $archive"
+    mmdebstrap --quiet --variant=apt --format=tar --include="${packages[*]}" \
+        --aptopt='APT::Sandbox::User "root"' \
+        --keyring="$keys/usr/share/keyrings/debian-archive-keyring.gpg" trixie "$archive.new"
+    mv "$archive.new" "$archive"
 }
 
 # Debian 12 has a later patch release than conda-forge. Debian 13 has etcd 3.5.
@@ -324,9 +343,9 @@ go_modules() { # FOLDER...
     done
 }
 
-java_sse() {
+java_libraries() { # NAME POM
     need maven
-    local pom=$root/tests/clients/sse/pom.xml into=$tools/java/sse
+    local pom=$2 into=$tools/java/$1
     ! cmp -s "$pom" "$into/installed.xml" || return 0
     rm -rf "$into"
     maven --quiet --file "$pom" "-DoutputDirectory=$into" \

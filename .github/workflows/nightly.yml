@@ -26,9 +26,10 @@ jobs:
           - upgrade
           - round-trip
           - keycloak
+          - deployments
           - scenarios
-          - restarts
           - fleet
+          - routine
           - faults
           - kills
           - overload

@@ -1,4 +1,3 @@
-# syntax=docker/dockerfile:1
 # An image of the server, on Debian. The build context is the root of the repository:
 #
 #     docker build -f deploy/compose/Dockerfile -t quorate .
@@ -11,7 +10,8 @@ FROM debian:bookworm-slim AS base
 # Volumes that are first mounted here get the same owner.
 RUN install -d -m 700 -o 10001 -g 10001 /var/lib/quorate /etc/quorate
 USER 10001:10001
-ENV ETCD_DATA_DIR=/var/lib/quorate/data
+# A member without a setting for its data directory creates one here.
+WORKDIR /var/lib/quorate
 VOLUME /var/lib/quorate
 EXPOSE 2379 2380
 ENTRYPOINT ["/usr/local/bin/quorate"]

@@ -19,7 +19,8 @@ x-member: &member
   command: [--config-file, /etc/quorate/quorate.yaml]
   depends_on:
     init: { condition: service_completed_successfully }
-  restart: on-failure
+  # A member exits with 0 when Docker stops, so with `on-failure` it would stay off after a reboot.
+  restart: unless-stopped
   # A member needs at most 4.5 s to transfer its leadership and to finish its requests.
   stop_grace_period: 15s
   healthcheck:
@@ -33,7 +34,7 @@ services:
   init:
     <<: *container
     build: { context: ../.., dockerfile: deploy/compose/Dockerfile }
-    command: [init, /etc/quorate, --member=n1=n1, --member=n2=n2, --member=n3=n3]
+    command: [init, /etc/quorate, --data-dir=/var/lib/quorate/data, --member=n1=n1, --member=n2=n2, --member=n3=n3]
     volumes: ["settings:/etc/quorate"]
 
   # Runs a command of the program as the cluster's user root.

@@ -1,4 +1,4 @@
-# The deb and rpm packages. deploy/dist.sh runs nfpm in a folder with these files, and with the
+# The deb and rpm packages. deploy/pack.sh runs nfpm in a folder with these files, and with the
 # unpacked archive in archive/.
 name: quorate
 arch: ${ARCHITECTURE}

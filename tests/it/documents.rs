@@ -46,6 +46,7 @@ const OF_OTHERS: &[&str] = &[
     "--discovery-token",
     // systemctl, useradd
     "--kill-whom",
+    "--no-block",
     "--no-create-home",
     "--now",
     "--shell",
@@ -146,6 +147,8 @@ fn the_unit_and_the_compose_file_use_the_settings_of_init() {
             settings.any(|line| line.contains("--config-file")),
             "{file}"
         );
+        // A repair command reads only the settings, so it would use another directory.
+        assert!(!text.contains("_DATA_DIR"), "{file}");
     }
     // A variable of an image would override the https:// URLs of those settings.
     for file in ["compose/Dockerfile", "image.sh"] {

@@ -14,6 +14,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use tls::{Ca, PrivateKey};
 
@@ -52,6 +53,10 @@ pub(crate) struct InitFlags {
     /// One more DNS name or IP address for all certificates, such as that of a load balancer
     #[arg(long = "san", value_name = "HOST", value_parser = parse_san)]
     sans: Vec<String>,
+    /// Data directory in each member's settings; a relative one is in the member's folder. The
+    /// systemd unit needs /var/lib/quorate/data
+    #[arg(long, default_value = "data", value_parser = NonEmptyStringValueParser::new())]
+    data_dir: String,
 }
 
 #[derive(Debug, Subcommand)]
@@ -80,6 +85,7 @@ pub(crate) fn run(flags: InitFlags) -> Result<()> {
             let inventory = Inventory {
                 members: flags.members,
                 sans: flags.sans,
+                data_dir: flags.data_dir,
             };
             create(&flags.dir.context("DIR is missing")?, &inventory)?
         }
@@ -140,21 +146,27 @@ fn add_member(dir: &Path, member: &Member) -> Result<String> {
 fn renew(dir: &Path) -> Result<String> {
     let cluster = Cluster::open(dir)?;
     check_folders(dir, &cluster.inventory)?;
+    let mut lines = vec![
+        format!(
+            "The new certificates are valid for {} days.",
+            Ca::SERVER_DAYS
+        ),
+        format!("Copy {CERT} from each member's folder to its machine. No restart is needed."),
+    ];
     for member in &cluster.inventory.members {
+        let folder = dir.join(&member.name);
+        if !folder.join(KEY).try_exists()? {
+            lines.push(format!("{} has a new {KEY}: copy that too.", member.name));
+        }
         // The operator may have moved the folder to its machine.
         cluster.create_member(member)?;
-        let folder = dir.join(&member.name);
         if !folder.join(KEY).try_exists()? {
             files::write_secret(&folder, KEY, &PrivateKey::generate()?.pem())?;
         }
         let key = PrivateKey::read(&folder.join(KEY))?;
         files::replace(&folder, CERT, &cluster.certificate(member, &key)?)?;
     }
-    Ok(format!(
-        "The new certificates are valid for {} days.\n\
-         Copy {CERT} and {KEY} from each member's folder to its machine. No restart is needed.",
-        Ca::SERVER_DAYS
-    ))
+    Ok(lines.join("\n"))
 }
 
 /// Refuses to go on if the folder of a member exists, but does not belong to this cluster.
@@ -229,6 +241,8 @@ impl<'a> Cluster<'a> {
         let settings = format!(
             include_str!("init/quorate.yaml.template"),
             name = member.name,
+            // A string in JSON is also one in YAML.
+            data_dir = serde_json::to_string(&self.inventory.data_dir)?,
             listen_client_url = listener.client_url(),
             client_url = member.client_url(),
             listen_peer_url = listener.peer_url(),

@@ -23,11 +23,13 @@ const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// Content of `admin/cluster.yaml`.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct Inventory {
     pub(super) members: Vec<Member>,
     /// Additional hosts in every certificate.
     pub(super) sans: Vec<String>,
+    /// The setting `data-dir` of each new member.
+    pub(super) data_dir: String,
 }
 
 /// A member, written as `NAME=HOST[:PORT]`.

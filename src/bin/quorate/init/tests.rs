@@ -15,6 +15,7 @@ fn inventory(members: &[&str]) -> Inventory {
     Inventory {
         members: members.iter().map(|text| text.parse().unwrap()).collect(),
         sans: vec!["*.example.com".to_owned()],
+        data_dir: "data".to_owned(),
     }
 }
 
@@ -72,6 +73,24 @@ fn a_moved_folder_has_complete_settings() {
 }
 
 #[test]
+fn later_members_get_the_same_data_directory() {
+    let data_dir = "/disk #1/\"data\"";
+    let dir = tempdir().unwrap();
+    let inventory = Inventory {
+        data_dir: data_dir.to_owned(),
+        ..inventory(&MEMBERS)
+    };
+    create(dir.path(), &inventory).unwrap();
+    add_member(dir.path(), &"n4=10.0.0.4".parse().unwrap()).unwrap();
+    for name in ["n1", "n4"] {
+        let file = dir.path().join(name).join(SETTINGS);
+        let arguments = ["quorate".into(), "--config-file".into(), file.into()];
+        let (cli, _) = crate::config_sources::read(arguments, &Variables::new()).unwrap();
+        assert_eq!(cli.server.data_dir, Some(data_dir.into()));
+    }
+}
+
+#[test]
 fn secrets_are_private_and_only_admin_has_the_key_of_the_ca() {
     let dir = created();
     fs::remove_file(dir.path().join("n1").join(KEY)).unwrap();
@@ -117,6 +136,17 @@ fn additions_and_renewals_keep_keys_and_settings() {
         ["n1/cert.pem", "n3/cert.pem"]
     );
     assert!(dir.join("007").join(CERT).exists());
+}
+
+#[test]
+fn a_renewal_names_only_the_keys_that_are_new() {
+    let dir = created();
+    let dir = dir.path();
+    assert!(!renew(dir).unwrap().contains(KEY));
+    fs::remove_dir_all(dir.join("n1")).unwrap();
+    let advice = renew(dir).unwrap();
+    assert!(advice.contains("n1 has a new key.pem"), "{advice}");
+    assert_eq!(advice.matches(KEY).count(), 1, "{advice}");
 }
 
 #[test]

@@ -47,10 +47,11 @@ pub(crate) async fn endpoints(context: &Context, of_cluster: bool) -> Result<Vec
 }
 
 async fn health(context: &Context, endpoints: &[String]) -> Result<(), Exit> {
+    let is_anonymous = context.config.user.is_none() && context.config.token.is_none();
     let mut request = Vec::new();
     for endpoint in endpoints {
         let client = context.client.only(endpoint)?;
-        let sdk = context.sdk_at(endpoint);
+        let sdk = is_anonymous.then(|| context.sdk_at(endpoint));
         let endpoint = endpoint.clone();
         request.push(tokio::spawn(async move {
             let began = Instant::now();
@@ -87,19 +88,22 @@ async fn health(context: &Context, endpoints: &[String]) -> Result<(), Exit> {
 
 /// The problem of a member, if it has one: it cannot read with a quorum, or it has alarms.
 ///
-/// Most checks never use `sdk`, so an error in its settings counts only when it is needed.
-async fn ill(client: &Client, sdk: Result<Quorate, Exit>) -> Option<String> {
+/// Health checks of containers have no credentials, so their read would be denied, and would fill
+/// the audit log. They pass an `sdk` for `/health`, which checks the same. If that fails, the read
+/// still decides, because a port can serve gRPC alone.
+async fn ill(client: &Client, sdk: Option<Result<Quorate, Exit>>) -> Option<String> {
+    let http_error = match sdk {
+        Some(Ok(sdk)) => match sdk.request(Method::GET, "/health").await {
+            Ok(_) => return None,
+            Err(error) => Some(error.to_string()),
+        },
+        Some(Err(exit)) => exit.text,
+        None => None,
+    };
     let is_denied = |error: &Error| error.code() == Some(Code::PermissionDenied);
     match client.range(get("health")).await {
-        // Health checks of containers have no credentials. `/health` checks the same without them.
         Err(Error::Status { message, .. }) if message == ANONYMOUS => {
-            return match sdk {
-                Ok(sdk) => {
-                    let response = sdk.request(Method::GET, "/health").await;
-                    response.err().map(|error| error.to_string())
-                }
-                Err(exit) => exit.text,
-            };
+            return Some(http_error.unwrap_or(message));
         }
         Err(error) if !is_denied(&error) => return Some(text_of(&error)),
         Ok(_) | Err(_) => {}

@@ -1,0 +1,82 @@
+"""The operator, who has the folder `prod`, and follows guides on the machines."""
+
+import re
+import shutil
+
+from guides import steps, under_systemd
+from machine import S3_VARIABLES, Shell
+from quorate_harness import eventually
+from run import ID, pattern
+
+BUCKET = "s3://backups/prod"
+HEALTHY = "Healthy: Writes succeed. The cluster can lose one member and keep working."
+INIT, INSTALL_PACKAGE, INSTALL_FOLDER, FIRST_START = [
+    command for command, _ in steps("packages.md", "A member as a systemd service")
+]
+
+
+class Operator(Shell):
+    """A shell beside the machines, which has read `prod/admin/env` once that exists."""
+
+    def __init__(self, work, machines):
+        self.work = work
+        self.machines = machines
+        self.members = machines[:3]
+        # Examples in the guides, and the real values.
+        self._values = {"s3://my-bucket/prod": BUCKET, "s3://bucket/prod": BUCKET}
+
+    def launcher(self):
+        variables = [
+            f"PATH={self.work}/archive:/usr/bin",
+            "BASH_ENV=prod/admin/env",
+            # A busy machine can stall for seconds.
+            "QUORATE_COMMAND_TIMEOUT=60s",
+            "QUORATE_DIAL_TIMEOUT=30s",
+        ]
+        return ["env", "-i", f"--chdir={self.work}", *variables, *S3_VARIABLES]
+
+    def follow(self, command, shown=None):
+        """Runs a step of a guide where it belongs, and compares its output."""
+        for example, value in self._values.items():
+            command = command.replace(example, value)
+        if command == "quorate status":
+            self.wait_for(command, shown or HEALTHY)
+            return
+        wanted, examples = pattern(under_systemd(shown or ""))
+        member = re.search(r"prod/n(\d)/", command)
+        shell = self.machines[int(member[1]) - 1] if member else self
+        output = shell.run(under_systemd(command) if member else command)
+        if command.startswith("quorate --config-file"):
+            eventually(lambda: re.search(wanted, member_log(shell)), shown)
+            return
+        matched = re.search(wanted, output)
+        assert matched, f"`{command}` shows\n{output}\nand not\n{shown}"
+        for example, value in zip(examples, matched.groups()):
+            if re.fullmatch(ID, example):
+                self._values[example] = value
+
+    def install(self, machine):
+        """Installs the package, the member's folder, and the credentials for S3."""
+        shutil.copy(next(self.work.glob("*.deb")), machine.home)
+        machine.run(INSTALL_PACKAGE)
+        self.copy_folder(machine)
+        variables = [*S3_VARIABLES, "QUORATE_BCRYPT_COST=4"]
+        (machine.root / "etc/quorate/quorate.env").write_text("\n".join(variables))
+
+    def copy_folder(self, machine):
+        folder = self.work / "prod" / machine.name
+        shutil.copytree(folder, machine.home / machine.name, dirs_exist_ok=True)
+        machine.run(INSTALL_FOLDER.replace("n1/", f"{machine.name}/"))
+
+    def wait_until_healthy(self):
+        self.wait_for("quorate status", HEALTHY)
+
+
+def unit_property(machine, name):
+    return machine.run(f"systemctl show --value --property {name} quorate")
+
+
+def member_log(machine):
+    """Returns the log of a member since its last start."""
+    start = unit_property(machine, "InvocationID")
+    return machine.run(f"journalctl --output cat _SYSTEMD_INVOCATION_ID={start}")
