@@ -64,3 +64,203 @@ tests:
               summary: Clients of quorate keep getting the status 401.
               description: A service may have lost its access, and run on with an old configuration. Find it in the audit log.
               runbook: docs/runbooks/QuorateRESTRequestsDenied.md
+  - name: each vanished job pages once, also beside another cluster; vanished replicas do not
+    interval: 1m
+    input_series:
+      - series: up{job="quorate", instance="a"}
+        values: 1x5 stale
+      - series: up{job="quorate-test", instance="b"}
+        values: 1x15 stale
+      - series: up{job="quorate-replica", instance="c"}
+        values: 1x5 stale
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples: []
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - labels: '{alertname="QuorateJobMissing", job="quorate"}'
+            value: 1
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - labels: '{alertname="QuorateJobMissing", job="quorate"}'
+            value: 1
+          - labels: '{alertname="QuorateJobMissing", job="quorate-test"}'
+            value: 1
+  - name: a job with a name that the rules ignore pages
+    interval: 1m
+    input_series:
+      - series: up{job="pods", instance="a"}
+        values: 1x5
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - labels: '{alertname="QuorateJobMissing"}'
+            value: 1
+  - name: with zone labels, one lost member warns, two page, and each alert fires once
+    interval: 1m
+    input_series:
+      - series: up{job="quorate", instance="a", zone="a"}
+        values: 1x30
+      - series: up{job="quorate", instance="b", zone="b"}
+        values: 1x24 0x5
+      - series: up{job="quorate", instance="c", zone="c"}
+        values: 0x30
+      - series: etcd_server_leader_changes_seen_total{job="quorate", instance="a", zone="a"}
+        values: 0x15 1+1x14
+      - series: etcd_server_leader_changes_seen_total{job="quorate", instance="b", zone="b"}
+        values: 0x15 1+1x14
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 22m
+        exp_samples:
+          - labels: '{alertname="QuorateMembersDown", job="quorate"}'
+            value: 1
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - labels: '{alertname="QuorateMembersDown", job="quorate"}'
+            value: 1
+          - labels: '{alertname="QuorateInsufficientMembers", job="quorate"}'
+            value: 1
+          - labels: '{alertname="QuorateHighNumberOfLeaderChanges", job="quorate"}'
+            value: 1
+  - name: a member that is no target any more is down if its peers miss it
+    interval: 1m
+    input_series:
+      - series: up{job="quorate", instance="a"}
+        values: 1x30
+      - series: etcd_network_peer_sent_failures_total{job="quorate", instance="a", To="c"}
+        values: 0+60x30
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - labels: '{alertname="QuorateMembersDown", job="quorate"}'
+            value: 1
+  - name: a slow put pages; password hashing and waiting do not
+    interval: 1m
+    input_series:
+      - series: up{job="quorate", instance="a"}
+        values: 1x30
+      - series: grpc_server_handling_seconds_bucket{job="quorate", instance="a", grpc_type="unary", grpc_method="Put", le="0.25"}
+        values: 0+1x30
+      - series: grpc_server_handling_seconds_bucket{job="quorate", instance="a", grpc_type="unary", grpc_method="Put", le="+Inf"}
+        values: 0+1x30
+      - series: grpc_server_handling_seconds_bucket{job="quorate", instance="a", grpc_type="unary", grpc_method="Authenticate", le="0.25"}
+        values: 0+1x30
+      - series: grpc_server_handling_seconds_bucket{job="quorate", instance="a", grpc_type="unary", grpc_method="Authenticate", le="+Inf"}
+        values: 0+1x30
+      - series: grpc_server_handling_seconds_bucket{job="quorate", instance="a", grpc_type="unary", grpc_method="UserAdd", le="0.25"}
+        values: 0+1x30
+      - series: grpc_server_handling_seconds_bucket{job="quorate", instance="a", grpc_type="unary", grpc_method="UserAdd", le="+Inf"}
+        values: 0+1x30
+      - series: grpc_server_handling_seconds_bucket{job="quorate", instance="a", grpc_type="unary", grpc_method="UserChangePassword", le="0.25"}
+        values: 0+1x30
+      - series: grpc_server_handling_seconds_bucket{job="quorate", instance="a", grpc_type="unary", grpc_method="UserChangePassword", le="+Inf"}
+        values: 0+1x30
+      - series: grpc_server_handling_seconds_bucket{job="quorate", instance="a", grpc_type="unary", grpc_method="Lock", le="0.25"}
+        values: 0+1x30
+      - series: grpc_server_handling_seconds_bucket{job="quorate", instance="a", grpc_type="unary", grpc_method="Lock", le="+Inf"}
+        values: 0+1x30
+      - series: grpc_server_handling_seconds_bucket{job="quorate", instance="a", grpc_type="unary", grpc_method="Campaign", le="0.25"}
+        values: 0+1x30
+      - series: grpc_server_handling_seconds_bucket{job="quorate", instance="a", grpc_type="unary", grpc_method="Campaign", le="+Inf"}
+        values: 0+1x30
+    promql_expr_test:
+      - expr: count by (severity, grpc_method) (last_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 30m
+        exp_samples:
+          - labels: '{severity="critical", grpc_method="Put"}'
+            value: 1
+  - name: lasting failures page, a rate limit warns, and restarts and reconnecting watches do neither
+    interval: 1m
+    input_series:
+      - series: up{job="quorate", instance="a"}
+        values: 1x30
+      - series: grpc_server_handled_total{job="quorate", instance="a", grpc_type="unary", grpc_method="Put", grpc_code="Unavailable"}
+        values: 0+1x30
+      - series: grpc_server_handled_total{job="quorate", instance="a", grpc_type="unary", grpc_method="Range", grpc_code="ResourceExhausted"}
+        values: 0+1x30
+      - series: grpc_server_handled_total{job="quorate", instance="a", grpc_type="unary", grpc_method="Txn", grpc_code="Unavailable"}
+        values: 0x5 1 2 3x22
+      - series: grpc_server_handled_total{job="quorate", instance="a", grpc_type="bidi_stream", grpc_method="Watch", grpc_code="Unavailable"}
+        values: 0+1x30
+      - series: quorate_rest_requests_total{job="quorate", instance="a", code="503"}
+        values: 0x5 1 2 3x22
+    promql_expr_test:
+      - expr: count by (severity, grpc_method) (last_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 30m
+        exp_samples:
+          - labels: '{severity="critical", grpc_method="Put"}'
+            value: 1
+          - labels: '{severity="warning", grpc_method="Put"}'
+            value: 1
+          - labels: '{severity="warning", grpc_method="Range"}'
+            value: 1
+  - name: the revision does not fall when members restart, lag, join or are replaced
+    interval: 1m
+    input_series:
+      - series: up{job="quorate", instance="a"}
+        values: 1x30
+      - series: etcd_debugging_mvcc_current_revision{job="quorate", instance="restarts"}
+        values: 100+10x5 stale _x4 120 220+10x18
+      - series: etcd_server_is_leader{job="quorate", instance="restarts"}
+        values: 1x5 stale _x4 0 1x18
+      - series: etcd_debugging_mvcc_current_revision{job="quorate", instance="lags"}
+        values: 50x30
+      - series: etcd_server_is_leader{job="quorate", instance="lags"}
+        values: 0x30
+      - series: etcd_debugging_mvcc_current_revision{job="quorate", instance="replaced"}
+        values: 105+10x5 stale _x8 1x5 315+10x9
+      - series: etcd_debugging_mvcc_current_revision{job="quorate", instance="joins"}
+        values: _x20 1x5 365+10x4
+    promql_expr_test:
+      - expr: count by (alertname, job) (last_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 30m
+        exp_samples: []
+  - name: an empty cluster on new machines pages after hours of downtime, until its revision is raised
+    interval: 5m
+    input_series:
+      - series: up{job="quorate", instance="a"}
+        values: 1x40
+      - series: etcd_debugging_mvcc_current_revision{job="quorate", instance="old", zone="a"}
+        values: 42x2 stale
+      - series: etcd_debugging_mvcc_current_revision{job="quorate", instance="new", zone="b"}
+        values: _x30 3x4 12630892652001x5
+      - series: etcd_server_is_leader{job="quorate", instance="new", zone="b"}
+        values: _x30 1x10
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 149m
+        exp_samples: []
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 152m
+        exp_samples:
+          - labels: '{alertname="QuorateRevisionFell", job="quorate"}'
+            value: 1
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 176m
+        exp_samples: []
+  - name: rolled-back volumes page, although a member with the former data still runs
+    interval: 1m
+    input_series:
+      - series: up{job="quorate", instance="a"}
+        values: 1x30
+      - series: etcd_debugging_mvcc_current_revision{job="quorate", instance="a"}
+        values: 900x5 500+10x9
+      - series: etcd_server_is_leader{job="quorate", instance="a"}
+        values: 1x15
+      - series: etcd_debugging_mvcc_current_revision{job="quorate", instance="b"}
+        values: 900x15
+      - series: etcd_server_is_leader{job="quorate", instance="b"}
+        values: 0x15
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - labels: '{alertname="QuorateRevisionFell", job="quorate"}'
+            value: 1

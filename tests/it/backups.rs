@@ -14,6 +14,7 @@ use crate::s3::S3;
 use crate::small_disk::SmallDisk;
 
 const SAVED: &str = "saved and verified a backup";
+const BEGAN_EMPTY: &str = "This cluster began empty";
 
 fn client(url: &str) -> Client {
     let config = Config {
@@ -144,12 +145,15 @@ async fn a_drill_with_the_same_target_neither_deletes_nor_blocks_the_backups_of_
     ask(&drill, &format!("confirm-recovery {}", before[0].cluster));
     ask(&drill, "put owner drill");
     wait_for_backups(&drill, drill.output().matches(SAVED).count() + 3).await;
+    assert!(!drill.status().contains(BEGAN_EMPTY));
     drill.terminate().await;
     let after = listed(&mut list);
     let of_drill = after.strip_prefix(&before[..]).expect("all of production");
 
     let production = start_with_short_retention(folder.path(), "production");
     wait_for_backups(&production, 3).await;
+    // By now, all its backups are newer than those of the drill.
+    assert!(!production.status().contains(BEGAN_EMPTY));
     let [ours, theirs] = [&before[0], &of_drill[0]].map(folder_of);
     run(&format!(
         "snapshot save {theirs}/ --endpoints {}",
@@ -172,6 +176,44 @@ async fn a_drill_with_the_same_target_neither_deletes_nor_blocks_the_backups_of_
         std::fs::write(folder.path().join(backup.file + ".json"), "{").expect("a file");
     }
     run("snapshot status backups").fails_with(&format!("{ours}: no intact backup"));
+}
+
+#[tokio::test]
+async fn an_empty_cluster_warns_of_earlier_backups_and_keeps_them() {
+    let (folder, _) = fresh();
+    let mut list = quorate(folder.path(), "snapshot list backups -w json");
+    let lost = start_with_short_retention(folder.path(), "data");
+    client(&lost.url).put(put("k", "v")).await.expect("a write");
+    wait_for(&mut list, |all| all.iter().any(|backup| backup.keys > 0)).await;
+    lost.terminate().await;
+    let before = listed(&mut list);
+    let earlier = folder_of(&before[0]);
+    std::fs::remove_dir_all(folder.path().join("data")).expect("its data");
+
+    // Neither higher revisions, nor a restart, nor its own retention end the warning.
+    for _ in 0..2 {
+        let empty = start_with_short_retention(folder.path(), "data");
+        client(&empty.url)
+            .put(put("k", "v"))
+            .await
+            .expect("a write");
+        wait_for_backups(&empty, 3).await;
+        let status = empty.status();
+        assert!(
+            status.contains(BEGAN_EMPTY) && status.contains(earlier),
+            "{status}"
+        );
+        empty.terminate().await;
+    }
+    assert!(listed(&mut list).starts_with(&before));
+
+    let empty = start_with_short_retention(folder.path(), "data");
+    wait_for_backups(&empty, 2).await;
+    std::fs::rename(folder.path().join(earlier), folder.path().join("archive")).expect("a folder");
+    let poller = Poller::start();
+    while empty.status().contains(BEGAN_EMPTY) {
+        poller.wait("the end of the warning").await;
+    }
 }
 
 #[tokio::test]

@@ -94,7 +94,7 @@ async fn a_refused_request_is_found_by_its_ids_in_both_logs() {
 }
 
 #[tokio::test]
-async fn an_expired_certificate_is_named_and_its_metric_follows_the_renewal() {
+async fn an_expired_certificate_is_reported_until_its_renewal_is_in_use() {
     let ca = Ca::generate();
     ca.sign("member", 1, Validity::Past);
     let (_folder, data) = fresh();
@@ -111,11 +111,22 @@ async fn an_expired_certificate_is_named_and_its_metric_follows_the_renewal() {
     let now = now.expect("a time after 1970").as_secs();
     let series = format!("quorate_certificate_expiry_timestamp_seconds{{file={cert:?}}}");
     assert!(metric(&server, &series).await < now);
-    ca.sign("member", 2, Validity::Now);
+
+    ca.sign("renewed", 2, Validity::Now);
+    std::fs::rename(ca.path("renewed.pem"), &cert).expect("a certificate");
+    logged(&server, "cannot be used").await;
+    assert!(metric(&server, &series).await < now, "its key is missing");
+    let output = server.status();
+    for part in ["has expired", &cert, "Certificates valid until: 20"] {
+        assert!(output.contains(part), "{output}");
+    }
+
+    std::fs::rename(ca.path("renewed.key"), ca.path("member.key")).expect("a key");
     let poller = Poller::start();
     while metric(&server, &series).await < now {
         poller.wait("the expiry of the new certificate").await;
     }
+    assert!(!server.status().contains(&cert));
 }
 
 #[test]

@@ -1,17 +1,27 @@
 # Rules for Prometheus. `job` is the name of the members in the scrape configuration. Each alert needs an action by an operator. Its description says
 # which one, and `runbook` is the page with the diagnosis and the remedy.
+#
+# One job is one cluster. Rules about a cluster aggregate `by (job)`, because targets can have any other label, such as a zone.
 groups:
   - name: quorate
     rules:
+      # A target that leaves service discovery has no `up` at all, so the other rules see nothing.
+      - alert: QuorateJobMissing
+        expr: |
+          (
+            group by (job) (last_over_time(up{job=~".*quorate.*", job!~".*-replica"}[1d]))
+              unless on (job) up{job=~".*quorate.*"}
+          ) or on () absent(up{job=~".*quorate.*", job!~".*-replica"})
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: Prometheus finds no member of {{ or $labels.job "any Quorate cluster" }}.
+          description: The cluster may be gone. Run "quorate status", and check the targets of Prometheus.
+          runbook: docs/runbooks/QuorateJobMissing.md
       - alert: QuorateMembersDown
         expr: |
-          max without (endpoint) (
-            sum without (instance, pod) (up{job=~".*quorate.*"} == bool 0)
-            or
-            count without (To) (
-              sum without (instance, pod) (rate(etcd_network_peer_sent_failures_total{job=~".*quorate.*"}[120s])) > 0.01
-            )
-          ) > 0
+          count by (job) (up{job=~".*quorate.*"} == 0)
+            or count by (job) (sum by (job, To) (rate(etcd_network_peer_sent_failures_total{job=~".*quorate.*"}[2m])) > 0.01)
         for: 20m
         labels: { severity: warning }
         annotations:
@@ -20,8 +30,8 @@ groups:
           runbook: docs/runbooks/QuorateMembersDown.md
       - alert: QuorateInsufficientMembers
         expr: |
-          sum without (instance, pod) (up{job=~".*quorate.*", job!~".*-replica"} == bool 1)
-            < (count without (instance, pod) (up{job=~".*quorate.*", job!~".*-replica"}) + 1) / 2
+          sum by (job) (up{job=~".*quorate.*", job!~".*-replica"} == bool 1)
+            < (count by (job) (up{job=~".*quorate.*", job!~".*-replica"}) + 1) / 2
         for: 3m
         labels: { severity: critical }
         annotations:
@@ -36,19 +46,30 @@ groups:
           summary: "{{ $labels.instance }} has no leader."
           description: It cannot write or read linearizably. Check its network, its peer port and the other members.
           runbook: docs/runbooks/QuorateNoLeader.md
-      - alert: QuorateHighNumberOfLeaderChanges
+      # Only the leader counts for the present, because other members may be catching up. The window bridges a downtime. The offset is there because members
+      # are scraped at different moments, so a follower's newest sample can be ahead of the leader's.
+      - alert: QuorateRevisionFell
         expr: |
-          increase((max without (instance, pod) (etcd_server_leader_changes_seen_total{job=~".*quorate.*"})
-            or 0 * absent(etcd_server_leader_changes_seen_total{job=~".*quorate.*"}))[15m:1m]) >= 4
+          max by (job) (etcd_debugging_mvcc_current_revision{job=~".*quorate.*"} and etcd_server_is_leader{job=~".*quorate.*"} == 1)
+            < max by (job) (max_over_time(etcd_debugging_mvcc_current_revision{job=~".*quorate.*"}[7d] offset 2m))
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} has lost data, and its fencing tokens have fallen."
+          description: Stop the clients that take locks. Then restore a backup, or keep the present data and run "quorate raise-revision".
+          runbook: docs/runbooks/QuorateRevisionFell.md
+      - alert: QuorateHighNumberOfLeaderChanges
+        expr: max by (job) (increase(etcd_server_leader_changes_seen_total{job=~".*quorate.*"}[15m])) >= 4
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} changes its leader often."
           description: "{{ $value }} changes in 15 minutes. Look for a slow disk, a slow network or a lack of processor time."
           runbook: docs/runbooks/QuorateHighNumberOfLeaderChanges.md
+      # Streams do not count, because Unavailable is how a member asks their clients to reconnect.
       - alert: QuorateHighNumberOfFailedGRPCRequests
         expr: |
-          100 * sum(rate(grpc_server_handled_total{job=~".*quorate.*", grpc_code=~"Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m])) without (grpc_type, grpc_code)
+          100 * sum(rate(grpc_server_handled_total{job=~".*quorate.*", grpc_type="unary", grpc_code=~"Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m])) without (grpc_type, grpc_code)
             / sum(rate(grpc_server_handled_total{job=~".*quorate.*"}[5m])) without (grpc_type, grpc_code) > 1
         for: 10m
         labels: { severity: warning }
@@ -56,20 +77,25 @@ groups:
           summary: More than 1 % of {{ $labels.grpc_method }} calls fail on {{ $labels.instance }}.
           description: "{{ $value }} % of them fail. Read the log of the member, and look at the codes in the dashboard."
           runbook: docs/runbooks/QuorateHighNumberOfFailedGRPCRequests.md
+      # Refusals, as by a rate limit, only warn. The window is much shorter than `for`, so that the failures during a restart do not page.
       - alert: QuorateHighNumberOfFailedGRPCRequestsCritical
         expr: |
-          100 * sum(rate(grpc_server_handled_total{job=~".*quorate.*", grpc_code=~"Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m])) without (grpc_type, grpc_code)
-            / sum(rate(grpc_server_handled_total{job=~".*quorate.*"}[5m])) without (grpc_type, grpc_code) > 5
+          100 * sum(rate(grpc_server_handled_total{job=~".*quorate.*", grpc_type="unary", grpc_code=~"Unknown|Internal|Unavailable|DataLoss|DeadlineExceeded"}[2m])) without (grpc_type, grpc_code)
+            / sum(rate(grpc_server_handled_total{job=~".*quorate.*"}[2m])) without (grpc_type, grpc_code) > 5
         for: 5m
         labels: { severity: critical }
         annotations:
           summary: More than 5 % of {{ $labels.grpc_method }} calls fail on {{ $labels.instance }}.
           description: "{{ $value }} % of them fail. Read the log of the member, and look at the codes in the dashboard."
           runbook: docs/runbooks/QuorateHighNumberOfFailedGRPCRequests.md
+      # The omitted methods are meant to take long: they wait, hash a password, or go through the whole store.
       - alert: QuorateGRPCRequestsSlow
         expr: |
           histogram_quantile(0.99,
-            sum(rate(grpc_server_handling_seconds_bucket{job=~".*quorate.*", grpc_method!~"Defragment|Lock|Campaign", grpc_type="unary"}[5m])) without (grpc_type)
+            sum(rate(grpc_server_handling_seconds_bucket{
+              job=~".*quorate.*", grpc_type="unary",
+              grpc_method!~"Lock|Campaign|MoveLeader|Member(Add|Promote|Remove)|Authenticate|UserAdd|UserChangePassword|Compact|Defragment|Hash|HashKV"
+            }[5m])) without (grpc_type)
           ) > 0.15
         for: 10m
         labels: { severity: critical }
@@ -89,8 +115,8 @@ groups:
           runbook: docs/runbooks/QuorateHighNumberOfFailedRESTRequests.md
       - alert: QuorateHighNumberOfFailedRESTRequestsCritical
         expr: |
-          100 * sum by (job, instance) (rate(quorate_rest_requests_total{job=~".*quorate.*", code=~"5.."}[5m]))
-            / sum by (job, instance) (rate(quorate_rest_requests_total{job=~".*quorate.*"}[5m])) > 5
+          100 * sum by (job, instance) (rate(quorate_rest_requests_total{job=~".*quorate.*", code=~"5.."}[2m]))
+            / sum by (job, instance) (rate(quorate_rest_requests_total{job=~".*quorate.*"}[2m])) > 5
         for: 5m
         labels: { severity: critical }
         annotations:

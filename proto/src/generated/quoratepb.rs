@@ -908,6 +908,25 @@ pub struct ReportResponse {
     /// Whether the member's file of issuers is invalid, so that it uses an earlier content.
     #[prost(bool, tag = "36")]
     pub is_issuers_file_invalid: bool,
+    /// The certificates that the member uses, one for each file.
+    #[prost(message, repeated, tag = "37")]
+    pub certificates: ::prost::alloc::vec::Vec<CertificateValidity>,
+    /// The folder of an earlier cluster in the member's backup target, if its own cluster began empty.
+    #[prost(string, optional, tag = "38")]
+    pub unrestored_backups: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// Validity of a certificate that a member uses.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CertificateValidity {
+    /// The file from which the member has loaded it.
+    #[prost(string, tag = "1")]
+    pub file: ::prost::alloc::string::String,
+    /// Start of the validity, in milliseconds since 1970.
+    #[prost(uint64, tag = "2")]
+    pub not_before_ms: u64,
+    /// End of the validity, in milliseconds since 1970.
+    #[prost(uint64, tag = "3")]
+    pub not_after_ms: u64,
 }
 /// Revision of a member's store after a log entry. It must be equal on all members.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -31,7 +31,7 @@ const MANIFEST_BYTES_MAX: usize = 64 * 1024;
 /// The content of a cluster's folder at one moment.
 #[derive(Debug)]
 pub(crate) struct ClusterFolder {
-    location: Location,
+    pub(crate) location: Location,
     /// Names of all files and folders in it.
     names: Vec<String>,
     backups: Vec<Manifest>,
@@ -72,6 +72,12 @@ impl ClusterFolder {
     /// The verified backups, from old to new.
     pub(crate) fn backups(&self) -> &[Manifest] {
         &self.backups
+    }
+
+    /// Time of the first backup that was ever made here, in milliseconds since 1970.
+    pub(crate) fn first_time_ms(&self) -> Option<u64> {
+        let oldest = self.backups.first()?;
+        Some(oldest.first_time_ms.unwrap_or(oldest.time_ms))
     }
 
     /// The newest backup. Fails if it is broken, because only an operator may choose an older one.
@@ -156,7 +162,10 @@ impl ClusterFolder {
 
     async fn publish(&self, name: String, sequence: u64, is_scheduled: bool) -> Result<Manifest> {
         let status = self.location.join(&name).verify().await?;
-        let manifest = Manifest::new(name, sequence, is_scheduled, &status);
+        let manifest = Manifest {
+            first_time_ms: self.first_time_ms(),
+            ..Manifest::new(name, sequence, is_scheduled, &status)
+        };
         self.check_revision(status.state.revision)?;
         let content = serde_json::to_vec_pretty(&manifest)?;
         let file = self.location.join(&manifest_name(&manifest.file));

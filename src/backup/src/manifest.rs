@@ -13,6 +13,9 @@ pub struct Manifest {
     pub sequence: u64,
     /// Time at which the backup began, in milliseconds since 1970.
     pub time_ms: u64,
+    /// That time for the folder's first backup, which retention deletes. Absent in the first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first_time_ms: Option<u64>,
     /// Id of the cluster, in hexadecimal.
     pub cluster: String,
     /// The newest revision.
@@ -35,6 +38,7 @@ impl Manifest {
             file,
             sequence,
             time_ms: status.origin.time_ms,
+            first_time_ms: None,
             cluster: hexadecimal(status.origin.cluster),
             revision: status.state.revision.get(),
             keys: status.state.keys,

@@ -14,7 +14,7 @@ use tokio::runtime::{self, Runtime};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::cluster_folder::ClusterFolder;
-use crate::{Location, Parts, Retention};
+use crate::{Location, Parts, Retention, Target};
 
 /// Interval at which a member checks whether it has gained or lost the leadership.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -22,6 +22,10 @@ const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Bounds of the backoff after a failure. It doubles, and never exceeds the schedule's interval.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(600);
+
+/// Longest pause while the target has unrestored backups, so that the warning ends soon after an
+/// operator has moved them.
+const UNRESTORED_PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// Settings of scheduled backups.
 #[derive(Clone, Debug)]
@@ -113,7 +117,11 @@ impl Task {
                 Ok(pause) => {
                     health.error = None;
                     backoff = BACKOFF_MIN;
-                    pause
+                    if health.unrestored.is_some() {
+                        pause.min(UNRESTORED_PAUSE_MAX)
+                    } else {
+                        pause
+                    }
                 }
                 Err(error) => {
                     let error = format!("{error:#}");
@@ -153,6 +161,11 @@ impl Task {
         let folder = ClusterFolder::of(&self.schedule.target, cluster).await?;
         // Read after the folder, so that no backup there has a higher revision.
         folder.check_revision(self.confirmed_revision().await?)?;
+        match self.unrestored(&folder, cluster).await {
+            Ok(unrestored) => health.unrestored = unrestored,
+            // The member may have access only to its own folder, which is enough for a backup.
+            Err(error) => tracing::warn!("cannot look for backups of other clusters: {error:#}"),
+        }
         // A target that refuses deletions still gets new backups.
         let pruned = self.prune(&folder, cluster).await;
         let newest = folder.backups().last();
@@ -173,6 +186,16 @@ impl Task {
         );
         health.newest_ms = Some(backup.time_ms);
         pruned.map(|()| Duration::ZERO)
+    }
+
+    /// The folder of an earlier cluster, if this one began empty. Members that have all lost their
+    /// disks begin such a cluster, and these backups are the only sign of the loss.
+    async fn unrestored(&self, own: &ClusterFolder, cluster: ClusterId) -> Result<Option<String>> {
+        if self.member.cluster().recovery()?.is_some() {
+            return Ok(None);
+        }
+        let target = Target::read(&self.schedule.target).await?;
+        Ok(target.predecessor(cluster, own).map(ToString::to_string))
     }
 
     async fn prune(&self, folder: &ClusterFolder, cluster: ClusterId) -> Result<()> {

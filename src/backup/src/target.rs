@@ -6,6 +6,7 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
+use model::ClusterId;
 use node::BackupOrigin;
 
 use crate::cluster_folder::ClusterFolder;
@@ -73,6 +74,18 @@ impl Target {
                 )
             }
         }
+    }
+
+    /// The folder of the last cluster that had data, and whose backups ended before those of
+    /// `cluster` began. A drill or a running neighbour has later backups, so it does not count.
+    pub(crate) fn predecessor(&self, cluster: ClusterId, own: &ClusterFolder) -> Option<&Location> {
+        let begun_ms = own.first_time_ms().unwrap_or(u64::MAX);
+        let precedes = |newest: &Manifest| {
+            !newest.is_of(cluster) && newest.revision > 1 && newest.time_ms < begun_ms
+        };
+        let mut folders = self.folders.iter();
+        let folder = folders.rfind(|folder| folder.backups().last().is_some_and(precedes))?;
+        Some(&folder.location)
     }
 
     /// Adds an operator's backup to the folder of its cluster, and returns its file.

@@ -3,7 +3,7 @@
 
 use std::io::IsTerminal;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use backup::Scheduler;
@@ -12,7 +12,7 @@ use net::socket::{Socket, bind_unix};
 use node::Node;
 use sd_notify::NotifyState;
 use server::{Audit, AuditScope, AuditTarget, Counter, Port, ServedApis, Traces};
-use tls::{Acceptor, Expiry};
+use tls::Acceptor;
 use tokio::net::{TcpSocket, UnixListener};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch as latest;
@@ -130,10 +130,12 @@ async fn run(
     if let Some(certificate) = &settings.cluster_certificate {
         certificate.issue().context("--cluster-secret-file")?;
     }
-    let certificates = settings.certificate_expiries()?;
-    warn_if_expired(&certificates).await;
+    let config = node::Config {
+        client_tls: tls.clone(),
+        ..settings.node.clone()
+    };
     let (stop, stopping) = latest::channel(false);
-    let Some(mut node) = start(settings, signals, &reload).await? else {
+    let Some(mut node) = start(config, signals, &reload).await? else {
         return Ok(());
     };
     let password_file = settings.initial_root_password_file.as_deref();
@@ -157,7 +159,7 @@ async fn run(
     let stays_open = root_password.is_none() && !node.handle().auth().is_enabled();
     if stays_open && settings.api.access_tokens.has_external_issuers() {
         tracing::warn!(
-            "--jwt-issuers has no effect until authentication is on: `etcdctl auth enable`"
+            "--jwt-issuers keeps no client out until authentication is on: `quorate auth enable`"
         );
     }
     let access_tokens = settings.api.access_tokens.clone();
@@ -173,7 +175,6 @@ async fn run(
         audit: audit.clone(),
         lost_log_lines,
         traces: traces.clone(),
-        certificates,
         ..settings.api.clone()
     };
     let coordinator = Coordinator::start(&mut node);
@@ -274,16 +275,6 @@ async fn run(
     }
 }
 
-async fn warn_if_expired(certificates: &[Expiry]) {
-    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-    for certificate in certificates {
-        if certificate.not_after().await < now.cast_signed() {
-            let file = certificate.path().display();
-            tracing::warn!(%file, "a certificate has expired: replace the file");
-        }
-    }
-}
-
 /// Sends the state of the service to systemd, if it runs there as `Type=notify`.
 fn notify_systemd(state: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(state) {
@@ -294,11 +285,11 @@ fn notify_systemd(state: &[NotifyState<'_>]) {
 /// Starts the member. Returns none after a signal to stop. A start may take long, because it
 /// replays the log, or waits for disk space.
 async fn start(
-    settings: &Settings,
+    config: node::Config,
     signals: &mut Signals,
     reload: impl Fn(),
 ) -> Result<Option<Node>> {
-    let mut starting = std::pin::pin!(Node::start(settings.node.clone()));
+    let mut starting = std::pin::pin!(Node::start(config));
     let name = tokio::select! {
         node = &mut starting => return Ok(Some(node?)),
         name = signals.stop(reload) => name,

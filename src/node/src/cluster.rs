@@ -219,7 +219,7 @@ impl Cluster<'_> {
         self.handle.context().clocks.offset_ms()
     }
 
-    /// Health of all members, with a test write. Takes up to two seconds.
+    /// Health of all members, with a test write. Takes up to about two seconds.
     pub async fn health(self) -> Arc<ClusterHealth> {
         self.handle
             .inner()
@@ -228,7 +228,7 @@ impl Cluster<'_> {
             .await
     }
 
-    /// Recent traffic of all members. Takes up to a second.
+    /// Recent traffic of all members. Takes up to about a second.
     pub async fn traffic(self) -> Arc<ClusterTraffic> {
         self.handle
             .inner()

@@ -1,5 +1,7 @@
-//! Health and traffic of all members. This member asks the others at most once a second; concurrent
-//! callers share the response.
+//! Health and traffic of all members.
+//!
+//! Each response comes from a survey that began after its request. A script that restarts members
+//! asks just before and just after each restart, so an older survey would count a dead member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -7,14 +9,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use consensus::{DiskSpace, Report, ReportScope, ReportSource};
+use consensus::{CertificateValidity, DiskSpace, Report, ReportScope, ReportSource};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use model::{Command, MemberId};
 use parking_lot::Mutex;
 use state::Reader;
 use tokio::sync::watch as latest;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use crate::context::Context;
 use crate::ids::WallClock;
@@ -22,8 +24,8 @@ use crate::metrics::Metrics;
 use crate::peer_checks::clocks::Clocks;
 use crate::traffic::ClusterTraffic;
 
-/// Time for which callers share a response.
-const AGE_MAX: Duration = Duration::from_secs(1);
+/// Minimum time between the starts of two surveys, because every user may ask for one.
+const SURVEY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The stall in the report of a member whose store has failed to read or write.
 pub const STORE_FAILED: &str = "its store is damaged, or its disk fails";
@@ -42,7 +44,7 @@ pub struct ClusterHealth {
 /// Health of a member.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MemberHealth {
-    /// Whether it responds to the leader, or this member where there is no leader.
+    /// Whether it has responded to this survey, and also responds to the leader, if there is one.
     pub reachable: bool,
     /// Whether it responds to the leader, but takes none of the entries that it lacks.
     pub is_stuck: bool,
@@ -56,72 +58,70 @@ pub struct MemberHealth {
     pub report: Option<Report>,
 }
 
-/// The last responses, shared by all callers.
+/// The surveys that callers share.
 #[derive(Debug, Default)]
-pub(crate) struct HealthCache {
-    members: SharedResponse<ClusterHealth>,
-    traffic: SharedResponse<ClusterTraffic>,
+pub(crate) struct Surveys {
+    members: SharedSurvey<ClusterHealth>,
+    traffic: SharedSurvey<ClusterTraffic>,
 }
 
-/// A response and its time; `None` until it arrives.
-type CachedResponse<T> = latest::Receiver<Option<(Instant, Arc<T>)>>;
+/// The result of a survey; `None` until it has ended.
+type Outcome<T> = latest::Receiver<Option<Arc<T>>>;
 
-/// One response for concurrent callers. The requests continue after the caller has gone, so that
-/// the next caller gets the response at once.
+/// The newest survey, and the time of its start.
 #[derive(Debug, Default)]
-struct SharedResponse<T>(Mutex<Option<CachedResponse<T>>>);
+struct SharedSurvey<T>(Mutex<Option<(Instant, Outcome<T>)>>);
 
-impl<T: Default + Send + Sync + 'static> SharedResponse<T> {
-    /// Returns the present response, or waits for the one in progress. If there is neither, it
-    /// starts `request`.
-    async fn or(&self, request: impl Future<Output = T> + Send + 'static) -> Arc<T> {
-        let is_new = |reply: &CachedResponse<T>| {
-            reply
-                .borrow()
-                .as_ref()
-                .is_none_or(|(at, _)| at.elapsed() < AGE_MAX)
-        };
-        let mut reply = {
+impl<T: Default + Send + Sync + 'static> SharedSurvey<T> {
+    /// Joins the survey that waits for its start. If there is none, it schedules `survey`.
+    async fn or(&self, survey: impl Future<Output = T> + Send + 'static) -> Arc<T> {
+        let mut outcome = {
             let mut newest = self.0.lock();
-            let known = newest.take().filter(is_new);
-            newest
-                .insert(known.unwrap_or_else(|| begin(request)))
-                .clone()
+            let now = Instant::now();
+            let next = match newest.take() {
+                Some((start, outcome)) if start > now => (start, outcome),
+                Some((start, _)) => schedule(now.max(start + SURVEY_INTERVAL), survey),
+                None => schedule(now, survey),
+            };
+            newest.insert(next).1.clone()
         };
-        let there = reply.wait_for(Option::is_some).await;
-        there
+        let ended = outcome.wait_for(Option::is_some).await;
+        ended
             .ok()
-            .and_then(|there| there.as_ref().map(|(_, reply)| Arc::clone(reply)))
+            .and_then(|found| found.clone())
             .unwrap_or_default()
     }
 }
 
-fn begin<T: Send + Sync + 'static>(
-    request: impl Future<Output = T> + Send + 'static,
-) -> CachedResponse<T> {
-    let (notify, reply) = latest::channel(None);
+/// Runs a survey in a task, because other callers may still wait when the first has gone.
+fn schedule<T: Send + Sync + 'static>(
+    start: Instant,
+    survey: impl Future<Output = T> + Send + 'static,
+) -> (Instant, Outcome<T>) {
+    let (notify, outcome) = latest::channel(None);
     consensus::spawn(async move {
-        let found = request.await;
-        notify.send_replace(Some((Instant::now(), Arc::new(found))));
+        sleep_until(start).await;
+        let found = survey.await;
+        notify.send_replace(Some(Arc::new(found)));
     });
-    reply
+    (start, outcome)
 }
 
-impl HealthCache {
-    /// Health of all members. Takes at most the deadline of the test write.
+impl Surveys {
+    /// Health of all members. The survey takes at most the deadline of the test write.
     pub(crate) async fn health(&self, context: &Context) -> Arc<ClusterHealth> {
         let request = query_all(context, ReportScope::Sizes);
-        let write = test_write(context.clone());
-        let now_ms = context.proposer.wall_clock_ms();
+        let context = context.clone();
         self.members
             .or(async move {
-                let (reports, commits) = tokio::join!(request, write);
+                let now_ms = context.proposer.wall_clock_ms();
+                let (reports, commits) = tokio::join!(request, test_write(context));
                 ClusterHealth::new(reports, commits, now_ms)
             })
             .await
     }
 
-    /// Recent traffic of all members. Takes at most the deadline of a report.
+    /// Recent traffic of all members. The survey takes at most the deadline of a report.
     pub(crate) async fn traffic(&self, context: &Context) -> Arc<ClusterTraffic> {
         let request = query_all(context, ReportScope::Traffic);
         let now_ms = context.proposer.wall_clock_ms();
@@ -213,19 +213,15 @@ impl ClusterHealth {
         let leader = known().find(|report| report.leads_since_ms > 0);
         let leader_since_ms = leader.map(|leader| leader.leads_since_ms);
         let stuck = leader.map_or_else(Vec::new, |leader| leader.stuck.clone());
-        let is_reachable = leader.map(|leader| {
-            let silent: Vec<u64> = leader.silent.iter().map(|member| member.id).collect();
-            move |member: MemberId| !silent.contains(&member.get())
-        });
+        let missed = leader.map_or_else(Vec::new, |leader| leader.silent.clone());
         // A leader that has lost its followers reports their silence too.
         let silent = known().flat_map(|report| &report.silent);
         let silences: BTreeMap<u64, u64> = silent
             .filter_map(|member| Some((member.id, member.silence_ms?)))
             .collect();
         let members = reports.into_iter().map(|(id, report, took)| {
-            let reachable = is_reachable
-                .as_ref()
-                .map_or(report.is_some(), |is_reachable| is_reachable(id));
+            // The leader's view is not enough, because it notices a silence only after a timeout.
+            let reachable = report.is_some() && missed.iter().all(|member| member.id != id.get());
             let silence_ms = silences.get(&id.get()).filter(|_| !reachable);
             let surveyed = MemberHealth {
                 reachable,
@@ -282,12 +278,20 @@ impl ReportSource for Reporter {
             spaces.min_by_key(|space| u128::from(space.free) * 1_000_000 / u128::from(space.total));
         let backups = self.metrics.backups();
         let issuers = self.metrics.issuers();
+        let certificates = self.metrics.certificates().into_iter();
+        let certificates = certificates.map(|expiry| CertificateValidity {
+            file: expiry.file.display().to_string(),
+            not_before_ms: expiry.not_before_ms,
+            not_after_ms: expiry.not_after_ms,
+        });
         Report {
             // Not in a brief report: this member still votes, so another damaged one may exit.
             stall: self.reader.has_failed().then(|| STORE_FAILED.to_owned()),
             last_backup_ms: backups.newest_ms,
             backup_error: backups.error,
+            unrestored_backups: backups.unrestored,
             backup_target: self.backup_target.clone(),
+            certificates: certificates.collect(),
             issuers_without_keys: issuers.without_keys,
             is_issuers_file_invalid: issuers.is_file_invalid,
             store_bytes: self.reader.size().total,
@@ -333,7 +337,18 @@ mod tests {
     }
 
     #[test]
-    fn reachability_comes_from_the_leaders_report() {
+    fn a_member_without_a_report_is_unreachable_before_the_leader_misses_it() {
+        let leader = Report {
+            leads_since_ms: 50_000,
+            ..report(9, 9)
+        };
+        let health = summarize([Some(leader), None, Some(report(9, 9))]);
+        let reachable = health.members.values().map(|member| member.reachable);
+        assert_eq!(Vec::from_iter(reachable), [true, false, true]);
+    }
+
+    #[test]
+    fn a_member_that_the_leader_misses_is_unreachable() {
         let silent = [(2, Some(7_000)), (3, None)]
             .map(|(id, silence_ms)| SilentMember { id, silence_ms })
             .into();
@@ -387,11 +402,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn health_requests_within_a_second_share_one_response() {
-        let common = SharedResponse::<u8>::default();
-        let request = |reply: u8| common.or(async move { reply });
-        assert_eq!((*request(1).await, *request(2).await), (1, 1));
-        tokio::time::advance(AGE_MAX).await;
-        assert_eq!(*request(3).await, 3);
+    async fn callers_share_only_a_survey_that_begins_after_their_requests() {
+        let shared = SharedSurvey::<u8>::default();
+        let request = |found: u8| shared.or(async move { found });
+        let begun = Instant::now();
+        assert_eq!(*request(1).await, 1);
+        let (second, third) = tokio::join!(request(2), request(3));
+        assert_eq!((*second, *third), (2, 2));
+        assert!(begun.elapsed() >= SURVEY_INTERVAL);
     }
 }

@@ -33,6 +33,8 @@ pub struct Config {
     pub peer_listen: PeerListen,
     /// Certificates for peer URLs with `https://` or `unixs://`.
     pub peer_tls: Option<PeerTls>,
+    /// TLS of the client port. This crate only reports its certificates.
+    pub client_tls: Option<tls::Acceptor>,
     /// URLs at which clients reach this member.
     pub client_urls: Vec<String>,
     /// Whether other machines can connect to a client port without a certificate.

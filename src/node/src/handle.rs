@@ -24,7 +24,7 @@ use tokio::sync::watch as latest;
 use watch::{HubHandle, ReaderId, WatchStream};
 
 use crate::auth::authentication::{Authentication, ReadPermission};
-use crate::cluster_health::HealthCache;
+use crate::cluster_health::Surveys;
 use crate::config::Config;
 use crate::context::Context;
 use crate::error::{Error, Unavailable};
@@ -106,7 +106,7 @@ pub(crate) struct Inner {
     pub(crate) context: Context,
     pub(crate) authentication: Authentication,
     pub(crate) hub: HubHandle,
-    pub(crate) health: HealthCache,
+    pub(crate) health: Surveys,
     pub(crate) is_stale: latest::Sender<bool>,
     pub(crate) keeper: KeeperHandle,
     /// One permit for each folder of stored responses. The task that has it trims the folder.

@@ -33,6 +33,7 @@
 //! | revision floor | raises the revision above that of a cluster that has yielded | |
 //! | recovery request | discards a request of `quorate recover` while the cluster has a quorum | |
 //! | traffic | the requests of the last 15 minutes | |
+//! | certificates | the expiries of those in use | |
 //! | peer listener | the port for members | it replaces a handshake, or refuses |
 
 mod apply_fanout;
@@ -92,9 +93,10 @@ pub use config::{
     PeerListen, PeerTls, QUOTA_BYTES, Tuning,
 };
 pub use consensus::{
-    CATCH_UP_ENTRIES, DiskSpace, LeaseLifetime, Member, MemberChange, MembersError, PeerMetrics,
-    RaftMetrics, Report, Serve, Stage, Stall, TransferError, TransferMetrics, VotingRole,
-    WaitingMember, block_in_place, in_own_task, output_of, secret, spawn,
+    CATCH_UP_ENTRIES, CertificateValidity, DiskSpace, LeaseLifetime, Member, MemberChange,
+    MembersError, PeerMetrics, RaftMetrics, Report, Serve, Stage, Stall, TransferError,
+    TransferMetrics, VotingRole, WaitingMember, block_in_place, in_own_task, output_of, secret,
+    spawn,
 };
 pub use error::{Error, Unavailable};
 pub use folders::{Entry, Folder, FolderRequest};

@@ -8,6 +8,7 @@ use consensus::LogObserver;
 use model::{AppliedBatch, Durations, EventKind, LeaseChange};
 use parking_lot::Mutex;
 use recipes::config::RolloutState;
+use tls::Expiry;
 
 use crate::ids::wall_clock_ms;
 use crate::traffic::Traffic;
@@ -80,6 +81,7 @@ pub struct Metrics {
     /// TTLs of granted leases.
     pub lease_ttls: Durations<24>,
     pub(crate) backups: Mutex<BackupHealth>,
+    pub(crate) certificates: Mutex<Vec<Expiry>>,
     pub(crate) issuers: Mutex<IssuerHealth>,
 }
 
@@ -92,6 +94,8 @@ pub struct BackupHealth {
     pub newest_ms: Option<u64>,
     /// Why the last attempt failed, if it did.
     pub error: Option<String>,
+    /// The folder of an earlier cluster in the target, if this cluster began empty.
+    pub unrestored: Option<String>,
 }
 
 /// State of the external issuers of access tokens. The default is that of a member without any.
@@ -136,6 +140,7 @@ impl Default for Metrics {
             compacted_at_ms: AtomicU64::default(),
             rollouts: Default::default(),
             backups: Mutex::default(),
+            certificates: Mutex::default(),
             issuers: Mutex::default(),
             lease_ttls: Durations::doubling(Duration::from_secs(1)),
         }
@@ -146,6 +151,11 @@ impl Metrics {
     /// State of the scheduled backups.
     pub fn backups(&self) -> BackupHealth {
         self.backups.lock().clone()
+    }
+
+    /// The expiries of the certificates in use, one for each file.
+    pub fn certificates(&self) -> Vec<Expiry> {
+        self.certificates.lock().clone()
     }
 
     /// State of the external issuers of access tokens.

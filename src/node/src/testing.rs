@@ -48,6 +48,7 @@ pub fn config(data_dir: PathBuf) -> Config {
         peer_urls: vec![URL.to_owned()],
         peer_listen: PeerListen::At(vec!["http://127.0.0.1:0".to_owned()]),
         peer_tls: None,
+        client_tls: None,
         client_urls: vec!["http://127.0.0.1:2".to_owned()],
         heartbeat_interval: Duration::from_millis(20),
         election_timeout: Duration::from_millis(200),

@@ -33,9 +33,9 @@ pub struct Options {
     /// Maximum number of concurrent connections from one address, or one 64-bit network of IPv6.
     pub connections_per_address_max: usize,
     /// Maximum number of requests per second from one address; also the burst. `None`: no limit.
-    /// Keepalives and releases are exempt.
+    /// Keepalives, releases, logins and etcd's watches are exempt.
     pub requests_per_second: Option<NonZeroU32>,
-    /// Maximum number of requests per second of each user, while authentication is on.
+    /// Maximum number of requests per second of each user or subject.
     pub requests_per_second_per_user: Option<NonZeroU32>,
     /// The proxies whose `X-Forwarded-For` names the address of a request, for the limits and the
     /// audit log. [`Self::connections_per_address_max`] does not apply to them.
@@ -61,8 +61,6 @@ pub struct Options {
     /// The keys for secrets of configurations. The first one encrypts, and all decrypt. Without
     /// any, this member does neither. The keys of stream tickets are derived from them.
     pub config_secret_keys: Vec<SecretKey>,
-    /// The certificate files whose expiry the metrics show.
-    pub certificates: Vec<tls::Expiry>,
     /// The audit log.
     pub audit: Option<Audit>,
     /// Number of lines that the process's log has dropped, for the metrics page.
@@ -117,7 +115,6 @@ impl Default for Options {
             origins: Names::Any,
             access_tokens: AccessTokens::default(),
             config_secret_keys: Vec::new(),
-            certificates: Vec::new(),
             audit: None,
             lost_log_lines: Counter::default(),
             traces: None,

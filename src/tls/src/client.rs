@@ -14,6 +14,7 @@ use tokio_rustls::rustls::{self, ClientConfig, InconsistentKeys};
 
 use crate::TlsError;
 use crate::error::unusable_pair;
+use crate::expiry::{Expiry, Loaded};
 use crate::files::{certificates, private_key, roots, system_ca_certificates, usable_roots};
 use crate::policy::Policy;
 use crate::reloading::Reloading;
@@ -50,7 +51,7 @@ pub struct Client {
 /// Opens TLS connections. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Connector {
-    config: Reloading<ClientConfig>,
+    loaded: Reloading<Loaded<ClientConfig>>,
 }
 
 impl Connector {
@@ -70,13 +71,18 @@ impl Connector {
             Trust::AnyServer => {}
         }
         Ok(Self {
-            config: Reloading::new(files, move || client.config())?,
+            loaded: Reloading::new(files, move || client.load())?,
         })
     }
 
     /// Returns the rustls settings from the current files, for a library that connects by itself.
     pub async fn config(&self) -> ClientConfig {
-        Arc::unwrap_or_clone(self.config.current().await)
+        ClientConfig::clone(&self.loaded.current().await.config)
+    }
+
+    /// The expiries of the certificate and the CAs that the next handshake uses.
+    pub async fn expiries(&self) -> Vec<Expiry> {
+        self.loaded.current().await.expiries.clone()
     }
 
     /// Performs the client's part of a handshake with `name`.
@@ -88,21 +94,25 @@ impl Connector {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        TlsConnector::from(self.config.current().await)
-            .connect(name, stream)
-            .await
+        let config = Arc::clone(&self.loaded.current().await.config);
+        TlsConnector::from(config).connect(name, stream).await
     }
 }
 
 impl Client {
-    fn config(&self) -> Result<ClientConfig, TlsError> {
+    fn load(&self) -> Result<Loaded<ClientConfig>, TlsError> {
         let provider = self.policy.provider();
         let algorithms = provider.signature_verification_algorithms;
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&self.policy.versions())
             .map_err(|error| TlsError::Policy(error.to_string()))?;
+        let mut expiries = Vec::new();
         let trusted = match &self.trust {
-            Trust::CaCertificates(path) => Some(roots(path)?),
+            Trust::CaCertificates(path) => {
+                let trusted = roots(path)?;
+                expiries.extend(Expiry::of_ca_bundle(path, trusted.ca_certificates()));
+                Some(trusted)
+            }
             Trust::Machine => Some(usable_roots(&system_ca_certificates()?)?),
             Trust::AnyServer => None,
         };
@@ -114,7 +124,9 @@ impl Client {
             }));
         let mut config = match &self.identity {
             Some((cert, key)) => {
-                let identity = certified_key(certificates(cert)?, private_key(key)?, &provider);
+                let chain = certificates(cert)?;
+                expiries.extend(Expiry::of_chain(cert, &chain));
+                let identity = certified_key(chain, private_key(key)?, &provider);
                 let identity = identity.map_err(|error| unusable_pair(cert, key, error))?;
                 builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
             }
@@ -125,7 +137,10 @@ impl Client {
             .iter()
             .map(|name| name.as_bytes().to_vec())
             .collect();
-        Ok(config)
+        Ok(Loaded {
+            config: Arc::new(config),
+            expiries,
+        })
     }
 }
 

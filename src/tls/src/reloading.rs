@@ -23,6 +23,9 @@ use crate::TlsError;
 /// Minimum time between two checks of the files.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Minimum time between two warnings about files that stay invalid.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
 /// Identifies the content of a file; `None` if it cannot be read.
 type Fingerprint = Option<u64>;
 
@@ -41,6 +44,7 @@ struct Inner<T> {
 struct ReloadState {
     at: Instant,
     fingerprints: Vec<Fingerprint>,
+    warned_at: Option<Instant>,
 }
 
 impl<T> Clone for Reloading<T> {
@@ -71,6 +75,7 @@ impl<T: Send + Sync + 'static> Reloading<T> {
         let reload_state = Mutex::new(ReloadState {
             at: Instant::now(),
             fingerprints: fingerprints(&files),
+            warned_at: None,
         });
         let value = ArcSwap::from_pointee(make()?);
         Ok(Self(Arc::new(Inner {
@@ -108,13 +113,21 @@ impl<T> Inner<T> {
         if self.reload_state.lock().fingerprints == now {
             return;
         }
-        match (self.make)() {
+        let made = (self.make)();
+        let mut state = self.reload_state.lock();
+        match made {
             Ok(value) => {
                 self.value.store(Arc::new(value));
-                self.reload_state.lock().fingerprints = now;
+                state.fingerprints = now;
+                state.warned_at = None;
                 tracing::info!(files = ?self.files, "files of TLS were read again");
             }
+            Err(_)
+                if state
+                    .warned_at
+                    .is_some_and(|at| at.elapsed() < WARNING_INTERVAL) => {}
             Err(error) => {
+                state.warned_at = Some(Instant::now());
                 tracing::warn!(
                     %error,
                     "files of TLS have changed and cannot be used; the last ones stay in force"

@@ -16,6 +16,7 @@ use tokio_rustls::server::TlsStream;
 use crate::TlsError;
 use crate::certified_name::{AllowedName, CertifiedName, common_name};
 use crate::error::{unusable, unusable_pair};
+use crate::expiry::{Expiry, Loaded};
 use crate::files::{certificates, private_key, revocation_lists, roots};
 use crate::policy::Policy;
 use crate::reloading::Reloading;
@@ -61,7 +62,7 @@ pub struct Server {
 /// Accepts TLS connections. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Acceptor {
-    config: Reloading<ServerConfig>,
+    loaded: Reloading<Loaded<ServerConfig>>,
     /// `None` if all names are allowed.
     allowed: Option<Vec<AllowedName>>,
     names_user: bool,
@@ -99,10 +100,15 @@ impl Acceptor {
             }
         );
         Ok(Self {
-            config: Reloading::new(files, move || server.config())?,
+            loaded: Reloading::new(files, move || server.load())?,
             allowed,
             names_user,
         })
+    }
+
+    /// The expiries of the certificate and the CAs that the next handshake uses.
+    pub async fn expiries(&self) -> Vec<Expiry> {
+        self.loaded.current().await.expiries.clone()
     }
 
     /// The user of a caller that [`Self::accept`] has accepted, if its certificate names one.
@@ -127,7 +133,7 @@ impl Acceptor {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let config = self.config.current().await;
+        let config = Arc::clone(&self.loaded.current().await.config);
         let stream = match TlsAcceptor::from(config)
             .accept(stream)
             .into_fallible()
@@ -166,13 +172,16 @@ async fn drain(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
 }
 
 impl Server {
-    fn config(&self) -> Result<ServerConfig, TlsError> {
+    fn load(&self) -> Result<Loaded<ServerConfig>, TlsError> {
+        let (verifier, ca_expiry) = self.verifier()?;
+        let chain = certificates(&self.cert)?;
+        let expiry = Expiry::of_chain(&self.cert, &chain);
         let builder = ServerConfig::builder_with_provider(self.policy.provider())
             .with_protocol_versions(&self.policy.versions())
             .map_err(|error| TlsError::Policy(error.to_string()))?
-            .with_client_cert_verifier(self.verifier()?);
+            .with_client_cert_verifier(verifier);
         let mut config = builder
-            .with_single_cert(certificates(&self.cert)?, private_key(&self.key)?)
+            .with_single_cert(chain, private_key(&self.key)?)
             .map_err(|error| unusable_pair(&self.cert, &self.key, error))?;
         config.alpn_protocols = self
             .protocols
@@ -183,15 +192,19 @@ impl Server {
             // A resumed handshake checks no certificate, so it would accept an expired one.
             config.session_storage = Arc::new(NoServerSessionStorage {});
         }
-        Ok(config)
+        Ok(Loaded {
+            config: Arc::new(config),
+            expiries: expiry.into_iter().chain(ca_expiry).collect(),
+        })
     }
 
-    fn verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
+    /// The check of callers, and the expiry of its CAs.
+    fn verifier(&self) -> Result<(Arc<dyn ClientCertVerifier>, Option<Expiry>), TlsError> {
         let Callers::Certified {
             trusted_ca, crl, ..
         } = &self.callers
         else {
-            return Ok(WebPkiClientVerifier::no_client_auth());
+            return Ok((WebPkiClientVerifier::no_client_auth(), None));
         };
         let mut trusted = roots(trusted_ca)?;
         if let Some(crl) = crl {
@@ -201,9 +214,9 @@ impl Server {
                     .map_err(|error| unusable(crl, error))?;
             }
         }
-        Ok(Arc::new(verifiers::Callers::new(
-            trusted,
-            self.policy.provider().signature_verification_algorithms,
-        )))
+        let expiry = Expiry::of_ca_bundle(trusted_ca, trusted.ca_certificates());
+        let algorithms = self.policy.provider().signature_verification_algorithms;
+        let verifier = verifiers::Callers::new(trusted, algorithms);
+        Ok((Arc::new(verifier), expiry))
     }
 }

@@ -99,6 +99,11 @@ impl TrustStore {
         }
     }
 
+    /// The certificates of the CAs.
+    pub(crate) fn ca_certificates(&self) -> &[CertificateDer<'static>] {
+        &self.ca_certificates
+    }
+
     /// The names of the CAs. A caller chooses its certificate by them.
     pub(crate) fn names(&self) -> Vec<DistinguishedName> {
         self.anchors

@@ -73,6 +73,12 @@ impl Listener {
         &self.addresses
     }
 
+    /// The TLS of the sockets, if one has it.
+    #[must_use]
+    pub fn tls(&self) -> Option<Acceptor> {
+        self.sockets.iter().find_map(|(_, tls)| tls.clone())
+    }
+
     /// Passes every call to the present value of `peer`, until `stop` completes. Then it accepts no
     /// more connections, and ends streams with
     /// [`CallError::NotServing`](crate::CallError::NotServing). Other calls have half a second to

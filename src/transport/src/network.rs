@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use net::dns::Cache;
+use tls::Connector;
 
 use crate::endpoint::Settings;
 use crate::remote_peer::RemotePeer;
@@ -27,6 +28,12 @@ impl Network {
             dns: Cache::default(),
         };
         Ok(Self { settings })
+    }
+
+    /// The TLS of its connections, if it has any.
+    #[must_use]
+    pub fn tls(&self) -> Option<Connector> {
+        self.settings.tls.clone()
     }
 }
 

@@ -83,17 +83,26 @@ async fn every_member_tells_how_all_are_doing() {
         .until("the traffic of all members", traffic_of_all)
         .await;
 
-    cluster.members[lost].kill();
-    let misses_one = async || {
+    let reachable = async || {
         let known = cluster.known(requested).await?;
-        (count(&known, |member| member["unreachable_since"].is_string()) == 1).then_some(known)
+        (count(&known, |member| member["reachable"] == true) == 3).then_some(())
     };
-    let known = cluster.until("a member that is silent", misses_one).await;
-    assert_eq!(
-        count(&known, |member| member["reachable"] == true),
-        2,
+    cluster.until("all members", reachable).await;
+    cluster.members[lost].kill();
+    // The very next response misses it, although the leader has not noticed yet.
+    let next = async || cluster.known(requested).await;
+    let known = cluster.until("a response", next).await;
+    assert!(
+        count(&known, |member| member["reachable"] == true) < 3,
         "{known}"
     );
+    let misses_one = async || {
+        let known = cluster.known(requested).await?;
+        let silent = count(&known, |member| member["unreachable_since"].is_string());
+        let reachable = count(&known, |member| member["reachable"] == true);
+        ((silent, reachable) == (1, 2)).then_some(())
+    };
+    cluster.until("a member that is silent", misses_one).await;
 }
 
 /// If the quota is used up, every member refuses writes. A deletion through another member makes

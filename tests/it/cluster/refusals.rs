@@ -95,13 +95,22 @@ async fn members_refuse_in_etcds_words() {
 async fn no_voter_is_added_while_another_is_out_of_touch() {
     let cluster = Cluster::start(3, 0, &[LONG_ELECTION_TIMEOUT]).await;
     let leader = cluster.leader().await;
+    // The leader measures the silence only of a member that has responded to it.
+    let reaches_all = async || {
+        let known = cluster.known(leader).await?;
+        let mut members = known["members"].as_array()?.iter();
+        members
+            .all(|member| member["reachable"] == true)
+            .then_some(())
+    };
+    cluster.until("all members", reaches_all).await;
     cluster.network.around((leader + 1) % 3, Condition::Cut);
     let misses_one = async || {
         let known = cluster.known(leader).await?;
         known["members"]
             .as_array()?
             .iter()
-            .any(|member| member["reachable"] == false)
+            .any(|member| member["unreachable_since"].is_string())
             .then_some(())
     };
     cluster

@@ -286,6 +286,7 @@ fn config(data: &TempDir, maintenance: MaintenanceConfig) -> Config {
         peer_urls: vec![PEER_URL.to_owned()],
         peer_listen: node::PeerListen::At(vec!["http://127.0.0.1:0".to_owned()]),
         peer_tls: None,
+        client_tls: None,
         client_urls: vec!["http://localhost:2379".to_owned()],
         heartbeat_interval: Duration::from_millis(100),
         election_timeout: ELECTION_TIMEOUT,

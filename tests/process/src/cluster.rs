@@ -170,7 +170,8 @@ impl Cluster {
             "",
             "",
         );
-        let responded = tokio::time::timeout(Duration::from_millis(500), request)
+        // The member itself waits for silent members, and for its test write.
+        let responded = tokio::time::timeout(Duration::from_secs(5), request)
             .await
             .ok()?;
         responded

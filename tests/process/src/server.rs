@@ -46,6 +46,13 @@ impl Server {
         Self::start_notifying(command.args(flags), data, |_| member.client_url.clone())
     }
 
+    /// The output of `quorate status`, whatever the verdict is.
+    pub fn status(&self) -> String {
+        let line = format!("status --command-timeout 60s --endpoints {}", self.url);
+        let output = crate::quorate(&std::env::temp_dir(), &line).output();
+        String::from_utf8_lossy(&output.expect("it runs").stdout).into_owned()
+    }
+
     /// Kills the member.
     pub fn kill(mut self) {
         self.process.kill();

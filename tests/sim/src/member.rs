@@ -167,6 +167,7 @@ impl MemberSetup {
             peer_urls: vec![url(self.address)],
             peer_listen: PeerListen::At(Vec::new()),
             peer_tls: None,
+            client_tls: None,
             client_urls: vec![format!("http://m{}:2379", self.node)],
             heartbeat_interval: timing().heartbeat,
             election_timeout: timing().election_timeout,

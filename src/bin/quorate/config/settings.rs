@@ -7,7 +7,6 @@ use anyhow::{Context, Result, ensure};
 use model::{Limits, go_duration};
 use node::{AutoCompaction, unix_path};
 use server::{AuditScope, AuditTarget, ServedApis, TraceOptions};
-use tls::{Callers, Expiry, Trust};
 
 use super::cluster::{DEFAULT_PEER_URL, check_peer_url};
 use super::{
@@ -38,33 +37,6 @@ pub(crate) struct Settings {
     pub(crate) log_outputs: Vec<String>,
     /// Warnings to log at the start.
     pub(crate) warnings: Vec<String>,
-}
-
-impl Settings {
-    /// Reads the expiry of each certificate file that the member uses.
-    ///
-    /// # Errors
-    ///
-    /// A file has no readable certificate. The error names it.
-    pub(crate) fn certificate_expiries(&self) -> Result<Vec<Expiry>> {
-        let mut expiries = Vec::new();
-        if let Some(server) = &self.client_tls {
-            expiries.push(Expiry::from_chain(&server.cert)?);
-            if let Callers::Certified { trusted_ca, .. } = &server.callers {
-                expiries.push(Expiry::from_ca_bundle(trusted_ca)?);
-            }
-        }
-        if let Some(peer) = &self.node.peer_tls {
-            expiries.push(Expiry::from_chain(&peer.cert)?);
-            if let Some((cert, _)) = &peer.client_identity {
-                expiries.push(Expiry::from_chain(cert)?);
-            }
-            if let Trust::CaCertificates(trusted_ca) = &peer.trust {
-                expiries.push(Expiry::from_ca_bundle(trusted_ca)?);
-            }
-        }
-        Ok(expiries)
-    }
 }
 
 impl ServerFlags {
@@ -133,6 +105,8 @@ impl ServerFlags {
                 peer_urls: self.advertised_peer_urls(),
                 peer_listen: self.peer_listen(),
                 peer_tls,
+                // The start loads the files.
+                client_tls: None,
                 client_urls: self.client_urls().to_vec(),
                 is_client_port_open: listen
                     .iter()

@@ -61,6 +61,14 @@ fn lines(cluster: &Value) -> String {
         .clone()
         .filter_map(|member| member["last_backup_at"].as_str());
     lines.extend(backups.max().map(|time| format!("Last backup: {time}")));
+    let expiries = members
+        .clone()
+        .filter_map(|member| member["certificate_expires_at"].as_str());
+    lines.extend(
+        expiries
+            .min()
+            .map(|time| format!("Certificates valid until: {time}")),
+    );
     let mut head = COLUMNS.to_vec();
     if members.clone().any(|member| member[PRIORITY].is_number()) {
         head.push(PRIORITY);

@@ -83,26 +83,6 @@ fn every_alert_links_to_its_runbook() {
     assert_eq!(files, expected, "each runbook has an alert");
 }
 
-#[test]
-fn a_call_that_waits_for_a_lock_is_not_slow() {
-    let alerts = file_of_ours("deploy/monitoring/alerts.yaml");
-    let queries: Vec<&str> = alerts
-        .lines()
-        .filter(|line| line.contains("grpc_server_handling_seconds"))
-        .collect();
-    let omits = |query: &str, method| {
-        let omitted = query
-            .split_once(r#"grpc_method!~""#)
-            .and_then(|(_, rest)| rest.split('"').next());
-        omitted.is_some_and(|omitted| omitted.split('|').any(|other| other == method))
-    };
-    let omits_waits = |query: &&str| omits(query, "Lock") && omits(query, "Campaign");
-    assert!(
-        !queries.is_empty() && queries.iter().all(omits_waits),
-        "{queries:?}"
-    );
-}
-
 #[tokio::test]
 async fn dashboard_and_alerts_name_what_is_served() {
     let folder = tempfile::tempdir().expect("a directory");
@@ -111,11 +91,12 @@ async fn dashboard_and_alerts_name_what_is_served() {
         AuditScope::Changes,
     )
     .expect("a file");
-    let ca = testkit::Ca::generate();
-    let member = Member::start_with(Options {
-        certificates: vec![tls::Expiry::from_ca_bundle(&ca.path("ca.pem")).expect("a CA")],
+    let options = Options {
         audit: Some(audit),
         ..Options::default()
+    };
+    let member = Member::start_with_config(options, |config| {
+        config.client_tls = Some(crate::tls::acceptor(folder.path()));
     })
     .await;
     member.kv().await.put(put("k", "v")).await.expect("a put");

@@ -26,7 +26,7 @@ use tonic::transport::{Channel, Endpoint};
 use crate::support::put;
 
 /// An acceptor for the certificate in `folder`. Creates the certificate if there is none.
-fn acceptor(folder: &Path) -> Acceptor {
+pub(crate) fn acceptor(folder: &Path) -> Acceptor {
     let made = self_signed(folder, &["localhost".to_owned()], 1).expect("a certificate");
     let policy = Policy::default();
     let protocols = &["h2", "http/1.1"];

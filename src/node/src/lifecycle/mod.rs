@@ -2,6 +2,7 @@
 
 pub(crate) mod announcement;
 pub(crate) mod bootstrap;
+mod certificates;
 pub(crate) mod data_dir;
 pub(crate) mod discovery;
 pub(crate) mod failure;

@@ -13,6 +13,7 @@ use crate::lifecycle::failure::Failure;
 
 /// The peer port in use.
 pub(crate) struct PeerPort {
+    pub(crate) tls: Option<tls::Acceptor>,
     peer: latest::Sender<Arc<dyn Peer>>,
     stop: latest::Sender<bool>,
     task: JoinHandle<()>,
@@ -47,6 +48,7 @@ impl PeerPort {
         let (peer, served) = latest::channel::<Arc<dyn Peer>>(Arc::new(Absent));
         let stopped = async move { drop(stopping.wait_for(|stop| *stop).await) };
         Self {
+            tls: listener.tls(),
             peer,
             stop,
             task: consensus::spawn(listener.serve(served, stopped)),

@@ -14,7 +14,7 @@ use watch::{Hub, HubHandle};
 
 use crate::apply_fanout::{ApplyFanout, AuthChangeNotifier};
 use crate::auth::authentication::Authentication;
-use crate::cluster_health::{HealthCache, Reporter};
+use crate::cluster_health::{Reporter, Surveys};
 use crate::config::{ClusterState, Config};
 use crate::context::Context;
 use crate::handle::{Handle, Inner};
@@ -25,6 +25,7 @@ use crate::keyed_semaphore::KeyedSemaphore;
 use crate::large_values::LargeValues;
 use crate::leases::keeper;
 use crate::lifecycle::bootstrap::find_identity;
+use crate::lifecycle::certificates::Certificates;
 use crate::lifecycle::data_dir::{DataDir, LOG, STATE};
 use crate::lifecycle::failure::Failure;
 use crate::lifecycle::force_new_cluster::{discard_needless_requests, force_new_cluster};
@@ -78,6 +79,12 @@ impl Node {
         // The port comes first, so that a port in use is reported before any data are touched.
         let peer_port = PeerPort::open(&config).await?;
         let network = Network::new(config.peer_tls.as_ref(), config.timing())?;
+        let certificates = Certificates {
+            client_port: config.client_tls.clone(),
+            peer_port: peer_port.as_ref().and_then(|port| port.tls.clone()),
+            peer_calls: network.tls(),
+        };
+        certificates.warn_if_expired().await;
         let data = DataDir(&config.data_dir);
         let has_others = config.expects_others();
         data.create()?;
@@ -106,6 +113,7 @@ impl Node {
             started => started,
         };
         let mut node = started?;
+        certificates.report_to(&mut node).await;
         if is_open_to_non_members(node.handle.config()) {
             tracing::warn!(
                 "every process that reaches the peer port can read and change everything: start \
@@ -328,7 +336,7 @@ fn spawn_services(
         context,
         authentication,
         hub,
-        health: HealthCache::default(),
+        health: Surveys::default(),
         is_stale: latest::Sender::new(false),
         keeper,
         response_trims: KeyedSemaphore::new(1),

@@ -1,7 +1,7 @@
 //! The health verdict of a cluster. The console and `quorate status` only display it.
 
 use model::{Alarm, AlarmKind, ServiceToken, Succession};
-use node::{CLOCK_OFFSET_MS_MAX, STORE_FAILED};
+use node::{CLOCK_OFFSET_MS_MAX, CertificateValidity, STORE_FAILED};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -18,6 +18,11 @@ const DISK_FREE_PERCENT_MIN: u64 = 10;
 
 /// Used share of a limit of the store in percent above which it is a problem.
 const STORE_USED_PERCENT_MAX: u64 = 80;
+
+const DAY_MS: u64 = 24 * 3600 * 1000;
+
+/// Time before the expiry of a certificate from which it is a problem.
+const CERTIFICATE_WARNING_MS: u64 = 14 * DAY_MS;
 
 /// Health of the cluster.
 #[derive(Debug, Serialize, ToSchema)]
@@ -84,7 +89,12 @@ impl Observations<'_> {
             .iter()
             .map(|alarm| self.alarm_finding(*alarm))
             .collect();
+        findings.extend(self.members.iter().find_map(unrestored_finding));
         findings.extend(self.members.iter().flat_map(member_findings));
+        for member in self.members {
+            let finding = |certificate| certificate_finding(member, certificate, self.now_ms);
+            findings.extend(member.certificates.iter().filter_map(finding));
+        }
         findings.extend(self.members.iter().flat_map(issuer_findings));
         findings.extend(store_findings(self.store));
         findings.extend(self.security_findings());
@@ -245,14 +255,8 @@ impl Observations<'_> {
 
     /// Names only the first token, because tokens that were created together expire together.
     fn token_finding(&self) -> Option<Finding> {
-        const DAY_MS: u64 = 24 * 3600 * 1000;
         let (first, others) = self.tokens_to_rotate.split_first()?;
-        let left_ms = first.expires_at_ms?.saturating_sub(self.now_ms);
-        let expiry = match left_ms.div_ceil(DAY_MS) {
-            0 => "has expired".to_owned(),
-            1 => "expires within a day".to_owned(),
-            days => format!("expires within {days} days"),
-        };
+        let expiry = expiry_text(first.expires_at_ms?.saturating_sub(self.now_ms));
         let more = match others.len() {
             0 => String::new(),
             count => format!(" ({count} more to rotate)"),
@@ -393,6 +397,50 @@ fn issuer_findings(member: &MemberDocument) -> impl Iterator<Item = Finding> {
     file.into_iter().chain(keys)
 }
 
+fn certificate_finding(
+    member: &MemberDocument,
+    certificate: &CertificateValidity,
+    now_ms: u64,
+) -> Option<Finding> {
+    let end_ms = certificate.not_after_ms;
+    let left_ms = end_ms.saturating_sub(now_ms);
+    // A short-lived certificate would always warn. Tools renew it when a third of its life is left.
+    let last_quarter_ms = end_ms.saturating_sub(certificate.not_before_ms) / 4;
+    (left_ms <= CERTIFICATE_WARNING_MS.min(last_quarter_ms)).then(|| Finding {
+        critical: left_ms == 0,
+        summary: format!(
+            "A certificate of {} {}",
+            name_of(member),
+            expiry_text(left_ms)
+        ),
+        advice: format!(
+            "Renew {}. If you have, the member cannot use the new files, and its log says why",
+            certificate.file
+        ),
+    })
+}
+
+fn expiry_text(left_ms: u64) -> String {
+    match left_ms.div_ceil(DAY_MS) {
+        0 => "has expired".to_owned(),
+        1 => "expires within a day".to_owned(),
+        days => format!("expires within {days} days"),
+    }
+}
+
+fn unrestored_finding(member: &MemberDocument) -> Option<Finding> {
+    let folder = member.unrestored_backups.as_ref()?;
+    Some(Finding::warning(
+        format!(
+            "This cluster began empty, but {} finds backups of an earlier one in {folder}",
+            name_of(member)
+        ),
+        "If it has taken that cluster's place, data are missing and fencing tokens have fallen: \
+         see docs/runbooks/QuorateRevisionFell.md. If you do not need those data, move the folder \
+         out of the target",
+    ))
+}
+
 fn recovery_finding(recovery: &Succession) -> Option<Finding> {
     let former = recovery.cluster.get();
     recovery.needs_confirmation().then(|| {
@@ -446,6 +494,8 @@ mod tests {
 
     use super::*;
 
+    const NOW_MS: u64 = 1000 * DAY_MS;
+
     struct Cluster {
         members: [MemberDocument; 3],
         alarm: Option<AlarmKind>,
@@ -477,6 +527,9 @@ mod tests {
             last_backup_at: None,
             backup_error: None,
             backup_target: None,
+            unrestored_backups: None,
+            certificate_expires_at: None,
+            certificates: Vec::new(),
             behind: Some(0),
             store_bytes: None,
             disk: None,
@@ -509,7 +562,7 @@ mod tests {
         });
         let observations = Observations {
             tokens_to_rotate: &[],
-            now_ms: 0,
+            now_ms: NOW_MS,
             members: &cluster.members,
             alarms: alarm.as_slice(),
             store: &cluster.store,
@@ -570,6 +623,26 @@ mod tests {
             let finding = health.findings.first();
             let names = finding.and_then(|finding| finding.summary.split(" not set at ").last());
             assert_eq!(names, lacking, "{targets:?}");
+        }
+    }
+
+    #[test]
+    fn a_certificate_is_a_finding_near_the_end_of_its_life() {
+        for (age_days, left_days, expected) in [
+            (715, 15, None),
+            (716, 14, Some("A certificate of n2 expires within 14 days")),
+            (730, 0, Some("A certificate of n2 has expired")),
+            (4, 2, None),
+            (5, 1, Some("A certificate of n2 expires within a day")),
+        ] {
+            let certificate = CertificateValidity {
+                file: "cert.pem".to_owned(),
+                not_before_ms: NOW_MS - age_days * DAY_MS,
+                not_after_ms: NOW_MS + left_days * DAY_MS,
+            };
+            let health = health(|cluster| cluster.members[1].certificates.push(certificate));
+            let summary = health.findings.first().map(|finding| &*finding.summary);
+            assert_eq!(summary, expected);
         }
     }
 

@@ -109,6 +109,7 @@ impl Collector for MemberCollector {
         self.encode_features(&mut encoder)?;
         encode_counters(&mut encoder, &self.0)?;
         encode_gauges(&mut encoder, &self.0)?;
+        encode_certificates(&mut encoder, self.0.metrics())?;
         encode_durations(&mut encoder, self.0.metrics())?;
         let help = "Index of the last committed log entry.";
         counter(
@@ -204,6 +205,30 @@ impl MemberCollector {
             gauge_sample,
         )
     }
+}
+
+fn encode_certificates(
+    encoder: &mut DescriptorEncoder<'_>,
+    metrics: &Metrics,
+) -> Result<(), fmt::Error> {
+    let rows = metrics.certificates().into_iter().map(|expiry| {
+        // The encoder does not escape label values.
+        let file = expiry
+            .file
+            .to_string_lossy()
+            .replace(['"', '\\', '\n'], "_");
+        ([("file", file)], expiry.not_after_ms / 1000)
+    });
+    family(
+        encoder,
+        (
+            "quorate_certificate_expiry_timestamp_seconds",
+            "Expiry of a certificate in use, in seconds since 1970.",
+            MetricType::Gauge,
+        ),
+        rows,
+        gauge_sample,
+    )
 }
 
 /// All are zero on a member without a target.

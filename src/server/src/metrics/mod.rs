@@ -5,7 +5,6 @@
 //! process are read when the page is requested.
 
 mod about;
-mod certificates;
 mod client_versions;
 mod coordination;
 pub(crate) mod encode;
@@ -29,7 +28,6 @@ use tokio::task::yield_now;
 use tokio::time::Instant;
 
 use self::about::{ProcessCollector, VersionCollector};
-use self::certificates::Certificates;
 pub use self::client_versions::ClientVersions;
 use self::coordination::CoordinationCollector;
 pub(crate) use self::format::Format;
@@ -73,7 +71,6 @@ impl ApiMetrics {
 #[derive(Debug)]
 pub(crate) struct Metrics {
     registry: Registry,
-    certificates: Certificates,
     health_success: Gauge,
     health_failures: Gauge,
     /// The last page in each format, and the time at which its rendering began.
@@ -103,7 +100,6 @@ impl Metrics {
             usage,
         };
         metrics.registry.register_collector(Box::new(tenants));
-        metrics.certificates = Certificates::register(&options.certificates, &mut metrics.registry);
         if let Some(audit) = &options.audit {
             metrics.registry.register(
                 "quorate_audit_lost_lines",
@@ -150,7 +146,6 @@ impl Metrics {
         let pages = Default::default();
         Self {
             registry,
-            certificates: Certificates::default(),
             health_success,
             health_failures,
             pages,
@@ -169,7 +164,6 @@ impl Metrics {
     /// and a flood of requests must not delay other clients.
     pub(crate) async fn page(&self, format: Format) -> Bytes {
         let arrived = Instant::now();
-        self.certificates.refresh().await;
         // The other requests that have arrived get here first.
         yield_now().await;
         let last = self.pages[format as usize].lock().clone();

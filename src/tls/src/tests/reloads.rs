@@ -122,6 +122,33 @@ async fn a_file_as_long_and_as_old_as_the_last_is_read_as_well() {
     assert_eq!(*text.current().await, "new");
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_expiry_is_that_of_the_certificate_in_use() {
+    let ca = Ca::generate();
+    ca.sign("member", 1, Validity::Past);
+    ca.sign("renewed", 2, Validity::Now);
+    let acceptor = Acceptor::new(ca.server("member", ca.certified())).expect("files");
+    let connector = Connector::new(ca.client(Some("member"))).expect("files");
+    let in_use = async || {
+        tokio::time::advance(A_WHILE).await;
+        let mut both = [acceptor.expiries().await, connector.expiries().await];
+        for expiries in &mut both {
+            expiries.sort_by_key(|expiry| expiry.file.clone());
+        }
+        assert_eq!(both[0], both[1]);
+        let [of_ca, own] = &both[0][..] else {
+            panic!("{both:?}");
+        };
+        assert_eq!(of_ca.file, ca.path("ca.pem"));
+        own.not_after_ms
+    };
+    let expired = in_use().await;
+    fs::copy(ca.path("renewed.pem"), ca.path("member.pem")).expect("copied");
+    assert_eq!(in_use().await, expired, "the key is still the old one");
+    fs::copy(ca.path("renewed.key"), ca.path("member.key")).expect("copied");
+    assert!(in_use().await > expired);
+}
+
 #[test]
 fn the_file_to_blame_is_named() {
     let ca = Ca::generate();

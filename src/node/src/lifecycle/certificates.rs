@@ -1,0 +1,63 @@
+//! The certificates that this member uses, for its metrics and the cluster's health.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tls::{Acceptor, Connector, Expiry};
+use tokio::time::sleep;
+
+use crate::ids::wall_clock_ms;
+use crate::lifecycle::node::Node;
+
+/// Interval of the reports. Each also loads renewed files, which would otherwise wait for the next
+/// handshake. Between members, that can be months away.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// All parts of a member that load certificates.
+pub(crate) struct Certificates {
+    pub(crate) client_port: Option<Acceptor>,
+    pub(crate) peer_port: Option<Acceptor>,
+    pub(crate) peer_calls: Option<Connector>,
+}
+
+impl Certificates {
+    /// Call this before the start, because an expired certificate can keep that from ending.
+    pub(crate) async fn warn_if_expired(&self) {
+        for expiry in self.expiries().await {
+            if expiry.not_after_ms < wall_clock_ms() {
+                let file = expiry.file.display();
+                tracing::warn!(%file, "a certificate has expired: replace the file");
+            }
+        }
+    }
+
+    /// Reports the expiries now, and then for as long as the member runs.
+    pub(crate) async fn report_to(self, node: &mut Node) {
+        let metrics = Arc::clone(&node.handle().context().metrics);
+        let expiries = self.expiries().await;
+        *metrics.certificates.lock() = expiries;
+        node.spawn("certificates", async move {
+            loop {
+                sleep(REPORT_INTERVAL).await;
+                let expiries = self.expiries().await;
+                *metrics.certificates.lock() = expiries;
+            }
+        });
+    }
+
+    /// The earliest expiry for each file. Parts can share a file, and only some may be able to use
+    /// its renewal.
+    async fn expiries(&self) -> Vec<Expiry> {
+        let mut expiries = Vec::new();
+        for port in [&self.client_port, &self.peer_port] {
+            let Some(acceptor) = port else { continue };
+            expiries.extend(acceptor.expiries().await);
+        }
+        if let Some(connector) = &self.peer_calls {
+            expiries.extend(connector.expiries().await);
+        }
+        expiries.sort_by_key(|expiry| (expiry.file.clone(), expiry.not_after_ms));
+        expiries.dedup_by(|later, earlier| later.file == earlier.file);
+        expiries
+    }
+}
