@@ -4,7 +4,7 @@
 base=${QUORATE:-http://127.0.0.1:2379}
 base=${base%%,*} # curl cannot fail over, so it uses the first member of a list.
 
-# QUORATE_TOKEN says who asks, if authentication is on. QUORATE_CA_FILE verifies the member.
+# QUORATE_TOKEN says who asks, and in which namespace. QUORATE_CA_FILE verifies the member.
 curl() {
     command curl ${QUORATE_TOKEN+-H "Authorization: Bearer $QUORATE_TOKEN"} \
         ${QUORATE_CA_FILE:+--cacert "$QUORATE_CA_FILE" --proto-default https} "$@"

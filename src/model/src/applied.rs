@@ -53,7 +53,7 @@ pub enum ClaimEnd {
     WithLease(LeaseEnd),
     /// A client broke it, or another user deleted its key or revoked its lease.
     Broken {
-        /// That user; empty while authentication is off.
+        /// That user; empty for an anonymous client.
         by: String,
         /// The value of the notice to the claim's session; empty without a notice.
         notice: Bytes,

@@ -10,6 +10,15 @@ pub const ROOT: &str = "root";
 /// Maximum length of a user's or role's name in bytes: the longest key of etcd's own store.
 pub const AUTH_NAME_BYTES_MAX: usize = 32_768;
 
+/// Changes whenever the rights of a client may have changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AuthVersion {
+    /// Revision of the users, roles and service tokens.
+    pub revision: u64,
+    /// Whether authentication is on. As in etcd, turning it on does not raise the revision.
+    pub is_enabled: bool,
+}
+
 /// Kind of access that a permission allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {

@@ -128,10 +128,10 @@ pub struct LeaseCheckpoint {
 /// authentication.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
-    /// User name; empty without authentication.
+    /// User name; empty for an anonymous client.
     pub user: String,
     /// Revision of the auth store when the user was authenticated, or when the service token was
-    /// created. 0 without authentication, and for the token of an external issuer.
+    /// created. 0 for an anonymous client, and for the token of an external issuer.
     pub auth_revision: u64,
     /// Rights from an access token. Its subject is no user of the auth store: [`Self::user`] names
     /// issuer and subject. `None` for users, whose rights are in the auth store.

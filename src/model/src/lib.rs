@@ -33,7 +33,9 @@ mod wire;
 
 pub use alarm::{Alarm, AlarmCause, AlarmChange, AlarmKind};
 pub use applied::{AppliedBatch, AuthChange, Change, ClaimChange, ClaimEnd, LeaseChange};
-pub use auth::{AUTH_NAME_BYTES_MAX, Access, AuthCommand, Permission, ROOT, TokenDigest};
+pub use auth::{
+    AUTH_NAME_BYTES_MAX, Access, AuthCommand, AuthVersion, Permission, ROOT, TokenDigest,
+};
 pub use cluster_record::{ClusterRecord, Succession};
 pub use cluster_version::UnsupportedClusterVersion;
 pub use codec::DEPTH_MAX;

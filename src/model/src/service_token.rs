@@ -29,7 +29,7 @@ pub struct ServiceToken {
     pub prefix: Option<String>,
     /// Its scopes, such as `locks:acquire`.
     pub scopes: Vec<String>,
-    /// The user or subject that created it. `None` if authentication was off.
+    /// The user or subject that created it. `None` for an anonymous client.
     pub created_by: Option<String>,
     /// Its creation, in milliseconds since 1970.
     pub created_at_ms: u64,

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use model::{Identity, Rejection, Rights};
+use model::{AuthVersion, Identity, Rejection, Rights};
 use tokio::sync::watch as latest;
 use tokio::time::sleep;
 
@@ -18,10 +18,10 @@ use crate::sub_handles::AccessControl;
 pub struct PermissionWatch {
     handle: Handle,
     identity: Identity,
-    /// Revision of users and roles, as [`AccessControl::revision`] returns it.
-    changes: latest::Receiver<Option<u64>>,
-    /// The last check: the revision of users and roles, and the result.
-    last: Option<(Option<u64>, Result<(), Rejection>)>,
+    /// Follows [`AccessControl::version`].
+    changes: latest::Receiver<AuthVersion>,
+    /// The last check: the version of the auth store, and the result.
+    last: Option<(AuthVersion, Result<(), Rejection>)>,
 }
 
 impl AccessControl<'_> {
@@ -37,9 +37,9 @@ impl AccessControl<'_> {
         }
     }
 
-    /// Follows [`Self::revision`].
+    /// Follows [`Self::version`].
     #[must_use]
-    pub fn changes(self) -> latest::Receiver<Option<u64>> {
+    pub fn changes(self) -> latest::Receiver<AuthVersion> {
         self.handle.inner().authentication.changes.clone()
     }
 }
@@ -66,7 +66,7 @@ impl PermissionWatch {
         if self.handle.auth().has_expired(&self.identity) {
             return Err(Rejection::InvalidAuthToken);
         }
-        let now = self.handle.auth().revision();
+        let now = self.handle.auth().version();
         if let Some((seen, outcome)) = self.last
             && seen == now
         {

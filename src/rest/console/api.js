@@ -79,8 +79,9 @@ async function send(method, path, { body, headers = {}, signal } = {}) {
         ...(auth.token && { authorization: `Bearer ${auth.token}` }),
       },
     });
+  const recover = auth.token && !credentials ? dropNeedlessToken : renewToken;
   let response = await attempt();
-  if (response.status === 401 && path !== LOGIN_PATH && (await renewToken()))
+  if (response.status === 401 && path !== LOGIN_PATH && (await recover()))
     response = await attempt();
   // A proxy responded in place of an unreachable member.
   if (
@@ -371,14 +372,26 @@ async function renewToken() {
   );
 }
 
+// An open cluster also refuses an invalid access token, but has no login that
+// could replace it. So the console continues without a token there.
+async function dropNeedlessToken() {
+  const { ok } = await fetch(`${root}v1/me`);
+  if (ok) forgetToken();
+  return ok;
+}
+
+function forgetToken() {
+  credentials = auth.user = auth.token = undefined;
+  delete sessionStorage.user;
+  delete sessionStorage.token;
+}
+
 // Forgets the token at once, and then ends it in the cluster. A 401 is a failure too:
 // other members may still accept a token that this one has lost.
 export async function signOut() {
   const headers = { authorization: `Bearer ${auth.token}` };
-  credentials = undefined;
-  Object.assign(auth, { user: undefined, token: undefined, needsSignIn: true });
-  delete sessionStorage.user;
-  delete sessionStorage.token;
+  forgetToken();
+  auth.needsSignIn = true;
   [...sources.keys()].forEach(forget);
   notifyChange();
   await callApi("DELETE", "v1/login", { headers });

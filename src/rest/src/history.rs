@@ -78,7 +78,7 @@ pub(crate) struct Hold {
     /// Why it ended. Absent for the present hold.
     #[serde(skip_serializing_if = "Option::is_none")]
     cause: Option<EndCause>,
-    /// The user who broke it. Absent while authentication is off.
+    /// The user who broke it. Absent for an anonymous client.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(examples("anna"))]
     by: Option<String>,

@@ -33,7 +33,8 @@ pub(crate) fn table() -> Vec<Route> {
 #[derive(Debug, Default, Serialize, ToSchema)]
 #[schema(as = Me, example = json!({"authentication": true, "user": "ann", "roles": ["ops"]}))]
 pub(crate) struct MeDocument {
-    /// Whether authentication is on. While it is off, every client may do everything.
+    /// Whether authentication is on. While it is off, every client may do everything, but an access
+    /// token still has its subject and its namespace.
     authentication: bool,
     /// Name of the user.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -85,12 +86,12 @@ pub(crate) async fn show(
     token_grant: Option<Extension<Arc<TokenGrant>>>,
     _: Query<()>,
 ) -> Result<Response, Problem> {
+    let authentication = rest.handle().auth().is_enabled();
     let document = match token_grant {
-        _ if !rest.handle().auth().is_enabled() => MeDocument::default(),
         Some(Extension(token_grant)) => {
             let expires_at_ms = caller.grant.as_deref().and_then(Grant::expires_at_ms);
             MeDocument {
-                authentication: true,
+                authentication,
                 subject: Some(caller.user.clone()),
                 scopes: Some(token_grant.scopes.clone()),
                 namespace: token_grant
@@ -101,6 +102,7 @@ pub(crate) async fn show(
                 ..MeDocument::default()
             }
         }
+        None if !caller.is_user() => MeDocument::default(),
         None => {
             rest.handle()
                 .auth()
@@ -114,7 +116,7 @@ pub(crate) async fn show(
                 .map_err(Problem::from_read_error)?;
             let user = Some(caller.user.clone());
             MeDocument {
-                authentication: true,
+                authentication,
                 user,
                 roles: Some(roles),
                 ..MeDocument::default()

@@ -89,7 +89,7 @@ pub(crate) struct ServiceTokenDocument {
     /// Its scopes.
     #[schema(examples("config:read"))]
     scopes: Vec<String>,
-    /// The user or subject that created it; absent if authentication was off.
+    /// The user or subject that created it; absent for an anonymous client.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(examples("root"))]
     created_by: Option<String>,

@@ -3,14 +3,16 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
+use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
-use serde_json::Value;
+use proto::etcdserverpb::{LeaseKeepAliveRequest, WatchCreateRequest, WatchRequest, WatchResponse};
+use serde_json::{Value, json};
 use testkit::TIMEOUT;
 use testkit_process::http::request;
-use testkit_process::{Cluster, LONG_ELECTION_TIMEOUT, Outcome, Server, fresh, refused};
+use testkit_process::{Cluster, Condition, LONG_ELECTION_TIMEOUT, Outcome, Server, fresh, refused};
 use tokio::time::timeout;
+use tonic::{Code, Streaming};
 
 const QUICK_HASHES: &str = "--bcrypt-cost=4";
 
@@ -50,6 +52,28 @@ async fn status(cluster: &Cluster, number: usize, path: &str, headers: &str) -> 
     cluster.until("a response", respond).await
 }
 
+/// Opens a stream at a member, and requests a watcher of `/pay/kv/a`.
+async fn open_watch(cluster: &Cluster, number: usize, token: &str) -> Streaming<WatchResponse> {
+    let create = RequestUnion::CreateRequest(WatchCreateRequest {
+        key: "/pay/kv/a".into(),
+        ..WatchCreateRequest::default()
+    });
+    let mut watch = tonic::Request::new(futures::stream::iter([WatchRequest {
+        request_union: Some(create),
+    }]));
+    watch
+        .metadata_mut()
+        .insert("token", token.parse().expect("ASCII"));
+    let watch = WatchClient::new(cluster.channel(number)).watch(watch).await;
+    watch.expect("a stream").into_inner()
+}
+
+/// The next response of a stream, or the code of its end.
+async fn next(watch: &mut Streaming<WatchResponse>) -> Result<WatchResponse, Code> {
+    let next = timeout(TIMEOUT, watch.message()).await.expect("in time");
+    next.map_err(|status| status.code())?.ok_or(Code::Ok)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_member_begins_with_authentication_and_follows_the_tokens() {
     const LOCK: &str = "/v1/locks/l";
@@ -75,23 +99,8 @@ async fn every_member_begins_with_authentication_and_follows_the_tokens() {
     assert_eq!(status(&cluster, 2, "/v1/me", "").await, 401);
     assert_eq!(status(&cluster, 2, LOCK, &bearer).await, 200);
 
-    let create = RequestUnion::CreateRequest(WatchCreateRequest {
-        key: "/pay/kv/a".into(),
-        ..WatchCreateRequest::default()
-    });
-    let mut watch = tonic::Request::new(futures::stream::iter([WatchRequest {
-        request_union: Some(create),
-    }]));
-    watch
-        .metadata_mut()
-        .insert("token", token.parse().expect("ASCII"));
-    let watch = WatchClient::new(cluster.channel(1)).watch(watch).await;
-    let mut watch = watch.expect("a stream").into_inner();
-    let mut is_cancelled = async || {
-        let next = timeout(TIMEOUT, watch.message()).await.expect("in time");
-        next.expect("no error").expect("a response").canceled
-    };
-    assert!(!is_cancelled().await);
+    let mut watch = open_watch(&cluster, 1, &token).await;
+    assert!(!next(&mut watch).await.expect("a response").canceled);
 
     quorate(format!(
         "token revoke {id} --user root:first --endpoints {url}"
@@ -103,7 +112,40 @@ async fn every_member_begins_with_authentication_and_follows_the_tokens() {
             async || (status(&cluster, number, LOCK, &bearer).await == 401).then_some(());
         cluster.until("a refused token", is_refused).await;
     }
-    assert!(is_cancelled().await);
+    assert_eq!(next(&mut watch).await, Err(Code::Unavailable));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lagging_member_ends_a_watch_when_it_applies_the_revocation() {
+    let cluster = Cluster::start(3, 0, &[QUICK_HASHES, LONG_ELECTION_TIMEOUT]).await;
+    let leader = cluster.leader().await;
+    let lagging = (leader + 1) % 3;
+    let url = &cluster.members[leader].client_url;
+    let as_root = |words: &str| quorate(format!("{words} --user root:first --endpoints {url}"));
+    as_root("user add root:first").await;
+    as_root("user grant-role root root").await;
+    as_root("auth enable").await;
+    let [id, token] = create_token(url).await;
+    let bearer = format!("Authorization: Bearer {token}\r\n");
+    assert_eq!(status(&cluster, lagging, "/v1/me", &bearer).await, 200);
+
+    cluster.network.around(lagging, Condition::Cut);
+    as_root(&format!("token revoke {id}")).await;
+    as_root("put /pay/kv/a secret").await;
+    let mut watch = open_watch(&cluster, lagging, &token).await;
+    assert!(!next(&mut watch).await.expect("a response").canceled);
+
+    // The member cannot check a newer token. Clients would not resume after etcd's own text.
+    let [_, newer] = create_token(url).await;
+    let end = open_watch(&cluster, lagging, &newer).await.message().await;
+    let end = end.expect_err("the end of the stream");
+    assert_eq!(end.code(), Code::Unavailable);
+    assert!(!end.message().starts_with("etcdserver"), "{end}");
+
+    cluster.network.heal();
+    assert_eq!(next(&mut watch).await, Err(Code::Unavailable));
+    let mut watch = open_watch(&cluster, lagging, &token).await;
+    assert!(next(&mut watch).await.expect("a response").canceled);
 }
 
 #[tokio::test]
@@ -184,4 +226,126 @@ async fn the_command_quota_limits_the_grpc_writes_of_a_token() {
     put().succeeds();
     as_root("quota delete pay").succeeds();
     assert_eq!(as_root("quota get pay").succeeds(), "pay has no quotas\n");
+}
+
+#[tokio::test]
+async fn a_token_that_could_move_a_running_service_needs_a_confirmation() {
+    const CREATE: &str = "token create billing --namespace pay";
+    let (folder, data) = fresh();
+    let server = Server::start(&data, &[QUICK_HASHES]);
+    let url = &server.url;
+    let run =
+        |line: &str| testkit_process::quorate(folder.path(), &format!("{line} --endpoints {url}"));
+    run(CREATE).succeeds();
+    let session = request(url, "POST", "/v1/sessions", "", r#"{"ttl":"1h"}"#).await;
+    assert_eq!(session.expect("a response").status, 201);
+
+    run(CREATE).fails_with("--yes");
+    let mut by_variable = run("token create billing");
+    by_variable.env("QUORATE_NAMESPACE", "pay");
+    by_variable.fails_with("stop all its replicas");
+    assert_eq!(run("token list").succeeds().lines().count(), 1);
+    for line in [
+        &format!("{CREATE} --yes"),
+        "token create billing",
+        "token create billing --namespace default",
+        "user add root:first",
+        "auth enable",
+        &format!("{CREATE} --user root:first"),
+    ] {
+        run(line).succeeds();
+    }
+}
+
+/// Renews the session `a1` over REST and over gRPC. `None`: try again.
+async fn renews(cluster: &Cluster, number: usize, token: &str) -> Option<()> {
+    let url = &cluster.members[number].client_url;
+    let bearer = format!("Authorization: Bearer {token}\r\n");
+    let reply = request(url, "POST", "/v1/sessions/a1/keepalive", &bearer, "").await;
+    let reply = reply.ok().filter(|reply| reply.status < 500)?;
+    assert_eq!(reply.status, 200, "{reply:?}");
+
+    let requests = futures::stream::iter([LeaseKeepAliveRequest { id: 0xa1 }]);
+    let mut call = tonic::Request::new(requests);
+    call.metadata_mut()
+        .insert("token", token.parse().expect("ASCII"));
+    let mut leases = LeaseClient::new(cluster.channel(number));
+    let mut responses = leases.lease_keep_alive(call).await.ok()?.into_inner();
+    assert!(responses.message().await.ok()??.ttl > 0);
+    Some(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_has_missed_the_switch_means_the_same_lock() {
+    const LAGGING: usize = 1;
+    let cluster = Cluster::start(3, 0, &[QUICK_HASHES, LONG_ELECTION_TIMEOUT]).await;
+    cluster.hand_over(0).await;
+    let url = &cluster.members[0].client_url;
+    quorate(format!("user add root:first --endpoints {url}")).await;
+    let [_, token] = create_token(url).await;
+    let bearer = format!("Authorization: Bearer {token}\r\n");
+    let send = async |number: usize, method: &str, path: &str| {
+        let url = &cluster.members[number].client_url;
+        let respond = async || {
+            let reply = request(url, method, path, &bearer, r#"{"ttl":"1h"}"#).await;
+            reply.ok().filter(|reply| reply.status < 500)
+        };
+        cluster.until("a response", respond).await
+    };
+    send(0, "PUT", "/v1/sessions/a1").await;
+    let claim = "/v1/locks/l/claims/a1.0123456789abcdef";
+    let held = request(url, "PUT", claim, &bearer, "{}").await;
+    let held = held.expect("a response");
+    assert_eq!(held.body["state"], "held", "{held:?}");
+
+    for (switch, was_enabled) in [("enable", false), ("disable", true)] {
+        // A linearizable read waits for the token, and for the last switch.
+        assert_eq!(status(&cluster, LAGGING, "/v1/locks/l", &bearer).await, 200);
+        for other in [0, 2] {
+            cluster.network.close_port(LAGGING, other);
+        }
+        quorate(format!("auth {switch} --user root:first --endpoints {url}")).await;
+        let lagging_url = &cluster.members[LAGGING].client_url;
+        let me = request(lagging_url, "GET", "/v1/me", &bearer, "").await;
+        let me = me.expect("a response").body;
+        assert_eq!(me["authentication"], was_enabled);
+        assert_eq!(me["namespace"], "pay");
+
+        // The member proposes this claim while it lags, and responds when it has caught up.
+        let claims = "/v1/locks/l/claims";
+        let (rival, ()) = tokio::join!(send(LAGGING, "POST", claims), async {
+            let [_, unknown] = create_token(url).await;
+            let unknown = format!("Authorization: Bearer {unknown}\r\n");
+            let unchecked = request(lagging_url, "GET", "/v1/me", &unknown, "").await;
+            assert_eq!(unchecked.expect("a response").status, 503);
+            cluster.network.heal();
+        });
+        assert_eq!(rival.status, 409, "{rival:?}");
+        for number in [LAGGING, 0] {
+            assert_eq!(send(number, "POST", claims).await.status, 409);
+            let renewal = async || renews(&cluster, number, &token).await;
+            cluster.until("keepalives", renewal).await;
+        }
+    }
+    let locks = request(url, "GET", "/v1/ns/default/locks", "", "").await;
+    assert_eq!(locks.expect("a response").body["items"], json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_grpc_watch_outlives_both_switches_but_not_its_token() {
+    let cluster = Cluster::start(1, 0, &[QUICK_HASHES]).await;
+    let url = &cluster.members[0].client_url;
+    let as_root = |line: &str| quorate(format!("{line} --user root:first --endpoints {url}"));
+    as_root("user add root:first").await;
+    let [id, token] = create_token(url).await;
+    let mut watch = open_watch(&cluster, 0, &token).await;
+    assert!(next(&mut watch).await.expect("a response").created);
+    for switch in ["auth enable", "auth disable"] {
+        as_root(switch).await;
+        as_root("put /pay/kv/a 1").await;
+        let response = next(&mut watch).await.expect("a response");
+        assert_eq!(response.events.len(), 1, "{switch}: {response:?}");
+    }
+    as_root(&format!("token revoke {id}")).await;
+    next(&mut watch).await.expect_err("the end of the stream");
 }

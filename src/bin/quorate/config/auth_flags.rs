@@ -27,8 +27,8 @@ pub(crate) struct AuthFlags {
     /// Cost of password hashes, as a power of two: 4 to 31
     #[arg(long, env = "ETCD_BCRYPT_COST", default_value = "10")]
     bcrypt_cost: BcryptCost,
-    /// File with the external issuers whose access tokens are valid while authentication is on. The
-    /// member follows its changes; see docs/access/oidc.md
+    /// File with the external issuers whose access tokens are valid. The member follows its
+    /// changes; see docs/access/oidc.md
     #[arg(long, env = "QUORATE_JWT_ISSUERS")]
     jwt_issuers: Option<PathBuf>,
 }

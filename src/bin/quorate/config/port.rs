@@ -23,11 +23,11 @@ pub(crate) struct PortFlags {
     /// unlimited
     #[arg(long, env = "QUORATE_MAX_CONNECTIONS_PER_ADDRESS", default_value_t = 0)]
     max_connections_per_address: usize,
-    /// Maximum number of requests per second from one address; keepalives and releases do not
-    /// count. 0: unlimited
+    /// Maximum number of requests per second from one address; keepalives, releases, logins and
+    /// etcd's watches do not count. 0: unlimited
     #[arg(long, env = "QUORATE_MAX_REQUESTS_PER_SECOND", default_value_t = 0)]
     max_requests_per_second: u32,
-    /// Maximum number of requests per second of one user, while authentication is on; keepalives
+    /// Maximum number of requests per second of one user or subject of a token; keepalives
     /// and releases do not count. 0: unlimited
     #[arg(
         long,

@@ -68,7 +68,7 @@ pub enum Cause {
 /// Who broke a hold, and why.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Break {
-    /// The user; `None` while authentication is off, or if a put changed the claim's lease.
+    /// The user; `None` for an anonymous client, or if a put changed the claim's lease.
     pub by: Option<String>,
     /// The reason in the request.
     pub reason: Option<String>,

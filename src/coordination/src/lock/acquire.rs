@@ -116,7 +116,7 @@ async fn claim_and_wait<R: Recipe<Outcome = recipes::lock::ClaimOutcome> + Send 
     let deadline = Instant::now() + wait;
     // `could_end` below needs the users and roles from before the proposal, because the client can
     // lose its rights between the commit of its claim and the arrival of the outcome.
-    let auth = coordinator.handle.auth().if_enabled();
+    let auth = coordinator.handle.auth().current();
     let (decision, guard) = decide(coordinator, identity.clone(), proposal).await?;
     let (mut claim, is_new) = match decision {
         Decision::Final(outcome) => return Ok(guard.keep(outcome)),
@@ -129,7 +129,9 @@ async fn claim_and_wait<R: Recipe<Outcome = recipes::lock::ClaimOutcome> + Send 
         coordinator
             .handle
             .auth()
-            .could_end(auth, &identity, claim.id.lease(), is_new);
+            .could_end(&auth, &identity, claim.id.lease(), is_new);
+    // A long wait must not keep an old copy of all users and roles in memory.
+    drop(auth);
     let mut permission = coordinator.handle.auth().watch_permission(&identity);
     let mut limit = None;
     if !wait.is_zero() {

@@ -18,7 +18,7 @@ pub struct Notice {
     /// Reason in the request of the other client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// User of the other client; empty while authentication is off.
+    /// User of the other client; empty if it is anonymous.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub by: String,
 }

@@ -3,10 +3,16 @@
 use client::Method;
 use serde_json::{Value, json};
 
+use crate::confirmation::ask_to_continue;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::{Token, TokenCreate};
 use crate::recipes::rest::{Document, call, plain, request, send_with_key};
+
+const MOVES_A_SERVICE: &str = "The namespace \"default\" has open sessions, and this token is for \
+    another one. A service that gets it takes its locks there, so a replica with the token and \
+    one without it can both hold a lock of the same name. To keep a running service where it is, \
+    use --namespace default. To move it, stop all its replicas first.";
 
 pub(crate) async fn run(context: &Context, task: &Token) -> Result<(), Exit> {
     match task {
@@ -25,7 +31,11 @@ pub(crate) async fn run(context: &Context, task: &Token) -> Result<(), Exit> {
 /// Prints only the token on stdout, so that a script can capture it.
 async fn create(context: &Context, flags: &TokenCreate) -> Result<(), Exit> {
     if call(context, Method::GET, "me", None).await?["authentication"] == false {
-        eprintln!("Warning: members ignore tokens until you run `quorate auth enable`.");
+        if !flags.yes && could_move_a_service(context, flags).await? {
+            eprintln!("{MOVES_A_SERVICE}");
+            ask_to_continue().map_err(|error| Exit::failed(error.to_string()))?;
+        }
+        eprintln!("Warning: members check no scopes until you run `quorate auth enable`.");
     }
     let body = json!({
         "name": flags.name,
@@ -43,6 +53,17 @@ async fn create(context: &Context, flags: &TokenCreate) -> Result<(), Exit> {
         json,
         lines: |created| plain(&created["token"]) + "\n",
     })
+}
+
+/// Whether the token is for another namespace than `default`, where clients without a token work.
+/// No member can know whether it is meant for one of them.
+async fn could_move_a_service(context: &Context, flags: &TokenCreate) -> Result<bool, Exit> {
+    if matches!(flags.namespace.as_deref(), None | Some("default")) {
+        return Ok(false);
+    }
+    let path = "/v1/ns/default/sessions?limit=1";
+    let sessions = call(context, Method::GET, path, None).await?;
+    Ok(sessions["items"].get(0).is_some())
 }
 
 fn lines(tokens: &Value) -> String {

@@ -180,6 +180,7 @@ impl ServiceContext {
     ) -> Result<T, Status> {
         let mut draining = self.draining();
         tokio::select! {
+            biased;
             response = response => response,
             () = draining.begun() => Err(status(Unavailable::Stopped)),
         }
@@ -190,10 +191,10 @@ impl ServiceContext {
         self.shared.message_bytes_max
     }
 
-    /// Identifies the caller of `method` by its metadata and connection. The identity is empty
-    /// while authentication is off. Otherwise, refuses callers that may not use the method, if that
-    /// does not depend on keys; keys are checked at each access. Counts the call for the user's
-    /// rate limit.
+    /// Identifies the caller of `method` by its metadata and connection. While authentication is
+    /// off, the identity is empty without an access token. Refuses callers that may not use the
+    /// method, if that does not depend on keys; keys are checked at each access. Counts the call
+    /// for the user's rate limit.
     ///
     /// # Errors
     ///
@@ -204,13 +205,11 @@ impl ServiceContext {
         metadata: &MetadataMap,
         extensions: &Extensions,
     ) -> Result<Identity, Status> {
-        if !self.handle().auth().is_enabled() {
+        let credentials = Credentials::from_call(metadata, extensions);
+        if credentials.token().is_none() && !self.handle().auth().is_enabled() {
             return Ok(Identity::default());
         }
-        let caller = self
-            .identify(&Credentials::from_call(metadata, extensions))
-            .await?
-            .0;
+        let caller = self.identify(&credentials).await?.0;
         // Keepalives and calls that free something skip the rate limit, because throttling them
         // would lose locks or block other clients.
         if !method.effect().is_exempt() {
@@ -237,9 +236,7 @@ impl ServiceContext {
     /// Assigns the connection of a new stream to its user, so that it is not closed as anonymous
     /// before the first message. Each message checks the credentials again, and reports a refusal.
     pub(crate) async fn recognize(&self, credentials: &Credentials) {
-        if self.handle().auth().is_enabled() {
-            let _refusal = self.identify(credentials).await;
-        }
+        let _refusal = self.identify(credentials).await;
     }
 
     /// The identity for these credentials, and its expiry if it has one.

@@ -2,12 +2,17 @@
 //!
 //! The member's hub decides about responses; this module translates them. Responses leave in the
 //! hub's order. A client that sends requests without reading only stops its own stream.
+//!
+//! etcd's clients resume their watchers after the status `Unavailable`, and give up a watcher that
+//! is refused or cancelled. So a stream ends with that status if a new credential can help. A lost
+//! right cancels only its watchers. Both are checked before each message, so no event from after a
+//! revocation leaves the member.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use admission::{Limit, Purpose};
 use futures::stream::BoxStream;
-use model::{Identity, KEY_BYTES_MAX, KeyRange, Rejection, Revision};
+use model::{AuthVersion, Identity, KEY_BYTES_MAX, KeyRange, Rejection, Revision};
 use node::{
     MemoryReservation, ReaderId, Unavailable, WatchEvents, WatchMessage, WatchRequest, WatchStream,
 };
@@ -44,6 +49,13 @@ const WATCHER_BYTES: usize = 1024;
 /// The watcher id in responses about all watchers of a stream, or about none.
 const NO_WATCHER: i64 = -1;
 
+/// The rejections of an outdated credential. The client may already have a valid one.
+const OUTDATED: [Rejection; 3] = [
+    Rejection::InvalidAuthToken,
+    Rejection::UserNameEmpty,
+    Rejection::AuthOldRevision,
+];
+
 /// The Watch service.
 #[derive(Debug)]
 pub(crate) struct Watch {
@@ -70,9 +82,10 @@ impl Watch {
         let watchers = self.context.handle().watch(MESSAGES_MAX);
         let session = Session {
             credentials,
+            was_permitted: false,
             identity: Identity::default(),
             auth_changes: self.context.handle().auth().changes(),
-            auth_seen: self.context.handle().auth().revision(),
+            auth_seen: self.context.handle().auth().version(),
             ranges: BTreeMap::new(),
             account,
             reserved: BTreeMap::new(),
@@ -118,12 +131,15 @@ struct Session {
     context: ServiceContext,
     /// The credentials of the client.
     credentials: Credentials,
+    /// Whether they have been good for a watcher. Until then, outdated ones get a refusal, because
+    /// a client without better ones would otherwise reconnect for ever.
+    was_permitted: bool,
     /// The client's identity when it created its last watcher.
     identity: Identity,
     /// Announces changes of users and roles.
-    auth_changes: latest::Receiver<Option<u64>>,
+    auth_changes: latest::Receiver<AuthVersion>,
     /// Revision of users and roles at the last check of the client's permissions.
-    auth_seen: Option<u64>,
+    auth_seen: AuthVersion,
     /// The range of each watcher.
     ranges: BTreeMap<i64, KeyRange>,
     account: Account,
@@ -194,9 +210,9 @@ impl StreamHandler for Session {
                 message
             };
             if self.context.handle().auth().has_expired(&self.identity) {
-                return Err(status(Rejection::InvalidAuthToken));
+                return Err(outdated_credential());
             }
-            self.check_rights();
+            self.check_rights()?;
             if let WatchMessage::Events(events) = &message {
                 if self.denied.contains(&events.id) || !self.ranges.contains_key(&events.id) {
                     continue;
@@ -206,9 +222,20 @@ impl StreamHandler for Session {
                     continue;
                 }
             }
-            return Ok(Some(self.response(message)));
+            return self.response(message).map(Some);
         }
     }
+}
+
+/// The status that makes a client resume its watchers with its current credential.
+fn outdated_credential() -> Status {
+    Status::unavailable("the credential of this stream is outdated: resume with a current one")
+}
+
+fn is_outdated(refusal: &Status) -> bool {
+    OUTDATED
+        .iter()
+        .any(|rejection| refusal.message() == rejection.to_string())
 }
 
 /// Memory of a watcher of this range in bytes.
@@ -239,8 +266,8 @@ impl Session {
         tokio::select! {
             biased;
             end = self.end.reached() => return Err(status(end)),
-            () = end_of(self.expires_at) => return Err(status(Rejection::InvalidAuthToken)),
-            Ok(()) = self.auth_changes.changed() => self.check_rights(),
+            () = end_of(self.expires_at) => return Err(outdated_credential()),
+            Ok(()) = self.auth_changes.changed() => self.check_rights()?,
             () = submit(&self.watchers, self.pending_request.as_ref()),
                 if self.pending_request.is_some() => self.pending_request = None,
             request = self.requests.message(), if self.takes_requests() => match request? {
@@ -264,8 +291,8 @@ impl Session {
     ///
     /// # Errors
     ///
-    /// This member cannot check the client's token. End the stream, because clients then resume at
-    /// another member, whereas a refusal ends their watch for good.
+    /// This member cannot check the client's credential, or it has become outdated. End the stream,
+    /// so that the client resumes.
     async fn take(
         &mut self,
         request: pb::WatchRequest,
@@ -280,8 +307,15 @@ impl Session {
                 let permitted = self.permit(&watched).await;
                 entry.log_stream_start(&permitted);
                 match permitted {
-                    Ok(()) => {}
-                    Err(status) if status.code() == Code::Unavailable => return Err(status),
+                    Ok(()) => self.was_permitted = true,
+                    // Clients do not resume after the exact text of etcd's `no leader`.
+                    Err(status) if status.code() == Code::Unavailable => {
+                        let text = format!("resume at another member: {}", status.message());
+                        return Err(Status::unavailable(text));
+                    }
+                    Err(status) if self.was_permitted && is_outdated(&status) => {
+                        return Err(outdated_credential());
+                    }
                     Err(status) => return Ok(Some(self.refusal(&status))),
                 }
                 let reserved = self
@@ -320,15 +354,15 @@ impl Session {
         self.watchers.set_reader(reader, self.account.memory());
     }
 
+    /// Checks a new watcher. This includes all checks of a running stream, because a credential
+    /// that passed here and failed there would make its client reconnect for ever.
     async fn permit(&mut self, request: &WatchRequest) -> Result<(), Status> {
         let handle = self.context.handle();
-        if !handle.auth().is_enabled() {
-            self.context
-                .assign_stream(&self.large, &Identity::default());
-            return Ok(());
-        }
         let (identity, expires_at) = self.context.identify(&self.credentials).await?;
         let auth = handle.auth();
+        if auth.has_expired(&identity) {
+            return Err(status(Rejection::InvalidAuthToken));
+        }
         auth.permit_login(&identity).map_err(status)?;
         auth.with_catch_up(&identity, || auth.permit_read(&identity, &request.range))
             .await
@@ -341,16 +375,30 @@ impl Session {
     }
 
     /// Finds the watchers that the client may no longer read, if users or roles have changed.
-    fn check_rights(&mut self) {
+    fn check_rights(&mut self) -> Result<(), Status> {
         let handle = self.context.handle();
-        let now = handle.auth().revision();
+        let now = handle.auth().version();
         if now != self.auth_seen {
             self.auth_seen = now;
-            let denied = self
-                .ranges
-                .iter()
-                .filter(|(_, range)| !handle.auth().may_still_read(&self.identity, range));
-            self.denied = denied.map(|(id, _)| *id).collect();
+            for (id, range) in &self.ranges {
+                if !self.may_still_read(range)? {
+                    self.denied.insert(*id);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the client still has the right to a watched range.
+    ///
+    /// # Errors
+    ///
+    /// Its credential is outdated. End the stream.
+    fn may_still_read(&self, range: &KeyRange) -> Result<bool, Status> {
+        let auth = self.context.handle().auth();
+        match auth.permit_read(&self.identity, range) {
+            Err(rejection) if OUTDATED.contains(&rejection) => Err(outdated_credential()),
+            permitted => Ok(permitted.is_ok()),
         }
     }
 
@@ -384,17 +432,12 @@ impl Session {
         }
     }
 
-    fn response(&mut self, message: WatchMessage) -> pb::WatchResponse {
-        match message {
+    fn response(&mut self, message: WatchMessage) -> Result<pb::WatchResponse, Status> {
+        Ok(match message {
             WatchMessage::Created { id, revision } => {
                 if let Some((large, range, part)) = self.creating.pop_front() {
                     // Permissions may have changed while the watcher was created.
-                    if !self
-                        .context
-                        .handle()
-                        .auth()
-                        .may_still_read(&self.identity, &range)
-                    {
+                    if !self.may_still_read(&range)? {
                         self.denied.insert(id);
                     }
                     self.ranges.insert(id, range);
@@ -440,7 +483,7 @@ impl Session {
                     ..self.about(id, Revision::ZERO)
                 }
             }
-        }
+        })
     }
 
     fn about(&self, watch_id: i64, revision: Revision) -> pb::WatchResponse {
@@ -473,7 +516,7 @@ impl Session {
         let sent = tokio::select! {
             biased;
             end = self.end.reached() => return Err(status(end)),
-            () = end_of(self.expires_at) => return Err(status(Rejection::InvalidAuthToken)),
+            () = end_of(self.expires_at) => return Err(outdated_credential()),
             sent = self.large.send(bytes, make) => sent?,
         };
         for _ in 0..sent {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use consensus::Execution;
-use model::{Identity, LogIndex, Rejection, Rights};
+use model::{AuthVersion, Identity, LogIndex, Rejection, Rights};
 use state::Auth;
 use tokio::sync::watch as latest;
 
@@ -20,8 +20,8 @@ pub(crate) struct Authentication {
     /// If it is set, it replaces all simple tokens but the local ones.
     pub(crate) jwt: Option<Box<Jwt>>,
     pub(crate) passwords: Passwords,
-    /// Follows [`AccessControl::revision`](crate::AccessControl::revision).
-    pub(crate) changes: latest::Receiver<Option<u64>>,
+    /// Follows [`AccessControl::version`](crate::AccessControl::version).
+    pub(crate) changes: latest::Receiver<AuthVersion>,
 }
 
 impl Authentication {
@@ -31,7 +31,7 @@ impl Authentication {
         config: &Config,
         execution: Execution,
         applied: LogIndex,
-        changes: latest::Receiver<Option<u64>>,
+        changes: latest::Receiver<AuthVersion>,
     ) -> Result<(Self, Arc<SimpleTokens>), JwtKeyError> {
         let simple = Arc::new(SimpleTokens::new(
             config.auth.simple_ttl,

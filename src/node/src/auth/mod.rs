@@ -21,8 +21,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use consensus::block_in_place;
 use model::{
-    AuthCommand, Command, Identity, KeyRange, LeaseId, Permission, ROOT, Rejection, Revision,
-    Right, Rights,
+    AuthCommand, AuthVersion, Command, Identity, KeyRange, LeaseId, Permission, ROOT, Rejection,
+    Revision, Right, Rights,
 };
 use recipes::names::notified_session;
 use state::{Auth, DataSize, User};
@@ -39,7 +39,7 @@ use crate::sub_handles::AccessControl;
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 
 impl AccessControl<'_> {
-    /// Identifies the user of a token. The identity is anonymous while authentication is off.
+    /// Identifies the user of a login token. The identity is anonymous while authentication is off.
     ///
     /// # Errors
     ///
@@ -61,9 +61,7 @@ impl AccessControl<'_> {
         let identity = tokens.identity(token)?;
         // A member that is ahead has signed this token. Here, its name may still belong to a
         // deleted user.
-        let is_behind = self
-            .revision()
-            .is_some_and(|known| known < identity.auth_revision);
+        let is_behind = self.version().revision < identity.auth_revision;
         if is_behind && !self.catch_up().await {
             return None;
         }
@@ -251,10 +249,10 @@ impl AccessControl<'_> {
         self.current().permit_user(identity)
     }
 
-    /// Revision of users and roles; `None` while authentication is off.
+    /// The present version of the auth store.
     #[must_use]
-    pub fn revision(self) -> Option<u64> {
-        self.handle.inner().context.reader.auth_revision()
+    pub fn version(self) -> AuthVersion {
+        self.handle.inner().context.reader.auth_version()
     }
 
     /// Whether the access token of an identity has expired or was withdrawn.
@@ -280,15 +278,6 @@ impl AccessControl<'_> {
     /// come back with the next token.
     pub fn has_only_expired(self, identity: &Identity) -> bool {
         self.has_expired(identity) && !Self::is_withdrawn(identity)
-    }
-
-    /// Whether the client of a stream may still read its range, regardless of the time of its
-    /// authentication.
-    #[must_use]
-    pub fn may_still_read(self, identity: &Identity, range: &KeyRange) -> bool {
-        self.current()
-            .present_rights(identity)
-            .is_ok_and(|rights| rights.may(Right::Read, range).is_ok())
     }
 
     /// Refuses a client that may not read all keys of a range.
@@ -375,12 +364,12 @@ impl AccessControl<'_> {
     }
 
     /// Whether a client could end a lease by its claim, with the users and roles that
-    /// [`Self::if_enabled`] returned earlier. Unless the claim `is_new`, the client must own the
+    /// [`Self::current`] returned earlier. Unless the claim `is_new`, the client must own the
     /// lease: the owner can attach keys later that other clients may not delete. A client without a
     /// login owns no lease.
     pub fn could_end(
         self,
-        earlier: Option<Arc<Auth>>,
+        earlier: &Auth,
         identity: &Identity,
         lease: LeaseId,
         is_new: bool,
@@ -389,11 +378,9 @@ impl AccessControl<'_> {
             self.handle
                 .leases()
                 .info(lease)
-                .is_some_and(|info| identity.owns(&info.owner))
+                .is_some_and(|info| !info.owner.is_empty() && identity.owns(&info.owner))
         };
-        earlier.map_or(is_new, |auth| {
-            (is_new || is_owner()) && self.permit_renewal_by(&auth, identity, lease).is_ok()
-        })
+        (is_new || is_owner()) && self.permit_renewal_by(earlier, identity, lease).is_ok()
     }
 
     fn permit_renewal_by(
@@ -430,11 +417,6 @@ impl AccessControl<'_> {
     #[must_use]
     pub fn current(self) -> Arc<Auth> {
         self.handle.context().reader.auth()
-    }
-
-    /// As [`Self::current`]; `None` while authentication is off.
-    pub fn if_enabled(self) -> Option<Arc<Auth>> {
-        self.is_enabled().then(|| self.current())
     }
 
     /// Checks a password and creates a token. For an unknown user, the response and its duration

@@ -288,7 +288,12 @@ impl Leases<'_> {
         if AccessControl::is_withdrawn(identity) {
             return Err(Rejection::InvalidAuthToken);
         }
-        if auth.is_enabled() && !self.exists_for(identity, id) {
+        let is_missing = if auth.is_enabled() {
+            !self.exists_for(identity, id)
+        } else {
+            self.is_foreign(identity, id)
+        };
+        if is_missing {
             auth.current().present_rights(identity)?;
             return self.deny_foreign_to_root(identity, id).map(|()| false);
         }

@@ -108,7 +108,7 @@ const revoke = ({ id, name }) =>
 const create = () =>
   confirm({
     title: "Create a service token",
-    text: "By default, a token can use all recipes in its namespace, and read configurations without their secrets.",
+    text: "By default, a token can use all recipes in its namespace, and read configurations without their secrets. For a running service, choose the namespace that it already uses, because another one has other locks.",
     form: { namespace: page.ns, scopes: "default", expires_in: "90d" },
     fields: (form) => [
       field(

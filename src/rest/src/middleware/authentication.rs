@@ -17,6 +17,7 @@ use crate::operation::{Operation, Target, home_of, namespace_in};
 use crate::problem::documents::RequiredScope;
 use crate::problem::{Kind, Problem};
 use crate::request::body::until_expiry;
+use crate::request::caller::is_anonymous;
 use crate::state::Rest;
 
 const FOREIGN_SESSION: &str = "the session belongs to another client; use the credentials that \
@@ -33,7 +34,7 @@ pub(crate) async fn authenticate<F>(
 where
     F: Future<Output = Response>,
 {
-    if !rest.handle().auth().is_enabled() {
+    if is_anonymous(rest, request.headers()) {
         return next(request).await;
     }
     let credentials = Credentials::from_http(request.headers(), request.extensions());

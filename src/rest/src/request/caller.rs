@@ -4,6 +4,8 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
+use axum::http::HeaderMap;
+use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
 use model::{Identity, KeyRange, Rejection, Right};
 use server::{Callers, Credentials, Effect, Holds, TokenGrant};
@@ -16,7 +18,7 @@ use crate::request::path::Params;
 use crate::state::Rest;
 
 /// Identity of the caller, and the time at which it expires, if it does. While authentication is
-/// off, the identity is empty. While it is on, a request without an identity fails.
+/// off, it is empty without an access token. While it is on, a request without an identity fails.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Caller(pub(crate) Identity, Option<Instant>);
 
@@ -40,18 +42,23 @@ impl Deref for Caller {
     }
 }
 
+/// Whether a request has no token, and needs none.
+pub(crate) fn is_anonymous(rest: &Rest, headers: &HeaderMap) -> bool {
+    !headers.contains_key(AUTHORIZATION) && !rest.handle().auth().is_enabled()
+}
+
 /// Identifies the caller, and the time at which the identity expires. While authentication is off,
-/// the identity is empty.
+/// the identity is empty without an access token.
 ///
 /// # Errors
 ///
-/// [`Rejection::UserNameEmpty`], [`Rejection::InvalidAuthToken`]: authentication is on, and the
-/// request has no valid token. The client must authenticate.
+/// [`Rejection::UserNameEmpty`], [`Rejection::InvalidAuthToken`]: the request needs a token, or its
+/// token is not accepted. The client must authenticate.
 pub(crate) async fn identify(
     parts: &Parts,
     rest: &Rest,
 ) -> Result<(Identity, Option<Instant>), Rejection> {
-    if !rest.handle().auth().is_enabled() {
+    if is_anonymous(rest, &parts.headers) {
         return Ok((Identity::default(), None));
     }
     if let Some(token_grant) = parts.extensions.get::<Arc<TokenGrant>>() {
@@ -60,11 +67,12 @@ pub(crate) async fn identify(
             token_grant.expires_at(rest.handle()),
         ));
     }
-    let identity = Credentials::from_http(&parts.headers, &parts.extensions)
-        .identify(rest.handle())
-        .await?;
-    if identity == Identity::default() && rest.handle().auth().is_enabled() {
-        return Err(Rejection::UserNameEmpty);
+    let credentials = Credentials::from_http(&parts.headers, &parts.extensions);
+    let identity = credentials.identify(rest.handle()).await?;
+    if !identity.is_user() {
+        // Such a token cannot be ignored, because trusting its issuer later would move the same
+        // request to another namespace.
+        credentials.refuse_unknown_issuer()?;
     }
     rest.handle().auth().permit_login(&identity)?;
     Ok((identity, None))

@@ -52,7 +52,7 @@ pub(crate) struct Session {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
     /// Who opened it: a user, or `ISSUER#SUBJECT` of an access token. The service token `billing`
-    /// is `quorate#billing`. Absent if authentication was off, or if the user has been deleted.
+    /// is `quorate#billing`. Absent for an anonymous client, or if the user has been deleted.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(examples("quorate#billing"))]
     pub(crate) owner: Option<String>,

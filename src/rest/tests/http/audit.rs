@@ -136,6 +136,22 @@ async fn two_tokens_of_one_name_are_told_apart_also_after_a_revocation() {
 }
 
 #[tokio::test]
+async fn access_tokens_are_logged_while_authentication_is_off() {
+    let ((), text) = audited(async |member: &RestMember| {
+        let (client, request) = (member.client, r#"{"name": "deploy"}"#);
+        let created = client.post("/v1/tokens", request).await.expect(201);
+        let own = format!("Bearer {}", text_of(&created["token"]));
+        for bearer in [own, Issuer::new("pay").token("billing", "kv:read")] {
+            call(client, &bearer, Method::POST, "/v1/tokens", request).await;
+        }
+    })
+    .await;
+    let lines = lines_of(&text);
+    assert_eq!(lines[1]["user"], "quorate#deploy");
+    assert!(text_of(&lines[2]["token_refusal"]).contains("not trusted"));
+}
+
+#[tokio::test]
 async fn an_anonymous_line_is_short_and_has_no_hash_of_a_password() {
     let ((), text) = audited(async |member: &RestMember| {
         member.handle().auth().ensure_root("password").await;

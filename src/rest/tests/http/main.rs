@@ -3,6 +3,7 @@
 mod acceptance;
 mod access;
 mod audit;
+mod auth_switch;
 mod bad_input;
 mod barriers;
 mod callers;

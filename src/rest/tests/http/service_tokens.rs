@@ -12,15 +12,15 @@ use crate::rate_limits::metrics;
 use crate::support::{Client, ISSUER, Issuer, RestMember, TestResponse, secured, until_written};
 
 /// A client with a token.
-struct Service {
+pub(crate) struct Service {
     client: Client,
-    id: String,
-    bearer: String,
+    pub(crate) id: String,
+    pub(crate) bearer: String,
 }
 
 impl Service {
     /// Sends a request such as `PUT locks/a {…}`, whose path is below `/v1/`.
-    async fn send(&self, request: &str) -> TestResponse {
+    pub(crate) async fn send(&self, request: &str) -> TestResponse {
         let mut parts = request.splitn(3, ' ');
         let method = parts.next().expect("a method").parse().expect("a method");
         let path = format!("/v1/{}", parts.next().expect("a path"));
@@ -34,12 +34,12 @@ impl Service {
         .await
     }
 
-    async fn succeeds(&self, request: &str) {
+    pub(crate) async fn succeeds(&self, request: &str) {
         let response = self.send(request).await;
         assert!(response.status < 300, "{request}: {response:?}");
     }
 
-    async fn create(&self, request: Value) -> Self {
+    pub(crate) async fn create(&self, request: Value) -> Self {
         let created = self
             .send(&format!("POST tokens {request}"))
             .await
@@ -52,7 +52,7 @@ impl Service {
     }
 
     /// Checks that the member refuses the token, and names this reason.
-    async fn assert_refused(&self, reason: &str) {
+    pub(crate) async fn assert_refused(&self, reason: &str) {
         let response = self.send("GET me").await;
         let problem = response.problem(401, "unauthenticated");
         assert!(text_of(&problem["detail"]).contains(reason), "{problem}");
@@ -60,7 +60,7 @@ impl Service {
     }
 }
 
-fn external(member: &RestMember, bearer: String) -> Service {
+pub(crate) fn external(member: &RestMember, bearer: String) -> Service {
     Service {
         client: member.client,
         id: String::new(),
@@ -77,7 +77,7 @@ async fn start() -> (RestMember, Service) {
     (member, admin)
 }
 
-fn billing() -> Value {
+pub(crate) fn billing() -> Value {
     json!({"name": "billing", "namespace": "pay"})
 }
 

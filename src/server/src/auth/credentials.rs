@@ -33,6 +33,9 @@ const OF_GATEWAY: HeaderName = HeaderName::from_static("grpcgateway-accept");
 /// The prefix of a token in RFC 6750. Its case does not matter.
 const BEARER: &str = "Bearer ";
 
+/// Characters that end up around a token by a mistake in a script.
+const WRAPPING: [char; 3] = ['"', '\'', ' '];
+
 /// Why a login token is not accepted. The member keeps no record of those that have ended.
 const UNKNOWN_LOGIN: &str = "it is not the token of a current login";
 
@@ -119,7 +122,8 @@ impl Credentials {
         }
     }
 
-    /// The permissions, if the credentials are an access token. `None` while authentication is off.
+    /// The permissions, if the credentials are an access token. It counts also while authentication
+    /// is off, because otherwise `auth enable` would move a request to another namespace and owner.
     ///
     /// # Errors
     ///
@@ -129,14 +133,13 @@ impl Credentials {
         handle: &Handle,
         access_tokens: &AccessTokens,
     ) -> Option<Result<Arc<TokenGrant>, Refusal>> {
-        let token = self
-            .token
-            .as_deref()
-            .filter(|_| handle.auth().is_enabled())?;
+        let token = self.token.as_deref()?;
         self.permit_for_token(|| user_of_cached(token, handle, access_tokens).is_some())
             .await;
-        let token_grant = if token.starts_with(['"', '\'', ' ']) || bare(token).len() < token.len()
-        {
+        let is_wrapped = token.starts_with(WRAPPING) || bare(token).len() < token.len();
+        // While authentication is off, only an access token matters.
+        let has_access_token = || token.split(WRAPPING).find_map(name_of_issuer).is_some();
+        let token_grant = if is_wrapped && (handle.auth().is_enabled() || has_access_token()) {
             Err(Refusal::Wrapped)
         } else {
             access_tokens.token_grant(handle, token).await?
@@ -161,7 +164,20 @@ impl Credentials {
         self.token.as_deref().and_then(name_of_issuer).is_some()
     }
 
-    /// Identifies the caller by a token or certificate of the cluster. The identity is empty
+    /// Refuses a token that has no [grant](Self::token_grant), but names an issuer.
+    ///
+    /// # Errors
+    ///
+    /// [`Rejection::InvalidAuthToken`]: the member does not trust that issuer.
+    pub fn refuse_unknown_issuer(&self) -> Result<(), Rejection> {
+        let Some(token) = self.token().filter(|_| self.names_issuer()) else {
+            return Ok(());
+        };
+        self.audit_access_token(token, Some(&Refusal::Issuer));
+        Err(Rejection::InvalidAuthToken)
+    }
+
+    /// Identifies the caller by a login token or a certificate. The identity is empty
     /// without credentials, or while authentication is off.
     ///
     /// # Errors

@@ -206,8 +206,8 @@ impl Auth {
     }
 
     /// The present rights of an identity. Proposals, waiting requests and streams outlive changes
-    /// of users and roles. While authentication is disabled, each identity has all rights. The
-    /// subject of an access token has the rights of the token.
+    /// of users and roles. The subject of an access token has the rights of the token. While
+    /// authentication is disabled, each identity has all rights, unless its token was revoked.
     ///
     /// # Errors
     ///
@@ -215,13 +215,13 @@ impl Auth {
     /// one, [`Rejection::InvalidAuthToken`] if the user got another password since the
     /// authentication, or if the service token was revoked.
     pub fn present_rights<'a>(&'a self, identity: &'a Identity) -> Result<&'a Rights, Rejection> {
+        if identity.grant.is_some() && self.service_tokens.is_revoked(identity.auth_revision) {
+            return Err(Rejection::InvalidAuthToken);
+        }
         if !self.enabled || identity.is_cluster() {
             return Ok(Rights::all());
         }
         if let Some(grant) = &identity.grant {
-            if self.service_tokens.is_revoked(identity.auth_revision) {
-                return Err(Rejection::InvalidAuthToken);
-            }
             return Ok(grant.rights());
         }
         if identity.user.is_empty() {

@@ -11,9 +11,9 @@ use std::sync::{Arc, Weak};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use model::{
-    Alarm, Change, ClusterVersion, Command, Event, Identity, KeyRange, KeyValue, LeaseId, LogId,
-    LogIndex, MemberId, Op, RangeRequest, RangeResponse, Rejection, Revision, Rights, Succession,
-    TxnRequest, TxnResponse,
+    Alarm, AuthVersion, Change, ClusterVersion, Command, Event, Identity, KeyRange, KeyValue,
+    LeaseId, LogId, LogIndex, MemberId, Op, RangeRequest, RangeResponse, Rejection, Revision,
+    Rights, Succession, TxnRequest, TxnResponse,
 };
 use recipes::InUse;
 
@@ -446,7 +446,7 @@ impl Reader {
 
     /// Whether another client owns a lease and chose its id. `identity` may mean an ended lease
     /// with this id, so it can neither renew nor use this one, whatever its rights. No lease is
-    /// foreign to the cluster, or without authentication.
+    /// foreign to the cluster, or to an anonymous client.
     #[must_use]
     pub fn is_foreign(&self, id: LeaseId, identity: &Identity) -> bool {
         self.shared.load().leases.read().is_foreign(id, identity)
@@ -500,12 +500,15 @@ impl Reader {
         self.shared.load().auth.load().is_enabled()
     }
 
-    /// Number of changes of users and roles; `None` while authentication is disabled.
+    /// The present version of the auth store.
     #[must_use]
-    pub fn auth_revision(&self) -> Option<u64> {
+    pub fn auth_version(&self) -> AuthVersion {
         let shared = self.shared.load();
         let auth = shared.auth.load();
-        auth.is_enabled().then(|| auth.revision())
+        AuthVersion {
+            revision: auth.revision(),
+            is_enabled: auth.is_enabled(),
+        }
     }
 
     /// The present users and roles.

@@ -14,7 +14,7 @@ const enable = async () => {
   signIn((await send("POST", "/v3/auth/authenticate", root)).token);
 };
 
-// This makes all tokens invalid.
+// This makes all login tokens invalid.
 async function disable() {
   await send("POST", "/v3/auth/disable", {});
   signIn(undefined);
@@ -297,6 +297,25 @@ export const limitedChecks = {
     await dialog(page).getByRole("button", { name: "Sign in" }).click();
     await page.locator(".row", { hasText: "rates" }).waitFor();
     assert.match(await page.locator(".me").textContent(), /billing/);
+  },
+  "an open cluster needs no sign-in after a revocation": async (
+    page,
+    space,
+  ) => {
+    const service = { name: "former", namespace: space.name };
+    const { id, token } = await send("POST", "/v1/tokens", service);
+    await space.open(page, "locks");
+    await dialog(page).getByLabel("Password or token").fill(token);
+    await dialog(page).getByRole("button", { name: "Sign in" }).click();
+    await page.locator(".me").waitFor({ state: "attached" });
+    await disable();
+    try {
+      await send("DELETE", `/v1/tokens/${id}`);
+      await page.waitForFunction(() => !sessionStorage.token);
+      assert.equal(await dialog(page).count(), 0);
+    } finally {
+      await enable();
+    }
   },
 };
 

@@ -190,7 +190,7 @@ async fn stream_sealer<'a>(
     let authorization = headers.get(AUTHORIZATION)?.as_bytes();
     let handle = rest.handle();
     let can_seal = freshness == Freshness::Current || rest.tickets.has_key(handle);
-    if !handle.auth().is_enabled() || !can_seal {
+    if !can_seal {
         return None;
     }
     rest.tickets.sealer(handle, authorization).await.ok()

@@ -33,7 +33,7 @@ pub struct LeaseInfo {
     /// The key with which the lease ends, if it was granted for one.
     pub key: Option<Bytes>,
     /// The [name](Identity::lease_owner) of the user or subject that owns it. Empty if the cluster
-    /// granted it to itself, or if authentication was disabled.
+    /// granted it to itself, or if the client was anonymous.
     pub owner: String,
     /// Whether a client chose its id. Ids that members choose are random, and never come back.
     pub is_chosen: bool,

@@ -1,0 +1,240 @@
+//! An access token means the same caller and the same namespace, with authentication on or off.
+
+use http::Method;
+use model::{AuthCommand, Identity};
+use serde_json::json;
+use server::Options;
+use testkit::Poller;
+
+use crate::operations::text_of;
+use crate::service_tokens::{Service, billing, external};
+use crate::support::{Issuer, RestMember, log_in, options, secured, until_written};
+
+const CLAIM: &str = "locks/l/claims/a1.0123456789abcdef";
+const RIVAL: &str = r#"POST locks/l/claims {"ttl":"5m"}"#;
+const WAITER: &str = r#"POST locks/l/claims {"ttl":"5m","wait":"5m"}"#;
+
+/// The state of authentication before and after each of the two switches.
+const SWITCHES: [[AuthCommand; 2]; 2] = [
+    [AuthCommand::Disable, AuthCommand::Enable],
+    [AuthCommand::Enable, AuthCommand::Disable],
+];
+
+/// A member that has users and trusts `issuer`, with authentication off. Also returns a client
+/// without a token.
+async fn start(issuer: &Issuer) -> (RestMember, Service) {
+    let member = secured(issuer.access_tokens()).await;
+    switch(&member, AuthCommand::Disable).await;
+    let anonymous = external(&member, String::new());
+    (member, anonymous)
+}
+
+async fn switch(member: &RestMember, command: AuthCommand) {
+    let handle = member.handle();
+    let changed = handle.auth().change(Identity::cluster(), command).await;
+    changed.expect("the cluster may");
+}
+
+async fn hold(service: &Service) {
+    service.succeeds(r#"PUT sessions/a1 {"ttl":"5m"}"#).await;
+    service.send(&format!("PUT {CLAIM}")).await.expect(201);
+}
+
+/// The status of a read over etcd's API.
+async fn etcd_status(member: &RestMember, bearer: &str) -> u16 {
+    let headers = [("authorization", bearer)];
+    let (client, body) = (member.client, r#"{"key":"YQ=="}"#);
+    let response = client.send_request(Method::POST, "/v3/kv/range", &headers, body);
+    response.await.status
+}
+
+#[tokio::test]
+async fn a_holder_its_waiter_and_its_stream_continue_across_a_switch() {
+    let issuer = Issuer::limited_to("pay");
+    for [before, after] in SWITCHES {
+        for oidc in [None, Some(issuer.token("billing", "locks:acquire"))] {
+            let (member, anonymous) = start(&issuer).await;
+            let service = match oidc {
+                Some(bearer) => external(&member, bearer),
+                None => anonymous.create(billing()).await,
+            };
+            switch(&member, before.clone()).await;
+            hold(&service).await;
+            let headers = [("authorization", service.bearer.as_str())];
+            let watch = member.client.watch("prefix=/pay/locks/l/", &headers);
+            let mut watch = watch.await;
+            let mut waiter = Box::pin(service.send(WAITER));
+            until_written(&member.handle(), "/pay/locks/l/", waiter.as_mut()).await;
+
+            switch(&member, after.clone()).await;
+            service.send(RIVAL).await.expect(409);
+            service.succeeds("POST sessions/a1/keepalive").await;
+            service.succeeds(&format!("DELETE {CLAIM}")).await;
+            assert_eq!(waiter.await.expect(201)["state"], "held");
+            while watch.next().await.data["changes"][0]["type"] != "delete" {}
+            member.stop().await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_request_that_is_repeated_across_a_switch_takes_effect_once() {
+    for switches in SWITCHES {
+        let (member, anonymous) = start(&Issuer::new("pay")).await;
+        let service = anonymous.create(billing()).await;
+        let headers = [
+            ("authorization", service.bearer.as_str()),
+            ("content-type", "application/json"),
+            ("idempotency-key", "once"),
+        ];
+        for command in switches {
+            switch(&member, command).await;
+            let path = "/v1/ns/pay/counters/c/increments";
+            let response = member.client.call(Method::POST, path, &headers, "{}").await;
+            assert!(response.status < 300, "{response:?}");
+        }
+        assert_eq!(service.send("GET counters/c").await.expect(200)["value"], 1);
+        member.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_token_has_its_subject_and_all_rights_while_authentication_is_off() {
+    let (member, anonymous) = start(&Issuer::new("pay")).await;
+    let service = anonymous.create(billing()).await;
+    let me = service.send("GET me").await.expect(200);
+    assert_eq!(
+        json!([me["authentication"], me["subject"], me["namespace"]]),
+        json!([false, "quorate#billing", "pay"])
+    );
+    service.succeeds("PUT ns/shop/barriers/b").await;
+    service.succeeds("GET tokens").await;
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn the_url_of_a_stream_keeps_the_namespace_of_its_token() {
+    let (member, anonymous) = start(&Issuer::new("pay")).await;
+    let service = anonymous.create(billing()).await;
+    let release = r#"POST ns/pay/configs/a/b/releases {"changes":{"dark":true}}"#;
+    anonymous.succeeds(release).await;
+    let request = r#"POST stream-tickets {"stream":"/v1/configs/a/b/events"}"#;
+    let ticket = text_of(&service.send(request).await.expect(201)["url"]);
+    let request = "POST configs/a/b/ofrep/v1/evaluate/flags {}";
+    let flags = service.send(request).await.expect(200);
+    let of_flags = text_of(&flags["eventStreams"][0]["endpoint"]["requestUri"]);
+    for command in [AuthCommand::Disable, AuthCommand::Enable] {
+        switch(&member, command).await;
+        let mut events = member.client.events(Method::GET, &ticket, &[]).await;
+        assert_eq!(events.next().await.data["values"]["dark"], true);
+        member.client.events(Method::GET, &of_flags, &[]).await;
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn an_invalid_access_token_is_refused_while_authentication_is_off() {
+    let issuer = Issuer::limited_to("pay");
+    let (member, anonymous) = start(&issuer).await;
+    let brief = json!({"name": "brief", "expires_in": "1s"});
+    let brief = anonymous.create(brief).await;
+    let valid = anonymous.create(billing()).await;
+    let revoked = anonymous.create(billing()).await;
+    let revoke = format!("DELETE tokens/{}", revoked.id);
+    anonymous.succeeds(&revoke).await;
+    let poller = Poller::start();
+    while brief.send("GET me").await.status == 200 {
+        poller.wait("an expiry").await;
+    }
+    for (bearer, reason) in [
+        (brief.bearer, "expired"),
+        (issuer.token_for("billing", "kv:read", -3600), "expired"),
+        (revoked.bearer, "revoked"),
+        (format!("'{}'", valid.bearer), "bare token"),
+    ] {
+        assert_eq!(etcd_status(&member, &bearer).await, 401, "{reason}");
+        external(&member, bearer).assert_refused(reason).await;
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_revocation_ends_streams_and_waits_while_authentication_is_off() {
+    let (member, anonymous) = start(&Issuer::new("pay")).await;
+    let service = anonymous.create(billing()).await;
+    hold(&service).await;
+    let headers = [("authorization", service.bearer.as_str())];
+    let mut watch = member.client.watch("prefix=/pay/kv/", &headers).await;
+    let mut waiter = Box::pin(service.send(WAITER));
+    until_written(&member.handle(), "/pay/locks/l/", waiter.as_mut()).await;
+
+    let revoke = format!("DELETE tokens/{}", service.id);
+    anonymous.succeeds(&revoke).await;
+    waiter.await.problem(401, "unauthenticated");
+    while watch.next().await.name != "auth-expired" {}
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_token_that_cannot_be_checked_gets_503_while_authentication_is_off() {
+    let issuer = Issuer::limited_to("pay").with("jwks_file", json!("missing"));
+    let member = RestMember::start_with(Options {
+        access_tokens: issuer.access_tokens().expect("an issuer"),
+        ..options()
+    })
+    .await;
+    let service = external(&member, issuer.token("billing", "locks:acquire"));
+    service.send(RIVAL).await.problem(503, "not-ready");
+    assert_eq!(etcd_status(&member, &service.bearer).await, 503);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn only_rest_refuses_an_unknown_issuer_while_authentication_is_off() {
+    let member = RestMember::start().await;
+    let stranger = external(&member, Issuer::new("pay").token("billing", "kv:read"));
+    stranger.assert_refused("issuer is not trusted").await;
+    stranger.send(RIVAL).await.expect(401);
+    assert_eq!(etcd_status(&member, &stranger.bearer).await, 200);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn login_tokens_and_other_texts_are_ignored_while_authentication_is_off() {
+    let member = secured(None).await;
+    let login = log_in(&member, "nobody").await;
+    switch(&member, AuthCommand::Disable).await;
+    for text in [&login, "Basic YTpi", "Bearer a.b.c", "Bearer \"\""] {
+        assert_eq!(etcd_status(&member, text).await, 200, "{text}");
+        let me = external(&member, text.to_owned()).send("GET me").await;
+        assert_eq!(me.expect(200), json!({"authentication": false}), "{text}");
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_session_that_was_opened_without_a_token_stays_ownerless() {
+    const KEEPALIVE: &str = "POST sessions/a1/keepalive";
+    let (member, anonymous) = start(&Issuer::new("pay")).await;
+    let service = anonymous.create(json!({"name": "billing"})).await;
+    hold(&anonymous).await;
+    service.send(RIVAL).await.expect(409);
+    service.succeeds(KEEPALIVE).await;
+
+    switch(&member, AuthCommand::Enable).await;
+    service.send(KEEPALIVE).await.expect(403);
+    let writer = external(&member, log_in(&member, "svc").await);
+    writer.succeeds(KEEPALIVE).await;
+    assert!(writer.send("GET sessions/a1").await.expect(200)["owner"].is_null());
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn another_subject_cannot_renew_a_chosen_id_while_authentication_is_off() {
+    let (member, anonymous) = start(&Issuer::new("pay")).await;
+    hold(&anonymous.create(billing()).await).await;
+    let other = json!({"name": "shipping", "namespace": "pay"});
+    let other = anonymous.create(other).await;
+    other.send("POST sessions/a1/keepalive").await.expect(403);
+    member.stop().await;
+}
