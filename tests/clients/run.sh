@@ -34,6 +34,7 @@ etcd-client    | quick | etcd_client.sh     | etcd-client-tests etcd-3.4        
 etcd3gw        | quick | etcd3gw.sh         | python-clients                       | etcd3gw (Python), its own tests
 go             | quick | go.sh              | go-client                            | client v3 and concurrency (Go)
 go-bursts      | quick | !go_bursts.sh      | go-client                            | client v3 (Go), bursts at a follower
+go-resume      | quick | !go_resume.sh      | go-client                            | client v3 (Go), watches that resume
 generated      | quick | !generated.sh typescript python | python-openapi node-packages         | generated clients (TypeScript, Python)
 generated-long | long  | !generated.sh go java php | openapi-generator go maven php   | generated clients (Go, Java, PHP)
 proxies        | quick | !proxies.sh quick  | $proxies                             | clients behind nginx and HAProxy
@@ -52,6 +53,7 @@ stored-data    | quick | !stored_data.sh    | python                            
 sdk            | quick | !sdk.sh all        | $drivers ruff libfaketime            | the shared scenarios, with mixed SDKs
 services       | long  | !sdk.sh services   | $drivers nginx                       | rolling restarts of the example services
 guides         | quick | !sdk.sh guides     | $drivers                             | the code of the guides, with each SDK
+routine        | quick | !../routine/run.sh quick | python-sdk go-client prometheus | clients through routine work
 sdk-java       | quick | !sdk.sh java       | maven google-java-format             | the SDK for Java, its own tests
 sdk-go         | quick | !sdk.sh go         | go-sdk                               | the SDK for Go, its own tests
 sdk-node       | quick | !sdk.sh typescript | node                                 | the SDK for TypeScript, its own tests

@@ -41,8 +41,6 @@ pub enum Limit {
     UserRate,
     /// Writes per second in a namespace.
     NamespaceRate,
-    /// Logins per second of a user from an address, after wrong passwords.
-    PasswordRate,
 }
 
 /// The documentation of a limit.
@@ -60,7 +58,7 @@ pub struct LimitInfo {
 
 impl Limit {
     /// All limits, in the order of their declaration.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 18] = [
         Self::RequestSize,
         Self::TxnOps,
         Self::NestedTxnOps,
@@ -79,7 +77,6 @@ impl Limit {
         Self::AddressRate,
         Self::UserRate,
         Self::NamespaceRate,
-        Self::PasswordRate,
     ];
 
     /// Its documentation.
@@ -198,12 +195,6 @@ impl Limit {
                 flag: None,
                 advice: "Retry after a second.",
             },
-            Self::PasswordRate => LimitInfo {
-                name: "password-rate",
-                subject: "logins of a user from an address after 5 wrong passwords",
-                flag: None,
-                advice: "Check the password, and retry after a second.",
-            },
         }
     }
 
@@ -220,7 +211,6 @@ impl Limit {
                 | Self::AddressRate
                 | Self::UserRate
                 | Self::NamespaceRate
-                | Self::PasswordRate
         )
     }
 

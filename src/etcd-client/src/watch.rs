@@ -233,8 +233,8 @@ impl Watcher {
         if !self.fragments.is_empty() {
             response.events.splice(..0, self.fragments.drain(..));
         }
-        // The revision in the header is valid only for a progress notification. If the watch is
-        // behind, the header of its events is newer than they are.
+        // The header counts only for a progress notification, because a server of etcd puts its
+        // newest revision there even while the watch is behind.
         let seen = response
             .events
             .iter()

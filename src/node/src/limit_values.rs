@@ -66,7 +66,6 @@ pub fn limit_value(limit: Limit) -> String {
         Limit::Backlog => "until their timeout, or until their queue is full".to_owned(),
         Limit::AddressRate | Limit::UserRate => "none".to_owned(),
         Limit::NamespaceRate => "as set by `quorate quota set`".to_owned(),
-        Limit::PasswordRate => "1 per second".to_owned(),
     }
 }
 

@@ -76,7 +76,9 @@ pub enum Refusal {
 pub struct WatchEvents {
     /// The watcher.
     pub id: i64,
-    /// Revision for the header: that of the events, or that of the store if the watcher was behind.
+    /// Revision for the header: with this message, the watcher has all its events up to it. etcd
+    /// names the store's revision while a watcher catches up, and programs that take the header for
+    /// their position then lose events.
     pub revision: Revision,
     /// Whether the watcher requested [`Event::previous`]. If not, leave it out of the response,
     /// even if it is present.

@@ -45,8 +45,6 @@ pub(crate) struct ScanTarget {
 pub(crate) struct Scanned {
     /// The reader that was served.
     pub(crate) reader: Option<ReaderId>,
-    /// Revision of the store at the time of the read. No event found has a higher one.
-    pub(crate) revision: Revision,
     /// First revision that the scan did not check.
     pub(crate) next: Revision,
     /// Memory of all changes that were read. The findings share it.
@@ -101,7 +99,6 @@ impl Scan {
         Scanned {
             findings: self.targets.iter().map(finding).collect(),
             reader: self.reader,
-            revision: from,
             next: from,
             bytes: 0,
         }
@@ -124,7 +121,6 @@ impl Scan {
         else {
             return Ok(Scanned {
                 reader,
-                revision,
                 next: compacted,
                 bytes: 0,
                 findings,
@@ -139,7 +135,6 @@ impl Scan {
         let bytes = changes.iter().map(Change::memory_bytes).sum();
         Ok(Scanned {
             reader,
-            revision: revision.max(next.previous()),
             next,
             bytes,
             findings,

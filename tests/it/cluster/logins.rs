@@ -1,4 +1,4 @@
-//! Logins with a password, while members or the quorum are missing.
+//! Logins with a password, while members or the quorum are missing, or under an open watch.
 
 use std::path::Path;
 
@@ -6,6 +6,8 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use testkit_process::http::{exchange, request};
 use testkit_process::{Cluster, Condition, Outcome, Server, fresh, quorate};
+
+use crate::background::{Background, wait_until};
 
 const QUICK_HASHES: &str = "--bcrypt-cost=4";
 const LOGIN: &str = "/v3/auth/authenticate";
@@ -165,4 +167,34 @@ async fn signing_out_at_any_member_ends_one_token_at_all_members() {
         200
     );
     all_respond(&local, 401).await;
+}
+
+#[test]
+fn the_command_watch_logs_in_again_and_misses_nothing() {
+    let (folder, data) = fresh();
+    let server = Server::start(&data, &[QUICK_HASHES]);
+    let run = |line: &str| {
+        let mut command = quorate(folder.path(), line);
+        command.env("QUORATE", &server.url);
+        command.env("QUORATE_USER", "root:first");
+        command
+    };
+    let path = folder.path().join("events");
+    let file = std::fs::File::create(&path).expect("a file");
+    let _watch = Background::start(run("watch --rev 1 key").stdout(file));
+    let mut expected = String::new();
+    for change in [
+        "user add root:first",
+        "user grant-role root root",
+        "auth enable",
+        "auth disable",
+        "auth enable",
+    ] {
+        run(change).succeeds();
+        run("put key value").succeeds();
+        expected += "PUT\nkey\nvalue\n";
+        wait_until(&format!("the event after {change}"), || {
+            std::fs::read_to_string(&path).expect("text") == expected
+        });
+    }
 }

@@ -1,9 +1,12 @@
 //! The Auth service: enables and disables authentication, logs users in, and manages users and
 //! roles. `node` and `state` decide about permissions.
 
+use std::time::Duration;
+
 use bytes::Bytes;
+use futures::FutureExt;
 use model::{Access, AuthCommand, Identity, KeyRange, Permission, Rejection};
-use node::LoginPriority;
+use node::{Error, Limit, LoginPriority};
 use proto::authpb;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb as pb;
@@ -11,9 +14,14 @@ use server::audit::{AuditedRequest, AuditedResponse};
 use server::error::status;
 use server::methods::Method;
 use server::{Login, LoginFrom};
-use tonic::{Request, Status};
+use tokio::time::sleep;
+use tonic::{Code, Request, Status};
 
 use crate::grpc::service_context::{GrpcResult, ServiceContext, is_local_login};
+
+/// Delay of the response to a login that has found a queue full. Go's client retries within 100 ms,
+/// so the member has to provide the backoff.
+const FULL_QUEUE_DELAY: Duration = Duration::from_secs(1);
 
 /// The Auth service.
 #[derive(Debug)]
@@ -96,7 +104,8 @@ impl Auth {
             // The rate comes after the wait, so that it sees the results of concurrent guesses.
             let rate = self.context.password_rate();
             if let Some(from) = from {
-                rate.admit(from, &name)?;
+                let delay = rate.wait(from, &name).map(Ok);
+                self.context.unless_stopping(delay).await?;
             }
             let auth = self.context.handle().auth();
             let authenticated = if is_local {
@@ -108,7 +117,10 @@ impl Auth {
             if let Some(from) = from {
                 rate.record(from, &name, &authenticated);
             }
-            let (revision, token) = authenticated.map_err(status)?;
+            let (revision, token) = match authenticated {
+                Ok(granted) => granted,
+                Err(error) => return Err(login_failure(error).await),
+            };
             login.into_iter().for_each(Login::succeed);
             Ok(pb::AuthenticateResponse {
                 header: Some(self.context.header(revision)),
@@ -439,5 +451,34 @@ fn to_wire(permission: Permission) -> authpb::Permission {
         perm_type: access.into(),
         key,
         range_end,
+    }
+}
+
+/// The status of a failed login. A full queue does not get etcd's `too many requests`, because Go's
+/// client would give up the watches that it is resuming.
+async fn login_failure(error: Error) -> Status {
+    if error.limit() != Some(Limit::Backlog) {
+        return status(error);
+    }
+    let limit = status(error).metadata().clone();
+    sleep(FULL_QUEUE_DELAY).await;
+    Status::with_metadata(Code::Unavailable, "too many logins are waiting", limit)
+}
+
+#[cfg(test)]
+mod tests {
+    use node::Unavailable;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_full_password_queue_invites_a_retry_after_a_second() {
+        let begun = Instant::now();
+        let full = login_failure(Unavailable::TooManyRequests.into()).await;
+        assert_eq!(begun.elapsed().as_secs(), 1);
+        assert_eq!(full.code(), Code::Unavailable);
+        assert!(!full.message().contains("etcdserver"));
+        assert_eq!(full.metadata().get("quorate-limit").unwrap(), "backlog");
     }
 }

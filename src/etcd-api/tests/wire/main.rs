@@ -29,3 +29,4 @@ mod support;
 mod tls;
 mod traces;
 mod watch;
+mod watch_credentials;

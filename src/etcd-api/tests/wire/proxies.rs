@@ -2,6 +2,8 @@
 
 use std::num::NonZeroU32;
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use proto::etcdserverpb::AuthenticateRequest;
 use serde_json::Value;
 use server::{Audit, AuditScope, AuditTarget, Options, TrustedProxies};
@@ -115,15 +117,22 @@ async fn wrong_passwords_slow_only_their_client_behind_a_trusted_proxy() {
         };
         forwarded(from, message)
     };
-    let poller = Poller::start();
-    loop {
-        let guess = client.authenticate(login("10.0.0.1", "guess")).await;
-        if guess.expect_err("a refusal").code() != Code::InvalidArgument {
-            break;
-        }
-        poller.wait("the limit of wrong passwords").await;
+    // These take one second each, so the honest login would come last if it waited with them.
+    let mut guesses: FuturesUnordered<_> = (0..100)
+        .map(|_| {
+            let mut client = client.clone();
+            async move { client.authenticate(login("10.0.0.1", "guess")).await }
+        })
+        .collect();
+    for _ in 0..6 {
+        let guess = guesses.next().await.expect("a response");
+        assert_eq!(guess.expect_err("a refusal").code(), Code::InvalidArgument);
     }
     let honest = login("10.0.0.2", "writer-password");
     client.authenticate(honest).await.expect("a token");
+    member.begin_shutdown();
+    let codes = guesses.map(|guess| guess.expect_err("a refusal").code());
+    let codes: Vec<_> = codes.collect().await;
+    assert!(codes.contains(&Code::Unavailable), "no guess was waiting");
     member.stop().await;
 }

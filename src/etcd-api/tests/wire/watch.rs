@@ -14,9 +14,10 @@ use testkit_member::Member;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
+use tonic::{Status, Streaming};
 
-use crate::support::put;
+use crate::auth::with;
+use crate::support::{large, put};
 
 /// A stream that a test controls.
 pub(crate) struct Stream {
@@ -26,11 +27,15 @@ pub(crate) struct Stream {
 
 impl Stream {
     pub(crate) async fn open(member: &Member) -> Self {
+        Self::open_with(member, None).await
+    }
+
+    pub(crate) async fn open_with(member: &Member, token: Option<&str>) -> Self {
         let (requests, receiver) = mpsc::channel(16);
         let responses = member
             .watch()
             .await
-            .watch(ReceiverStream::new(receiver))
+            .watch(with(token, ReceiverStream::new(receiver)))
             .await
             .expect("a stream");
         Self {
@@ -55,14 +60,19 @@ impl Stream {
     }
 
     pub(crate) async fn next(&mut self) -> WatchResponse {
+        self.try_next().await.expect("no error")
+    }
+
+    /// The next response, or the error that ends the stream.
+    pub(crate) async fn try_next(&mut self) -> Result<WatchResponse, Status> {
         let message = timeout(TIMEOUT, self.responses.message())
             .await
             .expect("a response in time");
-        message.expect("no error").expect("not the end")
+        Ok(message?.expect("not the end"))
     }
 }
 
-fn watch(key: &'static str) -> WatchCreateRequest {
+pub(crate) fn watch(key: &'static str) -> WatchCreateRequest {
     WatchCreateRequest {
         key: key.into(),
         ..Default::default()
@@ -117,6 +127,26 @@ async fn creation_comes_first_then_history_then_the_present() {
         ),
         (0, 4, 1)
     );
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn the_header_of_missed_events_is_never_ahead_of_later_ones() {
+    let member = Member::start().await;
+    let mut kv = member.kv().await;
+    for _ in 0..3 {
+        kv.put(large("k")).await.expect("a put");
+    }
+    let mut stream = Stream::open(&member).await;
+    let from_the_start = WatchCreateRequest {
+        start_revision: 1,
+        ..watch("k")
+    };
+    assert_eq!(revision(&stream.create(from_the_start).await), 4);
+    for expected in 2..=4 {
+        let response = stream.next().await;
+        assert_eq!((revision(&response), response.events.len()), (expected, 1));
+    }
     member.stop().await;
 }
 

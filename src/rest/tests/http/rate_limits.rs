@@ -3,6 +3,7 @@
 //! A rate of zero refuses exactly the requests that count, whatever the speed of the test.
 
 use std::num::NonZeroU32;
+use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -11,7 +12,6 @@ use model::{Identity, Quota, SetQuota};
 use node::NewServiceToken;
 use serde_json::{Value, json};
 use server::{Options, service_scopes};
-use testkit::Poller;
 
 use crate::operations::text_of;
 use crate::support::{RestMember, TestResponse, secured};
@@ -208,14 +208,13 @@ async fn wrong_passwords_are_slowed_and_lock_no_account() {
     let member = secured(None).await;
     // An unknown name gets the same responses.
     for name in ["unknown", "svc"] {
-        let guess = async || log_in(&member, name, "wrong").await;
-        assert_refused(&first_refusal(guess).await, "password-rate", 1);
+        let begun = Instant::now();
+        for _ in 0..6 {
+            log_in(&member, name, "wrong").await.expect(400);
+        }
+        assert!(begun.elapsed() >= Duration::from_secs(1));
     }
     log_in(&member, "alice", "alice").await.expect(200);
-    let poller = Poller::start();
-    while log_in(&member, "svc", "svc").await.status != 200 {
-        poller.wait("the correct password has to pass").await;
-    }
     for _ in 0..10 {
         log_in(&member, "svc", "svc").await.expect(200);
     }

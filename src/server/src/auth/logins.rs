@@ -10,23 +10,23 @@
 //! Each user has a few permits in the first queue, so a user with many addresses cannot fill it
 //! with correct passwords.
 //!
-//! The queues refuse no guess. [`PasswordRate`] does that.
+//! [`PasswordRate`] also slows repeated guesses down. Nothing here refuses a login, because etcd's
+//! clients log in to resume a watch, and give it up after a refusal. A waiting login stays charged
+//! to its memory account, which bounds their number.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
-use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::Rejection;
-use node::{Error, KeyedSemaphore, Limit, LoginPriority};
+use node::{Error, KeyedSemaphore, LoginPriority};
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use crate::connection::admission::network;
-use crate::rates::{Rate, RateExceeded};
 
 /// Maximum number of passwords of one address that are queued or being checked. One user has as
 /// many in the first queue.
@@ -38,6 +38,9 @@ const FAILURES_OF_USER_MAX: u32 = 4;
 
 /// Number of wrong passwords in a row after which [`PasswordRate`] applies.
 const WRONG_PASSWORDS_MAX: u32 = 5;
+
+/// Minimum time between two password checks while [`PasswordRate`] applies.
+const GUESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time for which a failure counts.
 const REMEMBERED_FOR: Duration = Duration::from_secs(600);
@@ -103,10 +106,11 @@ pub struct Login {
 /// user's other addresses have no limit, so a guesser cannot lock an account.
 #[derive(Debug)]
 pub struct PasswordRate {
-    /// Wrong passwords since the last correct one, by pair.
+    /// Wrong passwords since the last correct one, and the time of the last guess, by pair.
     wrong: Mutex<Failures>,
     hasher: RandomState,
-    rate: Rate,
+    /// Keeps the delayed logins of a pair in order, so that guesses cannot overtake the real user.
+    queues: KeyedSemaphore,
 }
 
 impl Default for PasswordRate {
@@ -114,23 +118,31 @@ impl Default for PasswordRate {
         Self {
             wrong: Mutex::default(),
             hasher: RandomState::new(),
-            rate: Rate::new(NonZeroU32::MIN),
+            queues: KeyedSemaphore::new(1),
         }
     }
 }
 
 impl PasswordRate {
-    /// Admits a login before its password is checked, so that a refusal reveals nothing.
+    /// Waits until the password of a login may be checked. The delay comes before the check, so
+    /// that it reveals nothing about the password.
     ///
-    /// # Errors
+    /// # Cancel safety
     ///
-    /// The pair has used up its rate. Refuse the login.
-    pub fn admit(&self, from: LoginFrom, user: &str) -> Result<(), RateExceeded> {
+    /// A login that is dropped while it waits adds no delay to later ones.
+    pub async fn wait(&self, from: LoginFrom, user: &str) {
         let pair = self.pair(from, user);
-        if self.wrong.lock().count(pair) < WRONG_PASSWORDS_MAX {
-            return Ok(());
+        let queue = self.queues.get(&pair.to_be_bytes());
+        let _permit = queue.acquire().await;
+        let wrong = self.wrong.lock().recent(pair);
+        let Some((WRONG_PASSWORDS_MAX.., last_guess)) = wrong else {
+            return;
+        };
+        sleep_until(last_guess + GUESS_INTERVAL).await;
+        // The next login must wait even if this check is still running, or is cancelled.
+        if let Some((_, last_guess)) = self.wrong.lock().0.get_mut(&pair) {
+            *last_guess = Instant::now();
         }
-        self.rate.admit(pair, Limit::PasswordRate)
     }
 
     /// Records the result of a login. Failures of the cluster do not count.
@@ -266,11 +278,13 @@ impl Drop for Login {
 
 impl Failures {
     fn count(&self, who: u64) -> u32 {
-        let counted = self
-            .0
-            .get(&who)
-            .filter(|(_, last)| last.elapsed() < REMEMBERED_FOR);
-        counted.map_or(0, |(count, _)| *count)
+        self.recent(who).map_or(0, |(count, _)| count)
+    }
+
+    /// The count and the time of the last failure, unless that was long ago.
+    fn recent(&self, who: u64) -> Option<(u32, Instant)> {
+        let counted = self.0.get(&who).copied();
+        counted.filter(|(_, last)| last.elapsed() < REMEMBERED_FOR)
     }
 
     fn add(&mut self, who: u64) {
@@ -306,17 +320,29 @@ mod tests {
         LoginFrom(address.parse().expect("an address"))
     }
 
-    /// `admission` lies below this crate, so its text cannot use the constant.
-    #[test]
-    fn the_text_of_the_password_rate_has_the_enforced_number() {
-        let subject = Limit::PasswordRate.info().subject;
-        assert!(subject.ends_with(&format!("after {WRONG_PASSWORDS_MAX} wrong passwords")));
+    #[tokio::test(start_paused = true)]
+    async fn delayed_logins_pass_in_order_one_per_second_and_cancelled_ones_cost_nothing() {
+        let rate = PasswordRate::default();
+        let address = from("10.0.0.1");
+        for _ in 0..WRONG_PASSWORDS_MAX {
+            rate.record::<()>(address, "root", &Err(Rejection::AuthFailed.into()));
+        }
+        for _ in 0..10 {
+            assert!(rate.wait(address, "root").now_or_never().is_none());
+        }
+        let begun = Instant::now();
+        let seconds_waited = async |_| {
+            rate.wait(address, "root").await;
+            begun.elapsed().as_secs()
+        };
+        let waited = futures::future::join_all((0..4).map(seconds_waited)).await;
+        assert_eq!(waited, [1, 2, 3, 4]);
     }
 
-    #[test]
-    fn wrong_passwords_slow_only_their_pair_until_a_correct_one() {
+    #[tokio::test(start_paused = true)]
+    async fn wrong_passwords_slow_only_their_pair_until_a_correct_one() {
         let rate = PasswordRate::default();
-        let is_slowed = |address, user| (0..10).any(|_| rate.admit(from(address), user).is_err());
+        let is_slowed = |address, user| rate.wait(from(address), user).now_or_never().is_none();
         let record = |result: Result<(), Error>| rate.record(from("10.0.0.1"), "root", &result);
         for _ in 0..WRONG_PASSWORDS_MAX {
             record(Err(node::Unavailable::NoLeader.into()));

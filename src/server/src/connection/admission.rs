@@ -325,7 +325,10 @@ pub fn admit_call(
     called: Option<Method>,
     extensions: &http::Extensions,
 ) -> Result<(), RateExceeded> {
-    if called.is_some_and(|method| method.effect().is_exempt()) {
+    // etcd's clients reopen all their watches at once, each with a login, and give up those that
+    // are refused. Memory accounts bound the streams instead, and the login queues the logins.
+    let resumes_watch = matches!(called, Some(Method::Watch | Method::Authenticate));
+    if resumes_watch || called.is_some_and(|method| method.effect().is_exempt()) {
         return Ok(());
     }
     extensions.get().map_or(Ok(()), AddressRate::admit)
@@ -739,7 +742,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_rate_limit_refuses_all_requests_but_releases() {
+    async fn the_rate_limit_spares_only_keepalives_releases_watches_and_logins() {
         let admission = Admission::new(10, 10, NonZeroU32::new(2));
         let admitted = admission
             .admit(address("10.0.0.1"), false)
@@ -760,8 +763,10 @@ mod tests {
         assert_eq!(
             served,
             [
+                Method::Watch,
                 Method::LeaseRevoke,
                 Method::LeaseKeepAlive,
+                Method::Authenticate,
                 Method::Unlock,
                 Method::Resign
             ]

@@ -1,4 +1,4 @@
-//! Rate limits for all APIs: of an address, of a user, of wrong passwords, and of a namespace.
+//! Rate limits for all APIs: of an address, of a user, and of a namespace.
 //!
 //! Each member counts by itself, in memory. All rates use [`Rate`], and each refusal has an
 //! [`Allowance`] for its headers. Keepalives and releases are exempt, because a throttled keepalive

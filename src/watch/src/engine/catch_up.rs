@@ -97,13 +97,14 @@ impl Engine {
                 break;
             }
         }
-        if self.deliver_missed(key, self.revision(), selections, bytes, None) {
+        if self.deliver_missed(key, reached.previous(), selections, bytes, None) {
             self.set_position(key, reached);
         }
         Some(checks)
     }
 
-    /// Sends missed events to a watcher. Returns false if the queue has no space for them.
+    /// Sends a watcher all its missed events up to `revision`. Returns false if the queue has no
+    /// space for them.
     fn deliver_missed(
         &mut self,
         key: WatcherKey,
@@ -215,7 +216,7 @@ impl Engine {
                     if !is_refused
                         && self.deliver_missed(
                             key,
-                            scanned.revision,
+                            scanned.next.previous(),
                             selections,
                             bytes,
                             charge.cloned().flatten(),

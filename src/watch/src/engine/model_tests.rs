@@ -83,6 +83,7 @@ impl Seen {
             self.cursor = at.next();
         }
         assert!(self.cursor <= events.revision.next() && events.revision <= store.revision());
+        self.check_progress(store, events.revision);
     }
 
     /// Checks that no event up to `at` is still expected.

@@ -586,7 +586,7 @@ fn all_events_of_a_revision_come_in_one_message_with_their_revision() {
         assert_eq!(
             events.revision,
             revision(8),
-            "behind: the revision of the store"
+            "behind: the revision that the watcher has reached"
         );
         let revisions: Vec<_> = events
             .selections()

@@ -4,10 +4,11 @@ use std::cell::{Cell, RefCell};
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, future};
 use jwt::{Algorithm, EncodingKey, Header};
+use proto::etcdserverpb::AuthenticateRequest;
 use proto::v3lockpb::LockRequest;
 use serde_json::json;
 use testkit::RSA_KEY;
@@ -191,6 +192,36 @@ async fn many_subjects_read_nothing() -> Result<()> {
             Err(error) = subjects => Err(error),
             checked = check_memory => checked,
         }
+    };
+    stage.beside_bob(load).await
+}
+
+#[tokio::test]
+async fn many_wrong_passwords_wait_within_their_memory() -> Result<()> {
+    const MEMORY_MAX: usize = 64 * MIB;
+    let flag = format!("--max-client-memory={MEMORY_MAX}");
+    let stage = Stage::start(Authentication::On, &[&flag]).await?;
+    let guesser = Connection::open(stage.url(stage.follower), None).await?;
+    let request = AuthenticateRequest {
+        name: "bob".to_owned(),
+        password: "wrong".to_owned(),
+    };
+    let guess = || guesser.call::<()>("/etcdserverpb.Auth/Authenticate", &request);
+    let load = async {
+        let begun = Instant::now();
+        let mut guesses: FuturesUnordered<_> = (0..2000).map(|_| guess()).collect();
+        let mut refused = 0;
+        while refused < 1000 || begun.elapsed() < overload_duration() {
+            let Some(Err(error)) = guesses.next().await else {
+                bail!("a wrong password was accepted");
+            };
+            refused += usize::from(format!("{error:#}").contains("client-memory"));
+            guesses.push(guess());
+        }
+        let used = stage.metric(stage.follower, "quorate_client_memory_bytes");
+        // An anonymous address has a sixteenth of the memory. Bob needs less than a MiB.
+        ensure!(used.await? <= MEMORY_MAX / 16 + MIB);
+        Ok(())
     };
     stage.beside_bob(load).await
 }
