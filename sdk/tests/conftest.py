@@ -42,9 +42,6 @@ def pytest_addoption(parser):
         action="store_true",
         help="cuts each member of the fleet off in turn, so that each follower moves",
     )
-    parser.addoption(
-        "--rounds", type=int, default=1, help="how often each replica restarts"
-    )
 
 
 def pytest_sessionstart(session):

@@ -4,7 +4,7 @@
 #     sdk.sh LANGUAGE PROGRAM   lints and tests one SDK and its adapters
 #     sdk.sh all PROGRAM        runs each scenario of sdk/tests once, with mixed SDKs
 #     sdk.sh each PROGRAM       runs each scenario with each SDK
-#     sdk.sh services PROGRAM   restarts the replicas of each example service, ROUNDS times
+#     sdk.sh services PROGRAM   restarts the replicas of each example service
 #     sdk.sh guides PROGRAM     runs the code of the guides with each SDK
 #     sdk.sh fleet PROGRAM      takes nginx, a browser and Python through bad releases and outages
 #     sdk.sh full-fleet PROGRAM does that with each SDK, cuts each member off, and adds canaries
@@ -20,8 +20,9 @@ drivers=("${languages[@]}" python-threads)
 
 case $1 in
 all)
-    ruff format --check --no-cache sdk/tests tests/harness bench
+    ruff format --check --no-cache sdk/tests tests/harness tests/routine bench
     (cd sdk/tests && ruff check --no-cache)
+    (cd tests/routine && ruff check --no-cache)
     ruff check --no-cache tests/harness
     sdk/tests/run.sh --quiet --sdk "$(IFS=+ && echo "${drivers[*]}")"
     ;;
@@ -29,7 +30,7 @@ each)
     sdk/tests/run.sh --quiet "${drivers[@]/#/--sdk=}"
     ;;
 services)
-    sdk/tests/run.sh services --numprocesses=0 --rounds "${ROUNDS:-1}" "${languages[@]/#/--service=}"
+    sdk/tests/run.sh services --numprocesses=0 "${languages[@]/#/--service=}"
     ;;
 guides)
     sdk/tests/run.sh guides --quiet --numprocesses=0 "${languages[@]/#/--guide=}"
@@ -75,8 +76,8 @@ go)
     ;;
 java)
     # Another suite may be building in target.
-    find sdk/java examples/java bench/sdk tests/clients/generated -name target -prune -o -name '*.java' \
-        -exec google-java-format --dry-run --set-exit-if-changed {} +
+    find sdk/java examples/java bench/sdk tests/clients/generated tests/routine -name target -prune \
+        -o -name '*.java' -exec google-java-format --dry-run --set-exit-if-changed {} +
     scripts/java_build.sh
     cd sdk/java/tests/target
     # These tests start a member of their own, with the SDK's helper.

@@ -31,7 +31,7 @@ def main(program):
         (erase_the_cluster, lock, history.TOKENS_RISE, "got the token"),
         (delete_the_claims, go, history.NO_LOSS, "has no claim"),
         (refuse_the_keepalives, kinds.Plain(), history.NO_LOSS, ""),
-        (revoke_the_role, go, history.COMPLETE_WATCH, "permission denied"),
+        (revoke_the_role, go, history.COMPLETE_WATCH, "the stream ended"),
         (compact_past_a_frozen_watcher, python, history.COMPLETE_WATCH, "skipped"),
         (revoke_the_token, follower, history.CURRENT_FOLLOWER, "has 1 instead of 2"),
     ]
@@ -73,8 +73,11 @@ class Site:
         cluster.run("user", "grant-role", "app", "app")
         token = self.issue_token("default")
         self.access = Access(cluster.urls, Path(cluster.ca), token, "app", "secret")
-        self.store = stack.enter_context(Store(cluster.run, directory))
+        self.store = stack.enter_context(Store(cluster, self.admin_token()))
         self.store.advance()
+
+    def admin_token(self):
+        return self.cluster.create_token("admin", "--scope=cluster:admin")
 
     def issue_token(self, namespace):
         file = self.cluster.directory / f"{namespace}.token"
@@ -104,6 +107,7 @@ def erase_the_cluster(site, client):
     shutil.rmtree(site.member.data_dir)
     site.cluster.start()
     site.issue_token("default")
+    site.store.token = site.admin_token()
     client.deploy(site.access)
 
 

@@ -83,15 +83,14 @@ def replicas(service, gateway, api, journal):
         yield replicas
 
 
-def test_rolling_restart(replicas, stop, api, journal, tmp_path, pytestconfig):
+def test_rolling_restart(replicas, stop, api, journal, tmp_path):
     with closing(Nginx(tmp_path / "front", replicas)) as nginx:
         with closing(Load([nginx.url])) as probe:
             eventually(lambda: probe.accepted_orders, "an order through nginx")
         # nginx avoids a restarted replica for ten seconds, so each also has direct load.
         urls = [nginx.url] * 2 + [replica.url for replica in replicas]
         with closing(Load(urls)) as load:
-            for number in range(pytestconfig.option.rounds):
-                restart_all(replicas, stop, api, journal, f"Round {number}")
+            restart_all(replicas, stop, api, journal, "Restarting")
 
     api.expect("queues/orders", {"messages": 0})
     api.expect("locks/stock", {"holder": None, "waiting": 0})

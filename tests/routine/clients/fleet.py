@@ -1,6 +1,5 @@
 """All clients together, as the operations see them."""
 
-import os
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
@@ -16,20 +15,19 @@ class Clients:
     """Builds the clients. `deploy` starts them, and the end of `with` kills them.
 
     Args:
-        program: The path of `quorate`.
+        cluster: The members, and the program for the commands.
+        admin_token: A service token with the scope `cluster:admin`.
         directory: The place for the clients' programs and logs.
-        admin: Runs a command of `quorate` as root, and returns its output or raises
-            `Failure`. Several threads call it, also during an operation.
         quick: Leaves out the clients that take long to build or to start.
     """
 
-    def __init__(self, program, directory, admin, quick=False):
+    def __init__(self, cluster, admin_token, directory, quick=False):
         directory.mkdir(parents=True, exist_ok=True)
-        kinds = (quick_kinds if quick else all_kinds)(os.path.abspath(program))
+        kinds = (quick_kinds if quick else all_kinds)(cluster.program)
         for kind in kinds:
             kind.build(directory)
         self.names = [kind.name for kind in kinds]
-        self._store = Store(admin, directory)
+        self._store = Store(cluster, admin_token)
         self._clients = [Client(kind, self._store, directory) for kind in kinds]
         self._access = None
         self._cleanup = ExitStack()

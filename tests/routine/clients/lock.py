@@ -34,7 +34,7 @@ class Lock:
         self.history.append(claim)
 
         def is_queued():
-            time.sleep(0.5)  # Each look starts a process.
+            time.sleep(0.25)  # These requests share a rate limit with the clients.
             return len(self._store.claims(self._resource)) >= len(self._claims)
 
         self._expect(claim, lambda: self.holder() and is_queued(), "its claim")
@@ -79,7 +79,7 @@ class Lock:
 
         def is_renewed():
             nonlocal left
-            # Each look starts a process, so the first is when the keepalive is due.
+            # The first look is when the keepalive is due.
             time.sleep(1 + max(0, left - TTL * 2 / 3))
             asked = time.monotonic()
             left = self._store.time_to_live(lease)

@@ -125,7 +125,9 @@ class Driver(Replica):
         self._listen(start(log, **_PIPES), self._on_event, self._fail)
         options = {name: str(value) for name, value in credentials.items() if value}
         options |= {"endpoints": access.endpoints, "ca": str(access.ca_file)}
-        self._send("client", "open", name=self.name, ttl=TTL, **options)
+        self._send(
+            "client", "open", name=self.name, ttl=TTL, timeout=TIMEOUT, **options
+        )
         eventually(lambda: self._is_open or self.watch.failure, f"a client in {log}")
         if not self._is_open:
             self.kill()

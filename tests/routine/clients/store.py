@@ -2,29 +2,29 @@
 
 import itertools
 import json
-import subprocess
+import random
 import threading
 import time
+from base64 import b64encode
 from contextlib import suppress
 
 from quorate_harness import TIMEOUT, Failure
 
 KEY = "/default/kv/routine/number"
 CONFIG = "shop/prod"
-_COMMAND_ERRORS = (Failure, subprocess.TimeoutExpired)
 
 
 class Store:
     """Writes a higher number to `KEY` each second, for the length of a `with` block.
 
-    `admin` runs a command of `quorate` as root, and returns its output.
+    `token` is a service token of the `cluster` with the scope `cluster:admin`.
     """
 
-    def __init__(self, admin, directory):
+    def __init__(self, cluster, token):
         self.confirmed = []
         self.release = 0
-        self._admin = admin
-        self._values = directory / "values.json"
+        self.token = token
+        self._cluster = cluster
         self._numbers = itertools.count(1)
         self._writing = threading.Lock()
         self._closing = threading.Event()
@@ -45,46 +45,58 @@ class Store:
         """Writes a number and publishes a release, which no client can have yet."""
         _retry(self._write)
         self.release += 1
-        self._values.write_text(json.dumps({"number": self.release}))
-        _retry(self._admin, "config", "apply", CONFIG, "-f", str(self._values))
+        release = {"changes": {"number": self.release}}
+        _retry(self._post, f"/v1/configs/{CONFIG}/releases", release)
 
     def claims(self, resource):
         """Returns the lease of each claim by its token. A resource is `locks/NAME`."""
-        keys = self._read("get", "--prefix", f"/default/{resource}/").get("kvs", [])
-        return {key["create_revision"]: f"{key['lease']:x}" for key in keys}
+        folder = f"/default/{resource}"
+        span = {"key": _encode(f"{folder}/"), "range_end": _encode(f"{folder}0")}
+        keys = _retry(self._post, "/v3/kv/range", span).get("kvs", [])
+        return {int(key["create_revision"]): key["lease"] for key in keys}
 
     def time_to_live(self, lease):
         """Returns whole seconds, or -1 if the lease has ended."""
-        return self._read("lease", "timetolive", lease)["ttl"]
+        response = _retry(self._post, "/v3/lease/timetolive", {"ID": lease})
+        return int(response.get("TTL", 0))
 
     def end_claims(self, resource):
         def revoke_all():
             for lease in self.claims(resource).values():
-                self._admin("lease", "revoke", lease)
+                self._post("/v3/lease/revoke", {"ID": lease})
 
         _retry(revoke_all)
 
-    def _read(self, *arguments):
-        return json.loads(_retry(self._admin, *arguments, "--write-out=json"))
-
     def _keep_writing(self):
         while not self._closing.wait(1):
-            # An operation can change root's credentials, or stop the member.
-            with suppress(*_COMMAND_ERRORS):
+            # An operation can stop the member.
+            with suppress(Failure):
                 self._write()
 
     def _write(self):
         with self._writing:
             number = next(self._numbers)
-            self._admin("put", KEY, str(number))
+            self._post("/v3/kv/put", {"key": _encode(KEY), "value": _encode(number)})
             self.confirmed.append(number)
+
+    def _post(self, path, body):
+        member = random.choice(list(self._cluster.members))
+        headers = {"authorization": f"Bearer {self.token}"}
+        status, response = member.fetch("POST", path, body, headers)
+        if status not in (200, 201):
+            raise Failure(f"{path} at {member.name}: {status} {response}")
+        return json.loads(response)
+
+
+def _encode(value):
+    return b64encode(str(value).encode()).decode()
 
 
 def _retry(function, *arguments):
-    """Repeats a failed command, because a rate limit also applies to root."""
+    """Repeats a failed request, because a rate limit also applies to root."""
     deadline = time.monotonic() + TIMEOUT
     while time.monotonic() < deadline:
-        with suppress(*_COMMAND_ERRORS):
+        with suppress(Failure):
             return function(*arguments)
         time.sleep(0.5)
     return function(*arguments)

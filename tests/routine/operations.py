@@ -1,0 +1,331 @@
+"""The operations, in the order of the run. Each follows the steps of its guide.
+
+Their commands are read at the import, so that the quick variant also notices if the
+guide of another operation has lost one. The clients are the guides' service `billing`,
+but they work in the namespace `default`, because they began without a token.
+"""
+
+import hashlib
+import re
+import ssl
+import threading
+from collections.abc import Callable
+from contextlib import contextmanager
+from dataclasses import dataclass
+from http.client import HTTPException, HTTPSConnection
+
+from quorate_harness import TIMEOUT, Failure, eventually, reserve_port
+
+from guides import block, command
+
+
+@dataclass(frozen=True)
+class Operation:
+    title: str
+    guide: str
+    perform: Callable
+
+
+OPERATIONS = {}
+
+
+def operation(title, guide):
+    def register(perform):
+        OPERATIONS[perform.__name__] = Operation(title, guide, perform)
+        return perform
+
+    return register
+
+
+FIRST_TOKEN = command("access.md", "quorate token create billing")
+ADD_ROLE = block("access.md", "quorate role add").replace("/payments/", "/default/")
+ADD_USER = block("access/change-user.md", "quorate user add")
+
+
+@operation("deploy the first tokens", "access.md#secure-a-cluster-that-is-in-use")
+def first_tokens(deployment):
+    deployment.run(FIRST_TOKEN)
+    deployment.run(ADD_ROLE)
+    deployment.run(ADD_USER.replace("billing-2", "billing-1"), stdin="first")
+    token_file = deployment.work / "billing.token"
+    deployment.deploy(token_file=token_file, user="billing-1", password="first")
+
+
+ADD_ROOT = command("access.md", "quorate user add root")
+GRANT_ROOT = command("access.md", "quorate user grant-role root")
+ENABLE_AUTH = command("access.md", "quorate auth enable")
+
+
+@operation("enable authentication", "access.md#secure-a-cluster-that-is-in-use")
+def enable_auth(deployment):
+    deployment.run(ADD_ROOT.replace("add root", 'add "$QUORATE_USER"'))
+    deployment.run(GRANT_ROOT)
+    deployment.run(ENABLE_AUTH)
+    wait_for_status(deployment, 401)
+
+
+def wait_for_status(deployment, status, token=None, within=TIMEOUT):
+    """Waits until each member responds to this token, or to none, with this status."""
+    headers = {"authorization": f"Bearer {token}"} if token else None
+
+    def all_agree():
+        members = deployment.cluster.members
+        return all(
+            m.fetch("GET", "/v1/locks", None, headers)[0] == status for m in members
+        )
+
+    eventually(all_agree, f"the status {status} at each member", within)
+
+
+REPLACE_TOKEN = command(
+    "tokens.md", "quorate token create billing --namespace payments >billing.new"
+).replace("payments", "default")
+REVOKE_TOKEN = command("tokens.md", "quorate token revoke")
+
+
+@operation("rotate a token", "tokens.md#rotate-and-revoke")
+def rotate_token(deployment):
+    old = replace_token(deployment)
+    old_id = hashlib.sha256(old.encode()).hexdigest()[:16]
+    deployment.run(REVOKE_TOKEN.replace("6f1c0a9be2d47c35", old_id))
+    wait_for_status(deployment, 401, old)
+
+
+@operation("let a replaced token expire", "access/revoke.md#an-access-token-expires")
+def expire_token(deployment):
+    # The token must outlast two deployments, however slow this machine is.
+    seconds = round(10 + 3 * deployment.slowest_deploy_seconds)
+    deployment.run(REPLACE_TOKEN.replace("create", f"create --expires {seconds}s"))
+    # All clients restart, so that they open their streams with this token.
+    deployment.deploy()
+    old = replace_token(deployment)
+    wait_for_status(deployment, 401, old, within=seconds + TIMEOUT)
+
+
+def replace_token(deployment):
+    """Gives the clients a new token, and returns the old one."""
+    old = deployment.access.token_file.read_text().strip()
+    deployment.run(REPLACE_TOKEN)
+    deployment.deploy("token")
+    return old
+
+
+CHANGE_ROOT_PASSWORD = block("operations/rotate.md", "cp -p prod/admin/root-password")
+
+
+@operation("change root's password", "operations/rotate.md#the-root-password")
+def root_password(deployment):
+    deployment.run(CHANGE_ROOT_PASSWORD)
+
+
+DELETE_USER = block("access/change-user.md", "quorate user delete")
+
+
+@operation("change a client's password", "access/change-user.md#change-the-password")
+def password(deployment):
+    deployment.run(ADD_USER, stdin="second")
+    deployment.deploy("password", user="billing-2", password="second")
+    deployment.run(DELETE_USER)
+
+
+CHANGE_ROLE = block("access/change-user.md", "quorate role add")
+
+
+@operation("change a role", "access/change-user.md#change-the-role")
+def role(deployment):
+    script = CHANGE_ROLE.replace("/payments/", "/default/")
+    deployment.run(script.replace("billing-2", deployment.access.user))
+
+
+RENEW = block("production.md", "quorate init renew")
+
+
+@operation("renew the certificates", "production.md#renew-the-certificates")
+def renew(deployment):
+    def is_renewed(member):
+        file = deployment.cluster.directory / member.name / "cert.pem"
+        served = ssl.get_server_certificate((member.address.host, member.port))
+        return served.split() == file.read_text().split()
+
+    deployment.run(RENEW)
+    members = deployment.cluster.members
+    eventually(lambda: all(map(is_renewed, members)), "the new certificates")
+
+
+TRUST_BOTH_CAS = block("operations/rotate.md", "quorate init next")
+SWITCH_CA = block("operations/rotate.md", "mv next/admin/ca-key.pem")
+CHECK_CA = block("operations/rotate.md", "quorate endpoint health --cacert")
+DROP_OLD_CA = block("operations/rotate.md", "tee prod/*/ca.pem")
+
+
+# Open connections keep their certificate. So the restarts follow this operation, and
+# make each client verify a new one.
+@operation("rotate the CA", "operations/rotate.md#the-ca")
+def rotate_ca(deployment):
+    deployment.run(TRUST_BOTH_CAS)
+    deployment.distribute_ca()
+    deployment.deploy("ca")
+    deployment.run(SWITCH_CA)
+    deployment.repeat(CHECK_CA)
+    deployment.run(DROP_OLD_CA)
+    deployment.distribute_ca()
+
+
+SET_RATE = command("access/rate-limits.md", "quorate quota set payments")
+
+
+@operation("set rate limits", "access/rate-limits.md")
+def rate_limit(deployment):
+    deployment.run(SET_RATE.replace("payments", "default"))
+    for member in deployment.cluster.members:
+        deployment.configure(member, "max-requests-per-second", 10)
+    restart(deployment)
+    # The clients must now reconnect at members where their address has no rate left.
+    with noisy_neighbour(deployment.cluster):
+        restart_each_member(deployment)
+    # The limit lasts until the next restart.
+    for member in deployment.cluster.members:
+        deployment.configure(member, "max-requests-per-second", None)
+
+
+@contextmanager
+def noisy_neighbour(cluster):
+    """Sends each member more requests than the limit allows."""
+    done = threading.Event()
+    refusing = set()
+
+    def send(member):
+        # With a handshake for each request, a busy machine would stay below the limit.
+        connection = HTTPSConnection("127.0.0.1", member.port, context=cluster.tls)
+        while not done.wait(0.02):
+            try:
+                connection.request("GET", "/v1/locks")
+                response = connection.getresponse()
+                response.read()
+                if response.status == 429:
+                    refusing.add(member)
+            except (OSError, HTTPException):
+                connection.close()  # The next request reconnects.
+        connection.close()
+
+    for member in cluster.members:
+        threading.Thread(target=send, args=[member], daemon=True).start()
+    try:
+        eventually(lambda: refusing == set(cluster.members), "a refusal by each member")
+        yield
+    finally:
+        done.set()
+
+
+STATUS = command("operations/restart.md", "quorate status")
+CHECK_READY = command("operations/restart.md", "curl -sf --cacert")
+CAN_LOSE_ONE = "can lose one member"
+
+
+@operation("restart the members", "operations/restart.md")
+def restart(deployment):
+    deployment.repeat(STATUS, until=CAN_LOSE_ONE)
+    restart_each_member(deployment)
+
+
+def restart_each_member(deployment):
+    for member in deployment.cluster.members:
+        member.stop()
+        member.start()
+        deployment.repeat(CHECK_READY.replace("https://10.0.0.1:2379", member.url))
+
+
+MOVE_DATA_AWAY = block("operations/replace.md", "find prod/n3/data")
+
+
+@operation("replace a member", "operations/replace.md")
+def replace_member(deployment):
+    deployment.repeat(STATUS, until=CAN_LOSE_ONE)
+    member = deployment.cluster.leader()
+    member.stop()
+    deployment.repeat(STATUS, until=f"{member.name} does not respond")
+    if found := deployment.run(MOVE_DATA_AWAY.replace("n3", member.name)):
+        raise Failure(f"the guide forbids the replacement, because of {found}")
+    deployment.cluster.start(member)
+    deployment.repeat(STATUS, until=CAN_LOSE_ONE)
+
+
+MOVE_LEADER = command("operations/restart.md", "quorate move-leader")
+
+
+@operation("move the leader", "operations/restart.md#move-the-leader")
+def move_leader(deployment):
+    leader = deployment.cluster.leader()
+    follower = next(each for each in deployment.cluster.members if each is not leader)
+    follower_id = deployment.id_of(follower)
+    deployment.repeat(MOVE_LEADER.replace("b71f75320dc06a6c", follower_id))
+
+
+ADD_MEMBER = command("production.md", "quorate init add-member")
+
+
+@operation("add a member", "production.md#add-a-member")
+def add_member(deployment):
+    port = reserve_port(2)
+    advice = deployment.run(ADD_MEMBER.replace("10.0.0.4", f"127.0.0.1:{port}"))
+    deployment.start_new_member("n4", port)
+    peers = re.search(r"initial-cluster: (.+)", advice)[1]
+    for member in deployment.cluster.members:
+        deployment.configure(member, "initial-cluster", peers)
+    deployment.update_targets()
+    deployment.distribute_endpoints()
+
+
+REMOVE_MEMBER = command("operations/shrink.md", "quorate member remove")
+
+
+@operation("remove a member", "operations/shrink.md")
+def remove_member(deployment):
+    member = deployment.cluster.leader()
+    member_id = deployment.id_of(member)
+    deployment.repeat(REMOVE_MEMBER.replace("42b4c95db84f2660", member_id))
+    eventually(lambda: member.process.poll() is not None, "the removed member to exit")
+    member.stop()
+    deployment.cluster.members.remove(member)
+    # The new endpoints restart the clients, which would hide one that is stuck.
+    deployment.check_clients()
+    deployment.distribute_endpoints()
+    deployment.update_targets()
+    deployment.replace_line("prod/admin/cluster.yaml", f"- {member.name}=", "")
+
+
+SAVE_BACKUP = command("backups.md", "quorate snapshot save FILE")
+CHECK_BACKUP = command("backups.md", "quorate snapshot status FILE")
+
+
+@operation("back up", "backups.md#a-backup-now")
+def back_up(deployment):
+    deployment.run(SAVE_BACKUP)
+    deployment.run(CHECK_BACKUP)
+
+
+COMPACT = command("runbooks/QuorateHistoryLowSpace.md", "quorate compaction")
+DEFRAGMENT = command("operations/compaction.md", "quorate defrag")
+
+
+@operation("compact and defragment", "operations/compaction.md#disk-space")
+def compact(deployment):
+    header = deployment.read("get any")["header"]
+    # The guide asks for a revision that the watchers have passed.
+    deployment.check_clients()
+    deployment.run(COMPACT.replace("REVISION", header["revision"]))
+    deployment.run(DEFRAGMENT)
+
+
+@operation("redeploy the clients", "sdks.md#use-the-client-in-a-service")
+def redeploy(deployment):
+    deployment.deploy()
+
+
+DISABLE_AUTH = command("access.md", "quorate auth disable")
+
+
+@operation("disable authentication", "access.md#secure-a-cluster-that-is-in-use")
+def disable_auth(deployment):
+    deployment.run(DISABLE_AUTH)
+    wait_for_status(deployment, 200)
