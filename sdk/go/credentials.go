@@ -11,6 +11,9 @@ import (
 
 const loginPath = "/v3/auth/authenticate"
 
+// Members ignore this token until authentication is on. Then a 401 causes a login.
+const placeholderToken = "anonymous"
+
 // credentials keep the access token until a member refuses it.
 type credentials struct {
 	source   func(context.Context) (string, error) // nil without credentials
@@ -50,7 +53,14 @@ func (t *transport) logIn(ctx context.Context) (string, error) {
 	// A keepalive may wait for this login.
 	r := request{method: "POST", path: loginPath, body: t.credentials.login, isUrgent: true}.unpaced()
 	err := t.fetch(ctx, r, &login)
+	if isAuthOff(err) {
+		return placeholderToken, nil
+	}
 	return login.Token, err
+}
+
+func isAuthOff(err error) bool {
+	return strings.Contains(problemIn(err).Detail, "authentication is not enabled")
 }
 
 // tokenFor returns the token for an attempt. That of a local login only reads, and only at its
@@ -65,6 +75,10 @@ func (t *transport) tokenFor(ctx context.Context, route route, r request) (*stri
 	}
 	header := http.Header{"Content-Type": {"application/json"}, "Grpc-Metadata-Quorate-Local-Login": {"true"}}
 	response, err := t.exchange(ctx, route, request{method: "POST", path: loginPath, header: header}, body)
+	if isAuthOff(err) {
+		token := placeholderToken
+		return &token, nil
+	}
 	if err != nil {
 		return nil, err
 	}

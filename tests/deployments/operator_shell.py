@@ -47,6 +47,8 @@ class Operator(Shell):
         shell = self.machines[int(member[1]) - 1] if member else self
         output = shell.run(under_systemd(command) if member else command)
         if command.startswith("quorate --config-file"):
+            # The start does not block, so the log could still be that of the last run.
+            shell.wait_for("systemctl show --property ActiveState quorate", "=active")
             eventually(lambda: re.search(wanted, member_log(shell)), shown)
             return
         matched = re.search(wanted, output)

@@ -203,6 +203,7 @@ async fn an_empty_cluster_warns_of_earlier_backups_and_keeps_them() {
             status.contains(BEGAN_EMPTY) && status.contains(earlier),
             "{status}"
         );
+        assert!(status.contains("raise-revision"), "{status}");
         empty.terminate().await;
     }
     assert!(listed(&mut list).starts_with(&before));

@@ -116,6 +116,10 @@ async fn an_expired_certificate_is_reported_until_its_renewal_is_in_use() {
     std::fs::rename(ca.path("renewed.pem"), &cert).expect("a certificate");
     logged(&server, "cannot be used").await;
     assert!(metric(&server, &series).await < now, "its key is missing");
+    let poller = Poller::start();
+    while !server.status().contains("The TLS files of") {
+        poller.wait("a finding about the files").await;
+    }
     let output = server.status();
     for part in ["has expired", &cert, "Certificates valid until: 20"] {
         assert!(output.contains(part), "{output}");
@@ -127,6 +131,7 @@ async fn an_expired_certificate_is_reported_until_its_renewal_is_in_use() {
         poller.wait("the expiry of the new certificate").await;
     }
     assert!(!server.status().contains(&cert));
+    assert!(!server.status().contains("The TLS files of"));
 }
 
 #[test]

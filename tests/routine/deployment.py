@@ -61,7 +61,7 @@ class Deployment(ExitStack):
         self.prometheus = self.enter_context(Prometheus(self.work))
         self.update_targets()
 
-    def run(self, script, stdin=""):
+    def run(self, script):
         """Runs a guide's commands in root's shell. Returns their output."""
         env = self.cluster.env | {
             "PATH": f"{self.work / 'bin'}:{os.environ['PATH']}",
@@ -72,7 +72,7 @@ class Deployment(ExitStack):
             ["bash", "-eo", "pipefail", "-c", f". prod/admin/env\n{script.text}"],
             cwd=self.work,
             env=env,
-            input=stdin,
+            stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
             check=False,

@@ -46,7 +46,8 @@ ADD_USER = block("access/change-user.md", "quorate user add")
 def first_tokens(deployment):
     deployment.run(FIRST_TOKEN)
     deployment.run(ADD_ROLE)
-    deployment.run(ADD_USER.replace("billing-2", "billing-1"), stdin="first")
+    (deployment.work / "password-file").write_text("first")
+    deployment.run(ADD_USER.replace("billing-2", "billing-1"))
     token_file = deployment.work / "billing.token"
     deployment.deploy(token_file=token_file, user="billing-1", password="first")
 
@@ -123,7 +124,8 @@ DELETE_USER = block("access/change-user.md", "quorate user delete")
 
 @operation("change a client's password", "access/change-user.md#change-the-password")
 def password(deployment):
-    deployment.run(ADD_USER, stdin="second")
+    (deployment.work / "password-file").write_text("second")
+    deployment.run(ADD_USER)
     deployment.deploy("password", user="billing-2", password="second")
     deployment.run(DELETE_USER)
 

@@ -914,6 +914,9 @@ pub struct ReportResponse {
     /// The folder of an earlier cluster in the member's backup target, if its own cluster began empty.
     #[prost(string, optional, tag = "38")]
     pub unrestored_backups: ::core::option::Option<::prost::alloc::string::String>,
+    /// Whether the member cannot use its present TLS files, so that it uses earlier ones.
+    #[prost(bool, tag = "39")]
+    pub has_unusable_tls_files: bool,
 }
 /// Validity of a certificate that a member uses.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -71,6 +71,26 @@ def test_tokens_passwords_and_read_only_users(connect, api, cluster, tmp_path):
     config.expect("applied", values={"size": 2})
 
 
+def test_a_password_works_before_and_after_auth_enable(programs, connect, api, cluster):
+    add_user(api, "root", "READWRITE", "")
+    api.publish({"size": 1})
+    login = {"ca": cluster.ca, "user": "root", "password": "secret"}
+    clients = [connect(each.name, program=each, **login) for each in programs]
+    configs = [client.config() for client in clients]
+    for config in configs:
+        config.expect("applied", values={"size": 1})
+    for client in clients:
+        client.do("counter_get", name="hits").expect("counter")
+
+    api.attempt("POST", "/v3/auth/enable", {})
+    api.token = log_in(cluster, "root")
+    for client in clients:
+        client.do("counter_get", name="hits").expect("counter")
+    api.publish({"size": 2})
+    for config in configs:
+        config.expect("applied", values={"size": 2})
+
+
 @pytest.mark.parametrize("size", [2])
 def test_a_password_starts_a_service_without_a_quorum(programs, connect, api, cluster):
     add_user(api, "root", "READWRITE", "")

@@ -292,6 +292,7 @@ impl ReportSource for Reporter {
             unrestored_backups: backups.unrestored,
             backup_target: self.backup_target.clone(),
             certificates: certificates.collect(),
+            has_unusable_tls_files: self.metrics.has_unusable_tls_files.load(Ordering::Relaxed),
             issuers_without_keys: issuers.without_keys,
             is_issuers_file_invalid: issuers.is_file_invalid,
             store_bytes: self.reader.size().total,

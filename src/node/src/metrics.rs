@@ -1,7 +1,7 @@
 //! Metrics of one member. No decision depends on them.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use consensus::LogObserver;
@@ -82,6 +82,7 @@ pub struct Metrics {
     pub lease_ttls: Durations<24>,
     pub(crate) backups: Mutex<BackupHealth>,
     pub(crate) certificates: Mutex<Vec<Expiry>>,
+    pub(crate) has_unusable_tls_files: AtomicBool,
     pub(crate) issuers: Mutex<IssuerHealth>,
 }
 
@@ -141,6 +142,7 @@ impl Default for Metrics {
             rollouts: Default::default(),
             backups: Mutex::default(),
             certificates: Mutex::default(),
+            has_unusable_tls_files: AtomicBool::new(false),
             issuers: Mutex::default(),
             lease_ttls: Durations::doubling(Duration::from_secs(1)),
         }

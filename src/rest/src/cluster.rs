@@ -188,6 +188,9 @@ pub(crate) struct MemberDocument {
     /// The certificates that it uses. Clients see those that expire soon as findings.
     #[serde(skip)]
     certificates: Vec<CertificateValidity>,
+    /// Whether it cannot use its present TLS files. Clients see this as a finding.
+    #[serde(skip)]
+    has_unusable_tls_files: bool,
     /// Its disk and links that are slow for the timing. Clients see them as findings.
     #[serde(skip)]
     slow_parts: Vec<String>,
@@ -389,6 +392,9 @@ pub(crate) async fn show(
                 .iter()
                 .flat_map(|report| report.issuers_without_keys.clone())
                 .collect(),
+            has_unusable_tls_files: report
+                .as_ref()
+                .is_some_and(|report| report.has_unusable_tls_files),
             is_issuers_file_invalid: report
                 .as_ref()
                 .is_some_and(|report| report.is_issuers_file_invalid),

@@ -71,7 +71,7 @@ impl Connector {
             Trust::AnyServer => {}
         }
         Ok(Self {
-            loaded: Reloading::new(files, move || client.load())?,
+            loaded: Reloading::new(files, Loaded::check_renewal, move || client.load())?,
         })
     }
 
@@ -83,6 +83,12 @@ impl Connector {
     /// The expiries of the certificate and the CAs that the next handshake uses.
     pub async fn expiries(&self) -> Vec<Expiry> {
         self.loaded.current().await.expiries.clone()
+    }
+
+    /// Whether the files could not be used when they were last read, so earlier ones stay in use.
+    #[must_use]
+    pub fn has_unusable_files(&self) -> bool {
+        self.loaded.has_unusable_files()
     }
 
     /// Performs the client's part of a handshake with `name`.

@@ -1,4 +1,4 @@
-//! The time at which the certificates in use expire, for monitoring.
+//! The time at which the certificates in use expire, for monitoring and to check renewals.
 //!
 //! An expiry is made from the same bytes as the settings of rustls, and is replaced together with
 //! them. The file can differ, because a renewal that cannot be used leaves the old one in use.
@@ -6,8 +6,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use x509_parser::parse_x509_certificate;
+
+use crate::TlsError;
+use crate::error::unusable;
 
 /// The validity of the certificates that were loaded from one file. The earliest end sorts first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,15 +30,53 @@ pub(crate) struct Loaded<T> {
     pub(crate) expiries: Vec<Expiry>,
 }
 
+impl<T> Loaded<T> {
+    /// Refuses to replace a certificate that is valid now with one that is not.
+    pub(crate) fn check_renewal(&self, in_use: &Self) -> Result<(), TlsError> {
+        let now_ms = UnixTime::now().as_secs().saturating_mul(1000);
+        for new in &self.expiries {
+            let Some(defect) = new.defect(now_ms) else {
+                continue;
+            };
+            let is_valid = |old: &Expiry| old.file == new.file && old.defect(now_ms).is_none();
+            if in_use.expiries.iter().any(is_valid) {
+                return Err(unusable(&new.file, defect));
+            }
+        }
+        Ok(())
+    }
+}
+
 impl Expiry {
     /// Of a certificate and its intermediates. The first of them to expire breaks the chain.
     pub(crate) fn of_chain(file: &Path, chain: &[CertificateDer<'_>]) -> Option<Self> {
-        chain.iter().filter_map(|der| Self::of(file, der)).min()
+        let all = chain.iter().filter_map(|der| Self::of(file, der));
+        let not_before_ms = all.clone().map(|each| each.not_before_ms).max()?;
+        Some(Self {
+            not_before_ms,
+            ..all.min()?
+        })
     }
 
     /// Of trusted CAs. The last to expire counts, because a rotation leaves old ones behind.
     pub(crate) fn of_ca_bundle(file: &Path, bundle: &[CertificateDer<'_>]) -> Option<Self> {
-        bundle.iter().filter_map(|der| Self::of(file, der)).max()
+        let all = bundle.iter().filter_map(|der| Self::of(file, der));
+        // The next CA may be added before it is valid.
+        let not_before_ms = all.clone().map(|each| each.not_before_ms).min()?;
+        Some(Self {
+            not_before_ms,
+            ..all.max()?
+        })
+    }
+
+    fn defect(&self, now_ms: u64) -> Option<&'static str> {
+        if now_ms < self.not_before_ms {
+            Some("a certificate in it is not valid yet")
+        } else if now_ms > self.not_after_ms {
+            Some("a certificate in it has expired")
+        } else {
+            None
+        }
     }
 
     fn of(file: &Path, der: &CertificateDer<'_>) -> Option<Self> {

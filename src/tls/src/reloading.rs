@@ -29,6 +29,9 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Identifies the content of a file; `None` if it cannot be read.
 type Fingerprint = Option<u64>;
 
+/// Checks whether a new value (the first) may replace the one in use (the second).
+type CheckRenewal<T> = fn(&T, &T) -> Result<(), TlsError>;
+
 /// A value made of files. Cheap to clone.
 #[derive(Debug)]
 pub(crate) struct Reloading<T>(Arc<Inner<T>>);
@@ -36,6 +39,7 @@ pub(crate) struct Reloading<T>(Arc<Inner<T>>);
 struct Inner<T> {
     value: ArcSwap<T>,
     make: Box<dyn Fn() -> Result<T, TlsError> + Send + Sync>,
+    check_renewal: CheckRenewal<T>,
     files: Vec<PathBuf>,
     reload_state: Mutex<ReloadState>,
 }
@@ -44,6 +48,7 @@ struct Inner<T> {
 struct ReloadState {
     at: Instant,
     fingerprints: Vec<Fingerprint>,
+    /// Time of the last warning, for as long as the files cannot be used.
     warned_at: Option<Instant>,
 }
 
@@ -62,13 +67,14 @@ impl<T: std::fmt::Debug> std::fmt::Debug for Inner<T> {
 }
 
 impl<T: Send + Sync + 'static> Reloading<T> {
-    /// Makes the value from `files` with `make`.
+    /// Makes the value from `files` with `make`. Each later one must also pass `check_renewal`.
     ///
     /// # Errors
     ///
     /// `make` failed, and there is no earlier value to fall back on. Fail the start.
     pub(crate) fn new(
         files: Vec<PathBuf>,
+        check_renewal: CheckRenewal<T>,
         make: impl Fn() -> Result<T, TlsError> + Send + Sync + 'static,
     ) -> Result<Self, TlsError> {
         // Fingerprints come first: a write between them and `make` then counts as a change.
@@ -81,6 +87,7 @@ impl<T: Send + Sync + 'static> Reloading<T> {
         Ok(Self(Arc::new(Inner {
             value,
             make: Box::new(make),
+            check_renewal,
             files,
             reload_state,
         })))
@@ -94,6 +101,11 @@ impl<T: Send + Sync + 'static> Reloading<T> {
             let _ = spawn_blocking(move || inner.reload_if_changed()).await;
         }
         self.0.value.load_full()
+    }
+
+    /// Whether the last check found files that cannot be used.
+    pub(crate) fn has_unusable_files(&self) -> bool {
+        self.0.reload_state.lock().warned_at.is_some()
     }
 
     /// Whether a check of the files is due. Of several simultaneous callers, only one gets `true`.
@@ -111,9 +123,14 @@ impl<T> Inner<T> {
     fn reload_if_changed(&self) {
         let now = fingerprints(&self.files);
         if self.reload_state.lock().fingerprints == now {
+            // The files in use may have been put back.
+            self.reload_state.lock().warned_at = None;
             return;
         }
-        let made = (self.make)();
+        let made = (self.make)().and_then(|value| {
+            (self.check_renewal)(&value, &self.value.load_full())?;
+            Ok(value)
+        });
         let mut state = self.reload_state.lock();
         match made {
             Ok(value) => {

@@ -100,7 +100,7 @@ impl Acceptor {
             }
         );
         Ok(Self {
-            loaded: Reloading::new(files, move || server.load())?,
+            loaded: Reloading::new(files, Loaded::check_renewal, move || server.load())?,
             allowed,
             names_user,
         })
@@ -109,6 +109,12 @@ impl Acceptor {
     /// The expiries of the certificate and the CAs that the next handshake uses.
     pub async fn expiries(&self) -> Vec<Expiry> {
         self.loaded.current().await.expiries.clone()
+    }
+
+    /// Whether the files could not be used when they were last read, so earlier ones stay in use.
+    #[must_use]
+    pub fn has_unusable_files(&self) -> bool {
+        self.loaded.has_unusable_files()
     }
 
     /// The user of a caller that [`Self::accept`] has accepted, if its certificate names one.

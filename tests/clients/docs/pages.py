@@ -5,6 +5,7 @@ from pathlib import Path
 # Files that a page expects, by page.
 JOB = {"job.sh": "#!/bin/sh\necho working\n"}
 FILES = {
+    "docs/access/change-user.md": {"password-file": "PASSWORD\n"},
     "docs/recipes/config.md": {"reload.sh": "#!/bin/sh\ncat\n"},
     "docs/recipes/config/files.md": {
         "nginx.conf": "events {}\n",
@@ -166,7 +167,8 @@ INSTEAD = {
     "from-etcd OLD:2379 --config-file prod/n1/quorate.yaml": "from-etcd OLD:2379 --config-file prod/n1/quorate.yaml --yes |& stop_etcd_when_asked",
     "/var/lib/etcd": "moved.etcd",
     "quorate user add root": "quorate user add root:PASSWORD",
-    "quorate user add billing-2": "echo PASSWORD | quorate user add billing-2",
+    # The page's example, which the revision from the real output then replaces.
+    "quorate compaction RAISED_REVISION": "quorate compaction 12630892652000",
     "quorate user passwd root": "echo NEW_PASSWORD | quorate user passwd root --interactive=false",
     "/var/lib/quorate": "moved",
     "etcdctl --endpoints OLD:2379 make-mirror": "until_stopped etcdctl --endpoints OLD:2379 make-mirror",

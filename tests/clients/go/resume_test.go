@@ -206,14 +206,14 @@ func TestResumeWithAnOldPasswordIsRefusedOnce(t *testing.T) {
 	equal(t, client.logins.Load(), 1)
 }
 
-func TestResumeWhenAWatcherIsAddedAfterTheLoginHasIdledOut(t *testing.T) {
+func TestResumeIsNotNeededForAWatcherAfterTheLoginHasIdledOut(t *testing.T) {
 	client := dialWatching(t, firstMember, newUser(t))
 	client.watch(0)
 	// Polling for the end of the login would extend it.
 	time.Sleep(loginTTL + time.Second)
 	client.watch(0)
 	expectNextWrite(t, "after", client)
-	equal(t, client.streams.Load(), 2)
+	equal(t, client.streams.Load(), 1)
 }
 
 func restartMembers(t *testing.T) {

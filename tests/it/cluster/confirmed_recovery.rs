@@ -285,6 +285,8 @@ fn fencing_tokens_rise_when_a_recovery_is_undone_as_in_the_runbook() {
     for name in ["n2", "n3", "n1"] {
         let output = run(&site, name, "raise-revision --yes");
         let revision = output.strip_prefix("raised the revision to ").unwrap();
+        let (revision, next) = revision.split_once('\n').unwrap();
+        assert_eq!(next, format!("Next, run: quorate compaction {revision}"));
         let revision: u64 = revision.parse().unwrap();
         assert!(revision > highest);
         highest = token(&site, name);

@@ -1,7 +1,7 @@
 //! The initial password of root, and service tokens, across members, restarts and a restore.
 
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::watch_client::WatchClient;
@@ -247,14 +247,53 @@ async fn a_token_that_could_move_a_running_service_needs_a_confirmation() {
     assert_eq!(run("token list").succeeds().lines().count(), 1);
     for line in [
         &format!("{CREATE} --yes"),
-        "token create billing",
-        "token create billing --namespace default",
+        "token create shop",
+        "token create shop --namespace default",
         "user add root:first",
         "auth enable",
         &format!("{CREATE} --user root:first"),
     ] {
         run(line).succeeds();
     }
+}
+
+#[test]
+fn a_rotation_into_another_namespace_needs_a_confirmation() {
+    let (folder, data) = fresh();
+    let server = Server::start(&data, &[QUICK_HASHES]);
+    let url = &server.url;
+    let run =
+        |line: &str| testkit_process::quorate(folder.path(), &format!("{line} --endpoints {url}"));
+    let rotate = |create: &str| {
+        run(&format!("{create} --namespace pay")).succeeds();
+        run(create).fails_with("use --namespace pay");
+        run(&format!("{create} --namespace other")).fails_with("--yes");
+        run(&format!("{create} --namespace pay")).succeeds();
+        run(&format!("{create} --yes")).succeeds();
+        run(create).succeeds();
+    };
+    rotate("token create billing");
+    run("user add root:first").succeeds();
+    run("auth enable").succeeds();
+    rotate("token create shop --user root:first");
+}
+
+#[test]
+fn an_empty_password_is_refused() {
+    let (folder, data) = fresh();
+    let server = Server::start(&data, &[QUICK_HASHES]);
+    let url = &server.url;
+    let run =
+        |line: &str| testkit_process::quorate(folder.path(), &format!("{line} --endpoints {url}"));
+    run("user add ann:first").succeeds();
+    for line in [
+        "user add bob:",
+        "user add bob --interactive=false",
+        "user passwd ann --interactive=false",
+    ] {
+        run(line).stdin(Stdio::null()).fails_with("empty password");
+    }
+    run("user add bob --no-password").succeeds();
 }
 
 /// Renews the session `a1` over REST and over gRPC. `None`: try again.

@@ -29,6 +29,8 @@ const SHEDDING_MS = 500;
 const LONGEST_BACKOFF_MS = 1000;
 const LOGIN_PATH = "/v3/auth/authenticate";
 const LOCAL_LOGIN = { "grpc-metadata-quorate-local-login": "true" };
+/** Members ignore this token until authentication is on. Then a 401 causes a login. */
+const PLACEHOLDER_TOKEN = "anonymous";
 const STREAM_TYPE = "application/x-ndjson";
 
 /** Chooses the endpoint of each attempt, and owns the access token. */
@@ -453,8 +455,14 @@ export class Transport {
         const { user, password } = this.options;
         const body = { name: user, password };
         const login = new Request("POST", LOGIN_PATH, { ...parts, body });
-        const response = await this.attempt(login, timeoutMs, signal);
-        return response.json<{ token: string }>().token;
+        try {
+            const response = await this.attempt(login, timeoutMs, signal);
+            return response.json<{ token: string }>().token;
+        } catch (error) {
+            if (messageOf(error).includes("authentication is not enabled"))
+                return PLACEHOLDER_TOKEN;
+            throw error;
+        }
     }
 
     async #newToken(timeoutMs: number): Promise<string> {

@@ -30,11 +30,18 @@ pub(crate) async fn run(context: &Context, task: &Token) -> Result<(), Exit> {
 
 /// Prints only the token on stdout, so that a script can capture it.
 async fn create(context: &Context, flags: &TokenCreate) -> Result<(), Exit> {
-    if call(context, Method::GET, "me", None).await?["authentication"] == false {
-        if !flags.yes && could_move_a_service(context, flags).await? {
-            eprintln!("{MOVES_A_SERVICE}");
+    let is_open = call(context, Method::GET, "me", None).await?["authentication"] == false;
+    if !flags.yes {
+        let mut warning = namespace_change_warning(context, flags).await?;
+        if warning.is_none() && is_open && could_move_a_service(context, flags).await? {
+            warning = Some(MOVES_A_SERVICE.to_owned());
+        }
+        if let Some(warning) = warning {
+            eprintln!("{warning}");
             ask_to_continue().map_err(|error| Exit::failed(error.to_string()))?;
         }
+    }
+    if is_open {
         eprintln!("Warning: members check no scopes until you run `quorate auth enable`.");
     }
     let body = json!({
@@ -53,6 +60,35 @@ async fn create(context: &Context, flags: &TokenCreate) -> Result<(), Exit> {
         json,
         lines: |created| plain(&created["token"]) + "\n",
     })
+}
+
+/// Returns a warning if this name has live tokens, and none is for the new token's namespace.
+/// A token for the whole cluster counts as one for `default`, because it takes its locks there.
+async fn namespace_change_warning(
+    context: &Context,
+    flags: &TokenCreate,
+) -> Result<Option<String>, Exit> {
+    let name = flags.name.as_str();
+    let wanted = flags.namespace.as_deref().unwrap_or("default");
+    let tokens = call(context, Method::GET, "tokens", None).await?;
+    let namespaces: Vec<&str> = tokens["items"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter(|token| token["name"] == name && token["expired"] != true)
+        .map(|token| token["namespace"].as_str().unwrap_or("default"))
+        .collect();
+    if namespaces.contains(&wanted) {
+        return Ok(None);
+    }
+    Ok(namespaces.first().map(|current| {
+        format!(
+            "The service {name} has a token that takes its locks in the namespace \"{current}\", \
+             and this one takes them in \"{wanted}\". So two replicas can both hold a lock of the \
+             same name. To keep the service where it is, use --namespace {current}. To move it, \
+             stop all its replicas first."
+        )
+    }))
 }
 
 /// Whether the token is for another namespace than `default`, where clients without a token work.

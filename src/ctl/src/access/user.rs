@@ -72,7 +72,7 @@ async fn add(context: &Context, flags: &UserAdd) -> Result<Confirmation, Exit> {
         if name.is_empty() {
             return Err(Exit::bad_args("empty user name is not allowed"));
         }
-        (name, password.to_owned())
+        (name, non_empty(password)?)
     } else {
         (word, password(word, flags.interactive)?)
     };
@@ -100,22 +100,25 @@ fn password(name: &str, interactive: bool) -> Result<String, Exit> {
         std::io::stdin()
             .read_line(&mut line)
             .map_err(|error| Exit::io(&error))?;
-        return Ok(line
-            .split_whitespace()
-            .next()
-            .unwrap_or_default()
-            .to_owned());
+        return non_empty(line.split_whitespace().next().unwrap_or_default());
     }
-    let first = prompt_password(&format!("Password of {name}: "))?;
-    if first.is_empty() {
-        return Err(Exit::bad_args("empty password"));
-    }
+    let first = non_empty(&prompt_password(&format!("Password of {name}: "))?)?;
     let second = prompt_password(&format!("Type password of {name} again for confirmation: "))?;
     if first == second {
         Ok(first)
     } else {
         Err(Exit::bad_args("given passwords are different"))
     }
+}
+
+/// Refuses an empty password, because anybody could log in with it.
+fn non_empty(password: &str) -> Result<String, Exit> {
+    if password.is_empty() {
+        return Err(Exit::bad_args(
+            "empty password: give one, or use `user add --no-password` for a user without one",
+        ));
+    }
+    Ok(password.to_owned())
 }
 
 async fn get(context: &Context, flags: &UserGet) -> Result<(), Exit> {

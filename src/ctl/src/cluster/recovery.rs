@@ -34,7 +34,10 @@ pub(crate) async fn raise_revision(context: &Context, is_confirmed: bool) -> Res
         .ok_or_else(|| Exit::failed("the response lacks the header Revision"))?;
     context.out.show(&Document {
         json: json!({ "revision": revision }),
-        lines: |json| format!("raised the revision to {}\n", json["revision"]),
+        lines: |json| {
+            let revision = &json["revision"];
+            format!("raised the revision to {revision}\nNext, run: quorate compaction {revision}\n")
+        },
     })
 }
 

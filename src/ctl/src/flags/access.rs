@@ -135,7 +135,7 @@ pub(crate) struct TokenCreate {
     /// Lifetime, such as 12h or 30d, or never [default: 90d]
     #[arg(long, value_name = "DURATION")]
     pub(crate) expires: Option<String>,
-    /// Does not ask, even if the token could move a running service out of the namespace "default"
+    /// Does not ask, even if the token could move a running service to another namespace
     #[arg(long)]
     pub(crate) yes: bool,
 }

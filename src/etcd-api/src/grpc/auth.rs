@@ -93,20 +93,15 @@ impl Auth {
         let call = self.context.unary(Method::Authenticate, &request);
         let response = async {
             self.context.admit(request.metadata())?;
-            let login = self
-                .context
-                .begin_login(&request, &request.get_ref().name)
-                .await;
+            let begun = self.context.begin_login(&request, &request.get_ref().name);
+            let login = match self.context.unless_stopping(begun.map(Ok)).await? {
+                Ok(login) => login,
+                Err(full) => return Err(login_failure(full.into()).await),
+            };
             let priority = login.as_ref().map_or(LoginPriority::High, Login::priority);
             let is_local = is_local_login(request.metadata());
             let from = request.extensions().get::<LoginFrom>().copied();
             let pb::AuthenticateRequest { name, password } = request.into_inner();
-            // The rate comes after the wait, so that it sees the results of concurrent guesses.
-            let rate = self.context.password_rate();
-            if let Some(from) = from {
-                let delay = rate.wait(from, &name).map(Ok);
-                self.context.unless_stopping(delay).await?;
-            }
             let auth = self.context.handle().auth();
             let authenticated = if is_local {
                 auth.authenticate_locally(name.clone(), password, priority)
@@ -115,7 +110,9 @@ impl Auth {
                 auth.authenticate(name.clone(), password, priority).await
             };
             if let Some(from) = from {
-                rate.record(from, &name, &authenticated);
+                self.context
+                    .password_rate()
+                    .record(from, &name, &authenticated);
             }
             let (revision, token) = match authenticated {
                 Ok(granted) => granted,

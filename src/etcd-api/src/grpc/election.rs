@@ -25,7 +25,7 @@ use crate::convert;
 use crate::grpc::leader::StreamEnd;
 use crate::grpc::recipe::{AS_LONG_AS_IT_TAKES, claimant, needs_recipe, prefix_of, status};
 use crate::grpc::service_context::{GrpcResult, ServiceContext};
-use crate::grpc::stream_handler::{StreamCall, StreamHandler};
+use crate::grpc::stream_handler::{StreamCall, StreamHandler, is_outdated, outdated_credential};
 
 /// etcd's error for a caller that does not lead.
 const NOT_LEADER: &str = "election: not leader";
@@ -344,15 +344,11 @@ impl Observation {
     }
 }
 
-/// The status that ends an observation. A client that came before authentication was enabled has to
-/// log in.
+/// The status that ends an observation.
 fn end_status(error: Error) -> Status {
-    let is_anonymous = matches!(error, Error::Rejected(Rejection::UserNameEmpty));
-    let status = status(error);
-    if is_anonymous {
-        Status::unauthenticated(status.message())
-    } else {
-        status
+    match error {
+        Error::Rejected(rejection) if is_outdated(rejection) => outdated_credential(),
+        error => status(error),
     }
 }
 

@@ -156,16 +156,29 @@ impl ServiceContext {
         self.shared.draining.clone()
     }
 
-    /// Begins a login of `user`. Waits until its address has a free permit. `None`: the request has
-    /// no address.
-    pub(crate) async fn begin_login<T>(&self, request: &Request<T>, user: &str) -> Option<Login> {
-        let from = request.extensions().get::<LoginFrom>()?;
+    /// Begins a login of `user`, and waits until its password may be checked. `None`: the request
+    /// has no address.
+    ///
+    /// # Errors
+    ///
+    /// Too many logins of this user wait. The client should retry with backoff.
+    pub(crate) async fn begin_login<T>(
+        &self,
+        request: &Request<T>,
+        user: &str,
+    ) -> Result<Option<Login>, Unavailable> {
+        let Some(&from) = request.extensions().get::<LoginFrom>() else {
+            return Ok(None);
+        };
         let logins = if is_local_login(request.metadata()) {
             &self.shared.local_logins
         } else {
             &self.shared.logins
         };
-        Some(logins.begin(*from, user).await)
+        logins
+            .begin(from, user, self.password_rate())
+            .await
+            .map(Some)
     }
 
     /// Waits for `response`, or until the server stops. Dropping the response has to cancel its

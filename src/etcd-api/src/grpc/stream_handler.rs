@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use futures::stream::{BoxStream, StreamExt, unfold};
+use model::Rejection;
 use prost::Message;
 use server::calls::{Call, MethodCalls};
 use server::large_messages::LargeMessages;
@@ -27,6 +28,19 @@ pub(crate) trait StreamHandler: Send + 'static {
         &mut self,
         call: &StreamCall,
     ) -> impl Future<Output = Result<Option<Self::Response>, Status>> + Send;
+}
+
+/// Whether a credential was rejected as outdated. The client may already have a valid one.
+pub(crate) const fn is_outdated(rejection: Rejection) -> bool {
+    matches!(
+        rejection,
+        Rejection::InvalidAuthToken | Rejection::UserNameEmpty
+    )
+}
+
+/// The status that makes a client resume its stream with its current credential.
+pub(crate) fn outdated_credential() -> Status {
+    Status::unavailable("the credential of this stream is outdated: resume with a current one")
 }
 
 /// The response with the responses of `handler`.

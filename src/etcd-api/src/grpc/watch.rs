@@ -33,7 +33,9 @@ use crate::convert;
 use crate::grpc::fragment;
 use crate::grpc::leader::StreamEnd;
 use crate::grpc::service_context::{GrpcResult, ServiceContext};
-use crate::grpc::stream_handler::{StreamCall, StreamHandler, responses};
+use crate::grpc::stream_handler::{
+    StreamCall, StreamHandler, is_outdated, outdated_credential, responses,
+};
 
 /// Maximum number of messages that wait for a slow client, as in etcd. Beyond that, its watchers
 /// read from history.
@@ -48,13 +50,6 @@ const WATCHER_BYTES: usize = 1024;
 
 /// The watcher id in responses about all watchers of a stream, or about none.
 const NO_WATCHER: i64 = -1;
-
-/// The rejections of an outdated credential. The client may already have a valid one.
-const OUTDATED: [Rejection; 3] = [
-    Rejection::InvalidAuthToken,
-    Rejection::UserNameEmpty,
-    Rejection::AuthOldRevision,
-];
 
 /// The Watch service.
 #[derive(Debug)]
@@ -134,7 +129,7 @@ struct Session {
     /// Whether they have been good for a watcher. Until then, outdated ones get a refusal, because
     /// a client without better ones would otherwise reconnect for ever.
     was_permitted: bool,
-    /// The client's identity when it created its last watcher.
+    /// The client's identity when it created its first watcher.
     identity: Identity,
     /// Announces changes of users and roles.
     auth_changes: latest::Receiver<AuthVersion>,
@@ -227,17 +222,6 @@ impl StreamHandler for Session {
     }
 }
 
-/// The status that makes a client resume its watchers with its current credential.
-fn outdated_credential() -> Status {
-    Status::unavailable("the credential of this stream is outdated: resume with a current one")
-}
-
-fn is_outdated(refusal: &Status) -> bool {
-    OUTDATED
-        .iter()
-        .any(|rejection| refusal.message() == rejection.to_string())
-}
-
 /// Memory of a watcher of this range in bytes.
 fn bytes_of(range: &KeyRange) -> usize {
     WATCHER_BYTES + range.start().len() + range.range_end().len()
@@ -304,17 +288,18 @@ impl Session {
                 }
                 let watched = convert::watch(&create);
                 let entry = Entry::from_call(self.trail.clone(), Method::Watch, &create);
-                let permitted = self.permit(&watched).await;
+                let permitted = if self.was_permitted {
+                    self.permit_further(&watched.range).await
+                } else {
+                    self.permit_first(&watched).await
+                };
                 entry.log_stream_start(&permitted);
                 match permitted {
                     Ok(()) => self.was_permitted = true,
                     // Clients do not resume after the exact text of etcd's `no leader`.
                     Err(status) if status.code() == Code::Unavailable => {
-                        let text = format!("resume at another member: {}", status.message());
+                        let text = format!("cannot create the watcher: {}", status.message());
                         return Err(Status::unavailable(text));
-                    }
-                    Err(status) if self.was_permitted && is_outdated(&status) => {
-                        return Err(outdated_credential());
                     }
                     Err(status) => return Ok(Some(self.refusal(&status))),
                 }
@@ -354,9 +339,9 @@ impl Session {
         self.watchers.set_reader(reader, self.account.memory());
     }
 
-    /// Checks a new watcher. This includes all checks of a running stream, because a credential
+    /// Checks the first watcher. This includes all checks of a running stream, because a credential
     /// that passed here and failed there would make its client reconnect for ever.
-    async fn permit(&mut self, request: &WatchRequest) -> Result<(), Status> {
+    async fn permit_first(&mut self, request: &WatchRequest) -> Result<(), Status> {
         let handle = self.context.handle();
         let (identity, expires_at) = self.context.identify(&self.credentials).await?;
         let auth = handle.auth();
@@ -372,6 +357,22 @@ impl Session {
         self.identity = identity;
         self.set_reader();
         Ok(())
+    }
+
+    /// Checks a further watcher like the running ones, by the stream's identity. Its login token
+    /// may have expired meanwhile. A refusal would then cost the client this watcher, and ending
+    /// the stream would cost it all of them if it reconnects with the same token.
+    async fn permit_further(&mut self, range: &KeyRange) -> Result<(), Status> {
+        let auth = self.context.handle().auth();
+        let identity = &self.identity;
+        if auth.has_expired(identity) {
+            return Err(outdated_credential());
+        }
+        let check = || auth.permit_read(identity, range);
+        match auth.with_catch_up(identity, check).await {
+            Err(rejection) if is_outdated(rejection) => Err(outdated_credential()),
+            permitted => permitted.map_err(status),
+        }
     }
 
     /// Finds the watchers that the client may no longer read, if users or roles have changed.
@@ -397,7 +398,7 @@ impl Session {
     fn may_still_read(&self, range: &KeyRange) -> Result<bool, Status> {
         let auth = self.context.handle().auth();
         match auth.permit_read(&self.identity, range) {
-            Err(rejection) if OUTDATED.contains(&rejection) => Err(outdated_credential()),
+            Err(rejection) if is_outdated(rejection) => Err(outdated_credential()),
             permitted => Ok(permitted.is_ok()),
         }
     }

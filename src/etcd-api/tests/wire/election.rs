@@ -299,7 +299,7 @@ async fn an_observer_sees_leaders_and_never_a_waiting_candidate() {
 }
 
 #[tokio::test]
-async fn an_observer_is_asked_to_log_in_when_authentication_is_enabled() {
+async fn an_observer_is_asked_to_resume_when_authentication_is_enabled() {
     let member = Member::start().await;
     grant(&member, 1).await;
     elected(&member, 1, "one").await;
@@ -314,6 +314,6 @@ async fn an_observer_is_asked_to_log_in_when_authentication_is_enabled() {
     auth.auth_enable(AuthEnableRequest {})
         .await
         .expect("it is on");
-    read_until(&mut stream, r#""http_code":401"#).await;
+    read_until(&mut stream, r#""http_code":503"#).await;
     member.stop().await;
 }

@@ -118,7 +118,7 @@ async fn wrong_passwords_slow_only_their_client_behind_a_trusted_proxy() {
         forwarded(from, message)
     };
     // These take one second each, so the honest login would come last if it waited with them.
-    let mut guesses: FuturesUnordered<_> = (0..100)
+    let mut guesses: FuturesUnordered<_> = (0..60)
         .map(|_| {
             let mut client = client.clone();
             async move { client.authenticate(login("10.0.0.1", "guess")).await }

@@ -115,20 +115,23 @@ async fn enabling_authentication_causes_one_reconnect() {
 }
 
 #[tokio::test]
-async fn a_further_watcher_of_an_ended_login_causes_one_reconnect() {
+async fn a_further_watcher_of_an_ended_login_joins_the_running_one() {
     let member = secured_with(Options::default()).await;
     let token = log_in(&member, "root").await;
-    let stream = watching(&member, Some(&token), KEY).await;
+    let mut stream = watching(&member, Some(&token), KEY).await;
     assert_eq!(member.handle().auth().sign_out(&token).await, Ok(true));
-    stream
-        .send_request(RequestUnion::CreateRequest(watch(KEY)))
-        .await;
-    assert_one_reconnect(&member, stream, Some(&token)).await;
+    assert_eq!(stream.create(watch("b")).await.cancel_reason, "");
+    for key in [KEY, "b"] {
+        write(&member, key).await;
+        assert_eq!(stream.next().await.events.len(), 1);
+    }
+    let mut another = Stream::open_with(&member, Some(&token)).await;
+    assert!(another.create(watch(KEY)).await.canceled);
     member.stop().await;
 }
 
 #[tokio::test]
-async fn a_signed_login_from_before_a_change_of_roles_reconnects_only_for_a_further_watcher() {
+async fn a_signed_login_from_before_a_change_of_roles_keeps_its_stream() {
     let member = secured_with_signed_tokens(Options::default()).await;
     let token = log_in(&member, "root").await;
     let mut stream = watching(&member, Some(&token), KEY).await;
@@ -136,10 +139,7 @@ async fn a_signed_login_from_before_a_change_of_roles_reconnects_only_for_a_furt
     auth(&member).await.role_add(role).await.expect("a role");
     write(&member, KEY).await;
     assert_eq!(stream.next().await.events.len(), 1);
-    stream
-        .send_request(RequestUnion::CreateRequest(watch(KEY)))
-        .await;
-    assert_one_reconnect(&member, stream, Some(&token)).await;
+    assert_eq!(stream.create(watch(KEY)).await.cancel_reason, "");
     member.stop().await;
 }
 

@@ -1,6 +1,7 @@
 //! The certificates that this member uses, for its metrics and the cluster's health.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tls::{Acceptor, Connector, Expiry};
@@ -8,6 +9,7 @@ use tokio::time::sleep;
 
 use crate::ids::wall_clock_ms;
 use crate::lifecycle::node::Node;
+use crate::metrics::Metrics;
 
 /// Interval of the reports. Each also loads renewed files, which would otherwise wait for the next
 /// handshake. Between members, that can be months away.
@@ -31,18 +33,28 @@ impl Certificates {
         }
     }
 
-    /// Reports the expiries now, and then for as long as the member runs.
+    /// Reports now, and then for as long as the member runs.
     pub(crate) async fn report_to(self, node: &mut Node) {
         let metrics = Arc::clone(&node.handle().context().metrics);
-        let expiries = self.expiries().await;
-        *metrics.certificates.lock() = expiries;
+        self.report(&metrics).await;
         node.spawn("certificates", async move {
             loop {
                 sleep(REPORT_INTERVAL).await;
-                let expiries = self.expiries().await;
-                *metrics.certificates.lock() = expiries;
+                self.report(&metrics).await;
             }
         });
+    }
+
+    async fn report(&self, metrics: &Metrics) {
+        // This comes first, because it reads the files.
+        let expiries = self.expiries().await;
+        let mut ports = self.client_port.iter().chain(&self.peer_port);
+        let is_unusable = ports.any(Acceptor::has_unusable_files)
+            || self.peer_calls.iter().any(Connector::has_unusable_files);
+        metrics
+            .has_unusable_tls_files
+            .store(is_unusable, Ordering::Relaxed);
+        *metrics.certificates.lock() = expiries;
     }
 
     /// The earliest expiry for each file. Parts can share a file, and only some may be able to use

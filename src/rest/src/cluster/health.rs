@@ -95,6 +95,7 @@ impl Observations<'_> {
             let finding = |certificate| certificate_finding(member, certificate, self.now_ms);
             findings.extend(member.certificates.iter().filter_map(finding));
         }
+        findings.extend(self.members.iter().filter_map(tls_files_finding));
         findings.extend(self.members.iter().flat_map(issuer_findings));
         findings.extend(store_findings(self.store));
         findings.extend(self.security_findings());
@@ -397,6 +398,16 @@ fn issuer_findings(member: &MemberDocument) -> impl Iterator<Item = Finding> {
     file.into_iter().chain(keys)
 }
 
+fn tls_files_finding(member: &MemberDocument) -> Option<Finding> {
+    let name = name_of(member);
+    member.has_unusable_tls_files.then(|| {
+        Finding::warning(
+            format!("The TLS files of {name} cannot be used, so it keeps the earlier ones"),
+            "Correct them before the member restarts. The member's log has the error",
+        )
+    })
+}
+
 fn certificate_finding(
     member: &MemberDocument,
     certificate: &CertificateValidity,
@@ -436,8 +447,8 @@ fn unrestored_finding(member: &MemberDocument) -> Option<Finding> {
             name_of(member)
         ),
         "If it has taken that cluster's place, data are missing and fencing tokens have fallen: \
-         see docs/runbooks/QuorateRevisionFell.md. If you do not need those data, move the folder \
-         out of the target",
+         see docs/runbooks/QuorateRevisionFell.md. If you do not need those data, run \
+         \"quorate raise-revision\", and then move the folder out of the target",
     ))
 }
 
@@ -530,6 +541,7 @@ mod tests {
             unrestored_backups: None,
             certificate_expires_at: None,
             certificates: Vec::new(),
+            has_unusable_tls_files: false,
             behind: Some(0),
             store_bytes: None,
             disk: None,
@@ -654,6 +666,9 @@ mod tests {
             assert_eq!(health.status, Status::Degraded);
             assert!(health.summary.starts_with(summary), "{health:?}");
         };
+        check("The TLS files of n2 cannot be used", |cluster| {
+            cluster.members[1].has_unusable_tls_files = true
+        });
         check("n2 does not respond", |cluster| {
             cluster.members[1].reachable = false
         });

@@ -10,9 +10,9 @@
 //! Each user has a few permits in the first queue, so a user with many addresses cannot fill it
 //! with correct passwords.
 //!
-//! [`PasswordRate`] also slows repeated guesses down. Nothing here refuses a login, because etcd's
-//! clients log in to resume a watch, and give it up after a refusal. A waiting login stays charged
-//! to its memory account, which bounds their number.
+//! [`PasswordRate`] also slows repeated guesses down. It delays a login instead of refusing it,
+//! because etcd's clients log in to resume a watch, and give it up after a refusal. A delayed login
+//! holds none of the permits above, so it does not block other users at its address.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::Rejection;
-use node::{Error, KeyedSemaphore, LoginPriority};
+use node::{Error, KeyedSemaphore, LoginPriority, Unavailable};
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep_until};
@@ -41,6 +41,9 @@ const WRONG_PASSWORDS_MAX: u32 = 5;
 
 /// Minimum time between two password checks while [`PasswordRate`] applies.
 const GUESS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Maximum number of logins of one pair that [`PasswordRate`] delays. The last waits for a minute.
+const DELAYED_MAX: usize = 60;
 
 /// Time for which a failure counts.
 const REMEMBERED_FOR: Duration = Duration::from_secs(600);
@@ -111,6 +114,8 @@ pub struct PasswordRate {
     hasher: RandomState,
     /// Keeps the delayed logins of a pair in order, so that guesses cannot overtake the real user.
     queues: KeyedSemaphore,
+    /// Bounds the delayed logins of a pair.
+    delayed: KeyedSemaphore,
 }
 
 impl Default for PasswordRate {
@@ -119,6 +124,7 @@ impl Default for PasswordRate {
             wrong: Mutex::default(),
             hasher: RandomState::new(),
             queues: KeyedSemaphore::new(1),
+            delayed: KeyedSemaphore::new(DELAYED_MAX),
         }
     }
 }
@@ -130,19 +136,28 @@ impl PasswordRate {
     /// # Cancel safety
     ///
     /// A login that is dropped while it waits adds no delay to later ones.
-    pub async fn wait(&self, from: LoginFrom, user: &str) {
+    async fn wait(&self, from: LoginFrom, user: &str) -> Result<(), Unavailable> {
         let pair = self.pair(from, user);
+        let delayed = self.delayed.get(&pair.to_be_bytes());
+        let Ok(_slot) = delayed.try_acquire_owned() else {
+            return Err(Unavailable::TooManyRequests);
+        };
         let queue = self.queues.get(&pair.to_be_bytes());
         let _permit = queue.acquire().await;
-        let wrong = self.wrong.lock().recent(pair);
-        let Some((WRONG_PASSWORDS_MAX.., last_guess)) = wrong else {
-            return;
-        };
-        sleep_until(last_guess + GUESS_INTERVAL).await;
+        if let Some(next_check) = self.next_check(from, user) {
+            sleep_until(next_check).await;
+        }
         // The next login must wait even if this check is still running, or is cancelled.
         if let Some((_, last_guess)) = self.wrong.lock().0.get_mut(&pair) {
             *last_guess = Instant::now();
         }
+        Ok(())
+    }
+
+    /// The earliest time of a pair's next password check. `None` if the rate does not apply.
+    fn next_check(&self, from: LoginFrom, user: &str) -> Option<Instant> {
+        let (count, last_guess) = self.wrong.lock().recent(self.pair(from, user))?;
+        (count >= WRONG_PASSWORDS_MAX).then_some(last_guess + GUESS_INTERVAL)
     }
 
     /// Records the result of a login. Failures of the cluster do not count.
@@ -175,10 +190,32 @@ impl Default for Logins {
 }
 
 impl Logins {
-    /// Begins a login of `user`. Waits until its address has a free permit. If its address has
-    /// failed, a probable guess also waits for the earlier guesses of that address. Other logins
-    /// wait until their user has a free permit.
-    pub async fn begin(&self, LoginFrom(address): LoginFrom, user: &str) -> Login {
+    /// Begins a login of `user`. Waits for `rate` if that applies, and for the login's permits.
+    ///
+    /// # Errors
+    ///
+    /// [`Unavailable::TooManyRequests`]: `rate` already delays too many logins of this user from
+    /// this address. The client should retry with backoff.
+    pub async fn begin(
+        &self,
+        from: LoginFrom,
+        user: &str,
+        rate: &PasswordRate,
+    ) -> Result<Login, Unavailable> {
+        if rate.next_check(from, user).is_none() {
+            let login = self.acquire(from, user).await;
+            // Concurrent guesses may have failed meanwhile. If so, this one returns its permits.
+            if rate.next_check(from, user).is_none() {
+                return Ok(login);
+            }
+        }
+        rate.wait(from, user).await?;
+        Ok(self.acquire(from, user).await)
+    }
+
+    /// Waits until the address has a free permit. If it has failed, a probable guess also waits for
+    /// the earlier guesses of that address. Other logins wait until their user has a free permit.
+    async fn acquire(&self, LoginFrom(address): LoginFrom, user: &str) -> Login {
         let key = network(address).to_string().into_bytes();
         let slots = if self.has_succeeded(address, user) {
             &self.0.known_slots
@@ -332,7 +369,7 @@ mod tests {
         }
         let begun = Instant::now();
         let seconds_waited = async |_| {
-            rate.wait(address, "root").await;
+            rate.wait(address, "root").await.expect("a short queue");
             begun.elapsed().as_secs()
         };
         let waited = futures::future::join_all((0..4).map(seconds_waited)).await;
@@ -345,7 +382,7 @@ mod tests {
         let is_slowed = |address, user| rate.wait(from(address), user).now_or_never().is_none();
         let record = |result: Result<(), Error>| rate.record(from("10.0.0.1"), "root", &result);
         for _ in 0..WRONG_PASSWORDS_MAX {
-            record(Err(node::Unavailable::NoLeader.into()));
+            record(Err(Unavailable::NoLeader.into()));
             assert!(!is_slowed("10.0.0.1", "root"));
             record(Err(Rejection::AuthFailed.into()));
         }
@@ -356,10 +393,36 @@ mod tests {
         assert!(!is_slowed("10.0.0.1", "root"));
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_burst_of_guesses_is_slowed_and_bounded_and_delays_no_other_user_of_its_address() {
+        let (logins, rate) = (Logins::default(), PasswordRate::default());
+        let address = from("10.0.0.1");
+        let begun = Instant::now();
+        let guess = async |_| {
+            let _login = logins.begin(address, "app", &rate).await.ok()?;
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            rate.record::<()>(address, "app", &Err(Rejection::AuthFailed.into()));
+            Some(begun.elapsed().as_secs())
+        };
+        let neighbour = async {
+            sleep_until(begun + GUESS_INTERVAL / 2).await;
+            let login = logins.begin(address, "root", &rate).await;
+            login.expect("a login").succeed();
+            assert!(begun.elapsed() < GUESS_INTERVAL);
+        };
+        let guesses = futures::future::join_all((0..200).map(guess));
+        let (checked_at, ()) = tokio::join!(guesses, neighbour);
+        let (at_once, mut delayed): (Vec<u64>, Vec<u64>) =
+            checked_at.into_iter().flatten().partition(|at| *at == 0);
+        assert!(at_once.len() < 2 * LOGINS_MAX, "{at_once:?}");
+        delayed.sort_unstable();
+        assert_eq!(delayed, (1..).take(DELAYED_MAX).collect::<Vec<u64>>());
+    }
+
     #[tokio::test]
     async fn many_logins_from_one_address_wait_for_each_other_and_leave_capacity_for_others() {
         let logins = Logins::default();
-        let begin = |address| logins.begin(from(address), "alice").now_or_never();
+        let begin = |address| logins.acquire(from(address), "alice").now_or_never();
         begin("10.0.0.1").expect("a first login").succeed();
         let mut first: Vec<Login> = std::iter::from_fn(|| begin("10.0.0.1")).collect();
         assert_eq!(first.len(), LOGINS_MAX);
@@ -378,7 +441,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn guesses_from_many_addresses_wait_behind_the_others() {
         let logins = Logins::default();
-        let begin = async |address: &str, user: &str| logins.begin(from(address), user).await;
+        let begin = async |address: &str, user: &str| logins.acquire(from(address), user).await;
         begin("10.0.0.1", "alice").await.succeed();
         for guesser in 0..200 {
             let priority = begin(&format!("10.0.1.{guesser}"), "alice")
@@ -427,7 +490,7 @@ mod tests {
     #[tokio::test]
     async fn the_guesses_of_addresses_run_round_robin() {
         let logins = Logins::default();
-        let begin = |address| logins.begin(from(address), "alice").now_or_never();
+        let begin = |address| logins.acquire(from(address), "alice").now_or_never();
         for _ in 0..FAILURES_OF_USER_MAX {
             drop(begin("10.0.0.1"));
         }
@@ -451,7 +514,7 @@ mod tests {
         let logins = Logins::default();
         let begin = |user: usize| {
             logins
-                .begin(from("10.0.0.1"), &user.to_string())
+                .acquire(from("10.0.0.1"), &user.to_string())
                 .now_or_never()
         };
         assert_eq!((0..).map_while(begin).collect::<Vec<_>>().len(), LOGINS_MAX);
@@ -462,7 +525,7 @@ mod tests {
         let logins = Logins::default();
         let begin = |host: usize, user| {
             logins
-                .begin(from(&format!("10.0.0.{host}")), user)
+                .acquire(from(&format!("10.0.0.{host}")), user)
                 .now_or_never()
         };
         for host in 0..40 {
@@ -481,7 +544,7 @@ mod tests {
     #[tokio::test]
     async fn guesses_do_not_delay_a_known_user_at_the_same_address() {
         let logins = Logins::default();
-        let begin = |user| Box::pin(logins.begin(from("10.0.0.1"), user));
+        let begin = |user| Box::pin(logins.acquire(from("10.0.0.1"), user));
         begin("alice").await.succeed();
         let mut guesses = Box::pin(futures::future::join_all((0..120).map(|_| begin("root"))));
         assert!((&mut guesses).now_or_never().is_none());

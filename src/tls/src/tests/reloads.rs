@@ -101,6 +101,33 @@ async fn files_that_cannot_be_used_change_nothing_until_they_can() {
     );
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_valid_certificate_is_replaced_only_by_a_valid_one() {
+    let ca = Ca::generate();
+    ca.sign("member", 1, Validity::Past);
+    ca.sign("expired", 2, Validity::Past);
+    ca.sign("early", 3, Validity::Future);
+    ca.sign("valid", 4, Validity::Now);
+    let acceptor = Acceptor::new(ca.server("member", ca.certified())).expect("files");
+    let connector = Connector::new(ca.client(Some("member"))).expect("files");
+    for (name, is_refused) in [
+        ("valid", false),
+        ("expired", true),
+        ("valid", false),
+        ("early", true),
+    ] {
+        for kind in ["pem", "key"] {
+            let [new, old] = [name, "member"].map(|name| ca.path(&format!("{name}.{kind}")));
+            fs::copy(new, old).expect("copied");
+        }
+        tokio::time::advance(A_WHILE).await;
+        let (_, calling) = open(&acceptor, &connector).await;
+        assert_eq!(name_of_server(&calling).as_deref(), Some("valid"));
+        assert_eq!(acceptor.has_unusable_files(), is_refused, "{name}");
+        assert_eq!(connector.has_unusable_files(), is_refused, "{name}");
+    }
+}
+
 /// Both files have the same time if they are written within one tick of the clock.
 #[tokio::test(start_paused = true)]
 async fn a_file_as_long_and_as_old_as_the_last_is_read_as_well() {
@@ -113,9 +140,11 @@ async fn a_file_as_long_and_as_old_as_the_last_is_read_as_well() {
     };
     write("old");
     let path = file.clone();
-    let text = Reloading::new(vec![file.clone()], move || {
-        Ok(fs::read_to_string(&path).expect("there"))
-    })
+    let text = Reloading::new(
+        vec![file.clone()],
+        |_, _| Ok(()),
+        move || Ok(fs::read_to_string(&path).expect("there")),
+    )
     .expect("text");
     write("new");
     tokio::time::advance(A_WHILE).await;

@@ -215,7 +215,9 @@ async fn many_wrong_passwords_wait_within_their_memory() -> Result<()> {
             let Some(Err(error)) = guesses.next().await else {
                 bail!("a wrong password was accepted");
             };
-            refused += usize::from(format!("{error:#}").contains("client-memory"));
+            let error = format!("{error:#}");
+            refused +=
+                usize::from(error.contains("client-memory") || error.contains("too many logins"));
             guesses.push(guess());
         }
         let used = stage.metric(stage.follower, "quorate_client_memory_bytes");

@@ -44,6 +44,8 @@ SHEDDING_SECONDS = 0.5
 LONGEST_BACKOFF_SECONDS = 1.0
 LOCAL_LOGIN = {"grpc-metadata-quorate-local-login": "true"}
 LOGIN_PATH = "/v3/auth/authenticate"
+PLACEHOLDER_TOKEN = "anonymous"
+"""Members ignore this token until authentication is on. Then a 401 causes a login."""
 
 
 @dataclass(eq=False, repr=False)
@@ -527,7 +529,12 @@ class Transport:
     ) -> str:
         body = {"name": self._options.user, "password": self._options.password}
         login = Request("POST", LOGIN_PATH, body, headers, endpoint=endpoint)
-        return str((await self.attempt(login, timeout)).json()["token"])
+        try:
+            return str((await self.attempt(login, timeout)).json()["token"])
+        except Problem as problem:
+            if "authentication is not enabled" in problem.detail:
+                return PLACEHOLDER_TOKEN
+            raise
 
 
 class Permits:

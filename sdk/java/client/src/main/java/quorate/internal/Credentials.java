@@ -5,6 +5,7 @@ import java.util.Objects;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Supplier;
+import quorate.ProblemException;
 import quorate.UnavailableException;
 
 /** The access token. One thread fetches a new one for all. */
@@ -19,7 +20,11 @@ final class Credentials {
   private record Login(String user, String password) implements Source {
     @Override
     public String fetch(Transport transport, Call call) {
-      return transport.send(request(), call).document().text("token");
+      try {
+        return transport.send(request(), call).document().text("token");
+      } catch (ProblemException e) {
+        return placeholderIfAuthIsOff(e);
+      }
     }
 
     Request request() {
@@ -28,6 +33,9 @@ final class Credentials {
           .body(Map.of("name", user, "password", password));
     }
   }
+
+  /** Members ignore this token until authentication is on. Then a 401 causes a login. */
+  private static final String PLACEHOLDER_TOKEN = "anonymous";
 
   private static final Source NONE = (transport, call) -> null;
 
@@ -67,7 +75,11 @@ final class Credentials {
   String token(Transport transport, Request request, Call call, long timeoutMs)
       throws Transport.AttemptException {
     if (request.isHedged && source instanceof Login login) {
-      return tokenOfHedge(login.request(), transport, request, call, timeoutMs);
+      try {
+        return tokenOfHedge(login.request(), transport, request, call, timeoutMs);
+      } catch (ProblemException e) {
+        return placeholderIfAuthIsOff(e);
+      }
     }
     if (isStale) {
       try {
@@ -84,6 +96,13 @@ final class Credentials {
     if (Objects.equals(refused, token)) {
       isStale = true;
     }
+  }
+
+  private static String placeholderIfAuthIsOff(ProblemException refusal) {
+    if (refusal.detail().contains("authentication is not enabled")) {
+      return PLACEHOLDER_TOKEN;
+    }
+    throw refusal;
   }
 
   /** Logs in with one attempt, and without the lock that a login at a silent member may hold. */
