@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use model::{Access, AuthCommand, Identity, KeyRange, Permission, Rejection};
-use node::{Error, Limit, LoginPriority};
+use node::{Error, Limit, LoginPriority, Unavailable};
 use proto::authpb;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb as pb;
@@ -94,9 +94,10 @@ impl Auth {
         let response = async {
             self.context.admit(request.metadata())?;
             let begun = self.context.begin_login(&request, &request.get_ref().name);
-            let login = match self.context.unless_stopping(begun.map(Ok)).await? {
+            let begun = self.context.unless_stopping(begun.map(Ok)).await;
+            let login = match begun.unwrap_or(Err(Unavailable::Stopped)) {
                 Ok(login) => login,
-                Err(full) => return Err(login_failure(full.into()).await),
+                Err(cause) => return Err(login_failure(cause.into()).await),
             };
             let priority = login.as_ref().map_or(LoginPriority::High, Login::priority);
             let is_local = is_local_login(request.metadata());
@@ -451,9 +452,12 @@ fn to_wire(permission: Permission) -> authpb::Permission {
     }
 }
 
-/// The status of a failed login. A full queue does not get etcd's `too many requests`, because Go's
-/// client would give up the watches that it is resuming.
+/// The status of a failed login. A restart, a new leader and a full queue do not get etcd's texts,
+/// because Go's client would give up the watches that it is resuming.
 async fn login_failure(error: Error) -> Status {
+    if let Error::Unavailable(cause @ (Unavailable::Stopped | Unavailable::LeaderChanged)) = error {
+        return Status::unavailable(format!("log in again: {cause}"));
+    }
     if error.limit() != Some(Limit::Backlog) {
         return status(error);
     }
@@ -464,7 +468,6 @@ async fn login_failure(error: Error) -> Status {
 
 #[cfg(test)]
 mod tests {
-    use node::Unavailable;
     use tokio::time::Instant;
 
     use super::*;
@@ -477,5 +480,14 @@ mod tests {
         assert_eq!(full.code(), Code::Unavailable);
         assert!(!full.message().contains("etcdserver"));
         assert_eq!(full.metadata().get("quorate-limit").unwrap(), "backlog");
+    }
+
+    #[tokio::test]
+    async fn a_login_that_a_restart_interrupts_invites_a_retry() {
+        for cause in [Unavailable::Stopped, Unavailable::LeaderChanged] {
+            let interrupted = login_failure(cause.into()).await;
+            assert_eq!(interrupted.code(), Code::Unavailable);
+            assert_ne!(interrupted.message(), status(cause).message());
+        }
     }
 }
