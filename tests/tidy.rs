@@ -46,6 +46,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "watch",
             "consensus",
             "transport",
+            "tls",
             "bolt",
         ],
     ),

@@ -183,6 +183,7 @@ async fn an_empty_cluster_warns_of_earlier_backups_and_keeps_them() {
     let (folder, _) = fresh();
     let mut list = quorate(folder.path(), "snapshot list backups -w json");
     let lost = start_with_short_retention(folder.path(), "data");
+    lost.logged(SAVED).await;
     client(&lost.url).put(put("k", "v")).await.expect("a write");
     wait_for(&mut list, |all| all.iter().any(|backup| backup.keys > 0)).await;
     lost.terminate().await;
