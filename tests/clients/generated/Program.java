@@ -76,7 +76,7 @@ class Program {
 
   static Object values() throws ApiException {
     return new ConfigurationApi(client)
-        .getConfigValues(NAME, "prod", null, null, null, null, null, null, null, null);
+        .getConfigValues(NAME, "prod", null, null, null, null, null, null, null);
   }
 
   /** The generated client takes and returns bytes as files. */
