@@ -115,7 +115,8 @@ async fn many_sessions_expire_together() -> Result<()> {
 #[tokio::test]
 async fn scans_as_json() -> Result<()> {
     let stage = Stage::start(Authentication::On, &[]).await?;
-    let keys = sized(1200, 500_000);
+    // Just below the largest response as JSON that a user gets with the chart's memory: 64 MiB.
+    let keys = sized(1200, 480_000);
     stage
         .alice(0)
         .await?
