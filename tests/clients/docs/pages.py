@@ -65,11 +65,21 @@ restart_all() { for each in n1 n2 n3; do stop TERM $each; start $each; done; }
 # Makes `retry` wait for a verdict, because the exit status is not 0 in an outage. With several verdicts, each call waits for the next one.
 expect_verdict() {
     verdicts=("$@")
-    retry() { until "$@" | grep -A 99 "^$verdicts"; do sleep 0.1; done; [ ${#verdicts[@]} = 1 ] || verdicts=("${verdicts[@]:1}"); }
+    retry() {
+        local deadline=$((SECONDS + 110))
+        until "$@" | tee verdict.out | grep -A 99 "^$verdicts"; do
+            # The watchdog would end the shell without showing which verdict came instead.
+            [ $SECONDS -lt $deadline ] || { cat verdict.out; exit; }
+            sleep 0.1
+        done
+        [ ${#verdicts[@]} = 1 ] || verdicts=("${verdicts[@]:1}")
+    }
 }
 quorate init prod --member n1=10.0.0.1"""
 INIT_ONE = f"{INIT}\n{RUNBOOK_SHELL}start n1"
-INIT_THREE = f"{INIT} --member n2=10.0.0.2 --member n3=10.0.0.3\n{RUNBOOK_SHELL}"
+# If the machine's disk is almost full, `status` reports that instead of the verdict that a page shows.
+EMPTY_DISK = "mkdir disk && mount -t tmpfs tmpfs disk && cd disk"
+INIT_THREE = f"{EMPTY_DISK}; {INIT} --member n2=10.0.0.2 --member n3=10.0.0.3\n{RUNBOOK_SHELL}"
 NO_QUORUM = f"""{INIT_THREE}start n1 n2 n3; stop KILL n2 n3; expect_verdict 'No quorum'
 until command curl -s $MEMBER/health | grep 'NO LEADER'; do sleep 0.1; done"""
 INCIDENTS = {
@@ -82,8 +92,8 @@ start n1 n2 n3; expect_verdict 'Degraded: The backup'""",
 curl $MEMBER/v3/maintenance/alarm -H "authorization: $(quorate token create a --scope cluster:admin)" -d '{{"action": "ACTIVATE", "alarm": "NOSPACE"}}'""",
 }
 WITH_SECRET = f"""{INIT_THREE}start n1 n2 n3; echo swordfish | quorate config set shop/prod --secret db.password"""
-# In the guides for a recovery, the start of a member shows its log. The members get an empty disk, because a full one would change the verdict of `status`.
-RECOVERY = f"""mkdir disk && mount -t tmpfs tmpfs disk && cd disk; export QUORATE_ELECTION_TIMEOUT=5000; {WITH_SECRET}
+# In the guides for a recovery, the start of a member shows its log.
+RECOVERY = f"""export QUORATE_ELECTION_TIMEOUT=5000; {WITH_SECRET}
 member() {{
     local name=$(basename "$(dirname "$2")")
     "$WORK/bin/quorate" "$@" >$name.log 2>&1 & pids[$name]=$!
