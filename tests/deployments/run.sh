@@ -3,6 +3,7 @@
 #
 # Needs root, on Debian or Ubuntu. The host needs neither a running systemd nor Docker, and its
 # configuration stays as it is: the machines boot in this test's own namespaces and cgroup.
+# A tenth of the temporary folder's disk must stay free, or `quorate status` never says Healthy.
 set -euo pipefail
 . "$(dirname "$0")/../../scripts/tools.sh"
 if [ "$(id -u)" != 0 ]; then
