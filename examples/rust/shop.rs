@@ -41,8 +41,6 @@ async fn main() -> Result<(), BoxError> {
     }
     let q = builder.build()?;
 
-    log(json!({ "event": "waiting" }));
-    q.barrier("maintenance").wait().await?;
     let shop = Shop {
         q: q.clone(),
         settings: q.config("shop/prod").await?,

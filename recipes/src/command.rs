@@ -12,9 +12,7 @@
 use bytes::Bytes;
 use model::{CodecError, LeaseId, Right, Wire, wire};
 
-use crate::barrier::{
-    AbortBarrier, Arrive, BarrierOutcome, HoldBarrier, HoldOutcome, ReleaseBarrier,
-};
+use crate::barrier::{AbortBarrier, Arrive, BarrierOutcome};
 use crate::config::{
     AckOutcome, Acknowledge, ControlOutcome, ControlRollout, EndWait, Publish, PublishOutcome,
     RemoveRelease, WaitOutcome,
@@ -23,7 +21,6 @@ use crate::counter::{CounterOutcome, Increment, SetCounter};
 use crate::election::{Campaign, Proclaim, ProclaimOutcome};
 use crate::facts::{Effect, Facts, Repeat, Work};
 use crate::group::{Join, JoinOutcome};
-use crate::idempotency::executed_tag;
 use crate::lock::{
     Amend, AmendOutcome, CancelClaim, Claim, ClaimOutcome, LimitOutcome, SetLimit, Unlock,
     UnlockOutcome, Withdraw, WithdrawOutcome,
@@ -209,11 +206,9 @@ recipes! {
     20 Campaign -> ClaimOutcome, Ordinary, Party;
     /// Changes the leader's value.
     21 Proclaim -> ProclaimOutcome, Ordinary, Safe;
-    /// Closes a barrier.
-    25 HoldBarrier needs Participate -> HoldOutcome, Ordinary, Stored(11);
-    /// Arrives at a cyclic barrier or a latch.
+    /// Records an arrival at a barrier.
     45 Arrive needs Participate -> BarrierOutcome, Ordinary, Safe;
-    /// Breaks a cyclic barrier or a latch.
+    /// Aborts a barrier.
     46 AbortBarrier needs Participate -> BarrierOutcome, Ordinary, Safe;
     /// Adds to a counter.
     32 Increment needs Participate -> CounterOutcome, Ordinary, Stored(3);
@@ -231,8 +226,6 @@ recipes! {
     42 SetSchedule needs Participate -> ScheduleOutcome, Ordinary, Stored(14);
     /// Records that a schedule was due.
     43 Tick needs Write -> ScheduleOutcome, Ordinary, Safe;
-    /// Opens a barrier.
-    44 ReleaseBarrier -> bool, Frees, Stored(12);
     /// Records a client's result with a release.
     53 Acknowledge -> AckOutcome, Ordinary, Safe;
     /// Pauses, resumes or aborts a rollout.
@@ -269,11 +262,13 @@ impl Command {
         Wire::decode(input)
     }
 
-    /// Whether the command in `encoded` frees something that other clients may wait for: a claim, a
-    /// barrier, an in-flight message, a candidacy. Nothing is decoded.
+    /// Whether the command in `encoded` frees something that other clients may wait for: a claim, an
+    /// in-flight message, or a candidacy. Only the tag is read.
     #[must_use]
     pub fn frees(encoded: &[u8]) -> bool {
-        executed_tag(encoded).is_some_and(|tag| EFFECTS.contains(&(tag, Effect::Frees)))
+        encoded
+            .first()
+            .is_some_and(|tag| EFFECTS.contains(&(*tag, Effect::Frees)))
     }
 
     /// Whether the quota of a namespace can refuse the command.

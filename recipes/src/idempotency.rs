@@ -6,8 +6,6 @@
 //!   normally.
 //! - If a position was taken together with a new session, only the session is stored. A repeated
 //!   request then requests the position for that session, and gets its present state.
-//! - A command that frees something runs unrecorded if there is no space for its record, because
-//!   other clients wait for it. An existing record still prevents its repetition.
 //! - A record counts only while it is on a lease of the cluster. Only root can write a key there,
 //!   so other clients cannot forge an outcome.
 //! - A new user does not get the outcomes of a deleted one with the same name.
@@ -21,7 +19,7 @@ use bytes::{Bytes, BytesMut};
 use model::{CodecError, KeyValue, LeaseId, Revision, Right, Wire, wire};
 
 use crate::command::StoredOutcome;
-use crate::facts::{Effect, Facts, Proposer, Records, Repeat, Work};
+use crate::facts::{Facts, Proposer, Records, Repeat, Work};
 use crate::invalid::{Invalid, TTL_SECONDS_MAX, check_key};
 use crate::lock::{Claim, contender_key};
 use crate::permission::RequiredPermission;
@@ -38,8 +36,7 @@ pub struct Idempotent {
     pub record: Bytes,
     /// Hash of the request. Another request under the same record is refused.
     pub fingerprint: [u8; 16],
-    /// The lease of the record, which is one of the cluster; granted if it does not exist. A
-    /// command that frees something may have none, and then stores no new record.
+    /// The lease of the record, which is one of the cluster; granted if it does not exist.
     pub lease: LeaseId,
     /// TTL of that lease in seconds.
     pub ttl: i64,
@@ -123,7 +120,7 @@ impl Idempotent {
         if !self.record.contains(&b'/') {
             return Err(Invalid::BadName);
         }
-        if self.lease.get() < 1 && !(self.lease == LeaseId::NONE && self.frees()) {
+        if self.lease.get() < 1 {
             return Err(Invalid::LeaseOutOfRange);
         }
         if !(1..=TTL_SECONDS_MAX).contains(&self.ttl) {
@@ -150,10 +147,6 @@ impl Idempotent {
         ledger: &mut L,
     ) -> Result<Box<IdempotentOutcome>, L::Fault> {
         self.execute(ledger).map(Box::new)
-    }
-
-    fn frees(&self) -> bool {
-        self.command.as_deref().map(Command::effect) == Some(Effect::Frees)
     }
 
     /// The current content of the record's key.
@@ -214,9 +207,7 @@ impl Idempotent {
             }
             None => StoredOutcome::from_outcome(&outcome),
         };
-        let has_space = self.lease.is_some() && ledger.has_space();
         if let Some(stored) = stored
-            && (has_space || !self.frees())
             && !ledger.has_written(&self.record)
         {
             ledger.as_member(|ledger| {
@@ -246,18 +237,6 @@ impl Idempotent {
 /// Whether the command in `encoded` is [`Idempotent`].
 fn is_once(encoded: &[u8]) -> bool {
     encoded.first() == Some(&Idempotent::TAG)
-}
-
-/// The tag of the command in `encoded`, or of the inner one if it is [`Idempotent`].
-pub(crate) fn executed_tag(encoded: &[u8]) -> Option<u8> {
-    /// Fingerprint, lease, TTL, and the presence and length of the inner command.
-    const BYTES_AFTER_RECORD: usize = 16 + 8 + 8 + 1 + 4;
-    let [Idempotent::TAG, fields @ ..] = encoded else {
-        return encoded.first().copied();
-    };
-    let (length, rest) = fields.split_first_chunk()?;
-    let after_record = rest.get(u32::from_le_bytes(*length) as usize..)?;
-    after_record.get(BYTES_AFTER_RECORD).copied()
 }
 
 /// Whether the request of the command in `encoded` was executed before. Then it writes nothing, so

@@ -5,9 +5,7 @@
 //! read-write lock    /<namespace>/rw-locks/<name>/{read,write,shared}/<claim>                 /<namespace>/_meta/rw-locks/<name>/<claim>
 //! semaphore          /<namespace>/semaphores/<name>/claims/<claim>                            /<namespace>/_meta/semaphores/<name>
 //! election           /<namespace>/elections/<name>/<claim>                                    /<namespace>/_meta/elections/<name>/<claim>
-//! barrier            /<namespace>/barriers/<name>
-//! cyclic barrier     /<namespace>/_meta/cyclic-barriers/<name>/{barrier, parties/<party>, progress}
-//! latch              /<namespace>/_meta/latches/<name>/{barrier, parties/<party>, progress}
+//! barrier            /<namespace>/_meta/barriers/<name>/{barrier, parties/<party>, progress}
 //! counter            /<namespace>/counters/<name>
 //! group              /<namespace>/groups/<name>/<session>
 //! queue              /<namespace>/queues/<name>/<message>

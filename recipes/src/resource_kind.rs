@@ -95,14 +95,11 @@ resource_kinds! {
         for "a job that runs at fixed times, once for all replicas",
     /// Groups of clients. A member belongs to its group for as long as its session lives.
     Groups "groups" NoClaims: "a group" for "a list of the clients that are running",
-    /// Barriers at which clients wait until another client opens the barrier.
+    /// Barriers open once a given number of named parties have arrived. Anyone can wait for that,
+    /// and the same parties can meet again in later rounds. A barrier that doesn't exist yet is
+    /// closed.
     Barriers "barriers" NoClaims: "a barrier"
-        for "many clients to wait for an event, such as a new schema",
-    /// Cyclic barriers at which all parties wait for each other in every round.
-    CyclicBarriers "cyclic-barriers" NoClaims: "a cyclic barrier"
-        for "N clients to begin and end together, or to meet in each round",
-    /// Latches that open when a number of named parties have counted down.
-    Latches "latches" NoClaims: "a latch" for "to know when N things are done",
+        for "to wait for N jobs or a migration to finish, or to keep workers in step",
     /// Counters that change in one step, within bounds.
     Counters "counters" NoClaims: "a counter" for "a number that many clients change",
 }
@@ -143,17 +140,11 @@ impl ResourceKind {
     /// Prefix of the keys that name a namespace's resources of this kind.
     #[must_use]
     pub fn names_in(self, namespace: &Namespace) -> String {
-        if self.layout() == Layout::Semaphore || self.has_parties() {
+        if self.layout() == Layout::Semaphore || self == Self::Barriers {
             namespace.meta_folder(self.folder())
         } else {
             namespace.folder(self.folder())
         }
-    }
-
-    /// Whether named parties arrive at its resources. All their keys are metadata.
-    #[must_use]
-    pub const fn has_parties(self) -> bool {
-        matches!(self, Self::CyclicBarriers | Self::Latches)
     }
 }
 
@@ -194,7 +185,7 @@ mod tests {
     fn recipes_manage_the_folders_of_their_kinds() {
         for key in [
             "/a/locks/x/1f",
-            "/a/latches/",
+            "/a/barriers/",
             "/a/_meta/locks/x",
             "/a/_sessions/1f",
             "/a/config/shop/prod/latest",

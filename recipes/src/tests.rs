@@ -157,8 +157,6 @@ proptest! {
 #[test]
 fn the_binary_form_is_fixed() {
     let form = |command: Command| command.encode();
-    let hold = Command::HoldBarrier(HoldBarrier { key: "b".into() });
-    assert_eq!(form(hold).as_ref(), b"\x19\x01\0\0\0b");
     let arrive = Arrive {
         prefix: "d/".into(),
         party: "p".into(),

@@ -264,13 +264,11 @@ def cancelled_claim(data, base, session):
 
 
 def barriers(data, base):
-    data.call("PUT", f"{base}/barriers/gate")
-    data.call("PUT", f"{base}/latches/start/parties/billing-1", {"count": 3, "ttl": "720h"})
-    data.call("PUT", f"{base}/cyclic-barriers/stage/parties/billing-1", {"count": 1, "round": 1})
-    data.call("POST", f"{base}/cyclic-barriers/stage/abort", {"reason": "no input"})
-    data.read("GET", f"{base}/cyclic-barriers/stage")
-    data.read("GET", f"{base}/barriers/gate")
-    data.read("GET", f"{base}/latches/start")
+    data.call("PUT", f"{base}/barriers/start/parties/billing-1", {"count": 3, "ttl": "720h"})
+    data.call("PUT", f"{base}/barriers/stage/parties/billing-1", {"count": 1})
+    data.call("POST", f"{base}/barriers/stage/abort", {"reason": "no input"})
+    data.read("GET", f"{base}/barriers/stage")
+    data.read("GET", f"{base}/barriers/start")
 
 
 def queues(data, base, session):

@@ -1,4 +1,4 @@
-//! The commands `barrier` and `latch`. Scripts rely on their exit codes.
+//! The `barrier` command, whose exit codes scripts rely on.
 
 use std::fs::{self, File};
 use std::process::{Command, Stdio};
@@ -64,40 +64,57 @@ impl Site {
 }
 
 #[test]
-fn a_gate_blocks_only_while_it_is_held() {
+fn wait_blocks_until_the_migration_arrives() {
     let site = Site::new();
     let _member = site.start_member();
-    site.run("barrier hold schema --ns shop").succeeds();
-    site.run("barrier wait schema").succeeds();
-    let mut waiter = site.start_until(
+    let migration = "barrier arrive schema --party migration --count 1 --no-wait";
+    site.run(migration).succeeds();
+    let mut pod = site.start_until(
         &mut site.run("barrier wait schema --ns shop"),
-        "waiting at the gate schema in namespace shop",
+        "waiting for barrier schema in namespace shop",
     );
     site.expect(
         "barrier wait schema --ns shop --wait 100ms",
         124,
-        "the wait is over",
+        "no party has arrived",
     );
-    site.run("barrier release schema --ns shop").succeeds();
-    assert_eq!(waiter.exit_code(), Some(0));
+    for _ in 0..2 {
+        site.run(migration).args(["--ns", "shop"]).succeeds();
+    }
+    assert_eq!(pod.exit_code(), Some(0));
 }
 
 #[test]
-fn a_latch_counts_each_party_once() {
+fn fan_in_counts_each_party_once() {
     let site = Site::new();
     let _member = site.start_member();
-    let count_down = "latch count-down build --count 2 --ttl 1h --party";
+    let arrive = "barrier arrive build --count 2 --ttl 1h --no-wait --party";
     for _ in 0..2 {
-        site.run(count_down).arg("a").succeeds();
+        site.run(arrive).arg("a").succeeds();
     }
-    site.expect("latch wait build --wait 100ms", 124, "1 of 2 arrived: a");
-    site.expect("barrier wait build", 8, "build is a latch");
-    site.run(count_down).arg("").fails_with("name is empty");
-    site.run(count_down).arg("b").succeeds();
-    site.run("latch wait build").succeeds();
+    site.expect("barrier wait build --wait 100ms", 124, "1 of 2 arrived: a");
+    site.run(arrive).arg("").fails_with("name is empty");
+    site.run(arrive).arg("b").succeeds();
+    site.run("barrier wait build").succeeds();
+    site.expect(&format!("{arrive} c"), 8, "build is full");
 
-    site.run("latch abort next --reason no-disk").succeeds();
-    site.expect("latch wait next", 8, "no-disk");
+    site.run("barrier abort next --reason no-disk").succeeds();
+    site.expect("barrier wait next", 8, "no-disk");
+}
+
+#[test]
+fn arrive_requires_an_explicit_choice_about_waiting() {
+    let site = Site::new();
+    for (flags, hint) in [
+        ("", "--no-wait"),
+        ("--round 2", "--wait"),
+        ("--wait 1m", "--round"),
+        ("--no-wait --round 2", "cannot be used with"),
+        ("--no-wait --round 2 --wait 1m", "cannot be used with"),
+    ] {
+        let line = format!("barrier arrive job --party a --count 2 {flags}");
+        site.run(line.trim()).fails_with(hint);
+    }
 }
 
 #[test]
@@ -110,7 +127,10 @@ fn a_round_opens_times_out_or_breaks() {
     let mut first = Background::start(&mut site.run(&arrive("a", 1, "1m")));
     site.run(&arrive("b", 1, "1m")).succeeds();
     assert_eq!(first.exit_code(), Some(0));
-    site.expect(&arrive("a", 2, "100ms"), 124, "missing: b");
+    let timeout = "missing: b; your arrival still counts";
+    site.expect(&arrive("a", 2, "100ms"), 124, timeout);
+    site.expect("barrier wait job --round 2 --wait 100ms", 124, "missing: b");
+    site.expect(&arrive("a", 1, "1m"), 8, "use a new barrier name");
     site.run("barrier abort job --reason no-disk").succeeds();
     site.expect(&arrive("b", 2, "1m"), 8, "no-disk");
 }
@@ -122,8 +142,8 @@ fn commands_outlast_an_outage_and_end_at_a_timeout_or_a_signal() {
         let mut command = site.run(line);
         site.start_until(command.env_remove("ETCDCTL_COMMAND_TIMEOUT"), "refused")
     };
-    let mut waiter = start("latch wait schema");
-    let mut migration = start("latch count-down schema --party migration --count 1");
+    let mut waiter = start("barrier wait schema");
+    let mut migration = start("barrier arrive schema --party migration --count 1 --no-wait");
     let mut stopped = start("barrier wait schema");
     stopped.terminate();
     // A code shows that a handler ran, which the first process of a container needs.
@@ -135,9 +155,11 @@ fn commands_outlast_an_outage_and_end_at_a_timeout_or_a_signal() {
 }
 
 #[test]
-fn an_open_gate_lets_nobody_pass_after_a_tls_error_or_a_refused_token() {
+fn wait_fails_on_tls_or_token_errors_even_if_the_barrier_is_open() {
     let site = Site::new();
     let _member = site.start_member();
+    site.run("barrier arrive schema --party migration --count 1 --no-wait")
+        .succeeds();
     site.run("barrier wait schema --wait 5s --insecure-skip-tls-verify")
         .env("QUORATE", site.url.replace("http", "https"))
         .fails_with("https://");
@@ -155,16 +177,16 @@ fn a_terminal_shows_the_progress() {
     }
     let site = Site::new();
     let _member = site.start_member();
-    let count_down = "latch count-down build --count 2 --party";
-    site.run(count_down).arg("a").succeeds();
+    let arrive = "barrier arrive build --count 2 --no-wait --party";
+    site.run(arrive).arg("a").succeeds();
     let mut script = Command::new("script");
     script
-        .args(["-qec", r#"exec "$PROGRAM" latch wait build"#, "/dev/null"])
+        .args(["-qec", r#"exec "$PROGRAM" barrier wait build"#, "/dev/null"])
         .env("PROGRAM", env!("CARGO_BIN_EXE_quorate"))
         .envs([("QUORATE", site.url.as_str()), ("TERM", "xterm")])
         .env_remove("NO_COLOR")
         .stdin(Stdio::null());
     let mut waiter = site.start_until(&mut script, "1 of 2 arrived");
-    site.run(count_down).arg("b").succeeds();
+    site.run(arrive).arg("b").succeeds();
     assert_eq!(waiter.exit_code(), Some(0));
 }

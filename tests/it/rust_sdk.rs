@@ -193,7 +193,7 @@ async fn a_close_finishes_the_first_health_check_of_dropped_settings() {
         let client = q.clone();
         let settings = q.config::<Value>("shop/prod").health(move || {
             // The check passes when the close has begun, because that ends this wait.
-            let wait = client.latch("never").wait();
+            let wait = client.barrier("never").wait();
             async move { wait.await.or(Ok(())) }
         });
         assert_eq!(settings.await?.version(), 2);

@@ -1,5 +1,5 @@
-//! The commands of cyclic barriers and latches. Each touches at most three keys, however many
-//! parties there are, and the first one creates the barrier.
+//! Barrier commands. Each touches at most three keys no matter how many parties there are, and
+//! whichever runs first creates the barrier.
 //!
 //! An arrival states that a named party has reached a round. That stays true after the party has
 //! crashed, so parties have no sessions, and a duplicate changes nothing.
@@ -7,7 +7,8 @@
 use bytes::Bytes;
 use model::{LeaseId, wire};
 
-use crate::barrier::{Arrival, Barrier, BarrierKeys, PARTIES_MAX, REASON_BYTES_MAX, Refusal};
+use crate::barrier::state::Arrival;
+use crate::barrier::{Barrier, BarrierKeys, PARTIES_MAX, REASON_BYTES_MAX, Refusal};
 use crate::facts::{Facts, Proposer, Records, Work};
 use crate::invalid::{Invalid, check_key};
 use crate::session::OpenSession;
@@ -129,22 +130,20 @@ impl AbortBarrier {
     }
 }
 
-fn kind_of(prefix: &[u8]) -> Option<ResourceKind> {
-    ResourceKind::from_metadata_key(prefix).filter(|kind| kind.has_parties())
-}
-
 fn facts(prefix: &Bytes) -> Facts<'_> {
     Facts {
         work: Work::Short,
         ranges: Vec::new(),
         wait_queues: Vec::new(),
-        records: kind_of(prefix).map_or(Records::None, |kind| Records::Metadata(kind, prefix)),
+        records: Records::Metadata(ResourceKind::Barriers, prefix),
         proposer: Proposer::Client,
     }
 }
 
 fn check(prefix: &[u8], ttl: Option<&OpenSession>) -> Result<(), Invalid> {
-    kind_of(prefix).ok_or(Invalid::BadName)?;
+    if ResourceKind::from_metadata_key(prefix) != Some(ResourceKind::Barriers) {
+        return Err(Invalid::BadName);
+    }
     check_key(&BarrierKeys(prefix).progress())?;
     ttl.map_or(Ok(()), OpenSession::check)
 }

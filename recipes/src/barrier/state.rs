@@ -1,4 +1,4 @@
-//! The state of a cyclic barrier or a latch, and its keys. A latch is a barrier with only round 1.
+//! A barrier's state and the keys that store it.
 //!
 //! ```text
 //! <prefix>barrier           "<count> <round>", and after an abort a line with the reason
@@ -27,7 +27,7 @@ pub const REASON_BYTES_MAX: usize = 1024;
 #[derive(Clone, Copy, Debug)]
 pub struct BarrierKeys<'a>(pub &'a [u8]);
 
-/// A cyclic barrier or a latch.
+/// A barrier's state, as read from its `barrier` and `progress` keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Barrier {
     /// Number of parties; 0 if it was aborted before the first arrival.
@@ -46,7 +46,7 @@ pub struct Barrier {
 
 /// An arrival that a barrier accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Arrival {
+pub(super) enum Arrival {
     /// The party has not arrived in this round yet.
     New,
     /// The round is the party's latest.
@@ -159,7 +159,7 @@ impl Barrier {
     /// # Errors
     ///
     /// The first rule that refuses it. Report that to the party.
-    pub fn admit(
+    pub(super) fn admit(
         &self,
         count: u32,
         round: u64,
@@ -182,8 +182,7 @@ impl Barrier {
     }
 
     /// The refusal that tells the party with this key what the barrier expects.
-    #[must_use]
-    pub fn mismatch(&self, party: Option<&KeyValue>) -> Refusal {
+    fn mismatch(&self, party: Option<&KeyValue>) -> Refusal {
         Refusal::Mismatch {
             count: self.count,
             round: self.round,

@@ -547,16 +547,3 @@ fn no_key_is_written_twice() {
         IdempotentOutcome::Never
     );
 }
-
-#[test]
-fn a_release_with_a_key_still_frees() {
-    let release = crate::barrier::ReleaseBarrier { key: "b".into() };
-    for (command, frees) in [
-        (Some(release.into()), true),
-        (Some(increment(1)), false),
-        (None, false),
-    ] {
-        let encoded = Command::Idempotent(once("a", 1, command)).encode();
-        assert_eq!(Command::frees(&encoded), frees);
-    }
-}

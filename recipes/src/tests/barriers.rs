@@ -1,10 +1,10 @@
-//! Barriers of all kinds.
+//! The barrier state machine.
 
 use std::collections::BTreeSet;
 
 use super::*;
 
-const PREFIX: &str = "/ns/_meta/cyclic-barriers/step/";
+const PREFIX: &str = "/ns/_meta/barriers/step/";
 const KEYS: BarrierKeys<'_> = BarrierKeys(PREFIX.as_bytes());
 
 /// Commands with any content.
@@ -26,15 +26,9 @@ pub(super) fn commands() -> impl Strategy<Value = Command> {
         ttl,
     });
     prop_oneof![
-        bytes().prop_map(|key| Command::HoldBarrier(HoldBarrier { key })),
-        bytes().prop_map(|key| Command::ReleaseBarrier(ReleaseBarrier { key })),
         arrive.prop_map(Command::Arrive),
         abort.prop_map(Command::AbortBarrier),
     ]
-}
-
-fn hold(ledger: &mut MemoryLedger, key: &'static str) -> bool {
-    run(ledger, HoldBarrier { key: key.into() }).is_new
 }
 
 fn arrival(party: &str, count: u32, round: u64) -> Arrive {
@@ -67,20 +61,6 @@ const fn mismatch(round: u64, latest_round: u64) -> Refusal {
         round,
         latest_round,
     }
-}
-
-#[test]
-fn a_barrier_is_exactly_its_key() {
-    let mut ledger = MemoryLedger::default();
-    assert!(hold(&mut ledger, "/ns/barriers/a0"));
-    assert!(hold(&mut ledger, "/ns/barriers/a"));
-    assert!(!hold(&mut ledger, "/ns/barriers/a"));
-    ledger.delete_range(&KeyRange::Single("/ns/barriers/a".into()));
-    assert_eq!(names(&ledger, "/ns/barriers/"), ["a0"]);
-    assert!(
-        hold(&mut ledger, "/ns/barriers/a"),
-        "a barrier with a longer name does not count"
-    );
 }
 
 #[test]
@@ -180,7 +160,7 @@ fn an_arrival_has_bounds_and_stays_in_the_metadata_of_barriers() {
             Err(Invalid::CountOutOfRange)
         );
     }
-    for prefix in ["/ns/latches/a/", "/ns/_meta/queues/a/"] {
+    for prefix in ["/ns/barriers/a/", "/ns/_meta/queues/a/"] {
         let elsewhere = Arrive {
             prefix: prefix.into(),
             ..arrival("a", 1, 1)

@@ -113,34 +113,31 @@ async fn workers(q: &Quorate) -> Result<()> {
 
 async fn coordination(q: &Quorate) -> Result<()> {
     // guide: recipes/barrier
-    let barrier = q.barrier("imports");
-    barrier.hold().await?; // before maintenance
-    barrier.release().await?; // after it
-    barrier.wait().await?; // in each importer
+    let day = Duration::from_secs(86400);
 
-    let latch = q.latch("shards");
-    latch.count_down(2, "shard-1").await?;
-    latch.count_down(2, "shard-2").await?;
-    latch.wait().await?;
+    // Fan-in: each shard arrives, and the deployment waits for both.
+    let tests = q.barrier("tests-4711").ttl(day);
+    tests.arrive("shard-1", 2).await?;
+    tests.arrive("shard-2", 2).await?;
+    tests.wait().await?;
 
+    // Migration: the job arrives when it's done, and each pod waits.
+    let schema = q.barrier("orders-schema-42");
+    schema.arrive("migration", 1).await?;
+    schema.wait().await?;
+
+    // Rounds: each worker waits for the other after every step.
+    let training = q.barrier("train-17").ttl(day);
     let wait = Duration::from_secs(600);
-    let step = q.double_barrier("step", 2, "worker-1");
-    match step.enter(wait).await {
-        Ok(()) => compute(),
-        Err(error) if error.code() == Some("barrier-mismatch") => {} // restarted while leaving
-        Err(error) => return Err(error),
-    }
-    step.leave(wait).await?; // only after a success
-
-    let rounds = q.cyclic_barrier("round", 2, "worker-1");
     for round in load_round()..=3 {
         save_round(round);
         compute();
-        let arrived = rounds.arrive(round, wait).await;
-        if let Err(Error::WaitTimeout(_)) = arrived {
-            rounds.abort("worker-1 gave up").await?; // the others fail at once
+        let passed = training.arrive_and_wait("worker-1", 2, round, wait).await;
+        if let Err(Error::WaitTimeout(_)) = passed {
+            // Make the other worker fail too.
+            training.abort("worker-1 gave up").await?;
         }
-        arrived?;
+        passed?;
     }
     // end
 

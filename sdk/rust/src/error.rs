@@ -27,8 +27,7 @@ pub enum Error {
     /// Another client may have the lock or the message. Stop the work.
     #[error("lost: {0}")]
     LockLost(String),
-    /// A barrier or a latch did not open in time. The text says who has arrived, and who is known
-    /// to be missing.
+    /// A barrier didn't open in time. The text says who has arrived and who is known to be missing.
     #[error("the wait is over: {0}")]
     WaitTimeout(String),
     /// No member served the call in time, or the response to a [`Write`](crate::Write) was lost.

@@ -22,8 +22,7 @@ pub mod testing;
 mod wait;
 mod worker;
 
-pub use barrier::latch::Latch;
-pub use barrier::{Barrier, CyclicBarrier, DoubleBarrier};
+pub use barrier::Barrier;
 pub use client::{Builder, Quorate};
 pub use config::{Follow, Item, Publish, Release, Settings};
 pub use counter::Counter;

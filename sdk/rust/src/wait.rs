@@ -1,34 +1,47 @@
-//! The loop in which all barriers and latches wait.
+//! Waiting for a barrier's round to open.
 
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use http::Method;
+use serde::Deserialize;
 
-use crate::client::Quorate;
 use crate::error::{Error, Result, WAIT_TIMEOUT};
 use crate::protocol::encoding::millis;
 use crate::protocol::request::Request;
 use crate::protocol::time::{Limit, POLL_MAX};
+use crate::remote::Remote;
 
-/// A wait for a barrier or a latch. Without a limit, it also waits through an outage.
+type ProgressHook = Box<dyn FnMut(&str) + Send>;
+
+/// A wait for a barrier's round to open. Without a time limit, it keeps waiting through outages.
 ///
-/// After an abort, it fails with the [code](Error::code) `barrier-broken`. If a latch or a cyclic
-/// barrier expires or is deleted meanwhile, the code is `barrier-not-found`.
+/// It fails with the [code](Error::code) `barrier-broken` if the barrier is aborted, and with
+/// `barrier-not-found` if the barrier expires or is deleted during the wait.
 #[must_use = "a call does nothing until you await it"]
 pub struct Wait {
-    client: Quorate,
-    request: Request,
+    barrier: Remote,
+    round: u64,
+    arrival: Option<Request>,
     at_most: Duration,
-    on_progress: Box<dyn FnMut(&str) + Send>,
+    on_progress: Option<ProgressHook>,
+}
+
+/// The response to an arrival.
+#[derive(Deserialize)]
+struct Arrived {
+    open: bool,
+    create_revision: u64,
 }
 
 impl Wait {
-    pub(crate) fn new(client: &Quorate, request: Request) -> Self {
+    pub(crate) fn new(barrier: Remote, round: u64, arrival: Option<Request>) -> Self {
         Self {
-            client: client.clone(),
-            request,
+            barrier,
+            round,
+            arrival,
             at_most: Duration::MAX,
-            on_progress: Box::new(|_| {}),
+            on_progress: None,
         }
     }
 
@@ -42,29 +55,48 @@ impl Wait {
     /// Calls `hook` with a text such as "2 of 3 arrived: a, b" when the call begins to wait, and
     /// then every 5 seconds. The hook must not block.
     pub fn on_progress(mut self, hook: impl FnMut(&str) + Send + 'static) -> Self {
-        self.on_progress = Box::new(hook);
+        self.on_progress = Some(Box::new(hook));
         self
     }
 
     async fn run(mut self, limit: Limit) -> Result<()> {
-        // The first request does not wait, so that the call soon knows which barrier it means. With
-        // that revision, a member sees an opening between two polls, and creates nothing again.
-        let mut wait = Duration::ZERO;
-        let mut create_revision: Option<u64> = None;
+        let transport = &self.barrier.client.context.transport;
+        let mut create_revision = None;
+        let mut timeout_note = "";
+        if let Some(arrival) = self.arrival {
+            let arrived: Arrived = transport.send(arrival).await?.json()?;
+            if arrived.open {
+                return Ok(());
+            }
+            create_revision = Some(arrived.create_revision);
+            timeout_note = "; your arrival still counts";
+        }
+        // The first request returns immediately if we still need something from it: the initial
+        // progress, or the revision that lets the server notice a deletion between two polls.
+        let mut wait = if create_revision.is_none() || self.on_progress.is_some() {
+            Duration::ZERO
+        } else {
+            limit.remaining().min(POLL_MAX)
+        };
         loop {
-            let mut request = self.request.clone().query("wait", &millis(wait));
+            let mut request = self
+                .barrier
+                .request(Method::GET, "")
+                .query("round", &self.round.to_string())
+                .query("wait", &millis(wait));
             if let Some(revision) = create_revision {
                 request = request.query("create_revision", &revision.to_string());
             }
-            let response = self.client.context.transport.send(request.polling(wait));
-            let problem = match response.await {
+            let problem = match transport.send(request.polling(wait)).await {
                 Err(Error::Problem(it)) if it.code.as_deref() == Some(WAIT_TIMEOUT) => it,
                 result => return result.map(drop),
             };
             if limit.is_over() {
-                return Err(Error::WaitTimeout(problem.detail));
+                return Err(Error::WaitTimeout(problem.detail + timeout_note));
             }
-            (self.on_progress)(&problem.detail);
+            if let Some(hook) = &mut self.on_progress {
+                hook(&problem.detail);
+            }
             create_revision = create_revision.or(problem.document["create_revision"].as_u64());
             wait = limit.remaining().min(POLL_MAX);
         }
@@ -77,7 +109,7 @@ impl IntoFuture for Wait {
 
     fn into_future(self) -> Self::IntoFuture {
         let limit = Limit::after(self.at_most);
-        let context = self.client.context.clone();
+        let context = self.barrier.client.context.clone();
         Box::pin(async move { context.waiting(limit, Box::pin(self.run(limit))).await })
     }
 }

@@ -9,8 +9,8 @@ const GROUPS: &[(&str, &[&str])] = &[
     (
         "Recipes",
         &[
-            "list", "lock", "unlock", "elect", "history", "barrier", "latch", "queue", "schedule",
-            "config", "session",
+            "list", "lock", "unlock", "elect", "history", "barrier", "queue", "schedule", "config",
+            "session",
         ],
     ),
     ("Keys", &["get", "put", "del", "txn", "watch", "lease"]),

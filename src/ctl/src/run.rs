@@ -252,7 +252,6 @@ pub(crate) async fn dispatch(context: Context, command: Command) -> Result<(), E
             history::run(context, &kind, &name, at.as_deref()).await
         }
         Command::Recipe(Recipe::Barrier(task)) => barrier::barrier(context, &task).await,
-        Command::Recipe(Recipe::Latch(task)) => barrier::latch(context, &task).await,
         Command::Recipe(Recipe::Config(task)) => config::run(context, &task).await,
         Command::Recipe(Recipe::Queue(task)) => queue::run(context, &task).await,
         Command::Recipe(Recipe::Schedule(task)) => schedule::run(context, &task).await,

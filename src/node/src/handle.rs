@@ -752,13 +752,8 @@ impl Handle {
     ) -> Result<(Revision, recipes::Outcome), Error> {
         let command = match &self.request {
             Some(request) if recipes::Idempotent::is_for(&command) => {
-                let lease = match self.admit_response(&identity, request).await {
-                    Ok(()) => self.lease_for_response(),
-                    // No limit refuses a release, so it runs without storing a response.
-                    Err(_) if recipes::Command::frees(&command.encode()) => model::LeaseId::NONE,
-                    Err(error) => return Err(error),
-                };
-                request.once(&identity, lease, Some(command))
+                self.admit_response(&identity, request).await?;
+                request.once(&identity, self.lease_for_response(), Some(command))
             }
             Some(_) | None => command,
         };

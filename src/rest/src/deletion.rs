@@ -56,38 +56,24 @@ pub(crate) async fn semaphore(
     remove(&rest, &caller, command, &semaphore.url()).await
 }
 
-/// Delete a cyclic barrier. Waiting clients get `barrier-not-found`.
+/// Delete a barrier. Clients that are waiting for it get `barrier-not-found`.
 #[utoipa::path(
     delete,
-    path = "/cyclic-barriers/{name}",
-    operation_id = "deleteCyclicBarrier",
+    path = "/barriers/{name}",
+    operation_id = "deleteBarrier",
     tag = "barriers",
-    params(("name" = String, Path, description = "Its name", example = "step"), IfLock),
-    responses((status = 204, description = "The barrier does not exist"))
+    params(
+        ("name" = String, Path, description = "The barrier name", example = "tests-4711"),
+        IfLock,
+    ),
+    responses((status = 204, description = "The barrier was deleted, or didn't exist"))
 )]
-pub(crate) async fn cyclic_barrier(
+pub(crate) async fn barrier(
     Guarded(rest): Guarded,
     Call(caller, barrier): Call,
 ) -> Result<StatusCode, Problem> {
     let command = participants_removal(KeyRange::prefix(barrier.meta()), None);
     remove(&rest, &caller, command, &barrier.url()).await
-}
-
-/// Delete a latch. Waiting clients get `barrier-not-found`.
-#[utoipa::path(
-    delete,
-    path = "/latches/{name}",
-    operation_id = "deleteLatch",
-    tag = "latches",
-    params(("name" = String, Path, description = "Its name", example = "start"), IfLock),
-    responses((status = 204, description = "The latch does not exist"))
-)]
-pub(crate) async fn latch(
-    Guarded(rest): Guarded,
-    Call(caller, latch): Call,
-) -> Result<StatusCode, Problem> {
-    let command = participants_removal(KeyRange::prefix(latch.meta()), None);
-    remove(&rest, &caller, command, &latch.url()).await
 }
 
 /// Delete a queue. This includes its messages, deliveries and settings.

@@ -59,7 +59,7 @@ static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         session::routes::table(),
         lock::routes::table(),
         election::routes::table(),
-        barrier::routes::table(),
+        barrier::table(),
         counter::table(),
         group::table(),
         queue::table(),

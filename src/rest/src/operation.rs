@@ -101,7 +101,6 @@ struct KeyParams {
 struct Modifiers {
     force: Option<bool>,
     wait: Option<String>,
-    create_revision: Option<String>,
 }
 
 impl Facts {
@@ -176,17 +175,13 @@ impl Operation {
         self.parameters.iter().any(|known| known == name)
     }
 
-    /// The facts for one request. `force` needs the verb `admin`, a wait that continues with
-    /// `create_revision` is a read, and a read without `wait` holds nothing.
+    /// The facts for one request. `force` needs the verb `admin`, and a read without `wait` holds
+    /// nothing.
     pub(crate) fn facts_for(&self, uri: &Uri) -> Facts {
         let modifiers: Modifiers = query::peek(uri).unwrap_or_default();
         let mut facts = self.facts;
         if modifiers.force == Some(true) && self.takes("force") {
             facts.scope_verb = Some("admin");
-        }
-        if modifiers.create_revision.is_some() && self.takes("create_revision") {
-            facts.effect = Effect::Read;
-            facts.audit = Category::Read;
         }
         if facts.effect == Effect::Read && facts.holds == Holds::Waiter && modifiers.wait.is_none()
         {

@@ -36,7 +36,7 @@ pub enum Effect {
     Read,
     /// It may change something.
     Write,
-    /// It frees a claim, a barrier, a delivery or a session, for which other clients may wait.
+    /// It frees a claim, a delivery or a session, for which other clients may wait.
     Free,
     /// It keeps a lease or a session alive.
     Keepalive,

@@ -343,25 +343,20 @@ async fn single(q: &Quorate, c: &Command) -> Result<()> {
 }
 
 async fn barrier(q: &Quorate, c: &Command) -> Result<()> {
-    let (name, count, party) = (c.text("name"), c.count("count"), c.text("party"));
-    let wait = c.duration("wait");
-    let mut cyclic = q.cyclic_barrier(name, count, party);
-    let mut double = q.double_barrier(name, count, party);
-    let mut latch = q.latch(name);
+    let (party, count, wait) = (c.text("party"), c.count("count"), c.duration("wait"));
+    let round = c.count("round").into();
+    let mut barrier = q.barrier(c.text("name"));
     if let Some(ttl) = c.get("ttl").map(Duration::from_secs_f64) {
-        (cyclic, double, latch) = (cyclic.ttl(ttl), double.ttl(ttl), latch.ttl(ttl));
+        barrier = barrier.ttl(ttl);
     }
     let (result, event) = match c.verb() {
-        "barrier_hold" => (q.barrier(name).hold().await, "done"),
-        "barrier_release" => (q.barrier(name).release().await, "done"),
-        "barrier_wait" => (q.barrier(name).wait().at_most(wait).await, "passed"),
-        "enter" => (double.enter(wait).await, "entered"),
-        "leave" => (double.leave(wait).await, "left"),
-        "arrive" => (cyclic.arrive(c.count("round").into(), wait).await, "passed"),
-        "barrier_abort" => (cyclic.abort(c.text("reason")).await, "done"),
-        "count_down" => (latch.count_down(count, party).await, "done"),
-        "latch_wait" => (latch.wait().at_most(wait).await, "passed"),
-        "latch_abort" => (latch.abort(c.text("reason")).await, "done"),
+        "barrier_arrive" => (barrier.arrive(party, count).await, "done"),
+        "barrier_wait" => (barrier.wait_for_round(round).at_most(wait).await, "passed"),
+        "barrier_arrive_and_wait" => {
+            let passed = barrier.arrive_and_wait(party, count, round, wait);
+            (passed.await, "passed")
+        }
+        "barrier_abort" => (barrier.abort(c.text("reason")).await, "done"),
         verb => return Err(Error::Invalid(format!("unknown command {verb}"))),
     };
     result.map(|()| c.say(event))

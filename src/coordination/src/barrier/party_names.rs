@@ -13,7 +13,7 @@ use crate::coordinator::Coordinator;
 /// Maximum number of names in each list.
 const NAMES_MAX: usize = 100;
 
-/// Reads the names for `round` from all parties.
+/// Reads which parties have arrived in the current round and which are missing.
 ///
 /// # Errors
 ///
@@ -22,9 +22,8 @@ pub async fn party_names(
     coordinator: &Coordinator,
     caller: &Identity,
     seen: &Seen,
-    round: u64,
 ) -> Result<PartyNames, Error> {
-    read(coordinator, caller, seen, round, PARTIES_MAX as usize).await
+    read(coordinator, caller, seen, PARTIES_MAX as usize).await
 }
 
 /// The names for a timeout in the current round.
@@ -49,7 +48,7 @@ pub(super) async fn for_timeout(
     };
     let cell = coordinator.shared.party_names.cell(&seen.prefix, barrier);
     let first_read = || async move {
-        let names = read(coordinator, caller, seen, barrier.round, limit).await?;
+        let names = read(coordinator, caller, seen, limit).await?;
         let all = names.arrived.iter().chain(&names.missing);
         let memory = coordinator.count_kept(caller, &seen.prefix, all.map(String::len).sum())?;
         Ok::<_, Error>((names, memory))
@@ -57,12 +56,11 @@ pub(super) async fn for_timeout(
     Ok(cell.get_or_try_init(first_read).await?.0.clone())
 }
 
-/// Reads the names for `round` from the first `limit` parties.
+/// Like [`party_names`], but only looks at the first `limit` parties.
 async fn read(
     coordinator: &Coordinator,
     caller: &Identity,
     seen: &Seen,
-    round: u64,
     limit: usize,
 ) -> Result<PartyNames, Error> {
     let mut names = PartyNames::default();
@@ -88,7 +86,7 @@ async fn read(
         let Entry::Key(party) = entry else { continue };
         let list = match barrier.number_in(Some(party)) {
             0 => continue,
-            latest if latest < round => &mut names.missing,
+            latest if latest < barrier.round => &mut names.missing,
             _ => &mut names.arrived,
         };
         if list.len() < NAMES_MAX {

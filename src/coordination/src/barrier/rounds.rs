@@ -1,4 +1,4 @@
-//! The wait for a round of a cyclic barrier or a latch.
+//! Waiting for a barrier's round to open.
 //!
 //! A waiter follows one key, which says which rounds have opened. An open round stays open, so a
 //! waiter can miss any change, or ask another member later. Dropping a wait undoes nothing.
@@ -6,16 +6,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::{Identity, KeyRange, KeyValue, Op, OpResponse, RangeRequest, Revision, TxnRequest};
+use model::{Identity, KeyRange, Op, OpResponse, RangeRequest, Revision, TxnRequest};
 use node::Error;
-use recipes::barrier::{Arrival, Arrive, Barrier, BarrierKeys, Refusal};
+use recipes::barrier::{Barrier, BarrierKeys, Refusal};
 
 use crate::barrier::party_names::for_timeout;
 use crate::barrier::shared_names::PartyNames;
 use crate::coordinator::Coordinator;
 use crate::wait::key_follower::Keys;
 
-/// A cyclic barrier or a latch at a revision.
+/// A barrier as of one revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seen {
     /// Prefix of its keys.
@@ -37,93 +37,17 @@ pub enum Waited {
     Refused(Refusal),
 }
 
-/// What a request waits for.
-struct Goal {
-    round: u64,
-    /// The barrier that it means. Without one, it means the first that it sees.
-    create_revision: Option<Revision>,
+/// What a request is waiting for.
+#[derive(Clone, Copy, Debug)]
+pub struct Goal {
+    /// The round that has to open, counted from 1.
+    pub round: u64,
+    /// Pins the wait to one barrier, so that a later barrier with the same name can't satisfy it.
+    /// If unset, the wait is pinned to the first barrier it sees, and a missing barrier is closed.
+    pub create_revision: Option<Revision>,
 }
 
-/// Records an arrival, and waits until its round opens, at most for `wait`.
-///
-/// # Errors
-///
-/// Those of [`node::Handle::run`] and [`Coordinator::wait_until`]. The arrival may count despite
-/// an error, and a repetition is safe.
-pub async fn arrive(
-    coordinator: &Coordinator,
-    caller: &Identity,
-    arrive: Arrive,
-    wait: Duration,
-) -> Result<Waited, Error> {
-    let goal = Goal {
-        round: arrive.round,
-        create_revision: None,
-    };
-    let prefix = arrive.prefix.clone();
-    let seen = match coordinator.handle.run(caller.clone(), arrive).await? {
-        (revision, Ok(barrier)) => Seen {
-            prefix,
-            barrier: Some(barrier),
-            revision,
-        },
-        (_, Err(refusal)) => return Ok(Waited::Refused(refusal)),
-    };
-    goal.wait(coordinator, caller, seen, wait).await
-}
-
-/// Continues the wait of an earlier arrival at the barrier with `create_revision`. It only reads.
-///
-/// # Errors
-///
-/// Those of [`Coordinator::wait_until`].
-pub async fn wait_again(
-    coordinator: &Coordinator,
-    caller: &Identity,
-    arrive: Arrive,
-    create_revision: Revision,
-    wait: Duration,
-) -> Result<Waited, Error> {
-    let party = Some(arrive.party.as_str());
-    let (seen, party) = read_with(coordinator, caller, arrive.prefix, party).await?;
-    if let Some(barrier) = &seen.barrier
-        && barrier.create_revision == create_revision
-    {
-        match barrier.admit(arrive.count, arrive.round, party.as_ref()) {
-            Ok(Arrival::Repeated) => {}
-            Ok(Arrival::New) => return Ok(Waited::Refused(barrier.mismatch(party.as_ref()))),
-            Err(refusal) => return Ok(Waited::Refused(refusal)),
-        }
-    }
-    let goal = Goal {
-        round: arrive.round,
-        create_revision: Some(create_revision),
-    };
-    goal.wait(coordinator, caller, seen, wait).await
-}
-
-/// Waits until a latch opens, at most for `wait`. Without `create_revision`, an absent latch is
-/// closed.
-///
-/// # Errors
-///
-/// Those of [`Coordinator::wait_until`].
-pub async fn wait_for_latch(
-    coordinator: &Coordinator,
-    caller: &Identity,
-    prefix: Bytes,
-    create_revision: Option<Revision>,
-    wait: Duration,
-) -> Result<Waited, Error> {
-    let seen = read(coordinator, caller, prefix).await?;
-    let goal = Goal {
-        round: 1,
-        create_revision,
-    };
-    goal.wait(coordinator, caller, seen, wait).await
-}
-
-/// Reads a cyclic barrier or a latch linearizably.
+/// Reads a barrier linearizably.
 ///
 /// # Errors
 ///
@@ -133,23 +57,11 @@ pub async fn read(
     caller: &Identity,
     prefix: Bytes,
 ) -> Result<Seen, Error> {
-    Ok(read_with(coordinator, caller, prefix, None).await?.0)
-}
-
-/// Reads a barrier and the key of one party at the same revision.
-async fn read_with(
-    coordinator: &Coordinator,
-    caller: &Identity,
-    prefix: Bytes,
-    party: Option<&str>,
-) -> Result<(Seen, Option<KeyValue>), Error> {
     let keys = BarrierKeys(&prefix);
     let txn = TxnRequest {
         success: [keys.barrier(), keys.progress()]
-            .into_iter()
-            .chain(party.map(|name| keys.party(name)))
             .map(|key| Op::Range(RangeRequest::new(KeyRange::Single(key))))
-            .collect(),
+            .into(),
         ..TxnRequest::default()
     };
     // On the heap, because many requests wait.
@@ -158,16 +70,21 @@ async fn read_with(
         Some(OpResponse::Range(range)) => range.kvs.first(),
         _ => None,
     };
-    let seen = Seen {
+    Ok(Seen {
         prefix,
         barrier: Barrier::parse(found(0), found(1)),
         revision: read.revision,
-    };
-    Ok((seen, found(2).cloned()))
+    })
 }
 
 impl Goal {
-    async fn wait(
+    /// Waits up to `wait` for the round to open, starting from `seen`, which comes from [`read`] or
+    /// from the outcome of an arrival.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Coordinator::wait_until`]. Waiting changes nothing, so it's safe to retry.
+    pub async fn wait(
         mut self,
         coordinator: &Coordinator,
         caller: &Identity,

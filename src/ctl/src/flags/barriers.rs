@@ -1,92 +1,72 @@
-//! Flags of the commands `barrier` and `latch`.
+//! Flags for the `barrier` command.
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 use model::go_duration;
 
-/// The default of `--command-timeout` for these commands. A count-down that an outage fails would
-/// leave all its waiters blocked.
+/// The default `--command-timeout` for barriers. It's long because an arrival that gives up during
+/// an outage would leave every waiter blocked.
 pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
 
-pub(super) const HELP: &str = "In an outage, a wait retries until --wait is over. The other \
-    commands retry for --command-timeout, whose default here is 5m.\n\nExit codes: 0 done, or open; \
-    124 not open in time; 7 expired or deleted meanwhile; 8 aborted, full, or another count, \
-    round or kind; 128 invalid argument; 128+N signal N; others: the request failed.";
+pub(super) const HELP: &str = "During an outage, commands that wait keep retrying until --wait \
+    runs out. The others retry for --command-timeout, which defaults to 5m here.\n\nExit codes: 0 \
+    success; 124 the round didn't open in time; 7 the barrier expired or was deleted; 8 it was \
+    aborted, is full, or expects a different count or round; 128 invalid argument; 128+N signal N; \
+    anything else: the request failed.";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Barrier {
-    /// Closes a gate until any client releases it
-    Hold {
-        /// Name of the gate
-        name: String,
-    },
-    /// Opens a gate
-    Release {
-        /// Name of the gate
-        name: String,
-    },
-    /// Waits until a gate is open
+    /// Records that a party has arrived, and optionally waits for the others
     ///
-    /// A gate is also open before its first hold. So if the waiter may start first, as an init
-    /// container does, use "latch wait". At a cyclic barrier, use "barrier arrive"
-    Wait(Waiter),
-    /// Arrives at a cyclic barrier, and waits for the other parties of the round
-    ///
-    /// The arrival still counts after a timeout or a crash. So repeat the command, or run "abort"
-    Arrive {
-        #[command(flatten)]
-        arrival: Arrival,
-        /// Round that this party has reached, from 1
-        #[arg(long, value_name = "N")]
+    /// Use --no-wait to report that a job is done, or --round and --wait to keep workers in step.
+    /// The arrival still counts after a timeout or a crash, so either repeat the command or run
+    /// "barrier abort"
+    Arrive(Arrival),
+    /// Waits until all parties have arrived; a barrier that doesn't exist yet is closed
+    Wait {
+        /// Barrier name
+        name: String,
+        /// Round to wait for
+        #[arg(long, value_name = "N", default_value_t = 1)]
         round: u64,
-        /// Longest wait, such as 10m. Only this timeout shows that another party has died
+        /// How long to wait, such as 10m. Use 0s to check only once [default: no limit]
         #[arg(long, value_name = "DURATION", value_parser = go_duration)]
-        wait: Duration,
+        wait: Option<Duration>,
     },
-    /// Breaks a cyclic barrier for good, so that its parties fail at once
-    Abort(Abort),
+    /// Permanently fails every round that hasn't opened, so that nobody keeps waiting
+    Abort {
+        /// Barrier name
+        name: String,
+        /// Explanation that the waiters will see in their error
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
+    },
 }
 
-#[derive(Debug, Subcommand)]
-pub(crate) enum Latch {
-    /// Records that a party is done, and does not wait
-    CountDown(Arrival),
-    /// Waits until all parties are done; a latch that does not exist yet is closed
-    Wait(Waiter),
-    /// Breaks a closed latch for good, so that its waiters fail at once
-    Abort(Abort),
-}
-
+// Neither mode is the default, because a script that assumed the wrong one would silently run ahead
+// of the other parties, or hang.
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("mode").required(true).args(["no_wait", "wait"])))]
 pub(crate) struct Arrival {
-    /// Name that all parties share. Use a new one for each run, such as build-1742
+    /// Barrier name. Use a new one for each run, such as build-1742
     pub(crate) name: String,
-    /// Name of this party, such as shard-3. It counts once, so keep it after a restart
+    /// Name of this party, such as shard-3. Each name counts once, so keep it across restarts
     #[arg(long)]
     pub(crate) party: String,
-    /// Number of parties; all must name the same
+    /// How many parties open the barrier. Every party must give the same number
     #[arg(long, value_name = "N")]
     pub(crate) count: u32,
-    /// Time from the first arrival until all is deleted, such as 24h [default: never]
+    /// Arrive in round 1 and exit without waiting for the other parties
+    #[arg(long, conflicts_with = "round")]
+    no_wait: bool,
+    /// Round this party has reached, starting at 1. Requires --wait
+    #[arg(long, value_name = "N")]
+    pub(crate) round: Option<u64>,
+    /// How long to wait for the other parties, such as 10m. Requires --round
+    #[arg(long, value_name = "DURATION", value_parser = go_duration, requires = "round")]
+    pub(crate) wait: Option<Duration>,
+    /// Delete the barrier this long after the first arrival, such as 24h [default: never]
     #[arg(long, value_name = "DURATION", value_parser = go_duration)]
     pub(crate) ttl: Option<Duration>,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct Waiter {
-    /// Its name
-    pub(crate) name: String,
-    /// Longest wait, such as 10m; 0s asks once [default: no limit]
-    #[arg(long, value_name = "DURATION", value_parser = go_duration)]
-    pub(crate) wait: Option<Duration>,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct Abort {
-    /// Name that all parties share
-    pub(crate) name: String,
-    /// Reason, which the others get in their error
-    #[arg(long, value_name = "TEXT")]
-    pub(crate) reason: String,
 }

@@ -28,7 +28,7 @@ mod recipes;
 pub(crate) use access::{
     Auth, Permission, Quota, QuotaLimit, QuotaSet, Role, Token, TokenCreate, User, UserAdd, UserGet,
 };
-pub(crate) use barriers::{Abort, Barrier, Latch};
+pub(crate) use barriers::Barrier;
 pub(crate) use cluster::{
     Alarm, Check, Completion, Defrag, Downgrade, Endpoint, EndpointTask, Member, MemberAdd,
     MemberList, Snapshot, Workload,
@@ -335,7 +335,7 @@ pub fn commands(name: &str) -> clap::Command {
     };
     let all = [
         "lock", "elect", "history", "list", "unlock", "config", "queue", "schedule", "session",
-        "barrier", "latch",
+        "barrier",
     ]
     .into_iter()
     .fold(all, add_flag);
@@ -356,7 +356,7 @@ impl Ctl {
         if is_flag("endpoints") && !is_flag("discovery_srv") {
             global.discovery_srv.clear();
         }
-        if matches!(matches.subcommand_name(), Some("barrier" | "latch"))
+        if matches.subcommand_name() == Some("barrier")
             && matches.value_source("command_timeout") == Some(ValueSource::DefaultValue)
         {
             global.command_timeout = barriers::COMMAND_TIMEOUT;

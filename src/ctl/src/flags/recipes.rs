@@ -81,12 +81,9 @@ pub(crate) enum Recipe {
         #[arg(long, value_name = "TIME")]
         at: Option<String>,
     },
-    /// Makes jobs wait at a gate, or for each other in rounds
+    /// Waits for a set of jobs to finish, or keeps workers in step
     #[command(subcommand, after_help = super::barriers::HELP)]
     Barrier(super::Barrier),
-    /// Makes jobs wait until a number of others are done
-    #[command(subcommand, after_help = super::barriers::HELP)]
-    Latch(super::Latch),
     /// Reads and publishes configurations
     #[command(subcommand, after_help = EXIT_CODES)]
     Config(Config),

@@ -253,19 +253,19 @@ async fn roll_out(config: &Config, session: &str) {
 fn documents_have_all_formats_for_people() {
     let show = |json: Value| Document { json, lines };
     let listed = show(
-        json!([{"kind": "locks", "name": "a", "state": {"holder": {"name": "b"}}}, {"kind": "latches"}]),
+        json!([{"kind": "locks", "name": "a", "state": {"holder": {"name": "b"}}}, {"kind": "barriers"}]),
     );
-    let rows = [["locks", "a", "holder (name b)"], ["latches", "", ""]]
+    let rows = [["locks", "a", "holder (name b)"], ["barriers", "", ""]]
         .map(|row| row.map(str::to_owned).to_vec());
     let table = listed.table().unwrap();
     assert_eq!(
         (table.head, table.rows),
         (vec!["kind", "name", "state"], rows.to_vec())
     );
-    let fields = "\"kind\" : \"latches\"\n\n";
+    let fields = "\"kind\" : \"barriers\"\n\n";
     assert!(listed.fields().unwrap().ends_with(fields));
     assert_eq!(
-        show(json!({"kind": "latches"})).fields().as_deref(),
+        show(json!({"kind": "barriers"})).fields().as_deref(),
         Some(fields)
     );
     assert_eq!(show(json!({"on": 1})).table().unwrap().rows, [["on", "1"]]);

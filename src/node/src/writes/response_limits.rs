@@ -106,7 +106,6 @@ impl Handle {
 #[cfg(test)]
 mod tests {
     use model::{Op, PutRequest, RangeRequest, TxnRequest};
-    use recipes::barrier::ReleaseBarrier;
     use recipes::counter::Increment;
 
     use super::*;
@@ -193,14 +192,6 @@ mod tests {
         assert_eq!(refused, Err(Limit::StoredResponses.into()));
         send(&handle, request("a", "first")).await.unwrap();
         send(&handle, request("b", "second")).await.unwrap();
-        let releaser = handle.for_request(request("a", "release"));
-        let release = ReleaseBarrier { key: "n".into() };
-        assert!(releaser.run(Identity::default(), release).await.unwrap().1);
-        assert_eq!(
-            releaser.stored_response(Identity::default()).await,
-            Ok(None)
-        );
-        drop(releaser);
         let stranger = testing::enable_auth(&handle).await;
         let refused = handle
             .admit_response(&stranger, &request("a", "third"))

@@ -41,27 +41,40 @@ export const title = "Queues & more";
 /** @param {number} waiting */
 const waiters = (waiting) => waiting > 0 && `, ${formatCount(waiting)} waiting`;
 
-/** @param {Api["PartyBarrier"]} barrier */
-const barrierSummary = ({
-  arrived,
-  count,
-  round,
-  open,
-  abort_reason: reason,
-}) => [
-  count && [bar(arrived / count), round && `round ${round}: `],
-  count ? `${arrived} of ${count} arrived ` : "nobody has arrived ",
-  open ? tag("open", "good") : reason !== undefined && tag("aborted", "warn"),
-];
+/**
+ * A barrier that has opened and has no later arrivals may well be finished, so
+ * we show it as open rather than as waiting for another round.
+ * @param {Api["BarrierState"]} barrier
+ */
+const isAtRest = ({ open, arrived }) => open && arrived === 0;
 
-/** @param {Api["PartyBarrier"]} barrier */
+/** @param {Api["BarrierState"]} barrier */
+function barrierSummary(barrier) {
+  const { count, round } = barrier;
+  const atRest = isAtRest(barrier);
+  const shownRound = atRest ? round - 1 : round;
+  const arrived = atRest ? (count ?? 0) : barrier.arrived;
+  return [
+    count && [bar(arrived / count), shownRound > 1 && `round ${shownRound}: `],
+    count ? `${arrived} of ${count} arrived ` : "nobody has arrived ",
+    atRest && [tag("open", "good"), " "],
+    barrier.abort_reason !== undefined && tag("aborted", "warn"),
+  ];
+}
+
+/** @param {Api["BarrierState"]} barrier */
 function barrierTerms(barrier) {
   const { arrived, count = 0 } = barrier;
+  const missing = partyNames(count - arrived, barrier.missing_parties);
   return {
     State: barrierSummary(barrier),
-    "Reason of the abort": barrier.abort_reason,
-    Arrived: partyNames(arrived, barrier.arrived_parties),
-    Missing: partyNames(count - arrived, barrier.missing_parties),
+    "Abort reason": barrier.abort_reason,
+    ...(isAtRest(barrier)
+      ? { Parties: missing }
+      : {
+          Arrived: partyNames(arrived, barrier.arrived_parties),
+          Missing: missing,
+        }),
   };
 }
 
@@ -113,10 +126,7 @@ const summaries = {
   ],
   /** @param {Api["GroupSummary"]} group */
   groups: ({ size }) => plural(size, "member"),
-  /** @param {Api["BarrierState"]} barrier */
-  barriers: ({ held }) => (held ? "closed" : "open"),
-  "cyclic-barriers": barrierSummary,
-  latches: barrierSummary,
+  barriers: barrierSummary,
   /** @param {Api["Counter"]} counter */
   counters: ({ value }) => h("b", formatCount(value)),
 };
@@ -305,25 +315,11 @@ const timing = ({
 /** @type {Record<string, (state: Json) => Record<string, Child>>} */
 const terms = {
   schedules: timing,
-  "cyclic-barriers": barrierTerms,
-  latches: barrierTerms,
+  barriers: barrierTerms,
 };
 
 /** @type {Record<string, (name: string, path: string, state: Json) => Child>} */
 const actions = {
-  barriers: (name, path, { held }) =>
-    held
-      ? button(
-          "Open",
-          () =>
-            mutate("DELETE", path, undefined, {
-              done: `${name} is open. All that wait continue.`,
-            }),
-          { class: "primary" },
-        )
-      : button("Close", () =>
-          mutate("PUT", path, {}, { done: `${name} is closed.` }),
-        ),
   semaphores: (name, path, { limit }) =>
     button("Change the limit…", () =>
       confirm({

@@ -1,73 +1,57 @@
-//! Barriers: clients wait while a barrier is held.
+//! Barrier operations: arrive, read or wait, and abort.
 //!
-//! A barrier is one key, exactly that of its name, as in etcd's recipe. It has no owner, and stays
-//! until a client releases it.
+//! An arrival with `wait` is simply an arrival followed by the same wait that a GET performs, so a
+//! party whose wait timed out can continue with GET requests.
 
-pub(crate) mod cyclic;
-pub(crate) mod latch;
-pub(crate) mod parties;
-pub(crate) mod routes;
+mod document;
+mod problems;
 
-use axum::body::Body;
+use std::time::Duration;
+
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
-use coordination::{ReadAt, barrier};
-use model::Revision;
-use recipes::Resource;
-use recipes::barrier::{HoldBarrier, HoldOutcome, ReleaseBarrier};
-use serde::Serialize;
-use utoipa::ToSchema;
+use axum::response::Response;
+use coordination::barrier::{self, Goal, Seen, Waited};
+use model::{Identity, Revision};
+use recipes::barrier::{AbortBarrier, Arrive, PARTIES_MAX};
+use recipes::session::OpenSession;
+use recipes::{Resource, ResourceKind};
+use serde::Deserialize;
+use utoipa::{IntoParams, ToSchema};
 
-use crate::lists::{Item, list_of};
-use crate::lock::if_lock::IfLock;
-use crate::problem::{Kind, Problem, ProblemExtensions};
+use crate::barrier::document::BarrierState;
+use crate::deletion;
+use crate::lists::list_of;
+use crate::lock::if_lock::{Guarded, IfLock};
+use crate::operation::Target;
+use crate::problem::{Kind, Problem};
+use crate::request::body::Json;
 use crate::request::call::Call;
 use crate::request::caller::Caller;
-use crate::request::idempotency::{IdempotencyKey, Idempotent};
-use crate::request::query::Query;
+use crate::request::duration::ApiDuration;
+use crate::request::path::PartyPath;
+use crate::request::query::{Positive, Query};
 use crate::request::reply::reply;
-use crate::request::resource::Named;
-use crate::request::wait::BarrierWaitParams;
+use crate::request::wait;
+use crate::routes::{Route, routes};
 use crate::state::Rest;
 
-/// A barrier.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = BarrierState)]
-pub(crate) struct Barrier {
-    /// Its name, namespace and path.
-    #[serde(flatten)]
-    pub(crate) named: Named,
-    /// Whether the barrier is held. Waiting clients continue when it is released.
-    pub(crate) held: bool,
-    /// Store revision at which it was set up; absent while it is not held.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) create_revision: Option<i64>,
-    /// Its key.
-    #[schema(examples("/default/barriers/imports"))]
-    pub(crate) etcd_key: String,
-    /// Store revision of this response.
-    pub(crate) revision: i64,
-}
+const TTL_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 
-impl Barrier {
-    /// The barrier, held since `create_revision` or free.
-    fn new(barrier: &Resource, create_revision: Option<Revision>, revision: Revision) -> Self {
-        Self {
-            named: Named::new(barrier),
-            held: create_revision.is_some(),
-            create_revision: create_revision.map(Revision::get),
-            etcd_key: barrier.etcd_name(),
-            revision: revision.get(),
-        }
-    }
-}
-
-impl Item for Barrier {
-    async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
-        let held = at.key(resource.etcd_name().into()).await?;
-        Ok(held.map(|kv| Self::new(&resource, Some(kv.create_revision), at.revision)))
-    }
+/// The route table for barriers.
+pub(crate) fn table() -> Vec<Route> {
+    [
+        routes! {
+            Target::Resource(ResourceKind::Barriers);
+            arrive: Participants, Write, Waiter, scope "acquire", audit Routine, retry Harmless;
+            show: Readers, Read, Waiter, scope "read", audit Read;
+            abort: Participants, Write, Nothing, scope "acquire", audit Change, retry Harmless;
+            deletion::barrier: Participants, Write, Nothing, scope "acquire", audit Change,
+                retry Never;
+        },
+        list(),
+    ]
+    .concat()
 }
 
 list_of!(
@@ -76,129 +60,268 @@ list_of!(
     "listBarriers",
     "barriers",
     Barriers,
-    Barrier
+    BarrierState
 );
 
-/// Set up a barrier. From now on, clients that wait for it wait until its release.
+/// A party's arrival at a barrier.
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({"count": 2, "ttl": "24h"}))]
+pub(crate) struct ArrivalRequest {
+    /// How many parties must arrive to open a round, from 1 to 4000. Every party must send the same
+    /// number.
+    #[schema(value_type = u32)]
+    count: Option<u32>,
+    /// The round this party has reached. Rounds start at 1, which is the default.
+    round: Option<u64>,
+    /// If this request creates the barrier, how long to keep it, from `1s` to `720h`. By default, a
+    /// barrier stays until you delete it.
+    ttl: Option<ApiDuration>,
+}
+
+/// A request to abort a barrier.
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({"reason": "the input is corrupt"}))]
+pub(crate) struct BarrierAbortRequest {
+    /// An explanation that other clients will see in their errors. It's truncated to 1024 bytes.
+    #[schema(value_type = String)]
+    reason: Option<String>,
+    /// If this request creates the barrier, how long to keep it, from `1s` to `720h`. By default, a
+    /// barrier stays until you delete it.
+    ttl: Option<ApiDuration>,
+}
+
+// Unlike elsewhere in the API, `wait=0s` differs from no `wait`: it fails if the round is closed.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct RoundWaitParams {
+    /// How long to wait for the round to open, from `0s` to `10m`. With `wait`, a 200 response
+    /// always means the round is open. Without it, the request returns immediately; check `open`
+    #[param(value_type = Option<String>)]
+    wait: Option<ApiDuration>,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct GoalParams {
+    /// The round to check or wait for. Defaults to 1
+    #[param(value_type = Option<i64>)]
+    round: Option<Positive>,
+    /// The `create_revision` from your arrival or an earlier timeout. The wait then fails if that
+    /// barrier has since been deleted or replaced. Requires `wait`
+    #[param(value_type = Option<i64>)]
+    create_revision: Option<Positive>,
+}
+
+impl RoundWaitParams {
+    fn duration(&self) -> Result<Option<Duration>, Problem> {
+        self.wait.map(|_| wait::in_body(self.wait)).transpose()
+    }
+}
+
+/// Arrive at a barrier. Add `wait` to block until the other parties have arrived too.
+///
+/// The first arrival creates the barrier, and the first `count` names to arrive are its parties.
+/// Each party counts once per round, so it's safe to retry. A timeout doesn't undo the arrival.
 #[utoipa::path(
     put,
-    path = "/barriers/{name}",
-    operation_id = "holdBarrier",
+    path = "/barriers/{name}/parties/{party}",
+    operation_id = "arriveAtBarrier",
     tag = "barriers",
     params(
         (
             "name" = String,
             Path,
-            description = "Its name; a slash in it is written %2F",
-            example = "imports"
+            description = "The barrier name. Use a new one for each run",
+            example = "tests-4711"
         ),
-        IfLock, IdempotencyKey,
+        (
+            "party" = String,
+            Path,
+            description = "The party name, which must stay the same across restarts",
+            example = "shard-1"
+        ),
+        RoundWaitParams,
+        IfLock,
     ),
+    request_body = ArrivalRequest,
     responses(
-        (status = 201, description = "Held since this request", body = Barrier),
-        (status = 200, description = "Held already", body = Barrier),
+        (
+            status = 200,
+            description = "The arrival was recorded. If you sent `wait`, the round is open",
+            body = BarrierState
+        ),
+        (status = 404, description = "`barrier-not-found`: it was deleted or expired while waiting"),
+        (
+            status = 409,
+            description = "`wait-timeout`: some parties are still missing; or `barrier-broken`, \
+                `barrier-full`, `barrier-mismatch`"
+        ),
     )
 )]
-pub(crate) async fn hold(
-    Call(caller, barrier): Call,
-    Idempotent(rest, _): Idempotent<Body>,
+pub(crate) async fn arrive(
+    Guarded(rest): Guarded,
+    caller: Caller,
+    PartyPath { resource, party }: PartyPath,
+    Query(params): Query<RoundWaitParams>,
+    Json(request): Json<ArrivalRequest>,
 ) -> Result<Response, Problem> {
-    let hold = HoldBarrier {
-        key: barrier.etcd_name().into(),
+    let wait = params.duration()?;
+    let count = request
+        .count
+        .filter(|count| (1..=PARTIES_MAX).contains(count))
+        .ok_or_else(|| Problem::invalid(format!("count must be between 1 and {PARTIES_MAX}")))?;
+    let round = request.round.unwrap_or(1);
+    if round == 0 {
+        return Err(Problem::invalid("round must be at least 1"));
+    }
+    let arrive = Arrive {
+        prefix: resource.meta(),
+        party,
+        count,
+        round,
+        ttl: lease(&rest, request.ttl)?,
     };
-    let (revision, outcome) = rest
-        .handle()
-        .run(caller.0, hold)
-        .await
-        .map_err(Problem::from_write_error)?;
-    let HoldOutcome {
-        create_revision,
-        is_new,
-    } = outcome;
-    let status = if is_new {
-        StatusCode::CREATED
-    } else {
-        StatusCode::OK
+    let arrived = rest.handle().run(caller.identity(), arrive).await;
+    let (revision, outcome) = arrived.map_err(Problem::from_write_error)?;
+    let barrier = outcome.map_err(|refusal| problems::rejected(&resource, Some(count), refusal))?;
+    let Some(wait) = wait else {
+        let state = BarrierState::new(&resource, Some(&barrier), round, revision);
+        return Ok(reply(StatusCode::OK, revision, [], &state));
     };
-    Ok(reply(
-        status,
+    let goal = Goal {
+        round,
+        create_revision: None,
+    };
+    let seen = Seen {
+        prefix: resource.meta(),
+        barrier: Some(barrier),
         revision,
-        [],
-        &Barrier::new(&barrier, Some(create_revision), revision),
-    ))
+    };
+    wait_for_round(&rest, &caller, &resource, goal, seen, wait)
+        .await
+        .map_err(|problem| match problem.kind() {
+            Kind::WaitTimeout => problem.with_note("your arrival still counts"),
+            _ => problem,
+        })
 }
 
-/// Get a barrier. With `wait`, the request succeeds only if the barrier is or becomes free.
+/// Get or wait for a barrier. A barrier that doesn't exist yet is closed.
+///
+/// You don't have to be a party to wait. Without `wait`, the response also lists which parties have
+/// arrived in the current round and which are missing.
 #[utoipa::path(
     get,
     path = "/barriers/{name}",
     operation_id = "getBarrier",
     tag = "barriers",
     params(
-        ("name" = String, Path, description = "Its name", example = "imports"),
-        BarrierWaitParams,
+        ("name" = String, Path, description = "The barrier name", example = "tests-4711"),
+        RoundWaitParams,
+        GoalParams,
     ),
     responses(
-        (status = 200, description = "The barrier; with `wait`, it has been free", body = Barrier),
+        (
+            status = 200,
+            description = "The barrier. If you sent `wait`, the round is open",
+            body = BarrierState
+        ),
+        (status = 404, description = "`barrier-not-found`: it was deleted or expired while waiting"),
         (
             status = 409,
-            description = "`wait-timeout`: the barrier is still held; or `barrier-mismatch`: the \
-                name is that of a cyclic barrier or a latch"
+            description = "`wait-timeout`: some parties are still missing; or `barrier-broken`"
         ),
     )
 )]
 pub(crate) async fn show(
     State(rest): State<Rest>,
     caller: Caller,
-    barrier: Resource,
-    Query(params): Query<BarrierWaitParams>,
+    resource: Resource,
+    Query((wait, params)): Query<(RoundWaitParams, GoalParams)>,
 ) -> Result<Response, Problem> {
-    let wait = params.of_read()?;
-    let free = barrier::wait_until_free(
-        &rest.coordinator,
-        &caller,
-        &barrier,
-        params.create_revision(),
-        wait.unwrap_or_default(),
-    );
-    let seen = rest
-        .unless_stopping(free)
-        .await?
+    let wait = wait.duration()?;
+    let goal = Goal {
+        round: params.round.map_or(1, Positive::unsigned),
+        create_revision: params.create_revision.map(|number| Revision::new(number.0)),
+    };
+    // This client meant to wait, and would mistake a 200 for an open round.
+    if goal.create_revision.is_some() && wait.is_none() {
+        return Err(Problem::invalid("create_revision requires wait"));
+    }
+    let seen = barrier::read(&rest.coordinator, &caller, resource.meta())
+        .await
         .map_err(Problem::from_read_error)?;
-    if wait.is_some() && !seen.was_held {
-        parties::check_kind(&rest, &caller, &barrier).await?;
+    if let Some(wait) = wait {
+        return wait_for_round(&rest, &caller, &resource, goal, seen, wait).await;
     }
-    let state = Barrier::new(&barrier, seen.held_since, seen.revision);
-    if wait.is_some() && !seen.has_passed {
-        let timeout = Problem::new(Kind::WaitTimeout, "the barrier is still held");
-        return Err(timeout.seen_at(seen.revision).with(ProblemExtensions {
-            create_revision: state.create_revision,
-            ..ProblemExtensions::default()
-        }));
-    }
+    let names = barrier::party_names(&rest.coordinator, &caller, &seen)
+        .await
+        .map_err(Problem::from_read_error)?;
+    let state = BarrierState::new(&resource, seen.barrier.as_ref(), goal.round, seen.revision);
+    let state = state.with_names(names);
     Ok(reply(StatusCode::OK, seen.revision, [], &state))
 }
 
-/// Release a barrier. All waiting clients continue.
+/// Abort a barrier. Any round that hasn't opened yet fails permanently with `barrier-broken`.
 #[utoipa::path(
-    delete,
-    path = "/barriers/{name}",
-    operation_id = "releaseBarrier",
+    post,
+    path = "/barriers/{name}/abort",
+    operation_id = "abortBarrier",
     tag = "barriers",
     params(
-        ("name" = String, Path, description = "Its name", example = "imports"),
-        IfLock, IdempotencyKey,
+        ("name" = String, Path, description = "The barrier name", example = "tests-4711"),
+        IfLock,
     ),
-    responses((status = 204, description = "The barrier is free"))
+    request_body = BarrierAbortRequest,
+    responses((status = 200, description = "The barrier was aborted", body = BarrierState))
 )]
-pub(crate) async fn release(
-    Call(caller, barrier): Call,
-    Idempotent(rest, _): Idempotent<Body>,
+pub(crate) async fn abort(
+    Guarded(rest): Guarded,
+    Call(caller, resource): Call,
+    Json(request): Json<BarrierAbortRequest>,
 ) -> Result<Response, Problem> {
-    let key = barrier.etcd_name().into();
-    rest.handle()
-        .run(caller.0, ReleaseBarrier { key })
-        .await
-        .map_err(Problem::from_write_error)?;
-    Ok(StatusCode::NO_CONTENT.into_response())
+    let missing = || Problem::invalid("reason is required, so that other clients can see why");
+    let abort = AbortBarrier {
+        prefix: resource.meta(),
+        reason: request.reason.ok_or_else(missing)?,
+        ttl: lease(&rest, request.ttl)?,
+    };
+    let aborted = rest.handle().run(caller.0, abort).await;
+    let (revision, outcome) = aborted.map_err(Problem::from_write_error)?;
+    let barrier = outcome.map_err(|refusal| problems::rejected(&resource, None, refusal))?;
+    let state = BarrierState::new(&resource, Some(&barrier), 1, revision);
+    Ok(reply(StatusCode::OK, revision, [], &state))
+}
+
+/// Succeeds only if the round opens within `wait`.
+async fn wait_for_round(
+    rest: &Rest,
+    caller: &Identity,
+    resource: &Resource,
+    goal: Goal,
+    seen: Seen,
+    wait: Duration,
+) -> Result<Response, Problem> {
+    let waited = rest
+        .unless_stopping(goal.wait(&rest.coordinator, caller, seen, wait))
+        .await?;
+    match waited.map_err(Problem::from_read_error)? {
+        Waited::Open(seen) => {
+            let state =
+                BarrierState::new(resource, seen.barrier.as_ref(), goal.round, seen.revision);
+            Ok(reply(StatusCode::OK, seen.revision, [], &state))
+        }
+        Waited::Timeout(seen, names) => Err(problems::timeout(&seen, goal.round, names)),
+        Waited::Refused(refusal) => Err(problems::rejected(resource, None, refusal)),
+    }
+}
+
+/// The lease that implements `ttl`, rounded up to whole seconds.
+fn lease(rest: &Rest, ttl: Option<ApiDuration>) -> Result<Option<OpenSession>, Problem> {
+    let Some(ttl) = ttl else { return Ok(None) };
+    let ttl = ttl.within("ttl", Duration::from_secs(1), TTL_MAX)?;
+    let seconds = ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0);
+    let lease = rest.handle().leases().new_lease(seconds.cast_signed());
+    lease.map(Some).map_err(Problem::from_write_error)
 }

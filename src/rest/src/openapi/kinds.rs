@@ -3,7 +3,7 @@
 
 use recipes::ResourceKind;
 use utoipa::openapi::OpenApi;
-use utoipa::openapi::tag::{Tag, TagBuilder};
+use utoipa::openapi::tag::TagBuilder;
 
 /// The groups that most readers come for, in their order.
 const FIRST: [&str; 4] = ["locks", "elections", "configuration", "sessions"];
@@ -12,31 +12,15 @@ const FIRST: [&str; 4] = ["locks", "elections", "configuration", "sessions"];
 /// by the extension `x-provisional`.
 const PROVISIONAL: [&str; 4] = ["queues", "schedules", "groups", "counters"];
 
-/// Describes the groups of recipes, and orders and titles all groups. Recipes are in the order of
-/// the kinds. The tag of a kind is that of its list. Kinds with the same tag share a description.
+/// Describes the groups of recipes, and orders and titles all groups. Recipes appear in the order of
+/// their kinds, and each kind's tag is its folder name.
 pub(crate) fn add_tags(api: &mut OpenApi) {
-    let mut tags: Vec<Tag> = Vec::new();
-    for kind in ResourceKind::ALL {
-        let path = api
-            .paths
-            .paths
-            .get(&format!("/{}", kind.folder()))
-            .and_then(|path| path.get.as_ref());
-        let name = path
-            .and_then(|list| list.tags.as_ref()?.first())
-            .expect("each kind has a list with a tag");
-        match tags.iter_mut().find(|tag| tag.name == *name) {
-            Some(tag) => {
-                *tag.description.get_or_insert_default() += &format!(" {}", kind.description())
-            }
-            None => tags.push(
-                TagBuilder::new()
-                    .name(name)
-                    .description(Some(kind.description()))
-                    .build(),
-            ),
-        }
-    }
+    let mut tags = Vec::from(ResourceKind::ALL.map(|kind| {
+        TagBuilder::new()
+            .name(kind.folder())
+            .description(Some(kind.description()))
+            .build()
+    }));
     tags.extend(api.tags.take().unwrap_or_default());
     tags.sort_by_key(|tag| {
         let position = FIRST.iter().position(|name| *name == tag.name);
@@ -88,16 +72,14 @@ mod tests {
         let rows = ResourceKind::ALL.map(|kind| {
             let (name, need) = kind.name_and_need();
             let (article, name) = name.split_once(' ').unwrap();
-            let (page, anchor) = match kind {
-                ResourceKind::RwLocks => ("lock/read-write", ""),
-                ResourceKind::Semaphores => ("lock/semaphore", ""),
-                ResourceKind::CyclicBarriers => ("barrier", "#cyclic-barrier"),
-                ResourceKind::Latches => ("barrier", "#countdown-latch"),
-                _ => (name, ""),
+            let page = match kind {
+                ResourceKind::RwLocks => "lock/read-write",
+                ResourceKind::Semaphores => "lock/semaphore",
+                _ => name,
             };
             let page = format!("recipes/{page}.md");
             let address = if docs.join(&page).exists() {
-                format!(" ([{page}]({page}{anchor}))")
+                format!(" ([{page}]({page}))")
             } else {
                 format!(", `/v1/{}/{{name}}`", kind.folder())
             };

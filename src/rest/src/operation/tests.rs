@@ -132,7 +132,6 @@ fn keepalives_and_releases_are_exempt_from_rates() {
         "DELETE /v1/rw-locks/a/claims/1f",
         "DELETE /v1/semaphores/a/claims/1f",
         "DELETE /v1/elections/a/candidates/1f",
-        "DELETE /v1/barriers/a",
         "DELETE /v1/groups/a/members/1f",
         "DELETE /v1/queues/a/claims/7.8",
         "POST /v1/queues/a/claims/7.8/nack",

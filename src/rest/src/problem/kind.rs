@@ -146,23 +146,23 @@ problems! {
         "Another candidate leads, or none. `current_token` is the token of the leader. Nothing was \
          written. Stop all work as the leader.";
     WaitTimeout("wait-timeout", CONFLICT, "The barrier has not opened"):
-        "The barrier, latch or round was still closed at the end of `wait`. An arrival counts all \
-         the same. To wait longer, repeat the request with this problem's `create_revision` as a \
-         parameter.";
+        "The round was still closed when `wait` ran out. If the request was an arrival, the \
+         arrival still counts. To keep waiting, GET the barrier with `wait`, `round`, and the \
+         `create_revision` from this response.";
     BarrierBroken("barrier-broken", CONFLICT, "The barrier was aborted"):
-        "A client has aborted the cyclic barrier or latch, and `detail` has its reason. This is \
-         permanent, so start the next run with a new name.";
+        "A client aborted the barrier before this round opened, and `detail` gives the reason. An \
+         abort is permanent, so use a new barrier name for the next run.";
     BarrierFull("barrier-full", CONFLICT, "The barrier has all its parties"):
-        "The first `count` names are the parties of a cyclic barrier in all rounds. A party must \
-         keep its name after a restart, and each run needs a new barrier. Nothing was written.";
-    BarrierMismatch("barrier-mismatch", CONFLICT, "The request does not fit the barrier"):
-        "All parties must send the same `count`. A party can repeat its `latest_round`, or arrive \
-         in the current round; with `create_revision`, it can only repeat. A gate, a cyclic \
-         barrier and a latch need different names, because a request for one cannot reach the \
-         others. `detail` says what to do. Nothing was written.";
+        "The first `count` names to arrive are the barrier's parties for every round, and this \
+         name isn't one of them. Nothing was written. Keep a party's name the same across \
+         restarts, and use a new barrier name for each run.";
+    BarrierMismatch("barrier-mismatch", CONFLICT, "The arrival doesn't match the barrier"):
+        "Every party must send the same `count`, and can only repeat its `latest_round` or arrive \
+         in the current round. Nothing was written. If you're running a job again from the \
+         start, use a new barrier name.";
     BarrierNotFound("barrier-not-found", NOT_FOUND, "The barrier no longer exists"):
-        "The cyclic barrier or latch has expired or was deleted during the wait, so it is unknown \
-         whether all parties have arrived. Choose a `ttl` that outlasts the whole run.";
+        "The barrier expired or was deleted during the wait, so there's no way to tell whether \
+         every party arrived. Choose a `ttl` that outlasts the whole run.";
     CounterOutOfBounds("counter-out-of-bounds", CONFLICT, "The sum is out of bounds"):
         "The sum is below min, above max, or not a 64-bit number. The counter was not changed.";
     NotANumber("not-a-number", CONFLICT, "The value of the counter's key is not a number"):

@@ -73,10 +73,10 @@ pub(crate) struct ProblemExtensions {
     /// Version of the current release; 0 when there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) current_version: Option<u64>,
-    /// Identifies the barrier, latch or hold of an unfinished wait. Send it to continue the wait.
+    /// Identifies the barrier you were waiting for. Send it with the next GET to keep waiting.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) create_revision: Option<i64>,
-    /// Number of parties of the barrier or latch.
+    /// How many parties the barrier needs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) count: Option<u64>,
     /// Number of parties that have arrived.
@@ -194,8 +194,13 @@ impl Problem {
     /// Names the limit that caused this refusal, and reports it.
     pub(crate) fn by_limit(mut self, limit: node::Limit) -> Self {
         let refusal = server::report_refusal(limit);
-        self.0.detail = format!("{}; {refusal}", self.0.detail);
         self.0.extensions.limit = Some(refusal.name);
+        self.with_note(refusal)
+    }
+
+    /// Appends a clause to `detail`.
+    pub(crate) fn with_note(mut self, note: impl std::fmt::Display) -> Self {
+        self.0.detail = format!("{}; {note}", self.0.detail);
         self
     }
 

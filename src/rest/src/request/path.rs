@@ -31,7 +31,7 @@ pub(crate) struct MemberPath {
     pub(crate) session: SessionId,
 }
 
-/// `…/{kind}/{name}/parties/{party}`: a party of a cyclic barrier or a latch.
+/// `…/{kind}/{name}/parties/{party}`: a party at a barrier.
 pub(crate) struct PartyPath {
     pub(crate) resource: Resource,
     pub(crate) party: String,

@@ -38,10 +38,6 @@ pub(crate) fn advice_for_path(path: &str) -> Option<&'static str> {
     };
     match (folder, segments.next_back()) {
         ("lock-sets", _) => Some(SORTED_LOCKS),
-        ("double-barriers", _) => Some(
-            "a double barrier is two rounds of a cyclic barrier: enter with round 1 and leave with \
-             round 2 of PUT /v1/cyclic-barriers/{name}/parties/{party}",
-        ),
         ("events", None) => Some(
             "lists have no event streams: poll the list, such as /v1/locks, or follow one \
              resource, such as /v1/locks/{name}/events",

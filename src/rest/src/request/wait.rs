@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use axum::extract::Request;
-use model::Revision;
 use recipes::names::SessionId;
 use recipes::session::NoSession;
 use recipes::session::Session;
@@ -13,7 +12,7 @@ use utoipa::IntoParams;
 use crate::problem::{Kind, Problem};
 use crate::request::body::{JSON_BYTES_MAX, read};
 use crate::request::duration::ApiDuration;
-use crate::request::query::{self, Positive};
+use crate::request::query;
 
 /// Longest wait of a request. Proxies rarely allow more than a minute; a client behind a proxy
 /// repeats its request.
@@ -50,43 +49,9 @@ pub(crate) struct WaitParams {
 }
 
 impl WaitParams {
-    /// The checked duration. Zero if the request does not wait.
+    /// The validated duration, or zero if the request doesn't wait.
     pub(crate) fn duration(&self) -> Result<Duration, Problem> {
         in_body(self.wait)
-    }
-}
-
-/// The parameters of a wait at a barrier or a latch.
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct BarrierWaitParams {
-    /// Longest wait, such as `10s`: `0s` to `10m`. An unfinished wait gets 409 `wait-timeout`
-    #[param(value_type = Option<String>)]
-    wait: Option<ApiDuration>,
-    /// To continue a wait: the `create_revision` of its first `wait-timeout`. The request then only
-    /// reads, and notices a release or a deletion in the meantime
-    #[param(value_type = Option<i64>)]
-    create_revision: Option<Positive>,
-}
-
-impl BarrierWaitParams {
-    /// The checked duration. Zero if the request does not wait.
-    pub(crate) fn duration(&self) -> Result<Duration, Problem> {
-        in_body(self.wait)
-    }
-
-    /// The checked duration of a GET; `None` if it only shows the state.
-    pub(crate) fn of_read(&self) -> Result<Option<Duration>, Problem> {
-        match (self.wait, self.create_revision) {
-            (Some(_), _) => self.duration().map(Some),
-            (None, None) => Ok(None),
-            // This client means to wait, and would take 200 for an opening.
-            (None, Some(_)) => Err(Problem::invalid("create_revision needs the parameter wait")),
-        }
-    }
-
-    pub(crate) fn create_revision(&self) -> Option<Revision> {
-        self.create_revision.map(|number| Revision::new(number.0))
     }
 }
 

@@ -107,7 +107,7 @@ async fn a_token_has_its_subject_and_all_rights_while_authentication_is_off() {
         json!([me["authentication"], me["subject"], me["namespace"]]),
         json!([false, "quorate#billing", "pay"])
     );
-    service.succeeds("PUT ns/shop/barriers/b").await;
+    service.succeeds("POST ns/shop/counters/c/increments").await;
     service.succeeds("GET tokens").await;
     member.stop().await;
 }

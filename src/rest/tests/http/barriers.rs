@@ -1,4 +1,4 @@
-//! Barriers of all kinds and latches, with parties that restart, repeat and fail.
+//! Barriers, with parties that restart, retry, and fail.
 
 use futures::future::join_all;
 use http::Method;
@@ -8,18 +8,31 @@ use serde_json::{Value, json};
 use crate::support::{Client, Issuer, RestMember, TestResponse, joined, secured};
 use crate::tenants::User;
 
-const STEP: &str = "/v1/cyclic-barriers/step";
-const LATCH: &str = "/v1/latches/start";
+const STEP: &str = "/v1/barriers/step";
+const TESTS: &str = "/v1/barriers/tests";
 
-/// `party` can end with a query.
-async fn arrive(client: Client, party: &str, count: u32, round: u64) -> TestResponse {
+/// Arrives at `STEP`, and only succeeds if the round opens within `wait`.
+async fn arrive_and_wait(
+    client: Client,
+    party: &str,
+    count: u32,
+    round: u64,
+    wait: &str,
+) -> TestResponse {
     let body = json!({"count": count, "round": round}).to_string();
-    client.put(&format!("{STEP}/parties/{party}"), &body).await
+    let path = format!("{STEP}/parties/{party}?wait={wait}");
+    client.put(&path, &body).await
 }
 
-async fn count_down(client: Client, party: &str) -> TestResponse {
+/// Arrives at `STEP`, and only succeeds if the round is open right away.
+async fn arrive(client: Client, party: &str, count: u32, round: u64) -> TestResponse {
+    arrive_and_wait(client, party, count, round, "0s").await
+}
+
+/// Reports one of two shards as done at `TESTS`.
+async fn finish_shard(client: Client, party: &str) -> TestResponse {
     client
-        .put(&format!("{LATCH}/parties/{party}"), r#"{"count":2}"#)
+        .put(&format!("{TESTS}/parties/{party}"), r#"{"count":2}"#)
         .await
 }
 
@@ -37,45 +50,84 @@ fn timed_out(response: &TestResponse) -> Value {
     problem
 }
 
-/// `path` with the query that continues the wait of `response`.
+/// The URL that continues the timed-out wait of `response`.
 #[track_caller]
-fn continued(path: &str, response: &TestResponse) -> String {
+fn continued(path: &str, round: u64, response: &TestResponse) -> String {
     let created = &timed_out(response)["create_revision"];
-    format!("{path}?wait=1ms&create_revision={created}")
+    format!("{path}?round={round}&wait=1ms&create_revision={created}")
+}
+
+#[track_caller]
+fn assert_mismatch(response: &TestResponse, advice: &str) -> Value {
+    let problem = response.problem(409, "barrier-mismatch");
+    assert!(problem["detail"].to_string().contains(advice), "{problem}");
+    problem
 }
 
 #[tokio::test]
-async fn a_released_barrier_lets_waiting_clients_continue() {
+async fn fan_in_stays_closed_until_every_shard_has_arrived() {
     let member = RestMember::start().await;
     let client = member.client;
-    let path = "/v1/barriers/a";
-    assert_eq!(
-        client.get(&format!("{path}?wait=1m")).await.expect(200)["held"],
-        false,
-        "nothing to wait for"
-    );
-    let held = client.put(path, "").await.expect(201);
-    assert_eq!(
-        (&held["held"], &held["etcd_key"]),
-        (&true.into(), &"/default/barriers/a".into())
-    );
-    assert_eq!(
-        client.put(path, "").await.expect(200)["create_revision"],
-        held["create_revision"]
-    );
-    client.put("/v1/barriers/a0", "").await.expect(201);
-    timed_out(&client.get(&format!("{path}?wait=20ms")).await);
-    assert_eq!(client.get(path).await.expect(200)["held"], true);
-    let waiting = member
-        .long_poll(async move { client.get(&format!("{path}?wait=1m")).await })
+    let poll = format!("{TESTS}?wait=0s");
+    assert!(timed_out(&client.get(&poll).await)["create_revision"].is_null());
+    assert_eq!(client.get(TESTS).await.expect(200)["open"], false);
+    let deployment = member
+        .long_poll(async move { client.get(&format!("{TESTS}?wait=5m")).await })
         .await;
-    client.delete(path).await.expect(204);
-    assert_eq!(
-        joined(waiting).await.expect(200)["held"],
-        false,
-        "a barrier with a longer name does not count"
-    );
-    client.delete(path).await.expect(204);
+    let listed = client.get("/v1/barriers").await.expect(200);
+    assert_eq!(listed["items"], json!([]), "waiting creates nothing");
+    for _attempt in 0..2 {
+        let state = finish_shard(client, "a").await.expect(200);
+        assert_eq!(json!([state["open"], state["arrived"]]), json!([false, 1]));
+    }
+    let again = continued(TESTS, 1, &client.get(&poll).await);
+    assert!(!deployment.is_finished());
+    let state = finish_shard(client, "b").await.expect(200);
+    assert_eq!(json!([state["open"], state["round"]]), json!([true, 2]));
+    assert_eq!(joined(deployment).await.expect(200)["open"], true);
+    client.get(&again).await.expect(200);
+    finish_shard(client, "c").await.problem(409, "barrier-full");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn pod_waits_for_a_migration_that_may_arrive_twice() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let pod = || client.get("/v1/barriers/schema-42?wait=5m");
+    let early = member
+        .long_poll(async move { client.get("/v1/barriers/schema-42?wait=5m").await })
+        .await;
+    assert!(!early.is_finished());
+    for _attempt in 0..2 {
+        let arrival = client.put("/v1/barriers/schema-42/parties/migration", r#"{"count":1}"#);
+        assert_eq!(arrival.await.expect(200)["open"], true);
+    }
+    joined(early).await.expect(200);
+    pod().await.expect(200);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn reader_waits_for_a_later_round() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let third = move |wait| async move { client.get(&format!("{STEP}?round=3&wait={wait}")).await };
+    let reader = member.long_poll(third("5m")).await;
+    for round in 1..=3 {
+        timed_out(&arrive(client, "a", 2, round).await);
+        let detail = timed_out(&third("0s").await)["detail"].to_string();
+        let is_behind = detail.contains(&format!("still in round {round}, where 1 of 2"));
+        assert_eq!(is_behind, round < 3, "{detail}");
+        assert!(!reader.is_finished());
+        arrive(client, "b", 2, round).await.expect(200);
+    }
+    let state = joined(reader).await.expect(200);
+    assert_eq!(json!([state["open"], state["round"]]), json!([true, 4]));
+    for (query, is_open) in [("", true), ("?round=3", true), ("?round=4", false)] {
+        let state = client.get(&format!("{STEP}{query}")).await.expect(200);
+        assert_eq!(json!([state["open"], state["round"]]), json!([is_open, 4]));
+    }
     member.stop().await;
 }
 
@@ -83,12 +135,11 @@ async fn a_released_barrier_lets_waiting_clients_continue() {
 async fn waiting_ends_unmet_when_the_member_stops_and_is_not_met_by_compaction() {
     let member = RestMember::start().await;
     let client = member.client;
-    client.put("/v1/barriers/a", "").await.expect(201);
     let waiting = member
         .long_poll(async move { client.get("/v1/barriers/a?wait=1m").await })
         .await;
     let handle = member.handle();
-    client.put("/v1/barriers/b", "").await.expect(201);
+    finish_shard(client, "a").await.expect(200);
     handle
         .maintenance()
         .compact(Identity::default(), handle.revision(), true)
@@ -101,61 +152,40 @@ async fn waiting_ends_unmet_when_the_member_stops_and_is_not_met_by_compaction()
 }
 
 #[tokio::test]
-async fn a_waiter_misses_no_release_between_its_requests() {
+async fn wrong_count_or_round_is_a_mismatch() {
     let member = RestMember::start().await;
     let client = member.client;
-    let gate = "/v1/barriers/a";
-    client.put(gate, "").await.expect(201);
-    let again = continued(gate, &client.get(&format!("{gate}?wait=0s")).await);
-    timed_out(&client.get(&again).await);
-    client.delete(gate).await.expect(204);
-    client.put(gate, "").await.expect(201);
-    client.get(&again).await.expect(200);
-    member.stop().await;
-}
-
-#[track_caller]
-fn assert_mismatch(response: &TestResponse, advice: &str) {
-    let detail = response.problem(409, "barrier-mismatch")["detail"].to_string();
-    assert!(detail.contains(advice), "{detail}");
-}
-
-#[tokio::test]
-async fn a_wait_or_an_abort_of_the_wrong_kind_is_refused() {
-    let member = RestMember::start().await;
-    let client = member.client;
-    timed_out(&arrive(client, "a", 2, 1).await);
-    count_down(client, "a").await.expect(200);
-    client.put("/v1/barriers/gate", "").await.expect(201);
-    for (name, advice) in [("step", "barrier arrive"), ("start", "quorate latch")] {
-        let gate = format!("/v1/barriers/{name}");
-        assert_mismatch(&client.get(&format!("{gate}?wait=0s")).await, advice);
-        client.get(&gate).await.expect(200);
+    assert_mismatch(&arrive(client, "a", 1, 2).await, "start with round 1");
+    for round in [1, 2, 2] {
+        arrive(client, "a", 1, round).await.expect(200);
     }
-    for (name, advice) in [("gate", "barrier release"), ("start", "quorate latch")] {
-        let path = format!("/v1/cyclic-barriers/{name}/abort");
-        assert_mismatch(&client.post(&path, r#"{"reason":"x"}"#).await, advice);
+    assert_mismatch(&arrive(client, "a", 3, 3).await, "a count of 1, not 3");
+    for older_or_skipped in [1, 4] {
+        let response = arrive(client, "a", 1, older_or_skipped).await;
+        let problem = assert_mismatch(&response, "has reached round 2");
+        assert_eq!(problem["latest_round"], 2);
     }
-
-    // Whatever exists works, also if another kind has its name.
-    let gate = "/v1/barriers/step";
-    client.put(gate, "").await.expect(201);
-    abort(client, STEP).await;
-    abort(client, "/v1/latches/step").await;
-    let again = continued(gate, &client.get(&format!("{gate}?wait=0s")).await);
-    client.delete(gate).await.expect(204);
-    client.get(&again).await.expect(200);
     member.stop().await;
 }
 
 #[tokio::test]
-async fn a_mismatch_says_what_is_wrong() {
+async fn second_run_fails_under_the_same_name_and_works_under_a_new_one() {
     let member = RestMember::start().await;
     let client = member.client;
-    assert_mismatch(&arrive(client, "a", 1, 2).await, "begin with round 1");
-    arrive(client, "a", 1, 1).await.expect(200);
-    assert_mismatch(&arrive(client, "a", 3, 2).await, "the count 1, not 3");
-    assert_mismatch(&arrive(client, "a", 1, 3).await, "has reached round 1");
+    let arrive = async |name: &str, party: &str, round: u64| {
+        let body = json!({"count": 2, "round": round}).to_string();
+        let path = format!("/v1/barriers/{name}/parties/{party}");
+        client.put(&path, &body).await
+    };
+    for name in ["train-17", "train-17-attempt-2"] {
+        for round in [1, 2] {
+            assert_eq!(arrive(name, "a", round).await.expect(200)["open"], false);
+            assert_eq!(arrive(name, "b", round).await.expect(200)["open"], true);
+        }
+        for party in ["a", "b"] {
+            assert_mismatch(&arrive(name, party, 1).await, "use a new barrier name");
+        }
+    }
     member.stop().await;
 }
 
@@ -164,12 +194,15 @@ async fn a_restarted_party_counts_once() {
     let member = RestMember::start().await;
     let client = member.client;
     let crashed = member
-        .long_poll(arrive(client, "a%2F1?wait=5m", 3, 1))
+        .long_poll(arrive_and_wait(client, "a%2F1", 3, 1, "5m"))
         .await;
     crashed.abort();
-    let again = continued("b", &arrive(client, "b", 3, 1).await);
-    let problem = timed_out(&arrive(client, "a%2F1?wait=1ms", 3, 1).await);
-    assert_eq!(problem["detail"], "2 of 3 arrived: a/1, b");
+    let again = continued(STEP, 1, &arrive(client, "b", 3, 1).await);
+    let problem = timed_out(&arrive_and_wait(client, "a%2F1", 3, 1, "1ms").await);
+    assert_eq!(
+        problem["detail"],
+        "2 of 3 arrived: a/1, b; your arrival still counts"
+    );
     assert_eq!([&problem["arrived"], &problem["count"]], [2, 3]);
     assert_eq!(arrive(client, "c", 3, 1).await.expect(200)["round"], 2);
 
@@ -181,7 +214,7 @@ async fn a_restarted_party_counts_once() {
         .compact(Identity::default(), handle.revision(), true)
         .await
         .unwrap();
-    arrive(client, &again, 3, 1).await.expect(200);
+    client.get(&again).await.expect(200);
     member.stop().await;
 }
 
@@ -189,7 +222,8 @@ async fn a_restarted_party_counts_once() {
 async fn a_barrier_of_two_lets_two_of_nine_callers_pass() {
     let member = RestMember::start().await;
     let client = member.client;
-    let call = |party| async move { arrive(client, &format!("{party}?wait=5m"), 2, 1).await };
+    let call =
+        |party| async move { arrive_and_wait(client, &format!("{party}"), 2, 1, "5m").await };
     let mut responses = join_all((0..9).map(call)).await;
     responses.retain(|response| response.status != 200);
     assert_eq!(responses.len(), 7);
@@ -205,9 +239,14 @@ async fn a_timeout_names_a_dead_party_and_its_restart_may_finish() {
     let client = member.client;
     timed_out(&arrive(client, "a", 2, 1).await);
     arrive(client, "b", 2, 1).await.expect(200);
-    let leaving = member.long_poll(arrive(client, "a?wait=5m", 2, 2)).await;
-    let problem = timed_out(&arrive(client, "a?wait=1ms", 2, 2).await);
-    assert_eq!(problem["detail"], "1 of 2 arrived: a; missing: b");
+    let leaving = member
+        .long_poll(arrive_and_wait(client, "a", 2, 2, "5m"))
+        .await;
+    let problem = timed_out(&arrive_and_wait(client, "a", 2, 2, "1ms").await);
+    assert_eq!(
+        problem["detail"],
+        "1 of 2 arrived: a; missing: b; your arrival still counts"
+    );
     for document in [problem, client.get(STEP).await.expect(200)] {
         assert_eq!(document["arrived_parties"], json!(["a"]));
         assert_eq!(document["missing_parties"], json!(["b"]));
@@ -221,11 +260,6 @@ async fn a_timeout_names_a_dead_party_and_its_restart_may_finish() {
         arrive(client, "b", 2, round).await.expect(200);
     }
     joined(leaving).await.expect(200);
-    let reentered = arrive(client, "b", 2, 1).await;
-    assert_eq!(
-        reentered.problem(409, "barrier-mismatch")["latest_round"],
-        2
-    );
     member.stop().await;
 }
 
@@ -237,7 +271,7 @@ async fn a_timeout_finds_the_missing_party_among_hundreds() {
     for (round, end) in [(1, 400), (2, 398)] {
         let arrivals = (100..end).map(|party: u32| {
             let arrive = recipes::barrier::Arrive {
-                prefix: "/default/_meta/cyclic-barriers/step/".into(),
+                prefix: "/default/_meta/barriers/step/".into(),
                 party: party.to_string(),
                 count: 300,
                 round,
@@ -249,7 +283,7 @@ async fn a_timeout_finds_the_missing_party_among_hundreds() {
     }
     // This request keeps the shared names in memory, which must not hide the next arrival.
     let waiting = member
-        .long_poll(arrive(client, "100?wait=5m", 300, 2))
+        .long_poll(arrive_and_wait(client, "100", 300, 2, "5m"))
         .await;
     let problem = timed_out(&arrive(client, "101", 300, 2).await);
     assert_eq!(problem["missing_parties"], json!(["398", "399"]));
@@ -257,7 +291,7 @@ async fn a_timeout_finds_the_missing_party_among_hundreds() {
     assert_eq!(problem["arrived_parties"].as_array().unwrap().len(), 100);
     let detail = problem["detail"].as_str().unwrap();
     assert!(
-        detail.ends_with("109 and 289 more; missing: 399"),
+        detail.contains("109 and 289 more; missing: 399;"),
         "{detail}"
     );
     arrive(client, "399", 300, 2).await.expect(200);
@@ -269,21 +303,26 @@ async fn a_timeout_finds_the_missing_party_among_hundreds() {
 async fn an_abort_breaks_only_unfinished_rounds() {
     let member = RestMember::start().await;
     let client = member.client;
-    let again = continued("a", &arrive(client, "a", 2, 1).await);
+    let again = continued(STEP, 1, &arrive(client, "a", 2, 1).await);
     arrive(client, "b", 2, 1).await.expect(200);
-    let waiting = member.long_poll(arrive(client, "b?wait=5m", 2, 2)).await;
+    let waiting = member
+        .long_poll(arrive_and_wait(client, "b", 2, 2, "5m"))
+        .await;
     assert_eq!(abort(client, STEP).await["abort_reason"], "no disk");
     let problem = joined(waiting).await.problem(409, "barrier-broken");
     assert_eq!(problem["detail"], "step was aborted: no disk");
-    arrive(client, &again, 2, 1).await.expect(200);
+    client.get(&again).await.expect(200);
     arrive(client, "a", 2, 2)
         .await
         .problem(409, "barrier-broken");
+    arrive(client, "a", 2, 1).await.expect(200);
 
-    abort(client, LATCH).await;
-    count_down(client, "a").await.problem(409, "barrier-broken");
+    assert_eq!(abort(client, TESTS).await["open"], false);
+    finish_shard(client, "a")
+        .await
+        .problem(409, "barrier-broken");
     client
-        .get(&format!("{LATCH}?wait=5m"))
+        .get(&format!("{TESTS}?wait=5m"))
         .await
         .problem(409, "barrier-broken");
     member.stop().await;
@@ -293,33 +332,31 @@ async fn an_abort_breaks_only_unfinished_rounds() {
 async fn a_deleted_or_replaced_barrier_is_not_found() {
     let member = RestMember::start().await;
     let client = member.client;
-    let again = continued("a", &arrive(client, "a", 2, 1).await);
-    let waiting = member.long_poll(arrive(client, "a?wait=5m", 2, 1)).await;
+    let again = continued(STEP, 1, &arrive(client, "a", 2, 1).await);
+    let waiting = member
+        .long_poll(arrive_and_wait(client, "a", 2, 1, "5m"))
+        .await;
     client.delete(STEP).await.expect(204);
     joined(waiting).await.problem(404, "barrier-not-found");
-    arrive(client, &again, 2, 1)
-        .await
-        .problem(404, "barrier-not-found");
+    client.get(&again).await.problem(404, "barrier-not-found");
     assert!(client.get(STEP).await.expect(200)["create_revision"].is_null());
     arrive(client, "a", 1, 1).await.expect(200);
-    arrive(client, &again, 2, 1)
-        .await
-        .problem(404, "barrier-not-found");
+    client.get(&again).await.problem(404, "barrier-not-found");
     member.stop().await;
 }
 
 #[tokio::test]
 #[ignore = "slow: waits for the TTL of a lease"]
-async fn an_expired_latch_is_not_found() {
+async fn wait_fails_when_the_barrier_expires() {
     let member = RestMember::start().await;
     let client = member.client;
-    let latch = client
-        .put(&format!("{LATCH}/parties/a"), r#"{"count":2,"ttl":"1s"}"#)
+    let state = client
+        .put(&format!("{TESTS}/parties/a"), r#"{"count":2,"ttl":"1s"}"#)
         .await
         .expect(200);
     let wait = format!(
-        "{LATCH}?wait=5m&create_revision={}",
-        latch["create_revision"]
+        "{TESTS}?wait=5m&create_revision={}",
+        state["create_revision"]
     );
     for _ in 0..2 {
         client.get(&wait).await.problem(404, "barrier-not-found");
@@ -327,42 +364,6 @@ async fn an_expired_latch_is_not_found() {
     assert_eq!(
         client.get("/v1/kv?prefix=/default/").await.expect(200)["items"],
         json!([])
-    );
-    member.stop().await;
-}
-
-#[tokio::test]
-async fn a_latch_is_closed_while_absent_and_stays_open() {
-    let member = RestMember::start().await;
-    let client = member.client;
-    let poll = format!("{LATCH}?wait=0s");
-    assert!(timed_out(&client.get(&poll).await)["create_revision"].is_null());
-    let waiting = member
-        .long_poll(async move { client.get(&format!("{LATCH}?wait=5m")).await })
-        .await;
-    assert_eq!(
-        client.get("/v1/latches").await.expect(200)["items"],
-        json!([])
-    );
-    for _ in 0..2 {
-        assert_eq!(count_down(client, "a").await.expect(200)["open"], false);
-    }
-    client
-        .put(&format!("{LATCH}/parties/b"), r#"{"count":3}"#)
-        .await
-        .problem(409, "barrier-mismatch");
-    let again = continued(LATCH, &client.get(&poll).await);
-    count_down(client, "b").await.expect(200);
-    assert_eq!(joined(waiting).await.expect(200)["open"], true);
-    assert!(abort(client, LATCH).await["abort_reason"].is_null());
-    assert_eq!(
-        count_down(client, "surplus").await.expect(200)["arrived"],
-        2
-    );
-    client.get(&again).await.expect(200);
-    assert_eq!(
-        client.get(LATCH).await.expect(200)["arrived_parties"],
-        json!(["a", "b"])
     );
     member.stop().await;
 }
@@ -378,21 +379,19 @@ async fn quotas_count_arrivals_as_writes_and_continued_waits_as_reads() {
             .expect(200)
     };
     limit(r#"{"waiters":0,"keys":3}"#).await;
-    let first = arrive(client, "a?wait=0s", 2, 1).await;
-    let again = continued("a", &first);
-    for (party, policy) in [("a?wait=1s", "waiters"), (&again, "waiters"), ("b", "keys")] {
-        let refused = arrive(client, party, 2, 1)
-            .await
-            .problem(429, "quota-exceeded");
-        assert_eq!(refused["violated-policies"], json!([policy]));
+    let again = continued(STEP, 1, &arrive(client, "a", 2, 1).await);
+    for (response, policy) in [
+        (arrive_and_wait(client, "a", 2, 1, "1s").await, "waiters"),
+        (client.get(&again).await, "waiters"),
+        (arrive(client, "b", 2, 1).await, "keys"),
+    ] {
+        let problem = response.problem(429, "quota-exceeded");
+        assert_eq!(problem["violated-policies"], json!([policy]));
     }
     limit(r#"{"writes_per_second":1}"#).await;
     for _ in 0..10 {
-        timed_out(&arrive(client, &again, 2, 1).await);
+        timed_out(&client.get(&again).await);
     }
-    arrive(client, &continued("b", &first), 2, 1)
-        .await
-        .problem(409, "barrier-mismatch");
     assert_eq!(client.get(STEP).await.expect(200)["arrived"], 1);
     member.stop().await;
 }
@@ -400,30 +399,27 @@ async fn quotas_count_arrivals_as_writes_and_continued_waits_as_reads() {
 /// The lease belongs to the first user, and an ordinary lease takes only 500 keys of others.
 #[tokio::test]
 #[ignore = "slow: signs and checks 600 tokens"]
-async fn six_hundred_users_arrive_at_a_latch_with_a_ttl() {
+async fn six_hundred_users_arrive_at_a_barrier_with_a_ttl() {
     let issuer = Issuer::new("pay");
     let member = secured(issuer.access_tokens()).await;
-    let count_down = async |party: u32, scope| {
+    let arrive = async |party: u32, scope| {
         let user = User::with(&member, issuer.token(&format!("user-{party}"), scope));
-        let path = format!("/v1/ns/pay/latches/start/parties/{party}");
+        let path = format!("/v1/ns/pay/barriers/start/parties/{party}");
         user.call(Method::PUT, &path, r#"{"count":600,"ttl":"1h"}"#)
             .await
     };
     for party in 1..600 {
         assert_eq!(
-            count_down(party, "sync:acquire").await.expect(200)["arrived"],
+            arrive(party, "sync:acquire").await.expect(200)["arrived"],
             party
         );
     }
     for party in [1, 600] {
-        count_down(party, "sync:read")
+        arrive(party, "sync:read")
             .await
             .problem(403, "permission-denied");
     }
-    assert_eq!(
-        count_down(600, "sync:acquire").await.expect(200)["open"],
-        true
-    );
+    assert_eq!(arrive(600, "sync:acquire").await.expect(200)["open"], true);
     member.stop().await;
 }
 
@@ -431,30 +427,15 @@ async fn six_hundred_users_arrive_at_a_latch_with_a_ttl() {
 async fn every_kind_of_synchroniser_can_be_listed() {
     let member = RestMember::start().await;
     let client = member.client;
-    for kind in [
-        "barriers",
-        "cyclic-barriers",
-        "latches",
-        "counters",
-        "groups",
-        "queues",
-    ] {
+    for kind in ["barriers", "counters", "groups", "queues"] {
         assert_eq!(
             client.get(&format!("/v1/{kind}")).await.expect(200)["items"],
             json!([]),
             "{kind}"
         );
     }
-    client.put("/v1/barriers/a%2Fb", "").await.expect(201);
     client
-        .put(
-            "/v1/cyclic-barriers/a%2Fb/parties/a",
-            r#"{"count":1,"round":1}"#,
-        )
-        .await
-        .expect(200);
-    client
-        .put("/v1/latches/a%2Fb/parties/a", r#"{"count":2}"#)
+        .put("/v1/barriers/a%2Fb/parties/a", r#"{"count":2}"#)
         .await
         .expect(200);
     client
@@ -469,14 +450,7 @@ async fn every_kind_of_synchroniser_can_be_listed() {
         .call(Method::POST, "/v1/queues/a%2Fb/messages", &[], "job")
         .await
         .expect(201);
-    for kind in [
-        "barriers",
-        "cyclic-barriers",
-        "latches",
-        "counters",
-        "groups",
-        "queues",
-    ] {
+    for kind in ["barriers", "counters", "groups", "queues"] {
         let resource = client.get(&format!("/v1/{kind}/a%2Fb")).await.expect(200);
         let named = (
             &resource["name"],
@@ -509,33 +483,31 @@ async fn every_kind_of_synchroniser_can_be_listed() {
 async fn invalid_requests_are_refused() {
     let member = RestMember::start().await;
     let client = member.client;
-    for path in [LATCH, "/v1/barriers/a"] {
+    for query in ["create_revision=1", "round=0", "wait=1h"] {
         client
-            .get(&format!("{path}?create_revision=1"))
+            .get(&format!("{STEP}?{query}"))
             .await
             .problem(400, "invalid-request");
     }
-    client
-        .get(&format!("{STEP}?wait=1s"))
-        .await
-        .problem(400, "invalid-request");
     client
         .post(&format!("{STEP}/abort"), "{}")
         .await
         .problem(400, "invalid-request");
     for (path, document) in [
-        (format!("{STEP}/parties/a"), r#"{"count":1}"#),
         (format!("{STEP}/parties/a"), r#"{"count":1,"round":0}"#),
         (
             format!("{STEP}/parties/a?wait=1h"),
             r#"{"count":1,"round":1}"#,
         ),
-        (format!("{LATCH}/parties/a"), "{}"),
-        (format!("{LATCH}/parties/a"), r#"{"count":4001}"#),
-        (format!("{LATCH}/parties/a"), r#"{"count":1,"ttl":"0s"}"#),
-        (format!("{LATCH}/parties/a?wait=1s"), r#"{"count":1}"#),
-        (format!("{LATCH}/parties/%0A"), r#"{"count":1}"#),
-        ("/v1/ns/-/barriers/a".to_owned(), ""),
+        (format!("{TESTS}/parties/a"), "{}"),
+        (format!("{TESTS}/parties/a"), r#"{"count":4001}"#),
+        (format!("{TESTS}/parties/a"), r#"{"count":1,"ttl":"0s"}"#),
+        (
+            format!("{TESTS}/parties/a?wait=1s&create_revision=1"),
+            r#"{"count":1}"#,
+        ),
+        (format!("{TESTS}/parties/%0A"), r#"{"count":1}"#),
+        ("/v1/ns/-/barriers/a/parties/a".to_owned(), r#"{"count":1}"#),
     ] {
         client
             .put(&path, document)

@@ -43,14 +43,10 @@ async fn deleted_resources_leave_no_key() {
         (Method::PUT, "semaphores/a/claims/ID.0123456789abcdef", "{}"),
         (
             Method::PUT,
-            "latches/a/parties/a",
+            "barriers/a/parties/a",
             r#"{"count":2,"ttl":"1h"}"#,
         ),
-        (
-            Method::PUT,
-            "cyclic-barriers/a/parties/a",
-            r#"{"count":1,"round":1}"#,
-        ),
+        (Method::PUT, "barriers/b/parties/a", r#"{"count":1}"#),
         (Method::POST, "configs/shop/prod/releases", baking),
         (Method::PUT, "configs/shop/prod/clients/a", &report),
     ] {
@@ -71,8 +67,8 @@ async fn deleted_resources_leave_no_key() {
         for path in used.into_iter().chain([
             "/v1/counters/a",
             "/v1/queues/a",
-            "/v1/latches/a",
-            "/v1/cyclic-barriers/a",
+            "/v1/barriers/a",
+            "/v1/barriers/b",
         ]) {
             client.delete(path).await.expect(204);
         }

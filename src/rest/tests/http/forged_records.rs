@@ -199,12 +199,12 @@ async fn json_that_needs_too_much_memory_is_not_parsed_at_once() {
     member.stop().await;
 }
 
-/// Writes more parties of the latch `start` than one command deletes.
+/// Writes more parties of the barrier `start` than one command deletes.
 async fn forge_parties(member: &RestMember) {
     for part in 0..42 {
         let put = |number| {
             Op::Put(PutRequest {
-                key: format!("/default/_meta/latches/start/parties/{part}.{number}").into(),
+                key: format!("/default/_meta/barriers/start/parties/{part}.{number}").into(),
                 value: "1".into(),
                 ..PutRequest::default()
             })
@@ -222,23 +222,23 @@ async fn forge_parties(member: &RestMember) {
 }
 
 #[tokio::test]
-async fn forged_parties_neither_open_a_latch_nor_outlast_it() {
+async fn forged_parties_neither_open_a_barrier_nor_outlast_it() {
     let member = RestMember::start().await;
     let client = member.client;
-    let latch = "/v1/latches/start";
-    let parties = "/v1/kv?prefix=/default/_meta/latches/start/&limit=1";
+    let barrier = "/v1/barriers/start";
+    let parties = "/v1/kv?prefix=/default/_meta/barriers/start/&limit=1";
     client
-        .put(&format!("{latch}/parties/a"), r#"{"count":2}"#)
+        .put(&format!("{barrier}/parties/a"), r#"{"count":2}"#)
         .await
         .expect(200);
     forge_parties(&member).await;
-    let state = client.get(latch).await.expect(200);
+    let state = client.get(barrier).await.expect(200);
     assert_eq!(state["open"], false);
     assert_eq!(length(&state["arrived_parties"]), 100);
     let long_reason = format!("2 1\n{}", "x".repeat(100_000));
-    forge(&member, "_meta/latches/start/barrier", &long_reason).await;
-    assert!(client.get(latch).await.expect(200)["abort_reason"].is_null());
-    client.delete(latch).await.expect(204);
+    forge(&member, "_meta/barriers/start/barrier", &long_reason).await;
+    assert!(client.get(barrier).await.expect(200)["abort_reason"].is_null());
+    client.delete(barrier).await.expect(204);
     assert_eq!(client.get(parties).await.expect(200)["items"], json!([]));
     member.stop().await;
 }

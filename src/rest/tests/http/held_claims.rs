@@ -337,7 +337,7 @@ async fn every_write_can_depend_on_a_lock() {
         ),
         (
             Method::PUT,
-            "/v1/latches/start/parties/a",
+            "/v1/barriers/start/parties/a",
             None,
             r#"{"count":3}"#,
         ),

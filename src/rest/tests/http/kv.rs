@@ -323,14 +323,17 @@ async fn a_level_of_the_tree_has_keys_and_folders() {
         level["revision"]
     );
     assert_eq!(client.get(&before).await.expect(200)["folders"], folders);
-    client.put("/v1/barriers/start", "").await.expect(201);
+    client
+        .put("/v1/counters/hits", r#"{"value":1}"#)
+        .await
+        .expect(200);
     let managed = client
         .get("/v1/kv?prefix=/default/&delimiter=/")
         .await
         .expect(200);
     assert_eq!(
         managed["folders"],
-        json!([{"prefix": "/default/barriers/", "keys": 1, "managed": true}])
+        json!([{"prefix": "/default/counters/", "keys": 1, "managed": true}])
     );
     for delimiter in ["", "12345678901234567"] {
         client

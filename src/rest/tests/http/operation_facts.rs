@@ -66,7 +66,7 @@ async fn a_condition_that_would_be_ignored_is_refused() {
     let member = RestMember::start().await;
     let client = member.client;
     for name in ["If-Match", "If-None-Match"] {
-        for kind in ["barriers", "queues", "schedules", "sessions"] {
+        for kind in ["queues", "schedules", "sessions"] {
             for method in [Method::PUT, Method::DELETE] {
                 let path = format!("/v1/{kind}/a");
                 let response = client.call(method, &path, &[(name, "*")], "").await;
@@ -79,7 +79,7 @@ async fn a_condition_that_would_be_ignored_is_refused() {
     let read = client
         .call(Method::GET, "/v1/barriers/a", &cached, "")
         .await;
-    assert_eq!(read.expect(200)["held"], false);
+    assert_eq!(read.expect(200)["open"], false);
     member.stop().await;
 }
 

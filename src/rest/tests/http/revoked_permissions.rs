@@ -183,8 +183,7 @@ async fn every_wait_is_refused(deletes: bool) {
     let (member, svc, guest) = with_guest().await;
     for (path, document) in [
         ("/v1/semaphores/s", r#"{"limit":1}"#),
-        ("/v1/barriers/b", ""),
-        ("/v1/latches/l/parties/a", r#"{"count":2}"#),
+        ("/v1/barriers/l/parties/a", r#"{"count":2}"#),
     ] {
         let made = svc.call(Method::PUT, path, document).await;
         assert!((200..300).contains(&made.status), "{path}: {made:?}");
@@ -216,14 +215,10 @@ async fn every_wait_is_refused(deletes: bool) {
         );
     }
     let arrival = r#"{"count":2,"round":1}"#.to_owned();
-    wait(
-        Method::PUT,
-        "/v1/cyclic-barriers/c/parties/a?wait=10m",
-        arrival,
-    );
+    wait(Method::PUT, "/v1/barriers/c/parties/a?wait=10m", arrival);
     for path in [
         "/v1/barriers/b?wait=10m",
-        "/v1/latches/l?wait=10m",
+        "/v1/barriers/l?wait=10m",
         "/v1/kv/%2Fdefault%2Fk?wait=10m",
     ] {
         wait(Method::GET, path, String::new());

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::{Event, FixedBound, Identity, KeyValue, LeaseId, Rejection};
 use parking_lot::RwLock;
+use recipes::ResourceKind;
 
 use super::role::Role;
 use crate::apply::write_batch::Written;
@@ -50,7 +51,7 @@ pub(crate) fn admit(
         if !counts_for_lease(kv, role) {
             continue;
         }
-        if matches!(role, Role::Metadata(kind) if kind.has_parties()) {
+        if role == Role::Metadata(ResourceKind::Barriers) {
             of_barriers.insert(kv.lease);
         }
         let sum = growth.entry(kv.lease).or_default();

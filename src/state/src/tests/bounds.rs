@@ -216,7 +216,7 @@ fn a_take_fits_with_100_000_messages_and_as_many_holds() {
 #[test]
 fn the_largest_barrier_is_deleted_in_one_revision() {
     let mut harness = secured();
-    let prefix = bytes("/a/_meta/cyclic-barriers/b/");
+    let prefix = bytes("/a/_meta/barriers/b/");
     for party in 0..PARTIES_MAX {
         let arrive = Arrive {
             prefix: prefix.clone(),

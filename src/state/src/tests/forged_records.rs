@@ -163,7 +163,7 @@ fn a_recipe_that_deletes_a_range_is_long_work() {
     put_failure(&mut harness, "a", 1);
     assert_eq!(RUNS.get(), 0);
     harness.ok(recipe(Remove {
-        keys: vec![model::KeyRange::prefix(bytes("/pay/_meta/latches/l/"))],
+        keys: vec![model::KeyRange::prefix(bytes("/pay/_meta/barriers/b/"))],
         ..Remove::default()
     }));
     assert_eq!(RUNS.get(), 1);

@@ -199,12 +199,12 @@ fn only_the_leader_proclaims() {
     ok(&mut harness, &a, proclaim);
 }
 
-const LATCH: &str = "/pay/_meta/latches/l/";
+const BARRIER: &str = "/pay/_meta/barriers/b/";
 
 /// A count-down. The first one grants lease 1.
 fn count_down(party: &str) -> Command {
     let arrive = Arrive {
-        prefix: bytes(LATCH),
+        prefix: bytes(BARRIER),
         party: party.to_owned(),
         count: 3,
         round: 1,
@@ -237,7 +237,7 @@ fn the_lease_of_a_barrier_gives_a_party_no_right() {
 fn no_writer_forges_a_barrier_on_a_lease() {
     let mut harness = secured();
     let writer = writer_of("w", ["/pay/"]);
-    let key = |name| format!("{LATCH}{name}");
+    let key = |name| format!("{BARRIER}{name}");
     ok(&mut harness, &writer, grant(2));
     denied(&mut harness, &writer, put_leased(&key("barrier"), 2));
     ok(&mut harness, &member("a"), count_down("a"));
@@ -257,7 +257,7 @@ fn the_deletion_of_a_barrier_ends_no_lock_on_its_lease() {
         acquire(Session::Existing(lease)),
     );
     let remove = recipes::Remove {
-        keys: vec![model::KeyRange::prefix(bytes(LATCH))],
+        keys: vec![model::KeyRange::prefix(bytes(BARRIER))],
         is_for_participants: true,
         ..recipes::Remove::default()
     };
@@ -853,7 +853,7 @@ fn the_right_to_participate_makes_no_claim_of_another_key() {
 }
 
 #[test]
-fn the_right_to_participate_changes_no_key_without_a_lease_but_a_barrier() {
+fn participant_cannot_change_keys_without_a_lease() {
     let mut harness = secured();
     let who = member("a");
     let key = || bytes("/pay/schedules/db");
@@ -888,21 +888,6 @@ fn the_right_to_participate_changes_no_key_without_a_lease_but_a_barrier() {
     ] {
         denied(&mut harness, &who, recipe(&command));
     }
-    ok(
-        &mut harness,
-        &Identity::cluster(),
-        put("/pay/barriers/b", ""),
-    );
-    ok(
-        &mut harness,
-        &who,
-        recipe(
-            &recipes::barrier::ReleaseBarrier {
-                key: bytes("/pay/barriers/b"),
-            }
-            .into(),
-        ),
-    );
 }
 
 #[test]

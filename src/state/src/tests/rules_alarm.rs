@@ -109,34 +109,6 @@ fn without_space_only_writes_that_add_data_are_refused() {
 }
 
 #[test]
-fn without_space_a_release_runs_unrecorded_but_is_not_repeated() {
-    let mut harness = Harness::in_memory();
-    let release = |record: &'static str| {
-        let release = recipes::barrier::ReleaseBarrier { key: "gate".into() };
-        let once = recipes::Idempotent {
-            record: record.into(),
-            fingerprint: [7; 16],
-            lease: LeaseId::from_internal_number(1),
-            ttl: 60,
-            command: Some(Box::new(release.into())),
-        };
-        Command::Recipe(recipes::Command::from(once).encode())
-    };
-    let count = |harness: &Harness, prefix: &'static str| {
-        let range = model::RangeRequest::new(model::KeyRange::prefix(prefix.into()));
-        harness.reader().range(&range).unwrap().count
-    };
-    harness.ok(release("/a/_requests/ann/old"));
-    harness.ok(put("gate", ""));
-    harness.ok(raise(full()));
-    harness.ok(release("/a/_requests/ann/old"));
-    assert_eq!(count(&harness, "gate"), 1);
-    harness.ok(release("/a/_requests/ann/new"));
-    assert_eq!(count(&harness, "gate"), 0);
-    assert_eq!(count(&harness, "/a/_requests/"), 1);
-}
-
-#[test]
 fn without_space_a_recipe_is_refused_if_it_would_take_some() {
     let mut harness = Harness::in_memory();
     let session = LeaseId::new(9);

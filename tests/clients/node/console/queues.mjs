@@ -28,43 +28,48 @@ async function openDeadLetters(page, space, bodies) {
 }
 
 export const checks = {
-  "barriers and latches show who has arrived, who is missing, and an abort":
-    async (page, space) => {
-      const path = "/cyclic-barriers/step";
-      const arrive = (party, round, wait) =>
-        space.send("PUT", `${path}/parties/${party}?wait=${wait}`, {
-          count: 3,
-          round,
-        });
-      await Promise.all(
-        ["ann", "bob", "cy"].map((party) => arrive(party, 1, "1m")),
-      );
-      for (const party of ["ann", "bob"]) {
-        await assert.rejects(arrive(party, 2, "0s"), /wait-timeout/);
-        await space.send("PUT", `/latches/tests/parties/${party}`, {
-          count: 3,
-        });
-      }
-      await space.open(page, "queues");
-      await page
-        .locator(".row", { hasText: /tests.*2 of 3 arrived/ })
-        .getByRole("link")
-        .click();
-      await details(page).getByText("1 party, not known by name yet").waitFor();
-      await space.open(page, "queues", "cyclic-barriers/step");
-      for (const text of [
-        "round 2: 2 of 3 arrived",
-        /Arrivedann, bob$/,
-        /Missingcy$/,
-      ])
-        await details(page).getByText(text).waitFor();
-      await space.send("POST", `${path}/abort`, { reason: "cy has no disk" });
-      await details(page).getByText("cy has no disk").waitFor();
-      await page
-        .locator(".row", { hasText: "aborted" })
-        .waitFor({ state: "attached" });
-      await picture(page, "barrier");
-    },
+  "barriers show who has arrived, who is missing, and an abort": async (
+    page,
+    space,
+  ) => {
+    const path = "/barriers/step";
+    const arrive = (party, round, wait) =>
+      space.send("PUT", `${path}/parties/${party}?wait=${wait}`, {
+        count: 3,
+        round,
+      });
+    await Promise.all(
+      ["ann", "bob", "cy"].map((party) => arrive(party, 1, "1m")),
+    );
+    for (const party of ["ann", "bob"]) {
+      await assert.rejects(arrive(party, 2, "0s"), /wait-timeout/);
+      await space.send("PUT", `/barriers/tests/parties/${party}`, {
+        count: 3,
+      });
+    }
+    await space.open(page, "queues");
+    await page
+      .locator(".row", { hasText: /tests.*2 of 3 arrived/ })
+      .getByRole("link")
+      .click();
+    await details(page).getByText("1 party, not known by name yet").waitFor();
+    await space.send("PUT", "/barriers/tests/parties/cy", { count: 3 });
+    for (const text of [/3 of 3 arrived open/, /Partiesann, bob, cy$/])
+      await details(page).getByText(text).waitFor();
+    await space.open(page, "queues", "barriers/step");
+    for (const text of [
+      "round 2: 2 of 3 arrived",
+      /Arrivedann, bob$/,
+      /Missingcy$/,
+    ])
+      await details(page).getByText(text).waitFor();
+    await space.send("POST", `${path}/abort`, { reason: "cy has no disk" });
+    await details(page).getByText("cy has no disk").waitFor();
+    await page
+      .locator(".row", { hasText: "aborted" })
+      .waitFor({ state: "attached" });
+    await picture(page, "barrier");
+  },
 
   "dead letters are read, retried and deleted": async (page, space) => {
     const binary = Buffer.from([0xff, 0, 1]);

@@ -44,7 +44,7 @@ async function furnish(page, space) {
     error: script,
   });
   await edit(page, space, "text", "plain");
-  await space.send("POST", "/latches/tests/abort", { reason: script });
+  await space.send("POST", "/barriers/tests/abort", { reason: script });
   const folder = `/${space.name}/kv/`;
   await send(
     "PUT",
@@ -59,7 +59,7 @@ async function furnish(page, space) {
     ["sessions", holder],
     ["queues", "semaphores/workers"],
     ["queues", "schedules/nightly"],
-    ["queues", "latches/tests"],
+    ["queues", "barriers/tests"],
     ["configuration"],
     ["configuration", "shop", "prod", "values", "text"],
     ["configuration", "shop", "prod", "releases", "1"],

@@ -1,9 +1,8 @@
-//! A latch or a round opens only after all parties have sent their arrivals, although parties
-//! crash, restart and repeat. No arrival is lost, and a waiter misses no release of a gate: either
-//! would block the workload, which then fails the check of liveness.
+//! Checks that a round opens only after every party has sent its arrival, even when parties crash,
+//! restart, and retry. A lost arrival would block the workload and fail the liveness check.
 
+use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -16,20 +15,21 @@ use crate::sdk::{Client, Request, Response, number};
 const PARTIES: i64 = 3;
 const ROUNDS: usize = 3;
 
-/// The kind of barrier.
+/// How the workload uses its barriers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    Simple,
-    Latch,
-    Cyclic,
-    /// A cyclic barrier that a client aborts at any moment.
+    /// Parties arrive without waiting, and a reader waits for them.
+    FanIn,
+    /// Parties wait for each other in every round.
+    Rounds,
+    /// Like `Rounds`, but another client aborts the barrier at a random time.
     Aborted,
 }
 
 /// One use of a barrier, with a name of its own.
 struct Run<'a> {
     context: &'a Context,
-    name: String,
+    path: String,
     /// Longer than the simulation, if there is one.
     ttl: Option<&'static str>,
     /// Number of parties that have begun to arrive in each round.
@@ -43,69 +43,42 @@ pub(super) async fn run(context: &Context, kind: Kind) {
         let ttl = other.rng().once_in(2).then_some("24h");
         let run = Run {
             context,
-            name: other.unique(),
+            path: format!("/barriers/{}", other.unique()),
             ttl,
             arrived: Default::default(),
         };
         match kind {
-            Kind::Simple => run.gate(&parties[0], &other).await,
-            Kind::Latch => run.latch(&parties, &other).await,
-            Kind::Cyclic => run.cyclic(&parties, None).await,
-            Kind::Aborted => run.cyclic(&parties, Some(&other)).await,
+            Kind::FanIn => run.fan_in(&parties, &other).await,
+            Kind::Rounds => run.rounds(&parties, &other, None).await,
+            Kind::Aborted => run.rounds(&parties, &other, Some(&other)).await,
         }
         context.reach("rounds");
     }
 }
 
 impl Run<'_> {
-    /// The owner releases the gate only for a moment.
-    async fn gate(&self, owner: &Client, waiter: &Client) {
-        let path = format!("/barriers/{}", self.name);
-        let hold = || Request::put(&path).idempotency_key(owner.unique());
-        owner.send(&hold(), &[200, 201]).await;
-        let request = |query: &str| Request::get(&format!("{path}?{query}"));
-        let first = waiter.send(&request("wait=0s"), &[200, 409]).await;
-        let is_released = AtomicBool::new(false);
-        let release = async {
-            owner.sleep_ms(1, 1500).await;
-            is_released.store(true, Relaxed);
-            let release = Request::delete(&path).idempotency_key(owner.unique());
-            owner.send(&release, &[204]).await;
-            owner.send(&hold(), &[200, 201]).await;
-        };
-        let wait = async {
-            let end = wait_on(waiter, first, request).await;
-            let is_right = end.status == 200 && is_released.load(Relaxed);
-            ensure!(self.context, is_right, "{path} ends early with {end}");
-        };
-        tokio::join!(release, wait);
-    }
-
-    async fn latch(&self, parties: &[Client], waiter: &Client) {
-        let path = &format!("/latches/{}", self.name);
-        let count_downs = parties.iter().map(|party| async move {
+    async fn fan_in(&self, parties: &[Client], reader: &Client) {
+        let arrivals = parties.iter().map(|party| async move {
             party.sleep_ms(0, 1000).await;
-            let request = Request::put(&format!("{path}/parties/{}", party.name))
-                .json(&json!({"count": PARTIES, "ttl": self.ttl}));
+            let request = self.arrival(party, 1, "");
             self.arrived[0].fetch_add(1, Relaxed);
             party.send_late(2, request.clone());
-            let latch = with_crashes(party, || party.send(&request, &[200])).await;
-            self.check_arrivals(1, number(&latch.body["arrived"]));
+            let barrier = with_crashes(party, || party.send(&request, &[200])).await;
+            let counted = match barrier.body["open"] == true {
+                true => PARTIES,
+                false => number(&barrier.body["arrived"]),
+            };
+            self.check_arrivals(1, counted);
         });
-        let wait = async {
-            let request = |query: &str| Request::get(&format!("{path}?{query}"));
-            let end = with_crashes(waiter, || wait(waiter, request)).await;
-            ensure!(self.context, end.status == 200, "{path} ends with {end}");
-            self.check_arrivals(1, PARTIES);
-        };
-        tokio::join!(join_all(count_downs), wait);
-        let latch = waiter.get(path).await;
-        ensure!(self.context, latch["open"] == true, "{latch} has closed");
+        let (_, has_opened) = tokio::join!(join_all(arrivals), self.observe(reader, 1));
+        let barrier = reader.get(&self.path).await;
+        let is_open = has_opened && barrier["open"] == true;
+        ensure!(self.context, is_open, "{barrier} should be open");
     }
 
-    /// All parties pass exactly the rounds that have opened before the abort.
-    async fn cyclic(&self, parties: &[Client], aborter: Option<&Client>) {
-        let path = format!("/cyclic-barriers/{}", self.name);
+    /// Everyone must pass exactly the rounds that opened before the abort.
+    async fn rounds(&self, parties: &[Client], reader: &Client, aborter: Option<&Client>) {
+        let path = &self.path;
         let abort = async {
             let Some(client) = aborter else { return ROUNDS };
             client.sleep_ms(0, 4000).await;
@@ -113,34 +86,80 @@ impl Run<'_> {
             let barrier = client.send(&abort, &[200]).await.body;
             usize::try_from(number(&barrier["round"]) - 1).expect("rounds begin at 1")
         };
-        let work = join_all(parties.iter().map(|party| self.pass_rounds(&path, party)));
-        let (opened, passed) = tokio::join!(abort, work);
+        let work = join_all(parties.iter().map(|party| self.pass_rounds(party)));
+        let (opened, passed, has_finished) =
+            tokio::join!(abort, work, self.observe(reader, ROUNDS));
         ensure!(
             self.context,
-            passed.iter().all(|rounds| *rounds == opened),
-            "{path} has opened {opened} rounds, but its parties have passed {passed:?}"
+            passed.iter().all(|rounds| *rounds == opened) && has_finished == (opened == ROUNDS),
+            "{path} opened {opened} rounds, but its parties passed {passed:?} (reader passed the \
+             last round: {has_finished})"
         );
     }
 
-    /// Returns the number of rounds that the party has passed.
-    async fn pass_rounds(&self, path: &str, party: &Client) -> usize {
+    /// Returns how many rounds the party passed.
+    async fn pass_rounds(&self, party: &Client) -> usize {
         for round in 1..=ROUNDS {
             party.sleep_ms(0, 1200).await;
-            let request = |query: &str| {
-                Request::put(&format!("{path}/parties/{}?{query}", party.name))
-                    .json(&json!({"count": PARTIES, "round": round, "ttl": self.ttl}))
+            let query = if party.rng().once_in(2) {
+                "?wait=500ms"
+            } else {
+                ""
             };
+            let arrival = self.arrival(party, round, query);
             self.arrived[round - 1].fetch_add(1, Relaxed);
-            party.send_late(2, request("wait=0s"));
-            let end = with_crashes(party, || wait(party, request)).await;
-            if end.status != 200 {
-                let is_broken = end.body["code"] == "barrier-broken";
-                ensure!(self.context, is_broken, "round {round} of {path}: {end}");
+            party.send_late(2, arrival.clone());
+            let end = with_crashes(party, || self.wait(party, round, &arrival)).await;
+            if !self.has_opened(round, &end) {
                 return round - 1;
             }
-            self.check_arrivals(round, PARTIES);
         }
         ROUNDS
+    }
+
+    /// Waits for `round` without being a party. Returns whether it opened.
+    async fn observe(&self, reader: &Client, round: usize) -> bool {
+        let first = Request::get(&format!("{}?round={round}&wait=0s", self.path));
+        let end = with_crashes(reader, || self.wait(reader, round, &first)).await;
+        self.has_opened(round, &end)
+    }
+
+    fn arrival(&self, party: &Client, round: usize, query: &str) -> Request {
+        Request::put(&format!("{}/parties/{}{query}", self.path, party.name))
+            .json(&json!({"count": PARTIES, "round": round, "ttl": self.ttl}))
+    }
+
+    /// Sends `first`, then polls the way the SDKs do until the round opens or fails.
+    async fn wait(&self, client: &Client, round: usize, first: &Request) -> Response {
+        let mut last = client.send(first, &[200, 409]).await;
+        let mut created = None;
+        while last.body["code"] == "wait-timeout" || last.body["open"] == false {
+            created = created.or_else(|| last.body.get("create_revision").and_then(Value::as_i64));
+            let mut url = format!("{}?round={round}&wait=500ms", self.path);
+            if let Some(created) = created {
+                url += &format!("&create_revision={created}");
+            }
+            // Pausing lets some rounds open between two requests.
+            client.sleep_ms(0, 200).await;
+            last = client.send(&Request::get(&url), &[200, 409]).await;
+        }
+        last
+    }
+
+    /// Checks the final response of a wait, and returns whether the round opened.
+    fn has_opened(&self, round: usize, end: &Response) -> bool {
+        if end.status == 200 {
+            self.check_arrivals(round, PARTIES);
+        } else {
+            let is_broken = end.body["code"] == "barrier-broken";
+            ensure!(
+                self.context,
+                is_broken,
+                "round {round} of {}: {end}",
+                self.path
+            );
+        }
+        end.status == 200
     }
 
     fn check_arrivals(&self, round: usize, counted: i64) {
@@ -149,7 +168,7 @@ impl Run<'_> {
             self.context,
             counted <= sent,
             "{} counts {counted} parties in round {round}, but {sent} have arrived",
-            self.name
+            self.path
         );
     }
 }
@@ -162,29 +181,4 @@ async fn with_crashes<F: Future>(client: &Client, step: impl Fn() -> F) -> F::Ou
         client.sleep_ms(0, 500).await;
     }
     step().await
-}
-
-/// Waits as the SDKs do. `request` takes the query.
-async fn wait(client: &Client, request: impl Fn(&str) -> Request) -> Response {
-    let first = client.send(&request("wait=0s"), &[200, 409]).await;
-    wait_on(client, first, request).await
-}
-
-async fn wait_on(
-    client: &Client,
-    mut last: Response,
-    request: impl Fn(&str) -> Request,
-) -> Response {
-    let mut created = None;
-    while last.body["code"] == "wait-timeout" {
-        created = created.or_else(|| last.body.get("create_revision").and_then(Value::as_i64));
-        let query = match created {
-            Some(created) => format!("wait=500ms&create_revision={created}"),
-            None => "wait=500ms".to_owned(),
-        };
-        // So that openings also fall between two requests.
-        client.sleep_ms(0, 200).await;
-        last = client.send(&request(&query), &[200, 409]).await;
-    }
-    last
 }

@@ -190,7 +190,7 @@ fn a_required_field_is_required_in_its_schema() {
     for (name, required) in [
         ("ClaimWithSession", json!(["ttl"])),
         ("PermitClaimWithSession", json!(["ttl"])),
-        ("ArrivalRequest", json!(["count", "round"])),
+        ("ArrivalRequest", json!(["count"])),
         ("SessionRequest", Value::Null),
     ] {
         assert_eq!(schemas[name]["required"], required, "{name}");

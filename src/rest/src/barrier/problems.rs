@@ -1,0 +1,102 @@
+//! Error responses for barriers. The SDKs and the CLI show `detail` to users as it is, and the CLI
+//! uses a timeout's `detail` as its progress display.
+
+use coordination::barrier::{PartyNames, Seen};
+use recipes::Resource;
+use recipes::barrier::{Barrier, Refusal};
+
+use crate::problem::{Kind, Problem, ProblemExtensions};
+
+/// How many arrived or missing parties a timeout's `detail` names before it says "and N more".
+const NAMES_IN_DETAIL_MAX: usize = 10;
+
+/// Explains why the barrier rejected a request. `sent_count` is set if the request was an arrival.
+pub(super) fn rejected(resource: &Resource, sent_count: Option<u32>, refusal: Refusal) -> Problem {
+    let name = &resource.name;
+    match refusal {
+        Refusal::Broken(reason) => {
+            Problem::new(Kind::BarrierBroken, format!("{name} was aborted: {reason}"))
+        }
+        Refusal::Full(Barrier { count, .. }) => Problem::new(
+            Kind::BarrierFull,
+            format!(
+                "{name} is full (count is {count}) and this party isn't one of those that arrived; \
+                 keep party names the same across restarts, and use a new barrier name for each run"
+            ),
+        ),
+        Refusal::Mismatch {
+            count,
+            round,
+            latest_round,
+        } => {
+            let detail = match sent_count {
+                Some(sent) if u64::from(sent) != count => format!(
+                    "{name} has a count of {count}, not {sent}; send the same count as the other \
+                     parties, or use a new barrier name for a new run"
+                ),
+                _ if latest_round == 0 => format!(
+                    "this party hasn't arrived at {name} before, so it must start with round 1; if \
+                     it has, the barrier has since expired or been deleted"
+                ),
+                _ => format!(
+                    "{name} is in round {round} and this party has reached round {latest_round}; \
+                     continue from there, or use a new barrier name for a new run"
+                ),
+            };
+            Problem::new(Kind::BarrierMismatch, detail).with(ProblemExtensions {
+                latest_round: Some(latest_round),
+                ..ProblemExtensions::default()
+            })
+        }
+        Refusal::Gone => Problem::new(
+            Kind::BarrierNotFound,
+            format!("{name} has expired or been deleted"),
+        ),
+        Refusal::LeaseConflict => Problem::new(
+            Kind::NotReady,
+            "the random lease ID chosen for ttl is already in use; nothing was written, so try again",
+        ),
+    }
+}
+
+/// Reports the barrier's progress to a client whose wait for `round` ran out.
+pub(super) fn timeout(seen: &Seen, round: u64, names: PartyNames) -> Problem {
+    let barrier = seen.barrier.as_ref();
+    let detail = match barrier {
+        None => "no party has arrived".to_owned(),
+        Some(barrier) if barrier.round == round => progress(barrier, &names),
+        Some(barrier) => format!(
+            "still in round {}, where {}",
+            barrier.round,
+            progress(barrier, &names)
+        ),
+    };
+    let problem = Problem::new(Kind::WaitTimeout, detail).seen_at(seen.revision);
+    problem.with(ProblemExtensions {
+        create_revision: barrier.map(|barrier| barrier.create_revision.get()),
+        count: barrier.map(|barrier| barrier.count),
+        arrived: Some(barrier.map_or(0, |barrier| barrier.arrived)),
+        arrived_parties: Some(names.arrived),
+        missing_parties: Some(names.missing),
+        ..ProblemExtensions::default()
+    })
+}
+
+/// For example, "2 of 3 arrived: a, b; missing: c".
+fn progress(&Barrier { arrived, count, .. }: &Barrier, names: &PartyNames) -> String {
+    format!(
+        "{arrived} of {count} arrived{}{}",
+        listed(": ", &names.arrived, arrived),
+        listed("; missing: ", &names.missing, count.saturating_sub(arrived)),
+    )
+}
+
+/// Lists the first few of `total` names after `label`, or nothing if no names are known.
+fn listed(label: &str, names: &[String], total: u64) -> String {
+    let shown = &names[..names.len().min(NAMES_IN_DETAIL_MAX)];
+    match total.saturating_sub(shown.len() as u64) {
+        _ if shown.is_empty() => String::new(),
+        0 => format!("{label}{}", shown.join(", ")),
+        more => format!("{label}{} and {more} more", shown.join(", ")),
+    }
+}
