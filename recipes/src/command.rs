@@ -22,8 +22,8 @@ use crate::election::{Campaign, Proclaim, ProclaimOutcome};
 use crate::facts::{Effect, Facts, Repeat, Work};
 use crate::group::{Join, JoinOutcome};
 use crate::lock::{
-    Amend, AmendOutcome, CancelClaim, Claim, ClaimOutcome, LimitOutcome, SetLimit, Unlock,
-    UnlockOutcome, Withdraw, WithdrawOutcome,
+    CancelClaim, Claim, ClaimOutcome, LimitOutcome, SetLimit, Unlock, UnlockOutcome, Withdraw,
+    WithdrawOutcome,
 };
 use crate::queue::{Send, SendOutcome, Settle, SettleOutcome, Take, TakeOutcome};
 use crate::schedule::{ScheduleOutcome, SetSchedule, Tick};
@@ -194,8 +194,6 @@ recipes! {
     4 Claim -> ClaimOutcome, Ordinary, Party;
     /// Gives up a claim.
     5 Withdraw -> WithdrawOutcome, Frees, Safe;
-    /// Replaces the description of a claim.
-    6 Amend -> AmendOutcome, Ordinary, Safe;
     /// Sets the limit of a semaphore.
     7 SetLimit needs Participate -> LimitOutcome, Ordinary, Safe;
     /// Opens a session whose id a client chose.

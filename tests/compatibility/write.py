@@ -230,7 +230,6 @@ def locks(data, base, session):
     claim, waiter = (f"{session}.{letter * 16}" for letter in "ab")
     data.call("PUT", f"{base}/locks/job/claims/{claim}", {"meta": {"pod": "billing-1"}})
     data.call("PUT", f"{base}/locks/job/claims/{waiter}", {"keep_position": True, "wait": "0s"})
-    data.call("PATCH", f"{base}/locks/job/claims/{waiter}", {"meta": {"pod": "billing-2"}})
     # Breaking a claim leaves a notice to its session.
     data.call("PUT", f"{base}/locks/broken/claims/{claim}", {})
     data.call("DELETE", f"{base}/locks/broken/claims/{claim}?force=true&reason=stuck")

@@ -2,7 +2,7 @@
 
 use model::KeyRange;
 
-use super::{Amend, CancelClaim, Claim, ClaimTarget, SetLimit, Unlock, Withdraw, WithdrawExtent};
+use super::{CancelClaim, Claim, ClaimTarget, SetLimit, Unlock, Withdraw, WithdrawExtent};
 use crate::facts::{Facts, Proposer, Records, Work};
 
 fn wait_queues(target: &ClaimTarget) -> Vec<KeyRange> {
@@ -64,18 +64,6 @@ impl CancelClaim {
             wait_queues: Vec::new(),
             records: Records::None,
             proposer: Proposer::AnyMember,
-        }
-    }
-}
-
-impl Amend {
-    pub(crate) const fn facts(&self) -> Facts<'_> {
-        Facts {
-            work: Work::Short,
-            ranges: Vec::new(),
-            wait_queues: Vec::new(),
-            records: Records::Claim,
-            proposer: Proposer::Client,
         }
     }
 }

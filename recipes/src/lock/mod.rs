@@ -1,7 +1,6 @@
 //! Locks of all kinds: mutexes, read-write locks and semaphores. Sessions have claims on them, and
 //! each claim holds or waits.
 
-mod amend;
 pub(crate) mod claim;
 mod claim_id;
 pub(crate) mod claim_record;
@@ -15,7 +14,6 @@ mod unlock;
 mod withdraw;
 
 pub use crate::names::contender_key;
-pub use amend::{Amend, AmendOutcome};
 pub use claim::{Claim, ClaimOutcome, Claimed, Enqueue};
 pub use claim_id::{ClaimId, Suffix};
 pub use claim_record::{ClaimRecord, lists_keys, weight_of};

@@ -242,7 +242,7 @@ impl Notice {
 }
 
 /// Whether a key can be the record of a session's claim.
-pub(super) fn is_record(kv: &KeyValue) -> bool {
+fn is_record(kv: &KeyValue) -> bool {
     use ResourceKind::{Elections, Locks, Semaphores};
     let is_position = [Locks, Semaphores, Elections]
         .iter()
@@ -252,7 +252,7 @@ pub(super) fn is_record(kv: &KeyValue) -> bool {
 
 /// The claim's token: the create revision of its key in the wait queue. `None` if the record is
 /// separate, and another client has deleted that key.
-pub(super) fn token_of<L: Ledger>(
+fn token_of<L: Ledger>(
     kv: &KeyValue,
     record: &ClaimRecord,
     ledger: &L,

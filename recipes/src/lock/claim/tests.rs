@@ -4,9 +4,7 @@ use model::KeyRange;
 
 use super::*;
 use crate::Command;
-use crate::lock::{
-    Amend, LimitOutcome, Notice, SetLimit, Withdraw, WithdrawExtent, WithdrawOutcome,
-};
+use crate::lock::{LimitOutcome, Notice, SetLimit, Withdraw, WithdrawExtent, WithdrawOutcome};
 use crate::session::{OpenSession, SessionRecord};
 use crate::testing::MemoryLedger;
 
@@ -682,14 +680,5 @@ fn the_binary_forms_are_fixed() {
     assert_eq!(
         Command::SetLimit(limit).encode(),
         &b"\x07\x02\0\0\0s/\x01\0\0\0l\x03\0\0\0\0"[..]
-    );
-    let amend = Amend {
-        record: "r".into(),
-        token: Some(Revision::new(5)),
-        meta: "{}".into(),
-    };
-    assert_eq!(
-        Command::Amend(amend).encode(),
-        &b"\x06\x01\0\0\0r\x01\x05\0\0\0\0\0\0\0\x02\0\0\0{}"[..]
     );
 }

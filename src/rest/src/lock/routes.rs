@@ -18,7 +18,6 @@ macro_rules! claims {
             $claims::release: Owners, Free, Nothing, scope "acquire", audit Routine, retry Harmless;
             $claims::claim: Owners, Write, Waiter, scope "acquire", audit Routine, retry Harmless;
             $claims::show: Readers, Read, Waiter, scope "read", audit Read;
-            $claims::amend: Owners, Write, Nothing, scope "acquire", audit Routine, retry Never;
         }
     };
 }

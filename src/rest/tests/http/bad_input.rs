@@ -509,7 +509,7 @@ async fn allow_lists_the_methods() {
     assert_eq!(allowed("/v1/kv/a").await, "DELETE GET HEAD PUT");
     assert_eq!(
         allowed("/v1/locks/a/claims/1f").await,
-        "DELETE GET HEAD PATCH PUT"
+        "DELETE GET HEAD PUT"
     );
     assert_eq!(allowed("/v1/sessions").await, "GET HEAD POST");
     member.stop().await;

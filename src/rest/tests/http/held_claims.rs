@@ -105,51 +105,6 @@ async fn a_request_about_a_past_claim_ends_no_later_one() {
 }
 
 #[tokio::test]
-async fn a_claim_can_change_its_metadata() {
-    let member = RestMember::start().await;
-    let client = member.client;
-    let path = format!("{ORDERS}/claims/{}.{SUFFIX}", client.session().await);
-    client
-        .patch(&path, r#"{"meta":{"pod":"b"}}"#)
-        .await
-        .problem(404, "claim-not-found");
-    let held = client
-        .put(&path, r#"{"meta":{"pod":"a"}}"#)
-        .await
-        .expect(201);
-    let patched = client
-        .patch(&path, r#"{"meta":{"pod":"b"}}"#)
-        .await
-        .expect(200);
-    assert_eq!(
-        (&patched["meta"]["pod"], &patched["token"]),
-        (&"b".into(), &held["token"])
-    );
-    assert_eq!(
-        client.get(ORDERS).await.expect(200)["holder"]["meta"]["pod"],
-        "b"
-    );
-    client
-        .patch(&path, "{}")
-        .await
-        .problem(400, "invalid-request");
-    client
-        .patch(&path, "")
-        .await
-        .problem(400, "invalid-request");
-    let stale = client
-        .call(
-            Method::PATCH,
-            &path,
-            &[("content-type", "application/json"), ("if-match", "\"1\"")],
-            r#"{"meta":{}}"#,
-        )
-        .await;
-    stale.problem(412, "fencing-token-stale");
-    member.stop().await;
-}
-
-#[tokio::test]
 async fn a_session_gets_the_reason_for_which_another_client_broke_its_claim() {
     let member = RestMember::start().await;
     let client = member.client;

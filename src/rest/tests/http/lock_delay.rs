@@ -70,11 +70,6 @@ async fn a_dead_holder_holds_nothing_and_its_lock_can_be_freed() {
     assert_eq!(client.get(&waiting).await.expect(200)["state"], "queued");
     client.get(&path).await.problem(404, "claim-not-found");
     client
-        .patch(&path, r#"{"meta":{"late":true}}"#)
-        .await
-        .problem(404, "claim-not-found");
-    assert!(client.get(ORDERS).await.expect(200)["holder"]["meta"].is_null());
-    client
         .put(&path, "")
         .await
         .problem(404, "session-not-found");

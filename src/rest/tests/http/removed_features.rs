@@ -91,7 +91,6 @@ async fn the_mode_of_a_claim_cannot_change() {
         for body in [json!({"mode": other}), json!({"meta": {}, "mode": other})] {
             let body = body.to_string();
             assert_advice(&client.put(&claim, &body).await, 409, "release it");
-            assert_advice(&client.patch(&claim, &body).await, 400, "release the claim");
         }
         assert_eq!(member.handle().revision(), revision, "nothing was written");
     }

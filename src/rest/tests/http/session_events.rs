@@ -337,8 +337,8 @@ async fn a_read_write_lock_is_lost_with_any_of_its_keys() {
         let claim = format!("{lock}/claims/{mine}.{SUFFIX}");
         client.put(&claim, r#"{"mode":"shared"}"#).await.expect(201);
         events.expect("granted").await;
-        // A new `meta` rewrites the record, but causes no event: the next one is of another lock.
-        client.patch(&claim, r#"{"meta":{}}"#).await.expect(200);
+        // A retry rewrites the record without causing an event, so the next one is for another lock.
+        client.put(&claim, r#"{"mode":"shared"}"#).await.expect(200);
         let next = format!("{base}/locks/next");
         client
             .put(&format!("{next}/claims/{mine}.{SUFFIX}"), "")

@@ -197,11 +197,6 @@ impl Client {
         self.call_with_json(Method::POST, path, document).await
     }
 
-    /// Sends a document.
-    pub(crate) async fn patch(self, path: &str, document: &str) -> TestResponse {
-        self.call_with_json(Method::PATCH, path, document).await
-    }
-
     async fn call_with_json(self, method: Method, path: &str, document: &str) -> TestResponse {
         let headers = [("content-type", "application/json")];
         self.call(method, path, &headers, document.to_owned()).await

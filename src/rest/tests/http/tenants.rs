@@ -322,11 +322,6 @@ async fn a_client_does_not_mistake_the_claim_of_a_session_with_its_former_id_for
             other.call(Method::GET, &path, "").await.expect(200);
         }
     }
-    let change = r#"{"meta":{}}"#;
-    svc.call(Method::PATCH, claim, change)
-        .await
-        .problem(404, "claim-not-found");
-    other.call(Method::PATCH, claim, change).await.expect(200);
     member.stop().await;
 }
 

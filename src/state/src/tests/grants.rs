@@ -12,9 +12,7 @@ use recipes::barrier::Arrive;
 use recipes::config::{Content, Publish};
 use recipes::counter::Increment;
 use recipes::election::{Campaign, Proclaim};
-use recipes::lock::{
-    Amend, Enqueue, Notice, Suffix, Unlock, Withdraw, WithdrawExtent, contender_key,
-};
+use recipes::lock::{Enqueue, Notice, Suffix, Unlock, Withdraw, WithdrawExtent, contender_key};
 use recipes::session::{OpenSession, Session, SessionRecord};
 
 use super::auth::{add_role, add_user, allow, grant_role};
@@ -870,11 +868,6 @@ fn participant_cannot_change_keys_without_a_lease() {
             token: None,
             extent: WithdrawExtent::Whole,
         }),
-        recipes::Command::Amend(Amend {
-            record: key(),
-            token: None,
-            meta: bytes("{}"),
-        }),
         recipes::Command::Unlock(Unlock {
             key: key(),
             token: None,
@@ -905,14 +898,6 @@ fn the_right_to_participate_ends_only_whole_claims() {
                 .into(),
             ),
             recipe(
-                &Amend {
-                    record: bytes(key),
-                    token: None,
-                    meta: bytes("{}"),
-                }
-                .into(),
-            ),
-            recipe(
                 &Withdraw {
                     record: bytes(key),
                     token: None,
@@ -936,10 +921,10 @@ fn the_right_to_participate_ends_only_whole_claims() {
     }
     for key in ["/pay/_meta/rw-locks/a/1", "/pay/semaphores/a/claims/1"] {
         ok(&mut harness, &Identity::cluster(), put_leased(key, 1));
-        let [release, amend, withdraw] = commands(key);
+        let [release, withdraw] = commands(key);
         denied(&mut harness, &who, release.clone());
         // The last command finds no key.
-        for command in [amend, withdraw, release] {
+        for command in [withdraw, release] {
             ok(&mut harness, &who, command);
         }
     }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use model::{Command, Identity, KeyValue, LeaseId, Op, PutRequest, Rejection};
 use recipes::PutExpiring;
 use recipes::election::{Campaign, Proclaim, ValueMetadata};
-use recipes::lock::{Amend, Claim, ClaimTarget, Enqueue, Notice, Suffix, Withdraw, WithdrawExtent};
+use recipes::lock::{Claim, ClaimTarget, Enqueue, Notice, Suffix, Withdraw, WithdrawExtent};
 use recipes::queue::{Send, Settle, Verdict};
 use recipes::session::{OpenSession, Session};
 
@@ -194,11 +194,6 @@ fn no_user_overwrites_a_record_directly_or_by_another_recipe() {
 fn the_responsible_recipes_overwrite_their_records() {
     let mut harness = with_records();
     let [_, notified, response, _, described, hold] = RECORDS;
-    let amend = Amend {
-        record: bytes(CLAIM),
-        token: None,
-        meta: bytes("{}"),
-    };
     let proclaim = Proclaim {
         prefix: bytes("/a/elections/e/"),
         term: get(&harness, described).create_revision,
@@ -224,7 +219,6 @@ fn the_responsible_recipes_overwrite_their_records() {
     ok(&mut harness, &Identity::cluster(), unreadable);
     for (key, command) in [
         (CLAIM, claim()),
-        (CLAIM, recipe(amend)),
         (notified, break_claim()),
         (described, recipe(proclaim)),
         (hold, recipe(settle)),

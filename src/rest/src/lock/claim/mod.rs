@@ -5,8 +5,8 @@
 //! request waits, the claim is withdrawn, unless an earlier response has confirmed it.
 //! `routes` declares the routes.
 
-pub(crate) mod changes;
 pub(crate) mod document;
+mod force;
 pub(crate) mod request;
 pub(crate) mod routes;
 

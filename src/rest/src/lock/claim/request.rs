@@ -99,7 +99,7 @@ impl ClaimRequest {
     }
 }
 
-pub(crate) fn meta_value(meta: Option<Map<String, Value>>) -> Result<Bytes, Problem> {
+fn meta_value(meta: Option<Map<String, Value>>) -> Result<Bytes, Problem> {
     let Some(meta) = meta else {
         return Ok(Bytes::new());
     };

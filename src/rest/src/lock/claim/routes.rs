@@ -9,13 +9,11 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::lock::claim;
-use crate::lock::claim::changes::{self, ClaimPatch};
 use crate::lock::claim::document::ClaimDocument;
+use crate::lock::claim::force;
 use crate::lock::claim::request::{ClaimRequest, ClaimWithSession};
 use crate::lock::if_lock::IfLock;
 use crate::problem::Problem;
-use crate::request::body::Json;
-use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::idempotency::IdempotencyKey;
 use crate::request::path::ClaimPath;
@@ -42,7 +40,7 @@ macro_rules! claims_of {
         $module:ident,
         $tag:tt,
         $example:tt,
-        [$create:tt, $claim:tt, $show:tt, $amend:tt, $release:tt],
+        [$create:tt, $claim:tt, $show:tt, $release:tt],
         [$new:tt, $known:tt]
     ) => {
         pub(crate) mod $module {
@@ -188,37 +186,6 @@ macro_rules! claims_of {
                 claim::show(rest, caller, of, wait.duration()?, headers).await
             }
 
-            /// Change a claim on {kind}. Only its `meta` can change.
-            #[utoipa::path(
-                patch,
-                path = concat!("/", $tag, "/{name}/claims/{id}"),
-                operation_id = $amend,
-                tag = $tag,
-                params(
-                    ("name" = String, Path, description = "Its name", example = $example),
-                    ("id" = String, Path, description = "`id` in the response to the acquisition"),
-                    (
-                        "If-Match" = Option<String>,
-                        Header,
-                        description = "The fencing token in quotes"
-                    ),
-                ),
-                request_body = ClaimPatch,
-                responses(
-                    (status = 200, description = "The changed claim", body = ClaimDocument),
-                    (status = 404, description = "`claim-not-found`"),
-                    (status = 412, description = "`fencing-token-stale`"),
-                )
-            )]
-            pub(crate) async fn amend(
-                State(rest): State<Rest>,
-                Call(caller, of): Call<ClaimPath>,
-                headers: HeaderMap,
-                Json(patch): Json<ClaimPatch>,
-            ) -> Result<Response, Problem> {
-                changes::amend(rest, caller, of, headers, patch).await
-            }
-
             /// Release {kind}. This also withdraws a claim that waits. With `If-Match` it releases
             /// only a claim with this token, so that a repetition cannot release a newer claim.
             /// With `force` it breaks the claim of another client, and notifies the session.
@@ -256,7 +223,7 @@ macro_rules! claims_of {
                 let UnlockParams { force, reason } = params;
                 match force.unwrap_or(false) {
                     // On the heap, so that the future of a plain release stays small.
-                    true => Box::pin(changes::force(rest, caller, of, headers, reason)).await,
+                    true => Box::pin(force::force(rest, caller, of, headers, reason)).await,
                     false if reason.is_some() => Err(Problem::invalid("reason needs force=true")),
                     false => claim::release(rest, caller, of, headers).await,
                 }
@@ -273,7 +240,6 @@ claims_of!(
         "createLockClaim",
         "claimLock",
         "getLockClaim",
-        "changeLockClaim",
         "releaseLock"
     ],
     [{"ttl": "60s"}, {}]
@@ -287,7 +253,6 @@ claims_of!(
         "createRwLockClaim",
         "claimRwLock",
         "getRwLockClaim",
-        "changeRwLockClaim",
         "releaseRwLock"
     ],
     [{"ttl": "60s", "mode": "shared"}, {"mode": "shared"}]
@@ -301,7 +266,6 @@ claims_of!(
         "createPermitClaim",
         "claimPermits",
         "getPermitClaim",
-        "changePermitClaim",
         "releasePermits"
     ],
     [{"ttl": "60s"}, {}]

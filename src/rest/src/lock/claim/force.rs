@@ -1,83 +1,21 @@
-//! Changes of existing claims: a new `meta` from their owners, and breaks by other clients.
+//! Breaking another client's claim with `force=true`.
 
-use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use coordination::lock::{self, Claim};
 use coordination::session::Notice;
 use model::{KeyRange, RangeRequest, Revision, Right, namespace_of};
-use recipes::lock::{
-    Amend, AmendOutcome, ClaimId, Unlock, Withdraw, WithdrawExtent, WithdrawOutcome, readers,
-    writers,
-};
+use recipes::lock::{ClaimId, Unlock, Withdraw, WithdrawExtent, WithdrawOutcome, readers, writers};
 use recipes::{Resource, ResourceKind};
-use serde::Deserialize;
-use serde_json::{Map, Value};
-use utoipa::ToSchema;
 
-use crate::lock::claim::document::ClaimDocument;
-use crate::lock::claim::request::meta_value;
-use crate::lock::claim::{not_found, release, stale, tag_of, token_in};
+use crate::lock::claim::{not_found, release, stale, token_in};
 use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
 use crate::request::path::ClaimPath;
-use crate::request::reply::reply;
 use crate::state::Rest;
 
 /// Longest reason in bytes.
 const REASON_BYTES_MAX: usize = 1024;
-
-/// A change of a claim.
-#[derive(Debug, Default, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[schema(example = json!({"meta": {"pod": "billing-8"}}))]
-pub(crate) struct ClaimPatch {
-    /// New `meta`: an object of at most 4096 bytes that other clients see beside the claim.
-    #[schema(value_type = serde_json::Map<String, Value>)]
-    pub(crate) meta: Option<Map<String, Value>>,
-}
-
-/// Replaces the `meta` of a claim.
-pub(crate) async fn amend(
-    rest: Rest,
-    caller: Caller,
-    ClaimPath { resource, id }: ClaimPath,
-    headers: HeaderMap,
-    patch: ClaimPatch,
-) -> Result<Response, Problem> {
-    if patch.meta.is_none() {
-        return Err(Problem::invalid("meta is missing"));
-    }
-    let meta = meta_value(patch.meta)?;
-    let token = token_in(&headers)?;
-    // The response needs a read of the claim's wait queue, which rights or limits can forbid. Try
-    // that read first, so that such a refusal does not come after the write.
-    let record = find(&rest, &caller, &resource, id).await?.record;
-    let amended = rest
-        .handle()
-        .run(
-            caller.identity(),
-            Amend {
-                record,
-                token,
-                meta,
-            },
-        )
-        .await;
-    match amended.map_err(Problem::from_write_error)?.1 {
-        AmendOutcome::Amended => {}
-        AmendOutcome::NotHeld => return Err(not_found(&resource, id)),
-        AmendOutcome::Stale { .. } => return Err(stale(&resource)),
-    }
-    let claim = find(&rest, &caller, &resource, id).await?;
-    let document = ClaimDocument::new(&rest, &caller, &resource, &claim).await;
-    Ok(reply(
-        StatusCode::OK,
-        claim.revision,
-        [(ETAG, tag_of(&claim))],
-        &document,
-    ))
-}
 
 async fn find(
     rest: &Rest,
