@@ -141,7 +141,7 @@ def each_record(data, namespace):
     quota = {"bytes": 10_000_000, "keys": 1000, "sessions": 100, "writes_per_second": 10_000}
     data.call("PUT", f"/v1/namespaces/{namespace}/quota", quota)
     data.read("GET", f"/v1/namespaces/{namespace}")
-    body = {"ttl": LONG, "name": "billing", "labels": {"zone": "a"}, "lock_delay": "5s"}
+    body = {"ttl": LONG, "name": "billing", "labels": {"zone": "a"}}
     session = data.call("POST", f"{base}/sessions", body)["id"]
     data.read("GET", f"{base}/sessions/{session}")
     members(data, namespace)

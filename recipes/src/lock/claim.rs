@@ -182,20 +182,6 @@ impl Claim {
     ) -> Result<ClaimOutcome, L::Fault> {
         let lease = self.session.lease();
         let known = ClaimRecord::read(&record.value);
-        if known.ended {
-            // An earlier session with the same id has expired, and its key stays for the lock
-            // delay. A new session with that id has to wait like all others. It cannot join the
-            // wait queue, because its key would be the one that is still taken, so it is told that
-            // the lock is busy.
-            let is_open = ledger.lease_ttl(lease).is_some();
-            return Ok(if is_open {
-                ClaimOutcome::Busy {
-                    holder: Some(record),
-                }
-            } else {
-                ClaimOutcome::SessionExpired
-            });
-        }
         if !self.matches(&known) {
             return Ok(ClaimOutcome::OtherClaim);
         }

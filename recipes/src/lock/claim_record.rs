@@ -17,25 +17,18 @@ use crate::names::META;
 use crate::stored_json::number_after;
 
 /// Bound of a record. The largest one has a key with an escaped name, and 4096 bytes of `meta`.
-pub(crate) const CLAIM_BOUND: RecordBound = RecordBound {
+const CLAIM_BOUND: RecordBound = RecordBound {
     bytes: 64 * 1024,
     values: 4096,
 };
 
-/// Beginning of the value of a lock that stays taken: [`crate::lock::is_ended`] reads no further.
-pub(crate) const ENDED: &[u8] = b"{\"ended\":true";
-
 /// Beginning of a value that requests permits: [`weight_of`] reads no further.
 const PERMITS: &[u8] = b"{\"permits\":";
 
-/// Content of a claim's record. The fields are serialised in this order, and `ended` and `permits`
-/// must stay first, because `is_ended` and `weight_of` look only at the beginning of the value.
+/// The contents of a claim's record. Fields are serialized in this order, and `permits` must stay
+/// first because `weight_of` only looks at the start of the value.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ClaimRecord {
-    /// Whether the claim outlives its session (`delay.rs`): the lock is taken, but no session holds
-    /// it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub ended: bool,
     /// Number of a semaphore's permits that the claim takes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub permits: Option<u32>,
@@ -57,10 +50,7 @@ impl ClaimRecord {
     /// Parses a value.
     #[must_use]
     pub fn read(value: &[u8]) -> Self {
-        CLAIM_BOUND.read(value).unwrap_or_else(|| Self {
-            ended: value.starts_with(ENDED),
-            ..Self::default()
-        })
+        CLAIM_BOUND.read(value).unwrap_or_default()
     }
 
     /// Parses the record in a key. Only a separate record may [list other keys](lists_keys),
@@ -116,7 +106,6 @@ mod tests {
     fn a_record_reads_back_and_is_empty_without_content() {
         assert_eq!(ClaimRecord::default().write(), "");
         let record = ClaimRecord {
-            ended: false,
             permits: Some(3),
             held_at: Some(7),
             queued_at: None,

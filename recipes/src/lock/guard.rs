@@ -10,7 +10,6 @@ use model::{CodecError, KeyRange, Revision, Wire, wire};
 
 use crate::Ledger;
 use crate::invalid::{Invalid, check_key};
-use crate::lock::is_ended;
 
 /// A lock that must be held with this token: the first key of its wait queue must have that create
 /// revision.
@@ -71,15 +70,9 @@ pub fn broken_guard<L: Ledger>(
     guards: &[Guard],
 ) -> Result<Option<(usize, Option<Revision>)>, L::Fault> {
     for (at, guard) in guards.iter().enumerate() {
-        let first = ledger.contenders(&guard.prefix)?.head().cloned();
-        let current = first.as_ref().map(|first| first.create_revision);
-        let holder = match first.filter(|first| first.create_revision == guard.token) {
-            Some(first) => ledger.get(&first.key)?,
-            None => None,
-        };
-        // During a lock delay the expired holder's key is still first, with the same fencing token.
-        // Its session has ended, so it must not pass.
-        if holder.is_none_or(|holder| is_ended(&holder.value)) {
+        let first = ledger.contenders(&guard.prefix)?.head();
+        let current = first.map(|first| first.create_revision);
+        if current != Some(guard.token) {
             return Ok(Some((at, current)));
         }
     }

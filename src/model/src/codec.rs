@@ -196,7 +196,7 @@ wire! { Command:
     LEASE_CHECKPOINT checkpoints => LeaseCheckpoint(checkpoints),
     RECIPE payload => Recipe(payload),
     AUTH change => Auth(change),
-    LEASE_EXPIRE id stay owner => LeaseExpire { id, stay, owner },
+    LEASE_EXPIRE id owner => LeaseExpire { id, owner },
     GUARDED guards command: unguarded => Guarded { guards, command },
     13 id ttl may_shorten => LeaseTtl { id, ttl, may_shorten },
     14 id ttl => LeaseGrant { id, ttl, is_chosen: true },

@@ -54,13 +54,10 @@ pub enum Command {
         /// Whether the cause is [`LeaseEnd::Abandoned`].
         is_abandoned: bool,
     },
-    /// End an expired lease. Its keys are deleted in one revision, except locks that its session
-    /// keeps taken during the lock delay.
+    /// End an expired lease, deleting all its keys in one revision.
     LeaseExpire {
         /// The lease.
         id: LeaseId,
-        /// An unused lease id, to which those locks move.
-        stay: LeaseId,
         /// The [owner](Identity::lease_owner) of the lease. A later lease of another owner with the
         /// same id does not end.
         owner: String,

@@ -28,10 +28,6 @@ pub const COUNT: u64 = 5_000;
 /// Price of looking for a key that does not exist.
 pub const MISS: u64 = 1;
 
-/// The work that an expiry spends on wait queues, to find the locks that the session held. Its
-/// further claims count as held.
-pub const LOCK_DELAY_WORK_MAX: u64 = 250_000;
-
 /// The default for the largest budget of a write. The largest form of each recipe fits.
 pub const DEFAULT_WORK_MAX: u32 = 400_000;
 
@@ -56,7 +52,7 @@ pub fn write(size: DataSize) -> u64 {
     read(size).saturating_mul(WRITE)
 }
 
-/// Price of ending a lease with these keys, without the work for a lock delay.
+/// Price of ending a lease with these keys.
 #[must_use]
 pub fn end_of_lease(size: DataSize) -> u64 {
     let keys = u64::try_from(size.keys).unwrap_or(0);

@@ -5,7 +5,7 @@ import schemathesis
 
 LONG = re.compile(r"[0-9.]+(s|m|h)?")
 # The document declares these as strings, and the member also accepts numbers.
-NUMBERS_TOO = {"bake", "delay", "lock_delay", "max_failures", "timeout", "ttl", "wait"}
+NUMBERS_TOO = {"bake", "delay", "max_failures", "timeout", "ttl", "wait"}
 BOOLEANS = {"behind", "force", "lost", "secret"}
 
 

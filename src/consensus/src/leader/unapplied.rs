@@ -178,7 +178,6 @@ mod tests {
         };
         let expire = Command::LeaseExpire {
             id: LEASE,
-            stay: LeaseId::new(8),
             owner: String::new(),
         };
         for command in [Command::LeaseCheckpoint(vec![checkpoint]), expire] {

@@ -11,7 +11,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use model::{Event, EventKind, KeyValue, LeaseId, Revision, namespace_of};
-use recipes::lock::{ClaimId, Suffix, is_ended};
+use recipes::lock::{ClaimId, Suffix};
 use recipes::session::is_session_record;
 use recipes::{ResourceKind, wait_queue_of};
 
@@ -38,8 +38,8 @@ pub(super) struct Tracker {
 
 #[derive(Debug)]
 struct Claim {
-    /// [`LeaseId::NONE`] if the claim only blocks the lock: during a lock delay, without a lease, or
-    /// after a change of its lease. So a token never names a second session.
+    /// [`LeaseId::NONE`] if the claim only blocks the lock: it has no lease, or its lease has
+    /// changed. So a token never names a second session.
     session: LeaseId,
     suffix: Suffix,
     /// The time at which it became the first. It has no meaning while the claim waits.
@@ -81,8 +81,8 @@ impl Tracker {
         let (kind, prefix) = wait_queue_of(&ended.key)?;
         let is_moved =
             has_history(kind) && event.kind == EventKind::Put && event.kv.lease != ended.lease;
-        let is_over = is_moved || event.kind == EventKind::Delete || is_delayed(kind, &event.kv);
-        if !is_over || !ended.lease.is_some() || is_delayed(kind, ended) {
+        let is_over = is_moved || event.kind == EventKind::Delete;
+        if !is_over || !ended.lease.is_some() {
             return None;
         }
         let namespace = self.namespace_of(prefix);
@@ -136,11 +136,7 @@ impl Tracker {
     /// keeps its time.
     pub(super) fn insert(&mut self, kv: &KeyValue, since_ms: Option<u64>) {
         if let Some((kind, wait_queue)) = self.tracked_wait_queue(&kv.key) {
-            let session = if is_delayed(kind, kv) {
-                LeaseId::NONE
-            } else {
-                kv.lease
-            };
+            let session = kv.lease;
             self.claims
                 .entry((wait_queue, kv.create_revision))
                 .and_modify(|claim| {
@@ -258,11 +254,6 @@ impl Tracker {
 /// Other kinds can have several holders at a time.
 const fn has_history(kind: ResourceKind) -> bool {
     matches!(kind, ResourceKind::Locks | ResourceKind::Elections)
-}
-
-/// Whether a claim has outlived its session. The value of a candidate can have any content.
-fn is_delayed(kind: ResourceKind, claim: &KeyValue) -> bool {
-    kind == ResourceKind::Locks && is_ended(&claim.value)
 }
 
 fn positions(wait_queue: NameHash) -> RangeInclusive<Position> {

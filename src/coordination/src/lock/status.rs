@@ -7,7 +7,7 @@ use consensus::spawn;
 use model::{Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Rejection, Right, Rights};
 use node::{Error, PermissionWatch};
 use recipes::lock::{
-    ClaimId, ClaimRecord, ClaimStatus, ClaimTarget, Claimable, Withdraw, WithdrawExtent, is_ended,
+    ClaimId, ClaimRecord, ClaimStatus, ClaimTarget, Claimable, Withdraw, WithdrawExtent,
 };
 use tokio::time::Instant;
 
@@ -161,7 +161,7 @@ pub(super) fn confirm_grant(
 ) -> Result<Option<Claim>, Error> {
     let own = RangeRequest::new(KeyRange::Single(claim.key.clone()));
     let read = coordinator.reader().range(&own)?;
-    let is_same = |kv: &KeyValue| kv.create_revision == claim.token && !is_ended(&kv.value);
+    let is_same = |kv: &KeyValue| kv.create_revision == claim.token;
     if !read.kvs.first().is_some_and(is_same) {
         return Ok(None);
     }
@@ -330,14 +330,7 @@ pub(crate) async fn read_claim(
         .handle
         .range(identity, here(&record_key))
         .await?;
-    // During a lock delay the key outlives its session. It still blocks the lock, but the former
-    // holder must not be told that it has the claim.
-    let record = read
-        .kvs
-        .into_iter()
-        .next()
-        .filter(|record| !is_ended(&record.value));
-    let Some(record) = record else {
+    let Some(record) = read.kvs.into_iter().next() else {
         return Ok(None);
     };
     let target = resource.target(&ClaimRecord::read(&record.value));

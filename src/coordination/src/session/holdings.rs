@@ -76,8 +76,7 @@ async fn list(
     let mut claims = Vec::new();
     for (resource, id, key) in claims_among(&keys, namespace, session).await {
         match at.key(key).await {
-            // The session may have expired since its keys were listed. A lock delay then keeps the
-            // key on another lease, where it is no longer a claim of this session.
+            // The key may have moved to another lease since we listed it.
             Ok(Some(kv)) if kv.lease == session.lease() => claims.push(ListedClaim {
                 id,
                 resource: resource.url(),

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use model::KeyValue;
-use recipes::lock::LockDelay;
 use recipes::session::SESSION_BOUND;
 use serde::{Deserialize, Serialize};
 
@@ -21,10 +20,6 @@ pub struct SessionRecord {
     /// Labels of the client.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
-    /// Delay for which the session's locks stay taken after it has expired. The state machine
-    /// parses this field by itself (`LockDelay::read`), so its name and form must match there.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub lock_delay: Option<LockDelay>,
 }
 
 impl SessionRecord {
@@ -66,7 +61,6 @@ mod tests {
         let record = SessionRecord {
             name: Some("a".to_owned()),
             labels,
-            ..SessionRecord::default()
         };
         assert_eq!(SessionRecord::read(&record.write()), record);
         for value in [&b""[..], b"\xff", b"[]", br#"{"name":7}"#] {

@@ -63,9 +63,6 @@ impl FollowedClaim {
 #[derive(Debug, Default)]
 pub(crate) struct Contenders {
     pub(crate) queue: WaitQueue,
-    /// Keys of the claims that stay for a lock delay after their sessions have ended: they block
-    /// the queue, and no session holds them.
-    ended: BTreeSet<Bytes>,
     as_of: Revision,
     /// [Weight](DataSize::weight) of the keys.
     weight: i64,
@@ -251,21 +248,11 @@ impl LocalContenders {
             for kv in &read.kvs {
                 queue.join(kv);
             }
-            let ended = read
-                .kvs
-                .iter()
-                .filter(|kv| recipes::lock::is_ended(&kv.value));
-            let ended = ended.map(|kv| Bytes::copy_from_slice(&kv.key)).collect();
             let wait_queue = self
                 .by_prefix
                 .entry(Bytes::copy_from_slice(prefix))
                 .or_default();
-            (
-                wait_queue.queue,
-                wait_queue.ended,
-                wait_queue.as_of,
-                wait_queue.moved,
-            ) = (queue, ended, read.revision, true);
+            (wait_queue.queue, wait_queue.as_of, wait_queue.moved) = (queue, read.revision, true);
             wait_queue.weight = read
                 .kvs
                 .iter()
@@ -338,11 +325,6 @@ impl LocalContenders {
 }
 
 impl Contenders {
-    /// Whether the claim with this token exists and its session has not ended.
-    pub(crate) fn has(&self, token: Revision, key: &Bytes) -> bool {
-        self.queue.contains(token, key) && !self.ended.contains(key)
-    }
-
     /// Counts the present weight for each tenant. Lists those whose account it fills in `excess`.
     fn count_memory(&mut self, prefix: &Bytes, excess: &mut Excess) {
         let bytes = usize::try_from(self.weight).unwrap_or_default() * WEIGHT_BYTES;
@@ -367,9 +349,6 @@ impl Contenders {
         match event.kind {
             EventKind::Put => {
                 self.queue.join(&event.kv);
-                if recipes::lock::is_ended(&event.kv.value) {
-                    self.ended.insert(Bytes::copy_from_slice(&event.kv.key));
-                }
                 // A new claim joins at the back, so it moves no other claim.
                 !event.is_create()
             }
@@ -379,7 +358,6 @@ impl Contenders {
                     .as_ref()
                     .expect("a live deletion has the previous version");
                 self.queue.remove(gone.create_revision, &gone.key);
-                self.ended.remove(&gone.key);
                 true
             }
         }

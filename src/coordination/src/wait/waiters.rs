@@ -31,7 +31,7 @@ use admission::{Limit, MemoryAccount};
 use bytes::Bytes;
 use consensus::{block_in_place, in_own_task, send_to_shared, spawn};
 use futures::FutureExt;
-use model::{AppliedBatch, Event, EventKind, KeyRange, LeaseId, Revision};
+use model::{AppliedBatch, EventKind, KeyRange, LeaseId, Revision};
 use node::privileged::{ApplyEvent, ApplyEventReceiver, KEYS_AT_ONCE};
 use node::{Error, KeyedSemaphore, Node, Unavailable};
 use recipes::lock::ClaimStatus;
@@ -446,7 +446,8 @@ impl Waiters {
             for event in change.events.iter() {
                 self.contenders
                     .follow(event, change.revision, &mut search, &mut touched);
-                if let Some(gone) = event.previous.as_ref().filter(|_| is_end(event))
+                if event.kind == EventKind::Delete
+                    && let Some(gone) = &event.previous
                     && let Some(claims) = self.by_key.get(&gone.key)
                 {
                     let lost = claims
@@ -653,16 +654,11 @@ impl Waiters {
     }
 }
 
-/// Whether an event ends the claim whose key it is about.
-fn is_end(event: &Event) -> bool {
-    event.kind == EventKind::Delete || recipes::lock::is_ended(&event.kv.value)
-}
-
 /// State of a claim by the contenders that the task knows.
 fn claim_state(contenders: &mut LocalContenders, claim: &FollowedClaim) -> ClaimState {
     let key = claim.key();
     let wait_queue = contenders.by_prefix.get(claim.target.wait_queue())?;
-    if !wait_queue.has(claim.token, &key) {
+    if !wait_queue.queue.contains(claim.token, &key) {
         return None;
     }
     let Ok(state) = claim.target.status(contenders, claim.token, &key);

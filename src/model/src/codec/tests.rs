@@ -256,10 +256,9 @@ fn proposal() -> impl Strategy<Value = Proposal> {
             id: LeaseId::new(id),
             is_abandoned
         }),
-        (any::<[i64; 2]>(), "[a-z]{0,4}").prop_map(|([id, stay], owner)| {
+        (any::<i64>(), "[a-z]{0,4}").prop_map(|(id, owner)| {
             Command::LeaseExpire {
                 id: LeaseId::new(id),
-                stay: LeaseId::new(stay),
                 owner,
             }
         }),

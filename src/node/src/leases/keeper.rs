@@ -514,9 +514,6 @@ impl Keeper {
         {
             return self.table.retry_at(id, Instant::now() + RETRY_AFTER);
         }
-        // The id of the lease that keeps the session's locks during a lock delay. The proposer
-        // chooses it, because the state machine has no random numbers.
-        let stay = self.context.proposer.ids().lease();
         let writer = Arc::clone(&self.context.writer);
         let source = Arc::clone(&self.source);
         self.revocations
@@ -525,7 +522,7 @@ impl Keeper {
                 // Estimating the work of a large lease takes a millisecond. Yield first, so that
                 // keepalives are served between many such jobs.
                 yield_now().await;
-                let expire = Command::LeaseExpire { id, stay, owner };
+                let expire = Command::LeaseExpire { id, owner };
                 // On the heap, so that waiting jobs stay small.
                 let ended =
                     Box::pin(writer.execute_as_leader(term, job, expire, Some(ending))).await;

@@ -124,11 +124,8 @@ impl Estimator<'_> {
             Command::Put(put) => self.put(put),
             Command::Delete(delete) => self.delete(&delete.range),
             Command::Txn(txn) => self.txn(txn),
-            Command::LeaseRevoke { id, .. } => self.end_of_lease(*id),
-            Command::LeaseExpire { id, .. } => {
-                let mut delay = self.wait_queues(|| self.reader.wait_queues_of_expiry(*id));
-                delay.work = delay.work.min(price::LOCK_DELAY_WORK_MAX);
-                self.end_of_lease(*id) + delay
+            Command::LeaseRevoke { id, .. } | Command::LeaseExpire { id, .. } => {
+                self.end_of_lease(*id)
             }
             Command::Recipe(encoded) => Estimate::from_bytes(encoded.len()),
             Command::Guarded { guards, command } => {

@@ -30,7 +30,6 @@ import {
   sessionName,
   sessionText,
   since,
-  tag,
   TIME_LEFT_WIDTH,
   timeLeft,
 } from "../components.js";
@@ -92,12 +91,7 @@ const columns = [
 
 /** @param {Api["LockSummary"]} lock */
 function holder({ holder }) {
-  return holder
-    ? [
-        sessionName(holder),
-        holder.session_ended && [" ", tag("ended, in lock delay", "warn")],
-      ]
-    : quiet("nobody");
+  return holder ? sessionName(holder) : quiet("nobody");
 }
 
 export const noLocks = () =>

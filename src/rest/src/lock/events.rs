@@ -54,12 +54,11 @@ pub(crate) struct LockQueue {
 
 /// Follow a lock. The stream reports its holder and its queue.
 ///
-/// Events: `held` (another claim holds, or the holder's session has expired and its `lock_delay`
-/// runs), `free` (no claim holds), `queue` (the queue has changed), `progress` (no changes up to
-/// this revision), `reset` (the cursor is invalid; the current state follows), `goaway` (the server
-/// stops; connect again). The first two events are the current state. The id of an event is a
-/// cursor: send the last one in `Last-Event-ID` or `cursor` to continue without gaps and
-/// repetitions.
+/// Events: `held` (another claim holds), `free` (no claim holds), `queue` (the queue has changed),
+/// `progress` (no changes up to this revision), `reset` (the cursor is invalid; the current state
+/// follows), `goaway` (the server stops; connect again). The first two events are the current
+/// state. The id of an event is a cursor: send the last one in `Last-Event-ID` or `cursor` to
+/// continue without gaps and repetitions.
 #[utoipa::path(
     get,
     path = "/locks/{name}/events",
@@ -104,8 +103,8 @@ struct LockEvents {
 /// The parts of a queue that events show, for comparisons.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct WaitQueueSummary {
-    /// Token of the first claim, and whether its session has ended.
-    holder: Option<(Revision, bool)>,
+    /// Token of the first claim.
+    holder: Option<Revision>,
     /// Tokens of the waiting claims that events show.
     queue: Vec<Revision>,
     waiting: usize,
@@ -114,9 +113,7 @@ struct WaitQueueSummary {
 impl WaitQueueSummary {
     fn new(wait_queue: &[&KeyValue], keys: &Keys) -> Self {
         Self {
-            holder: wait_queue
-                .first()
-                .map(|kv| (kv.create_revision, recipes::lock::is_ended(&kv.value))),
+            holder: wait_queue.first().map(|kv| kv.create_revision),
             queue: wait_queue
                 .iter()
                 .skip(1)

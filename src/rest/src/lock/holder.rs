@@ -82,7 +82,6 @@ impl Holder {
             token: kv.create_revision.get(),
             since: first_since.or(record.held_at).and_then(Timestamp::from_ms),
             expires_in: None,
-            session_ended: record.ended,
             mode,
             permits,
             meta: record.meta.filter(Value::is_object),

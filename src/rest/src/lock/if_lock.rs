@@ -7,9 +7,8 @@
 //!
 //! Parameters are `token`, `kind="election"` for the leader of an election, and `ns` for a lock
 //! outside the namespace of the path. The state machine checks the fencing token together with the
-//! write: the first claim in the wait queue must have it. A claim whose session has expired does
-//! not count, even while a lock delay keeps it in the queue. So a holder that lost its lock during
-//! a pause cannot write, however late its write arrives.
+//! write: the first claim in the wait queue must have it. So a holder that lost its lock
+//! during a pause cannot write, however late its write arrives.
 //!
 //! The header's syntax is from <https://www.rfc-editor.org/rfc/rfc9651>. An operation takes the
 //! header if it has [`IfLock`] among its parameters and [`Guarded`] in its signature. All others

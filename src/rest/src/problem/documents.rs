@@ -38,10 +38,6 @@ pub(crate) struct Holder {
     /// Time until its session expires without another keepalive. Not in lists and events.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) expires_in: Option<ApiDuration>,
-    /// Present and true when its session has expired. The lock then has no holder, and stays taken
-    /// until the session's `lock_delay` is over.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) session_ended: bool,
     /// Mode in which it holds a read-write lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) mode: Option<Mode>,

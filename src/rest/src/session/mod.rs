@@ -14,7 +14,6 @@ pub(crate) mod routes;
 pub(crate) mod settings;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -61,9 +60,6 @@ pub(crate) struct Session {
     /// Its lifetime.
     #[serde(flatten)]
     pub(crate) lifetime: Lifetime,
-    /// Time for which its locks stay taken after it has expired, if they do.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) lock_delay: Option<ApiDuration>,
     /// History of the store. Fencing tokens are comparable only within one epoch.
     pub(crate) epoch: String,
     /// Id of its etcd lease, as a decimal number.
@@ -134,7 +130,6 @@ impl Session {
         ttl_s: Option<i64>,
         revision: Revision,
     ) -> Self {
-        let seconds = |seconds| ApiDuration::from(Duration::from_secs(seconds));
         Self {
             id: id.to_string(),
             name: record.name,
@@ -144,7 +139,6 @@ impl Session {
                 .owner_name(id.lease(), &namespace.keys()),
             labels: record.labels,
             lifetime: ttl_s.map(Lifetime::new).unwrap_or_default(),
-            lock_delay: record.lock_delay.map(|delay| seconds(delay.seconds.into())),
             epoch: rest.epoch().to_string(),
             lease_id: id.lease().to_string(),
             expires_in: None,
@@ -174,7 +168,7 @@ pub(crate) async fn create(
     Call(caller, NamespacePath(namespace)): Call<NamespacePath>,
     Idempotent(rest, Json(request)): Idempotent<Json<SessionRequest>>,
 ) -> Result<Response, Problem> {
-    let (ttl, record) = request.check(&namespace)?;
+    let (ttl, record) = request.check()?;
     let opening = session::open(
         &rest.coordinator,
         caller.0,
@@ -238,7 +232,7 @@ pub(crate) async fn open(
     ): Call<SessionPath>,
     Json(request): Json<SessionRequest>,
 ) -> Result<Response, Problem> {
-    let (ttl, record) = request.check(&namespace)?;
+    let (ttl, record) = request.check()?;
     // If the id is taken, this may be a retry, so the existing session is compared with the
     // request. That session can end before the comparison, which looks like a mismatch although the
     // id is free again. So try once more before reporting a conflict.

@@ -45,9 +45,6 @@ macro_rules! bodies {
             pub(crate) name: Option<String>,
             /// Labels of the session for people and tools: at most 64, with at most 256 bytes each.
             pub(crate) labels: Option<std::collections::BTreeMap<String, String>>,
-            /// Time for which the session's locks stay taken after it has expired, because its
-            /// client may only be paused: up to `60s`. Default `0s`.
-            pub(crate) lock_delay: Option<$crate::request::duration::ApiDuration>,
             $($(#[$($of_field)*])* pub(crate) $field: $type,)*
         }
 
@@ -55,9 +52,8 @@ macro_rules! bodies {
             type Put = $put;
 
             fn split(self) -> ($crate::session::settings::SessionRequest, $put) {
-                let Self { ttl, name, labels, lock_delay, $($field,)* } = self;
-                let session =
-                    $crate::session::settings::SessionRequest { ttl, name, labels, lock_delay };
+                let Self { ttl, name, labels, $($field,)* } = self;
+                let session = $crate::session::settings::SessionRequest { ttl, name, labels };
                 (session, $put { $($field,)* })
             }
         }
@@ -75,7 +71,7 @@ impl SessionRequest {
                  such as \"60s\"",
             ));
         }
-        let (ttl, record) = self.check(namespace)?;
+        let (ttl, record) = self.check()?;
         Ok(OwnerSession::New {
             ttl,
             record_prefix: namespace.session_records(),

@@ -4,9 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use coordination::session::{SessionRecord, TEXT_BYTES_MAX};
-use recipes::ResourceKind;
-use recipes::lock::{LOCK_DELAY_SECONDS_MAX, LockDelay};
-use recipes::names::Namespace;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
@@ -37,15 +34,11 @@ pub(crate) struct SessionRequest {
     pub(crate) name: Option<String>,
     /// Labels for people and tools: at most 64, with at most 256 bytes each.
     pub(crate) labels: Option<BTreeMap<String, String>>,
-    /// Time for which the session's locks stay taken after it has expired, because its client may
-    /// only be paused: up to `60s`, in whole seconds. Released locks, and locks of a closed
-    /// session, are free at once. Default `0s`.
-    pub(crate) lock_delay: Option<ApiDuration>,
 }
 
 impl SessionRequest {
-    /// Checks the settings. Returns the TTL in seconds and the record of a session of `namespace`.
-    pub(crate) fn check(self, namespace: &Namespace) -> Result<(i64, SessionRecord), Problem> {
+    /// Checks the settings. Returns the TTL in seconds and the record to store.
+    pub(crate) fn check(self) -> Result<(i64, SessionRecord), Problem> {
         let ttl = ttl_seconds(self.ttl.unwrap_or(TTL_DEFAULT.into()))?;
         let labels = self.labels.unwrap_or_default();
         let labels_fit = labels.len() <= LABELS_MAX
@@ -58,17 +51,11 @@ impl SessionRequest {
                  characters, and there are at most {LABELS_MAX} labels"
             )));
         }
-        let lock_delay = self
-            .lock_delay
-            .map(|span| lock_delay(span, namespace))
-            .transpose()?
-            .flatten();
         Ok((
             ttl,
             SessionRecord {
                 name: self.name,
                 labels,
-                lock_delay,
             },
         ))
     }
@@ -82,21 +69,8 @@ pub(crate) fn ttl_seconds(ttl: ApiDuration) -> Result<i64, Problem> {
 /// A TTL in whole seconds, from the field or parameter `name`.
 pub(super) fn lifetime_seconds(name: &str, ttl: ApiDuration) -> Result<i64, Problem> {
     let ttl = ttl.within(name, Duration::from_millis(1), TTL_MAX)?;
-    Ok(i64::try_from(whole_seconds(ttl)).expect("the longest TTL is a year"))
-}
-
-/// Checks a lock delay; `None` if it is zero.
-fn lock_delay(span: ApiDuration, namespace: &Namespace) -> Result<Option<LockDelay>, Problem> {
-    let longest = Duration::from_secs(LOCK_DELAY_SECONDS_MAX.into());
-    let seconds = whole_seconds(span.within("lock_delay", Duration::ZERO, longest)?);
-    let locks = ResourceKind::Locks.names_in(namespace);
-    let seconds = u32::try_from(seconds).expect("the longest delay is a minute");
-    Ok((seconds > 0).then_some(LockDelay { seconds, locks }))
-}
-
-/// Seconds, rounded up.
-fn whole_seconds(span: Duration) -> u64 {
-    span.as_secs() + u64::from(span.subsec_nanos() > 0)
+    let seconds = ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0);
+    Ok(i64::try_from(seconds).expect("the longest TTL is a year"))
 }
 
 fn is_text(text: &str) -> bool {
@@ -110,7 +84,7 @@ mod tests {
     fn check(json: &str) -> Result<(i64, SessionRecord), Problem> {
         serde_json::from_str::<SessionRequest>(json)
             .unwrap()
-            .check(&Namespace::default())
+            .check()
     }
 
     #[test]
@@ -142,20 +116,8 @@ mod tests {
                 labels: Some(many),
                 ..SessionRequest::default()
             }
-            .check(&Namespace::default())
+            .check()
             .is_err()
         );
-    }
-
-    #[test]
-    fn a_lock_delay_is_for_the_locks_of_its_namespace() {
-        let delay = |json: &str| check(json).unwrap().1.lock_delay;
-        let locks = "/default/locks/".to_owned();
-        assert_eq!(
-            delay(r#"{"lock_delay":"1500ms"}"#),
-            Some(LockDelay { seconds: 2, locks })
-        );
-        assert_eq!(delay(r#"{"lock_delay":"0s"}"#), None);
-        assert!(check(r#"{"lock_delay":"61s"}"#).is_err());
     }
 }

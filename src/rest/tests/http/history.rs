@@ -9,11 +9,13 @@ use crate::support::{Issuer, RestMember, SUFFIX, secured};
 use crate::tenants::User;
 
 /// Opens a session that holds the lock `name`. Returns the paths of the session and the claim.
-async fn hold(user: &User, name: &str, mut settings: Value) -> (String, String) {
-    settings["name"] = "worker".into();
-    settings["ttl"] = "5m".into();
+async fn hold(user: &User, name: &str) -> (String, String) {
     let opened = user
-        .call(Method::POST, "/v1/sessions", &settings.to_string())
+        .call(
+            Method::POST,
+            "/v1/sessions",
+            r#"{"name":"worker","ttl":"5m"}"#,
+        )
         .await
         .expect(201);
     let id = opened["id"].as_str().expect("an id");
@@ -47,26 +49,20 @@ async fn each_end_of_a_hold_has_its_cause() {
     let owner = User::with(&member, issuer.token("job", "locks:acquire locks:read"));
     let operator = User::create(&member, "svc").await;
 
-    let (_, claim) = hold(&owner, "release", json!({})).await;
+    let (_, claim) = hold(&owner, "release").await;
     delete(&owner, &claim).await;
-    let (session, _) = hold(&owner, "close", json!({})).await;
+    let (session, _) = hold(&owner, "close").await;
     delete(&owner, &session).await;
-    let (session, _) = hold(&owner, "abandon", json!({})).await;
+    let (session, _) = hold(&owner, "abandon").await;
     delete(&owner, &format!("{session}?lost=true")).await;
-    let (_, claim) = hold(&owner, "break", json!({})).await;
+    let (_, claim) = hold(&owner, "break").await;
     delete(&operator, &format!("{claim}?force=true&reason=stuck")).await;
-    let (_, claim) = hold(&owner, "foreign-release", json!({})).await;
+    let (_, claim) = hold(&owner, "foreign-release").await;
     delete(&operator, &claim).await;
-    let (session, _) = hold(&owner, "foreign-close", json!({})).await;
+    let (session, _) = hold(&owner, "foreign-close").await;
     delete(&operator, &session).await;
-    for (name, settings) in [
-        ("expiry", json!({})),
-        ("delay", json!({"lock_delay": "60s"})),
-    ] {
-        let (session, _) = hold(&owner, name, settings).await;
-        let close = format!("{session}?after=2s");
-        owner.call(Method::DELETE, &close, "").await.expect(204);
-    }
+    let (session, _) = hold(&owner, "expiry").await;
+    delete(&owner, &format!("{session}?after=2s")).await;
 
     for (name, cause, by, reason) in [
         ("release", "released", None, None),
@@ -76,7 +72,6 @@ async fn each_end_of_a_hold_has_its_cause() {
         ("foreign-release", "broken", Some("svc"), None),
         ("foreign-close", "broken", Some("svc"), None),
         ("expiry", "expired", None, None),
-        ("delay", "expired", None, None),
     ] {
         let hold = ended_hold(&operator, name).await;
         let found = ["name", "cause", "by", "reason"].map(|field| hold[field].as_str());
@@ -90,7 +85,7 @@ async fn each_end_of_a_hold_has_its_cause() {
 async fn another_tenant_reads_nothing_and_names_need_their_own_right() {
     let member = secured(None).await;
     let owner = User::create(&member, "svc").await;
-    let (session, _) = hold(&owner, "job", json!({})).await;
+    let (session, _) = hold(&owner, "job").await;
     delete(&owner, &session).await;
     assert_eq!(ended_hold(&owner, "job").await["name"], "worker");
 

@@ -34,7 +34,6 @@ mod idempotency;
 mod issuers;
 mod keepalives;
 mod kv;
-mod lock_delay;
 mod locks;
 mod loss_causes;
 mod metrics;

@@ -126,7 +126,6 @@ async fn a_session_needs_no_document() {
         (&session["ttl"], &session["labels"]),
         (&"30s".into(), &json!({}))
     );
-    assert!(session.get("lock_delay").is_none());
     member.stop().await;
 }
 

@@ -1,6 +1,5 @@
 //! Execution of commands: each writes a batch, which is committed, or dropped with a [`Rejection`].
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -176,13 +175,11 @@ impl Machine {
                 } else {
                     LeaseEnd::Closed
                 };
-                self.end_lease(group, identity, id, cause, |batch, _, keys| {
-                    expiry::delete(batch, keys)
-                })
+                self.end_lease(group, identity, id, cause)
             }
             // The expiry was decided for an earlier lease. That one has ended, and another client
             // has been granted the same id.
-            Command::LeaseExpire { id, owner, .. }
+            Command::LeaseExpire { id, owner }
                 if self
                     .shared
                     .leases
@@ -192,11 +189,8 @@ impl Machine {
             {
                 Err(Rejection::LeaseNotFound.into())
             }
-            Command::LeaseExpire { id, stay, .. } => {
-                let cause = LeaseEnd::Expired;
-                self.end_lease(group, identity, id, cause, |batch, wait_queues, keys| {
-                    expiry::expire(batch, wait_queues, id, stay, keys)
-                })
+            Command::LeaseExpire { id, .. } => {
+                self.end_lease(group, identity, id, LeaseEnd::Expired)
             }
             Command::LeaseCheckpoint(checkpoints) => Ok(self.checkpoint(group, &checkpoints)),
             Command::Alarm(change) => self.change_alarms(change).map_err(ReadError::from),
@@ -569,18 +563,13 @@ impl Machine {
         Ok(Outcome::LeaseGranted { id, ttl })
     }
 
-    /// Ends a lease. `part` deletes its keys or moves them. No quota prevents that.
+    /// Ends a lease and deletes its keys. No quota can prevent this.
     fn end_lease(
         &mut self,
         group: &mut Group,
         identity: &Identity,
         id: LeaseId,
         cause: LeaseEnd,
-        part: impl FnOnce(
-            &mut WriteBatch<'_>,
-            &mut WaitQueues,
-            &BTreeSet<Bytes>,
-        ) -> Result<(), ReadError>,
     ) -> Result<Outcome, ReadError> {
         let keys = self
             .shared
@@ -607,7 +596,7 @@ impl Machine {
                 permitted: LeaseId::NONE,
             };
             let rollouts = SessionEnd::read(&mut ledger, keys.iter(), cause)?;
-            part(ledger.batch, ledger.wait_queues, &keys)?;
+            expiry::delete(ledger.batch, keys.iter())?;
             rollouts.write(&mut ledger)?;
             Ok(Outcome::LeaseRevoked)
         })?;

@@ -18,11 +18,11 @@ use model::{
 };
 use recipes::{Ledger, Owner, WaitQueue};
 
+use crate::ReadError;
 use crate::access::{Caller, LeaseAction};
 use crate::apply::wait_queues::WaitQueues;
 use crate::apply::write_batch::WriteBatch;
 use crate::metadata::auth::Auth;
-use crate::{ReadError, price};
 
 const WAIT_QUEUE_TOO_LARGE: Rejection = Rejection::TooLarge(FixedBound::WaitQueueSize);
 
@@ -82,9 +82,7 @@ impl Ledger for BatchLedger<'_, '_> {
         self.caller
             .rights
             .may(Right::Read, &KeyRange::prefix(prefix.clone()))?;
-        let found = self
-            .wait_queues
-            .open(self.batch, prefix, price::WAIT_QUEUE_SIZE_MAX)?;
+        let found = self.wait_queues.open(self.batch, prefix)?;
         Ok(&found.ok_or(WAIT_QUEUE_TOO_LARGE)?.order)
     }
 

@@ -72,13 +72,14 @@ impl WaitQueues {
     }
 
     /// The wait queue of a prefix before the command of `batch`; `None` if it is larger than
-    /// `size_max`. An entry pays once for reading it, whether or not it is in memory.
+    /// [`price::WAIT_QUEUE_SIZE_MAX`].
+    /// An entry pays once for reading it, whether or not it is in memory.
     pub(crate) fn open(
         &mut self,
         batch: &WriteBatch<'_>,
         prefix: &Bytes,
-        size_max: u64,
     ) -> Result<Option<&OpenWaitQueue>, ReadError> {
+        let size_max = price::WAIT_QUEUE_SIZE_MAX;
         let meter = batch.meter();
         if !meter.note_wait_queue(prefix) {
             return Ok(self.get(batch, prefix, size_max)?);

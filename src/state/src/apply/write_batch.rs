@@ -457,22 +457,6 @@ impl<'a> WriteBatch<'a> {
         self.push(delete_event(victim, self.revision()))
     }
 
-    /// Replaces the value and the lease of the key with this present version.
-    pub(crate) fn replace_live(
-        &mut self,
-        present: KeyValue,
-        value: Bytes,
-        lease: LeaseId,
-    ) -> Result<(), Rejection> {
-        let put = PutRequest {
-            key: present.key.clone(),
-            value,
-            lease,
-            ..PutRequest::default()
-        };
-        self.push(put_event(&put, Some(present), self.revision()))
-    }
-
     /// The keys for [`recipes::Ledger::read`], in memory that may be kept.
     pub(crate) fn read(
         &self,

@@ -18,8 +18,8 @@ use model::{
 use recipes::InUse;
 
 use crate::access::{self, Caller, LeaseAction};
+use crate::apply::txn;
 use crate::apply::write_batch::WriteBatch;
-use crate::apply::{expiry, txn};
 use crate::layers::{ReadView, Shared};
 use crate::metadata::auth::Auth;
 use crate::metadata::lease::LeaseInfo;
@@ -207,15 +207,6 @@ impl Reader {
     #[must_use]
     pub fn size_on_lease(&self, id: LeaseId) -> DataSize {
         self.shared.load().leases.read().size(id)
-    }
-
-    /// The wait queues that the expiry of a lease may examine for its lock delay. The call takes
-    /// time in proportion to the keys of the lease.
-    #[must_use]
-    pub fn wait_queues_of_expiry(&self, id: LeaseId) -> Vec<KeyRange> {
-        let view = self.view();
-        let keys = view.shared.leases.read().keys(id).unwrap_or_default();
-        expiry::wait_queues(&WriteBatch::new(&view, &Meter::unlimited()), id, &keys)
     }
 
     /// Serves a read-only transaction at one revision.

@@ -623,7 +623,6 @@ fn a_user_who_may_report_uses_only_its_own_sessions() {
 fn expiry_for(name: &str) -> Command {
     Command::LeaseExpire {
         id: LeaseId::new(1),
-        stay: LeaseId::new(9),
         owner: member(name).lease_owner().into(),
     }
 }
@@ -644,29 +643,6 @@ fn a_late_expiry_does_not_end_the_lease_of_another_owner_with_the_same_id() {
         Err(Rejection::LeaseNotFound)
     );
     assert!(!harness.keys_of(LeaseId::new(1)).is_empty());
-}
-
-#[test]
-fn the_owner_of_an_expired_session_frees_its_delayed_lock() {
-    let mut harness = secured();
-    let value = bytes(r#"{"lock_delay":{"seconds":15,"locks":"/pay/locks/"}}"#);
-    let record = Some(SessionRecord {
-        key: bytes("/pay/_sessions/1"),
-        value,
-    });
-    ok(
-        &mut harness,
-        &member("a"),
-        acquire(Session::New(OpenSession {
-            lease: LeaseId::new(1),
-            ttl: 60,
-            record,
-        })),
-    );
-    ok(&mut harness, &Identity::cluster(), expiry_for("a"));
-    denied(&mut harness, &member("b"), release(1));
-    ok(&mut harness, &member("a"), release(1));
-    assert!(harness.keys_of(LeaseId::new(9)).is_empty());
 }
 
 #[test]

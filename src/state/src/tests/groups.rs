@@ -43,7 +43,6 @@ fn a_large_deletion_revocation_or_expiry_ends_its_group() {
     fill_leases(&mut machine);
     let expiry = Command::LeaseExpire {
         id: LeaseId::new(3),
-        stay: LeaseId::new(4),
         owner: Identity::cluster().lease_owner().into(),
     };
     let large = [delete("1/", "10"), revoke(2), expiry];

@@ -150,12 +150,12 @@ fn a_wait_queue_costs_all_its_keys_once_in_an_entry_whether_or_not_it_is_in_memo
             Enqueue::TryOnly,
         ))
     };
-    // A claim also reads three single keys, and a guard reads the holder.
+    // A claim also reads three single keys.
     for (command, price) in [
         (claim(), 282 + 3),
-        (guarded("l/", put("k", "")), 282 + 1 + 4),
-        (guarded("l/", claim()), 282 + 1 + 3),
-        (guarded("l", claim()), 2 * 282 + 1 + 3),
+        (guarded("l/", put("k", "")), 282 + 4),
+        (guarded("l/", claim()), 282 + 3),
+        (guarded("l", claim()), 2 * 282 + 3),
     ] {
         harness.flush();
         harness.restart();

@@ -323,10 +323,9 @@ fn command() -> impl Strategy<Value = Command> {
         1 => (lease(), 1..20_i64, any::<bool>())
             .prop_map(|(id, ttl, may_shorten)| Command::LeaseTtl { id, ttl, may_shorten }),
         1 => lease().prop_map(|id| Command::LeaseRevoke { id, is_abandoned: false }),
-        1 => (lease(), lease())
-            .prop_map(|(id, stay)| Command::LeaseExpire {
+        1 => lease()
+            .prop_map(|id| Command::LeaseExpire {
                 id,
-                stay,
                 owner: String::new(),
             }),
         1 => (lease(), 0..9_i64).prop_map(|(id, remaining)| {

@@ -126,7 +126,6 @@ fn imported_leases_may_have_any_records_and_span_namespaces() {
     assert_eq!(harness.keys_of(id), origin.keys_of(id));
     let expiry = Command::LeaseExpire {
         id,
-        stay: LeaseId::new(9),
         owner: String::new(),
     };
     let applied = harness.machine().apply(vec![entry(10, expiry)]).unwrap();

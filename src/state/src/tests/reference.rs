@@ -131,7 +131,6 @@ impl Reference {
                 *lease = (ttl, 0);
                 Ok(Outcome::LeaseGranted { id: *id, ttl })
             }
-            // No session of the programs has a lock delay.
             Command::LeaseRevoke { id, .. } | Command::LeaseExpire { id, .. } => {
                 self.leases.remove(id).ok_or(Rejection::LeaseNotFound)?;
                 self.bound.retain(|_, lease| lease != id);

@@ -80,7 +80,7 @@ async fn many_sessions_expire_together() -> Result<()> {
     let alice = stage.alice_everywhere().await?;
     let begun = Instant::now();
     let mut sessions = concurrently(sized(30, 20_000), async |number| {
-        let body = r#"{"ttl":"1h","lock_delay":"1s","wait":"0s","keep_position":true}"#;
+        let body = r#"{"ttl":"1h","wait":"0s","keep_position":true}"#;
         let claim = alice[number % MEMBERS].rest("POST", "/v1/ns/a/locks/hot/claims", body);
         field(&claim.await?, "/session")
     })

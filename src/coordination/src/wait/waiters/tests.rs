@@ -390,8 +390,9 @@ async fn a_key_joins_all_its_wait_queues_among_similar_ones() {
         let made = harness.put(key.to_owned(), 0);
         waiters.follow(&made);
         for prefix in prefixes {
-            let has_joined =
-                waiters.contenders.by_prefix[prefix.as_bytes()].has(made.revision, &key.into());
+            let has_joined = waiters.contenders.by_prefix[prefix.as_bytes()]
+                .queue
+                .contains(made.revision, key.as_bytes());
             assert_eq!(has_joined, key.starts_with(prefix), "{key} in {prefix}");
         }
     }

@@ -71,8 +71,8 @@ pub(crate) async fn force(
     let seen = rest.handle().revision();
     let claim = match found {
         Ok(claim) => claim,
-        // No claim was found, but the lock may still be taken: by a key in its lock delay, or by
-        // the keys of a read-write lock whose record is gone. Delete those without a notice.
+        // No claim was found, but a read-write lock may still be held by keys whose record is gone.
+        // Delete those without a notice.
         Err(problem) if problem.kind() == Kind::ClaimNotFound => {
             let of = ClaimPath {
                 resource: resource.clone(),
