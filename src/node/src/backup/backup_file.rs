@@ -23,7 +23,7 @@ use state::{Export, Fault};
 use thiserror::Error;
 
 const MAGIC: &[u8; 8] = b"quorsnap";
-const FORMAT: u32 = 8;
+const FORMAT: u32 = 9;
 
 /// Largest piece in bytes: small enough for the message limit of any gRPC client, large enough for
 /// few of them.

@@ -253,7 +253,7 @@ async fn a_backup_that_is_not_whole_is_refused_and_nothing_is_made() {
         refused(b"bbolt")
             .contains("it is not a snapshot of this program; `quorate import etcd-snapshot`")
     );
-    assert!(refused(&[&whole[..8], &[0, 0, 0, 9], &whole[12..]].concat()).contains("format 9"));
+    assert!(refused(&[&whole[..8], &[0, 0, 0, 99], &whole[12..]].concat()).contains("format 99"));
     fs::write(&file, &whole).unwrap();
     restore(&file, &config).unwrap();
 }
