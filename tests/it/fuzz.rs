@@ -125,7 +125,7 @@ fn requests_of_the_recipes_fuzzed() {
         http(
             "POST",
             "/v1/locks/a/claims",
-            r#"{"ttl":"2s","keep_position":false,"wait":0.5,"max_waiting":3,"meta":{"a":[1,2]}}"#,
+            r#"{"ttl":"2s","keep_position":false,"wait":0.5,"meta":{"a":[1,2]}}"#,
         ),
         http("PUT", "/v1/locks/a/claims/1.0123456789abcdef", r#"{"keep_position":true}"#),
         http("GET", "/v1/ns/n/locks/a%2Fb?limit=2", ""),

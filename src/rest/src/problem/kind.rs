@@ -110,8 +110,8 @@ problems! {
          election. The claim was withdrawn. With `keep_position` a claim keeps its position in the \
          queue.";
     QueueFull("queue-full", CONFLICT, "The queue is full"):
-        "The queue has more waiting claims than `max_waiting` allows, or more than members can \
-         follow. Nothing was written.";
+        "Too many claims are already waiting for the lock, or the queue has too many messages. \
+         Nothing was written. Try again once the backlog has shrunk.";
     InUse("in-use", CONFLICT, "The resource is in use"):
         "A semaphore with claims and a configuration with clients cannot \
          be deleted. Neither can the newest release of a configuration, or the live one. GET \

@@ -314,27 +314,6 @@ async fn a_waiter_whose_session_ends_is_served_at_once() {
 }
 
 #[tokio::test]
-async fn a_wait_queue_can_be_full() {
-    let member = RestMember::start().await;
-    let client = member.client;
-    let one = r#"{"keep_position":true,"max_waiting":1}"#;
-    for status in [201, 202] {
-        client.put(&claim(client).await, one).await.expect(status);
-    }
-    let path = claim(client).await;
-    let full = client.put(&path, one).await.problem(409, "queue-full");
-    assert_eq!(
-        (full["holder"].is_object(), &full["retryable"]),
-        (true, &false.into())
-    );
-    client
-        .put(&path, r#"{"keep_position":true,"max_waiting":2}"#)
-        .await
-        .expect(202);
-    member.stop().await;
-}
-
-#[tokio::test]
 async fn waiting_ends_when_the_member_stops() {
     let member = RestMember::start().await;
     let client = member.client;

@@ -135,7 +135,7 @@ async fn refusal(
         ClaimOutcome::Busy { holder } => (Kind::LockHeld, "is", holder),
         ClaimOutcome::WaitQueueFull { holder } => (
             Kind::QueueFull,
-            "has more waiting claims than max_waiting allows; it is",
+            "has too many waiting claims; it is",
             holder,
         ),
         ClaimOutcome::SessionNotFound => {

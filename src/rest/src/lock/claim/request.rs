@@ -32,9 +32,6 @@ bodies! {
         /// Whether the claim keeps its position in the queue when the wait ends, with the
         /// response 202. Default false: the claim is withdrawn, with the response 409.
         keep_position: Option<bool>,
-        /// Maximum number of waiting claims, this one included: with more, the claim is refused.
-        /// Default and maximum: 100000.
-        max_waiting: Option<u32>,
         /// Mode for a read-write lock: `exclusive` or `shared`. Default `exclusive`.
         mode: Option<Mode>,
         /// Number of permits of a semaphore. Default 1.
@@ -61,7 +58,7 @@ impl ClaimRequest {
             session,
             suffix,
             meta: meta_value(self.meta)?,
-            waiting_max: Some(self.max_waiting.unwrap_or(WAITING_MAX).min(WAITING_MAX)),
+            waiting_max: Some(WAITING_MAX),
             wait: wait::in_body(self.wait)?,
             keep_position: self.keep_position.unwrap_or(false),
             is_dated: true,
@@ -136,14 +133,10 @@ mod tests {
             (tries.wait, tries.keep_position, tries.waiting_max),
             (Duration::ZERO, false, Some(WAITING_MAX))
         );
-        let waits = check(
-            ResourceKind::Locks,
-            r#"{"wait":30,"keep_position":true,"max_waiting":7}"#,
-        )
-        .unwrap();
+        let waits = check(ResourceKind::Locks, r#"{"wait":30,"keep_position":true}"#).unwrap();
         assert_eq!(
-            (waits.wait, waits.keep_position, waits.waiting_max),
-            (Duration::from_secs(30), true, Some(7))
+            (waits.wait, waits.keep_position),
+            (Duration::from_secs(30), true)
         );
         assert!(check(ResourceKind::Locks, r#"{"wait":"601s"}"#).is_err());
     }
