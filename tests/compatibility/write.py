@@ -25,7 +25,7 @@ from quorate_harness import Failure, work_directory
 
 HERE = Path(__file__).resolve().parent
 # These fields follow the clock, the member's memory, the cluster id, or writes of other data.
-VOLATILE = {"header", "revision", "TTL", "expires_in", "since", "limits", "epoch"}
+VOLATILE = {"header", "revision", "TTL", "expires_in", "since", "limits"}
 # Longer than any check runs.
 LONG = "24h"
 

@@ -60,8 +60,6 @@ pub(crate) struct Session {
     /// Its lifetime.
     #[serde(flatten)]
     pub(crate) lifetime: Lifetime,
-    /// History of the store. Fencing tokens are comparable only within one epoch.
-    pub(crate) epoch: String,
     /// Id of its etcd lease, as a decimal number.
     #[schema(examples("7587862094720508455"))]
     pub(crate) lease_id: String,
@@ -139,7 +137,6 @@ impl Session {
                 .owner_name(id.lease(), &namespace.keys()),
             labels: record.labels,
             lifetime: ttl_s.map(Lifetime::new).unwrap_or_default(),
-            epoch: rest.epoch().to_string(),
             lease_id: id.lease().to_string(),
             expires_in: None,
             revision: revision.get(),

@@ -73,7 +73,6 @@ async fn a_session_is_opened_shown_and_closed() {
     for (field, expected) in lifetime.as_object().unwrap() {
         assert_eq!(session[field], *expected);
     }
-    assert_eq!(session["epoch"], crate::support::EPOCH);
 
     let claim = client
         .put(&format!("/v1/locks/a%2Fb/claims/{id}.{SUFFIX}"), "")
