@@ -10,7 +10,7 @@ use http::Method;
 
 use crate::client::Quorate;
 use crate::error::Result;
-use crate::protocol::encoding::millis;
+use crate::protocol::encoding::{escape, millis};
 use crate::protocol::request::Request;
 use crate::queue::consumer::{Message, Work};
 use crate::remote::Remote;
@@ -69,7 +69,9 @@ impl Enqueue {
 
     /// Makes all sends with this key count as one, while the members remember it.
     pub fn idempotency_key(mut self, key: &str) -> Self {
-        self.request = self.request.header("idempotency-key", key);
+        // An RFC 9651 display string, since a plain header can only hold ASCII.
+        let encoded = format!(r#"%"{}""#, escape(key));
+        self.request = self.request.header("idempotency-key", &encoded);
         self
     }
 }

@@ -21,7 +21,6 @@ use axum::http::HeaderMap;
 use axum::http::request::Parts;
 use axum::response::Response;
 use model::{KeyRange, Rejection, Revision};
-use percent_encoding::percent_decode_str;
 use recipes::lock::{GUARDS_MAX, Guard};
 use recipes::names::Namespace;
 use recipes::{Resource, ResourceKind};
@@ -32,6 +31,7 @@ use crate::problem::documents::RequiredScope;
 use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller::identify;
 use crate::request::conditions::IF_LOCK;
+use crate::request::header::structured_string;
 use crate::request::path::Params;
 use crate::state::Rest;
 
@@ -178,7 +178,7 @@ fn condition<'a>(
     text: &'a str,
     namespace: Option<&Namespace>,
 ) -> Result<(Condition, &'a str), Problem> {
-    let (name, mut rest) = string(text).ok_or_else(malformed)?;
+    let (name, mut rest) = structured_string(text).ok_or_else(malformed)?;
     let mut token = None;
     let mut kind = ResourceKind::Locks;
     let mut namespace = namespace.cloned();
@@ -189,12 +189,12 @@ fn condition<'a>(
             .ok_or_else(malformed)?;
         rest = match key {
             "ns" => {
-                let (name, after) = string(value).ok_or_else(malformed)?;
+                let (name, after) = structured_string(value).ok_or_else(malformed)?;
                 namespace = Some(Namespace::parse(&name)?);
                 after
             }
             "kind" => {
-                let (name, after) = string(value).ok_or_else(malformed)?;
+                let (name, after) = structured_string(value).ok_or_else(malformed)?;
                 kind = kind_of(&name)?;
                 after
             }
@@ -233,31 +233,6 @@ fn kind_of(name: &str) -> Result<ResourceKind, Problem> {
             r#"the kind in If-Lock must be "lock" or "election""#,
         )),
     }
-}
-
-/// Parses a string or a display string. Returns it with the rest of the text.
-fn string(text: &str) -> Option<(String, &str)> {
-    if let Some(display) = text.strip_prefix("%\"") {
-        let (encoded, rest) = display.split_once('"')?;
-        let decoded = percent_decode_str(encoded).decode_utf8().ok()?;
-        return Some((decoded.into_owned(), rest));
-    }
-    let mut found = String::new();
-    let mut chars = text.strip_prefix('"')?.char_indices();
-    while let Some((at, char)) = chars.next() {
-        match char {
-            '"' => return Some((found, &text[at + 2..])),
-            '\\' => found.push(
-                chars
-                    .next()
-                    .map(|(_, char)| char)
-                    .filter(|char| matches!(char, '"' | '\\'))?,
-            ),
-            ' '..='~' => found.push(char),
-            _ => return None,
-        }
-    }
-    None
 }
 
 #[cfg(test)]

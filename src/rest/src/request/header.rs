@@ -1,9 +1,10 @@
-//! Values of response headers.
+//! Writing and parsing header values.
 
 use std::fmt::Display;
 use std::io::Write;
 
 use axum::http::HeaderValue;
+use percent_encoding::percent_decode_str;
 
 /// The header value for an id or a tag of at most 32 visible ASCII characters. It takes one
 /// allocation, and `to_string` up to four.
@@ -13,4 +14,30 @@ pub(crate) fn short_header(value: impl Display) -> HeaderValue {
     write!(free, "{value}").expect("the value is short");
     let free = free.len();
     HeaderValue::from_bytes(&buffer[..buffer.len() - free]).expect("the value is visible ASCII")
+}
+
+/// Parses an RFC 9651 string (`"a"`) or display string (`%"%c3%bc"`) at the start of `text`.
+/// Returns the decoded value and the remaining text.
+pub(crate) fn structured_string(text: &str) -> Option<(String, &str)> {
+    if let Some(display) = text.strip_prefix("%\"") {
+        let (encoded, rest) = display.split_once('"')?;
+        let decoded = percent_decode_str(encoded).decode_utf8().ok()?;
+        return Some((decoded.into_owned(), rest));
+    }
+    let mut found = String::new();
+    let mut chars = text.strip_prefix('"')?.char_indices();
+    while let Some((at, char)) = chars.next() {
+        match char {
+            '"' => return Some((found, &text[at + 2..])),
+            '\\' => found.push(
+                chars
+                    .next()
+                    .map(|(_, char)| char)
+                    .filter(|char| matches!(char, '"' | '\\'))?,
+            ),
+            ' '..='~' => found.push(char),
+            _ => return None,
+        }
+    }
+    None
 }

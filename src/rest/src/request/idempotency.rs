@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! Idempotency-Key: "8e03978e-40d5-43e8-bc93-6894a57f9324"          a string (RFC 9651), or the same without its quotes
+//! Idempotency-Key: %"M%c3%bcller/1"                                a display string, for any text
 //! ```
 //!
 //! A handler supports the header by taking [`Idempotent`]. Writes through the handle in
@@ -23,6 +24,7 @@ use crate::lock::if_lock::Guarded;
 use crate::operation::{Operation, Retry, Target};
 use crate::problem::{Kind, Problem};
 use crate::request::body::{self, LARGE_JSON_BYTES_MAX};
+use crate::request::header::structured_string;
 use crate::request::path::Params;
 use crate::state::Rest;
 
@@ -100,21 +102,20 @@ fn name(headers: &HeaderMap) -> Result<Option<String>, Problem> {
         return Ok(None);
     };
     let text = value.to_str().unwrap_or_default().trim();
-    let name = text
-        .strip_prefix('"')
-        .map_or(Some(text), |quoted| quoted.strip_suffix('"'))
-        .unwrap_or_default();
-    let is_plain = |byte: u8| matches!(byte, b' '..=b'~') && byte != b'"' && byte != b'\\';
-    if values.next().is_some()
-        || !(1..=NAME_BYTES_MAX).contains(&name.len())
-        || !name.bytes().all(is_plain)
-    {
-        return Err(Problem::invalid(format!(
-            "Idempotency-Key must be one string of 1 to {NAME_BYTES_MAX} printable characters, \
-             preferably a UUID"
-        )));
+    let name = match structured_string(text) {
+        Some((name, "")) => Some(name),
+        None if !text.contains(['"', '\\', '\t']) => Some(text.to_owned()),
+        _ => None,
+    };
+    match name {
+        Some(name) if (1..=NAME_BYTES_MAX).contains(&name.len()) && values.next().is_none() => {
+            Ok(Some(name))
+        }
+        _ => Err(Problem::invalid(format!(
+            "Idempotency-Key must be a single value of 1 to {NAME_BYTES_MAX} bytes, such as a UUID; \
+             percent-encode anything other than printable ASCII, as in %\"M%c3%bcller\""
+        ))),
     }
-    Ok(Some(name.to_owned()))
 }
 
 /// Hash of method, path, query and body. The host does not count, because a repetition may go to
@@ -171,6 +172,30 @@ mod tests {
         ] {
             assert_eq!(named(wrong), Err(Kind::InvalidRequest), "{wrong:?}");
         }
+    }
+
+    #[test]
+    fn display_string_carries_any_text() {
+        assert_eq!(
+            named(&["%\"M%c3%bcller/1\""]),
+            Ok(Some("Müller/1".to_owned()))
+        );
+        assert_eq!(named(&["%\"%22%5C%25\""]), Ok(Some("\"\\%".to_owned())));
+        assert_eq!(named(&["%\"a%2Fb\""]), named(&["a/b"]));
+        assert_eq!(named(&["a%2Fb"]), Ok(Some("a%2Fb".to_owned())));
+        for wrong in ["%\"\"", "%\"a", "%\"%ff\"", "%\"a\"b"] {
+            assert_eq!(named(&[wrong]), Err(Kind::InvalidRequest), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn length_limit_applies_after_decoding() {
+        let is_accepted = |characters| {
+            let value = format!("%\"{}\"", "%e2%82%ac".repeat(characters));
+            let header = (IDEMPOTENCY_KEY, HeaderValue::try_from(value).unwrap());
+            name(&HeaderMap::from_iter([header])).is_ok()
+        };
+        assert_eq!([85, 86].map(is_accepted), [true, false]);
     }
 
     #[test]
