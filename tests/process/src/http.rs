@@ -1,7 +1,5 @@
 //! A minimal HTTP client for the REST API. Each request has its own connection.
 
-use std::time::Duration;
-
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -54,10 +52,9 @@ pub async fn exchange(
     Ok(String::from_utf8_lossy(&response).into_owned())
 }
 
-/// Returns the microseconds of a duration in a response, such as `"6.666s"`.
-pub fn micros(duration: &Value) -> Option<u64> {
-    let seconds = duration.as_str()?.strip_suffix('s')?.parse().ok()?;
-    u64::try_from(Duration::try_from_secs_f64(seconds).ok()?.as_micros()).ok()
+/// Converts an `_ms` field of a response to microseconds.
+pub fn micros(milliseconds: &Value) -> Option<u64> {
+    Some(milliseconds.as_u64()? * 1000)
 }
 
 /// Returns the id of a claim, for a session that has only one claim on its lock at a time.

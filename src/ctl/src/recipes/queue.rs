@@ -174,7 +174,7 @@ async fn work(
 async fn keep(context: &Context, delivery: &Value, renewals: &watch::Sender<Duration>) -> Exit {
     loop {
         let sent = *renewals.borrow();
-        sleep_until_uptime(sent + seconds(&delivery["keepalive_interval"])).await;
+        sleep_until_uptime(sent + millis(&delivery["keepalive_interval_ms"])).await;
         match renew(context, delivery, sent).await {
             Ok(newer) => _ = renewals.send_replace(newer),
             Err(lost) => return lost,
@@ -196,9 +196,13 @@ async fn renew(context: &Context, delivery: &Value, since: Duration) -> Result<D
             }
         }
     };
-    timeout_at_uptime(since + seconds(&delivery["client_deadline"]), attempts)
+    timeout_at_uptime(since + millis(&delivery["client_deadline_ms"]), attempts)
         .await
         .ok_or_else(|| Exit::failed("no member responds: the message can be taken again"))?
+}
+
+fn millis(field: &Value) -> Duration {
+    Duration::from_millis(field.as_u64().unwrap_or(0))
 }
 
 async fn done(context: &Context, queue: &str, claim: &str) -> Result<(), Exit> {

@@ -14,6 +14,7 @@ import {
   emptyState,
   filtered,
   formatDuration,
+  formatMs,
   formatPairs,
   h,
   kindName,
@@ -134,7 +135,7 @@ function details(id) {
     definitions({
       "Lease left": timeLeft(id),
       TTL: formatDuration(value.ttl),
-      Keepalive: `every ${formatDuration(value.keepalive_interval)}`,
+      Keepalive: `every ${formatMs(value.keepalive_interval_ms)}`,
       ...value.labels,
       Owner: value.owner,
       Id: h("code", id),

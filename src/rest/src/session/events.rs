@@ -71,7 +71,7 @@ pub(crate) struct SessionEnded {
 /// reads this claim again every 5 s. When the queue is short enough, it sends `queued` or
 /// `granted`.
 ///
-/// The stream does not keep the session alive, and its lines do not move the `client_deadline`:
+/// The stream does not keep the session alive, and its lines do not move the `client_deadline_ms`:
 /// send keepalives as well. The end of the stream does not change the session.
 #[utoipa::path(
     get,

@@ -21,17 +21,11 @@ pub(crate) struct Lifetime {
     /// Lifetime of the session without a keepalive.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ttl: Option<ApiDuration>,
-    /// Recommended interval of keepalives: half of `client_deadline`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) keepalive_interval: Option<ApiDuration>,
-    /// Time after which the client must consider the session lost, counted from the moment when it
-    /// *sent* its last acknowledged keepalive. It is 2/3 of the TTL.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) client_deadline: Option<ApiDuration>,
-    /// `keepalive_interval` in milliseconds.
+    /// How often to send a keepalive, in milliseconds. This is a third of the TTL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) keepalive_interval_ms: Option<u64>,
-    /// `client_deadline` in milliseconds.
+    /// Treat the session as lost this many milliseconds after you *sent* the last successful
+    /// keepalive. This is two thirds of the TTL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) client_deadline_ms: Option<u64>,
 }
@@ -46,9 +40,7 @@ impl Lifetime {
         let deadline_ms = 2 * interval_ms;
         Self {
             ttl: Some(Duration::from_secs(ttl_s).into()),
-            keepalive_interval: Some(Duration::from_millis(interval_ms).into()),
             keepalive_interval_ms: Some(interval_ms),
-            client_deadline: Some(Duration::from_millis(deadline_ms).into()),
             client_deadline_ms: Some(deadline_ms),
         }
     }
@@ -115,9 +107,7 @@ mod tests {
             lifetime,
             serde_json::json!({
                 "ttl": "10s",
-                "keepalive_interval": "3.333s",
                 "keepalive_interval_ms": 3333,
-                "client_deadline": "6.666s",
                 "client_deadline_ms": 6666
             })
         );

@@ -106,8 +106,8 @@ async fn a_first_hour_with_locks_and_elections() {
         .await
         .expect(200);
     assert_eq!(
-        (&lifetime["ttl"], &lifetime["client_deadline"]),
-        (&"300s".into(), &"200s".into())
+        (&lifetime["ttl"], &lifetime["client_deadline_ms"]),
+        (&"300s".into(), &200_000.into())
     );
     assert_eq!(lifetime["claims"][0]["id"], session.as_str());
 

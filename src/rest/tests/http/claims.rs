@@ -36,8 +36,8 @@ async fn a_lock_is_taken_with_a_new_session_in_one_step() {
         (&"orders".into(), &"held".into())
     );
     assert_eq!(
-        (&claim["ttl"], &claim["client_deadline"]),
-        (&"30s".into(), &"20s".into())
+        (&claim["ttl"], &claim["client_deadline_ms"]),
+        (&"30s".into(), &20_000.into())
     );
     assert_eq!(
         claim["etcd_key"],

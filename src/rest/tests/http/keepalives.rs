@@ -48,9 +48,7 @@ async fn a_keepalive_lists_claims_and_deliveries_until_they_end() {
         keep_alive(client, &session).await.expect(200),
         json!({
             "ttl": "300s",
-            "keepalive_interval": "100s",
             "keepalive_interval_ms": 100_000,
-            "client_deadline": "200s",
             "client_deadline_ms": 200_000,
             "revision": member.handle().revision().get(),
             "complete": true,

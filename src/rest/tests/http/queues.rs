@@ -54,8 +54,8 @@ async fn messages_are_taken_in_order_and_settled() {
         (&"one".into(), &1.into())
     );
     assert_eq!(
-        (&first["ttl"], &first["client_deadline"]),
-        (&"60s".into(), &"40s".into())
+        (&first["ttl"], &first["client_deadline_ms"]),
+        (&"60s".into(), &40_000.into())
     );
     assert_eq!(
         (&first["message"], response.header("location")),

@@ -45,9 +45,7 @@ async fn each_lifetime_has_its_times_as_durations_and_as_numbers() {
         documents.push(response.expect(status));
     }
     for document in documents {
-        assert_eq!(document["client_deadline"], "200s", "{document}");
         assert_eq!(document["client_deadline_ms"], 200_000, "{document}");
-        assert_eq!(document["keepalive_interval"], "100s", "{document}");
         assert_eq!(document["keepalive_interval_ms"], 100_000, "{document}");
     }
     member.stop().await;
@@ -69,7 +67,8 @@ async fn a_session_is_opened_shown_and_closed() {
     assert_eq!(response.header("location"), path);
     let lease = i64::from_str_radix(id, 16).unwrap();
     assert_eq!(session["lease_id"], lease.to_string());
-    let lifetime = json!({"ttl": "60s", "keepalive_interval": "20s", "client_deadline": "40s"});
+    let lifetime =
+        json!({"ttl": "60s", "keepalive_interval_ms": 20_000, "client_deadline_ms": 40_000});
     for (field, expected) in lifetime.as_object().unwrap() {
         assert_eq!(session[field], *expected);
     }

@@ -123,7 +123,7 @@ impl Locker {
             .call("POST", "/v1/sessions", "", r#"{"ttl":"3s"}"#)
             .await?;
         let id = reply.body["id"].as_str()?.to_owned();
-        let lasts = http::micros(&reply.body["client_deadline"])?;
+        let lasts = http::micros(&reply.body["client_deadline_ms"])?;
         Some(Session {
             id,
             lasts,

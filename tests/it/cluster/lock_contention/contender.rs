@@ -276,7 +276,7 @@ impl Contender {
             let ttl = format!(r#"{{"ttl":"{TTL_SECONDS}s"}}"#);
             let opened = self.call("POST", "/v1/sessions", "", &ttl).await?.body;
             let lease = i64::from_str_radix(opened["id"].as_str()?, 16).ok()?;
-            return Some((lease, http::micros(&opened["client_deadline"])?));
+            return Some((lease, http::micros(&opened["client_deadline_ms"])?));
         }
         let mut leases = LeaseClient::new(self.client.channel());
         match timeout(

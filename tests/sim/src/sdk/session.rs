@@ -66,7 +66,7 @@ impl Session {
             }
         };
         let id = text(&session["id"]);
-        let client_deadline = duration(&session["client_deadline"]);
+        let client_deadline = millis(&session["client_deadline_ms"]);
         let shared = Shared {
             client: client.clone(),
             path: format!("/sessions/{id}"),
@@ -78,7 +78,7 @@ impl Session {
             }),
             claims: Table::new(),
         };
-        let interval = duration(&session["keepalive_interval"]);
+        let interval = millis(&session["keepalive_interval_ms"]);
         let mut tasks = JoinSet::new();
         tasks.spawn(shared.clone().keep_alive(sent, interval));
         tasks.spawn(shared.clone().follow());
@@ -273,6 +273,10 @@ impl Shared {
             );
         }
     }
+}
+
+fn millis(field: &Value) -> Duration {
+    Duration::from_millis(field.as_u64().expect("a number of milliseconds"))
 }
 
 /// Parses a duration such as `1.666s` or `833ms`.
