@@ -14,7 +14,7 @@ tell() { # event data
     esac
 }
 
-claim "/v1/elections/$1/candidates" "{\"ttl\":\"$ttl\",\"value\":\"$2\"}"
+claim "/v1/elections/$1/candidates" "{\"ttl\":\"$ttl\",\"value\":\"$2\",\"keep_position\":true}"
 # An event can be late, so it is only news. The work of a leader begins after `await_grant`.
 events "/v1/elections/$1/events" tell &
 await_grant leader

@@ -79,6 +79,6 @@ etcdctl elect /default/elections/e theirs >/dev/null 2>&1 &
 candidate=$!
 until_leads "$1" theirs
 expect 202 curl -s -o /dev/null -w '%{http_code}' "$1/v1/elections/e/candidates" \
-    -H 'content-type: application/json' -d '{"value":"ours","ttl":"60s"}'
+    -H 'content-type: application/json' -d '{"value":"ours","ttl":"60s","keep_position":true}'
 kill "$candidate" && wait "$candidate" 2>/dev/null || true
 until_leads "$1" ours

@@ -21,7 +21,6 @@ use super::request::Resource;
 use super::session::{Session, SessionUse};
 use super::time::{Limit, RELEASE_WAIT};
 use crate::error::{Error, Result};
-use crate::holder::Holder;
 
 const RELEASED: &str = "it was released";
 
@@ -51,7 +50,6 @@ struct ClaimResponse {
     create_revision: u64,
     /// `None` while the claim waits.
     token: Option<u64>,
-    leader: Option<Box<Holder>>,
     etcd_key: String,
 }
 
@@ -161,14 +159,10 @@ impl Claim {
     async fn wait(&self, body: &Value, limit: Limit) -> Result<ClaimResponse> {
         let mut has_warned = false;
         loop {
-            let is_last_try = limit.is_over();
-            let response = self.put(body, is_last_try).await?;
+            let response = self.put(body, limit.is_over()).await?;
             self.state
                 .note_response(response.create_revision, response.token);
             if !self.state.accept_grant() {
-                if is_last_try {
-                    return Err(Error::LockHeld(response.leader));
-                }
                 self.session.queued.notify_one();
                 if !self.wait_for_event(limit, &mut has_warned).await? {
                     continue;
@@ -212,9 +206,7 @@ impl Claim {
     async fn put(&self, body: &Value, is_last_try: bool) -> Result<ClaimResponse> {
         let resource = &self.state.resource;
         let mut body = body.clone();
-        if !resource.is_election() {
-            body["keep_position"] = (!is_last_try).into();
-        }
+        body["keep_position"] = (!is_last_try).into();
         let mut request = resource.claim_request(Method::PUT, &self.id).json(&body);
         request.effects = Arc::clone(&self.effects);
         match self.session.send(request).await {

@@ -17,7 +17,6 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use coordination::ReadAt;
 use coordination::election::{self, CampaignRequest};
-use coordination::lock::ClaimOutcome;
 use model::{Identity, KeyRange, KeyValue, Revision};
 use recipes::Resource;
 use recipes::election::{Proclaim, ProclaimOutcome, ValueMetadata};
@@ -29,7 +28,9 @@ use crate::election::candidate::{CONTENT_TYPE_BYTES_MAX, Candidacy, Candidate, L
 use crate::events::wait_queue_front::WaitQueueFront;
 use crate::lists::Item;
 use crate::lock::by_creation;
-use crate::lock::claim::{claim_response, claim_status, nothing_released, poll, tag_of, token_in};
+use crate::lock::claim::{
+    claim_response, claim_status, nothing_released, poll, refusal, tag_of, token_in,
+};
 use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller::Caller;
 use crate::request::conditions::Tags;
@@ -56,8 +57,8 @@ bodies! {
     #[schema(example = json!({"ttl": "30s", "value": "10.0.0.7:8080", "wait": "10s"}))]
     CandidateWithSession,
     {
-        /// Value that the candidate proclaims when it leads. It replaces the value of an existing
-        /// candidacy. Default empty.
+        /// The value others will see while this candidate leads, such as its address. Repeating a
+        /// candidacy doesn't change it. Empty by default.
         value: Option<String>,
         /// Encoding of `value`. Default `utf8`.
         encoding: Option<InputEncoding>,
@@ -65,8 +66,8 @@ bodies! {
         content_type: Option<String>,
         /// Longest wait for the leadership: up to `10m`. Default `0s`.
         wait: Option<ApiDuration>,
-        /// Whether the candidacy keeps its position in the queue when the wait ends, with the
-        /// response 202. Default true. With false, it is withdrawn, with the response 409.
+        /// Stay in line if you haven't been elected when `wait` runs out, and get a 202 response.
+        /// By default, the candidacy is withdrawn and the response is 409.
         keep_position: Option<bool>,
     }
 }
@@ -136,7 +137,7 @@ pub(crate) async fn campaign(
         value,
         about,
         wait,
-        keep_position: keep_position.unwrap_or(true),
+        keep_position: keep_position.unwrap_or(false),
     };
     let outcome = rest
         .unless_stopping(election::campaign(&rest.coordinator, identity, request))
@@ -144,18 +145,16 @@ pub(crate) async fn campaign(
     let (status, claim) =
         match claim_status(outcome.map_err(Problem::from_write_error)?, opens_session) {
             Ok(made) => made,
-            Err(ClaimOutcome::SessionNotFound) => {
-                return Err(Problem::new(
-                    Kind::SessionNotFound,
-                    "there is no such session",
-                ));
+            Err(rejected) => {
+                let problem = Box::pin(refusal(&rest, &caller, &election, rejected)).await;
+                return Err(match problem.kind() {
+                    // SDKs always set it, and their users couldn't act on this advice.
+                    Kind::LockHeld if keep_position.is_none() => {
+                        problem.with_note("set keep_position to stay in line")
+                    }
+                    _ => problem,
+                });
             }
-            Err(ClaimOutcome::Lost) => return Err(wait::lost(&election.name)),
-            Err(ClaimOutcome::Busy { .. }) => {
-                let detail = format!("{}: another candidate leads", election.name);
-                return Err(Problem::new(Kind::LockHeld, detail));
-            }
-            Err(refused) => unreachable!("only locks refuse so: {refused:?}"),
         };
     let document = Candidacy::new(&rest, &caller, &election, &claim).await;
     Ok(claim_response(

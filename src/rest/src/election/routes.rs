@@ -84,8 +84,8 @@ pub(crate) async fn show(
 }
 
 /// Stand for election. The request opens a new session with the given `ttl`, which ends with the
-/// candidacy. By default, the candidacy stays after the wait; wait for the leadership again with
-/// `GET …?wait=10s`.
+/// candidacy. If another candidate still leads when `wait` runs out, the request fails. To stay in
+/// line instead, set `keep_position` and keep waiting with `GET …?wait=10s`.
 #[utoipa::path(
     post,
     path = "/elections/{name}/candidates",
@@ -110,7 +110,11 @@ pub(crate) async fn show(
             ("Location" = String, description = "The candidacy"),
             ("ETag" = String, description = "The fencing token"),
         )),
-        (status = 202, description = "The candidate waits", body = Candidacy),
+        (
+            status = 202,
+            description = "The candidate is waiting in line (`keep_position`)",
+            body = Candidacy
+        ),
         (
             status = 409,
             description = "`claim-lost`: the candidacy was withdrawn or its session ended during \
@@ -163,7 +167,11 @@ pub(crate) async fn create(
             description = "The candidate led already, under the same token",
             body = Candidacy
         ),
-        (status = 202, description = "The candidate waits", body = Candidacy),
+        (
+            status = 202,
+            description = "The candidate is waiting in line (`keep_position`)",
+            body = Candidacy
+        ),
         (status = 404, description = "`session-not-found`"),
         (
             status = 409,

@@ -15,6 +15,7 @@ use utoipa::ToSchema;
 use crate::problem::documents::{Holder, Mode};
 use crate::request::duration::ApiDuration;
 use crate::request::timestamp::Timestamp;
+use crate::request::value::RequestedEncoding;
 use crate::state::Rest;
 
 /// A claim that waits.
@@ -60,7 +61,15 @@ impl Holder {
         let session = session_of(kv);
         let at = coordinator.latest(caller);
         let name = name_of_session(at, &resource.namespace, &session).await;
-        let record = ClaimRecord::read(&kv.value);
+        // A candidate's key holds the value it chose rather than a claim record.
+        let (record, shown) = match resource.kind {
+            ResourceKind::Elections => {
+                let shown = RequestedEncoding::Auto.show(&kv.value);
+                (ClaimRecord::default(), Some((shown.value, shown.encoding)))
+            }
+            _ => (ClaimRecord::read(&kv.value), None),
+        };
+        let (value, encoding) = shown.unzip();
         let mode = mode_of(resource.kind, kv);
         let permits = permits_of(resource.kind, &record);
         // The record has a time only if the claim held at once, because a hand-over writes nothing.
@@ -84,6 +93,8 @@ impl Holder {
             expires_in: None,
             mode,
             permits,
+            value,
+            encoding,
             meta: record.meta.filter(Value::is_object),
         }
     }

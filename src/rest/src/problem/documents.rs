@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 use crate::request::duration::ApiDuration;
 use crate::request::timestamp::Timestamp;
 
-/// The holder of a lock.
+/// The holder of a lock, or in a `lock-held` error, the leader of an election.
 #[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
 pub(crate) struct Holder {
     /// Its session. It equals `id` if the key does not name a session.
@@ -44,6 +44,13 @@ pub(crate) struct Holder {
     /// Number of permits that it has of a semaphore.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) permits: Option<u32>,
+    /// The leader's value. Only present for an election.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, examples("10.0.0.7:8080"))]
+    pub(crate) value: Option<Value>,
+    /// How `value` is encoded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) encoding: Option<Encoding>,
 }
 
 /// Mode of a read-write lock.
@@ -79,4 +86,17 @@ pub(crate) struct RequiredScope {
     /// Keys of metadata and sessions. A scope includes them, but a role has to name them.
     #[serde(skip)]
     pub(crate) further_keys: Vec<String>,
+}
+
+/// Encoding of a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[schema(as = ValueEncoding)]
+pub(crate) enum Encoding {
+    /// Text.
+    Utf8,
+    /// Base64.
+    Base64,
+    /// JSON. The order of members and digits beyond 64 bits are not preserved.
+    Json,
 }

@@ -106,9 +106,8 @@ problems! {
         "Such a claim would wait forever. Nothing was written. Request fewer permits, or raise the \
          limit.";
     LockHeld("lock-held", CONFLICT, "The lock is held"):
-        "The lock was not free within `wait`. `holder` is the claim that holds it, except in an \
-         election. The claim was withdrawn. With `keep_position` a claim keeps its position in the \
-         queue.";
+        "The lock or leadership didn't become available within `wait`, so your claim was \
+         withdrawn. `holder` tells you who has it. Set `keep_position` to stay in line instead.";
     QueueFull("queue-full", CONFLICT, "The queue is full"):
         "Too many claims are already waiting for the lock, or the queue has too many messages. \
          Nothing was written. Try again once the backlog has shrunk.";

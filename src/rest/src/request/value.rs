@@ -14,23 +14,11 @@ use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::problem::Problem;
+pub(crate) use crate::problem::documents::Encoding;
 use crate::request::duration::ApiDuration;
 
 /// Memory in bytes that the parsed JSON of one page may need.
 const PARSED_BYTES_MAX: usize = 64 * 1024 * 1024;
-
-/// Encoding of a value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-#[schema(as = ValueEncoding)]
-pub(crate) enum Encoding {
-    /// Text.
-    Utf8,
-    /// Base64.
-    Base64,
-    /// JSON. The order of members and digits beyond 64 bits are not preserved.
-    Json,
-}
 
 /// Requested encoding of values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Deserialize)]

@@ -159,7 +159,10 @@ async fn a_first_hour_with_locks_and_elections() {
         (&"leader".into(), true)
     );
     let second = client
-        .post(candidates, r#"{"ttl":"60s","value":"b"}"#)
+        .post(
+            candidates,
+            r#"{"ttl":"60s","value":"b","keep_position":true}"#,
+        )
         .await
         .expect(202);
     assert_eq!(

@@ -44,14 +44,12 @@ async fn two_callers_of_one_session_never_hold_together() {
         ("elections/a", "candidates", "/leader", "/candidates/0"),
     ] {
         let path = |id: &str| format!("/v1/{resource}/{folder}/{id}");
-        // A candidate always keeps its position.
-        let body = if folder == "claims" { KEEP } else { "" };
-        let first = client.put(&path(&one), body).await.expect(201);
+        let first = client.put(&path(&one), KEEP).await.expect(201);
         assert_eq!(first["id"], one.as_str());
         assert_eq!(first["create_revision"], first["token"]);
         let granted = events.expect("granted").await.data;
         assert_eq!(name_of(&granted), name_of(&first));
-        let second = client.put(&path(&other), body).await.expect(202);
+        let second = client.put(&path(&other), KEEP).await.expect(202);
         assert_eq!(second["session"], session.as_str());
         let queued = events.expect("queued").await.data;
         assert_eq!(name_of(&queued), name_of(&second));

@@ -5,7 +5,7 @@ use model::{KeyRange, LeaseId, PutRequest};
 use serde_json::Value;
 use testkit::Poller;
 
-use crate::support::{Client, RestMember, SUFFIX, TestResponse, joined};
+use crate::support::{Client, KEEP, RestMember, SUFFIX, TestResponse, joined};
 
 const SHARDS: &str = "/v1/elections/shards";
 const CANDIDATES: &str = "/v1/elections/shards/candidates";
@@ -119,6 +119,38 @@ async fn a_repeated_candidacy_keeps_its_token_and_soon_writes_nothing() {
 }
 
 #[tokio::test]
+async fn losing_candidate_gets_409_and_learns_who_leads() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    // A value that looks like a claim record must not be read as one.
+    let value = r#"{"meta":{"pod":"a"}}"#;
+    let body = serde_json::json!({"ttl": "5m", "name": "east", "value": value}).to_string();
+    let led = client.post(CANDIDATES, &body).await.expect(201);
+    let in_session = candidate(&client.session().await);
+    for response in [
+        client.post(CANDIDATES, r#"{"ttl":"5m"}"#).await,
+        client
+            .post(CANDIDATES, r#"{"ttl":"5m","wait":"1ms"}"#)
+            .await,
+        client.put(&in_session, "").await,
+    ] {
+        let problem = response.problem(409, "lock-held");
+        assert_eq!(
+            problem["detail"],
+            "shards is led by east; set keep_position to stay in line"
+        );
+        let holder = &problem["holder"];
+        assert_eq!(
+            (&holder["token"], &holder["value"]),
+            (&led["token"], &value.into())
+        );
+        assert!(holder.get("meta").is_none());
+    }
+    assert_eq!(client.get(SHARDS).await.expect(200)["waiting"], 0);
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn leadership_passes_to_the_next_candidate() {
     let member = RestMember::start().await;
     let client = member.client;
@@ -128,7 +160,12 @@ async fn leadership_passes_to_the_next_candidate() {
         .put(&candidate(&first), r#"{"value":"one"}"#)
         .await
         .expect(201);
-    let queued = client.put(&candidate(&second), r#"{"value":"two"}"#).await;
+    let queued = client
+        .put(
+            &candidate(&second),
+            r#"{"value":"two","keep_position":true}"#,
+        )
+        .await;
     assert_eq!(
         (queued.header("retry-after"), queued.header("etag")),
         ("1", "")
@@ -225,7 +262,10 @@ async fn only_the_present_leader_proclaims() {
         .expect(201)["token"]
         .to_string();
     client
-        .put(&candidate(&second), r#"{"value":"two"}"#)
+        .put(
+            &candidate(&second),
+            r#"{"value":"two","keep_position":true}"#,
+        )
         .await
         .expect(202);
     let quoted = |token: &str| format!("\"{token}\"");
@@ -288,7 +328,10 @@ async fn a_stream_has_every_leader_and_every_vacancy() {
         (&"one".into(), &token)
     );
     client
-        .put(&candidate(&second), r#"{"value":"two"}"#)
+        .put(
+            &candidate(&second),
+            r#"{"value":"two","keep_position":true}"#,
+        )
         .await
         .expect(202);
     let candidates = events.expect("candidates").await;
@@ -383,7 +426,7 @@ async fn etcds_own_candidates_stand_in_the_same_wait_queue() {
     );
     assert_eq!(leader["encoding"], "base64");
     client
-        .put(&candidate(&client.session().await), "")
+        .put(&candidate(&client.session().await), KEEP)
         .await
         .expect(202);
     let gone = model::DeleteRequest {
@@ -408,7 +451,7 @@ async fn only_the_token_of_the_present_leader_passes_if_lock() {
     let first = client.session().await;
     let second = client.session().await;
     let old = client.put(&candidate(&first), "").await.expect(201);
-    let waiting = client.put(&candidate(&second), "").await.expect(202);
+    let waiting = client.put(&candidate(&second), KEEP).await.expect(202);
     let write = async |kind: &str, token: &Value| {
         let header = format!(r#""shards";kind="{kind}";token={token}"#);
         client

@@ -5,7 +5,7 @@ use model::{Access, AuthCommand, Identity, KeyRange, Permission};
 use serde_json::{Value, json};
 use testkit::Poller;
 
-use crate::support::{Issuer, RestMember, SUFFIX, secured};
+use crate::support::{Issuer, KEEP, RestMember, SUFFIX, secured};
 use crate::tenants::User;
 
 /// Opens a session that holds the lock `name`. Returns the paths of the session and the claim.
@@ -124,7 +124,7 @@ async fn an_election_lists_its_leaders_up_to_a_time() {
     let second = client.session().await;
     let candidacy = |session: &str| format!("/v1/elections/db/candidates/{session}.{SUFFIX}");
     client.put(&candidacy(&first), "{}").await.expect(201);
-    client.put(&candidacy(&second), "{}").await.expect(202);
+    client.put(&candidacy(&second), KEEP).await.expect(202);
     client.delete(&candidacy(&first)).await.expect(204);
 
     let read = async |query: &str| {

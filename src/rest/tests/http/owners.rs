@@ -38,7 +38,13 @@ async fn each_kind_of_claim_and_its_session_name_the_owner() {
         ("locks", "claims", queued, "/holder", "/queue/0"),
         ("rw-locks", "claims", queued, "/holders/0", "/queue/0"),
         ("semaphores", "claims", queued, "/holders/0", "/queue/0"),
-        ("elections", "candidates", TTL, "/leader", "/candidates/0"),
+        (
+            "elections",
+            "candidates",
+            queued,
+            "/leader",
+            "/candidates/0",
+        ),
         ("groups", "members", TTL, "/members/0", "/members/1"),
     ] {
         for (bearer, pointer, owner) in [(&billing, first, &*subject), (&svc, second, "svc")] {

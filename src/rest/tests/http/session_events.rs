@@ -268,7 +268,7 @@ async fn a_session_stream_has_all_its_claims() {
         .await
         .expect(201);
     client
-        .put(&format!("{resource}/candidates/{mine}.{SUFFIX}"), "")
+        .put(&format!("{resource}/candidates/{mine}.{SUFFIX}"), KEEP)
         .await
         .expect(202);
     assert_eq!(events.expect("queued").await.data["resource"], resource);

@@ -321,10 +321,8 @@ async fn the_name_of_a_session_is_shown_beside_it() {
             .put(&format!("/v1/{kind}/a/{claims}/{first}.{SUFFIX}"), "")
             .await
             .expect(201);
-        // A candidate always keeps its position.
-        let body = if kind == "elections" { "" } else { KEEP };
         client
-            .put(&format!("/v1/{kind}/a/{claims}/{named}.{SUFFIX}"), body)
+            .put(&format!("/v1/{kind}/a/{claims}/{named}.{SUFFIX}"), KEEP)
             .await
             .expect(202);
     }

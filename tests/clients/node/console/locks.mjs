@@ -113,7 +113,7 @@ export const checks = {
       await space.send(
         "PUT",
         `/elections/indexer/candidates/${claimId(session)}`,
-        { value },
+        { value, keep_position: true },
       );
     await space.open(page, "elections", "indexer");
     await details(page).getByRole("button", { name: "Remove leader…" }).click();

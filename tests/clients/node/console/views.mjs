@@ -22,7 +22,7 @@ async function furnish(page, space) {
     await space.send(
       "PUT",
       `/elections/shards/candidates/${claimId(session)}`,
-      { value: script },
+      { value: script, keep_position: true },
     );
   await space.send("PUT", "/semaphores/workers", { limit: 3 });
   await space.send("PUT", `/semaphores/workers/claims/${claimId(holder)}`, {});

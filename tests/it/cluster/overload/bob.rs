@@ -28,7 +28,11 @@ const WAIT_QUEUES: [(&str, &str, &str); 2] = [
         r#"{"wait":"0s","keep_position":true}"#,
         "held",
     ),
-    ("elections/job/candidates", r#"{"wait":"0s"}"#, "leader"),
+    (
+        "elections/job/candidates",
+        r#"{"wait":"0s","keep_position":true}"#,
+        "leader",
+    ),
 ];
 
 /// Bob at work. He has his own thread, so the load generator does not delay him.

@@ -47,7 +47,11 @@ async fn campaign(context: &Context, client: Client, callers: usize, grants: &Gr
 
 async fn lead_once(context: &Context, session: &Session, grants: &Grants) {
     let client = session.client();
-    let body = json!({"value": session.id, "wait": client.rng().pick(&["100ms", "2s"])});
+    let body = json!({
+        "value": session.id,
+        "wait": client.rng().pick(&["100ms", "2s"]),
+        "keep_position": client.rng().once_in(2),
+    });
     let Some(held) = claim::acquire(context, session, ELECTION, &body).await else {
         return;
     };

@@ -17,8 +17,8 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use coordination::lock::{self, Claim, ClaimOutcome};
 use model::{Identity, RangeRequest, Revision};
-use recipes::Resource;
 use recipes::lock::{ClaimId, Suffix, Withdraw, WithdrawExtent, WithdrawOutcome};
+use recipes::{Resource, ResourceKind};
 use serde::Serialize;
 
 use crate::lock::by_creation;
@@ -122,8 +122,8 @@ pub(crate) fn claim_response(
     )
 }
 
-/// The problem of a claim that was refused.
-async fn refusal(
+/// Explains why a claim or a candidacy was rejected.
+pub(crate) async fn refusal(
     rest: &Rest,
     caller: &Identity,
     resource: &Resource,
@@ -176,9 +176,13 @@ async fn refusal(
         }
         None => None,
     };
+    let verb = match resource.kind {
+        ResourceKind::Elections => "led",
+        _ => "held",
+    };
     let state = match &holder {
         Some(holder) => format!(
-            "held by {}",
+            "{verb} by {}",
             holder
                 .name
                 .as_ref()
