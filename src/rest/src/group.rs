@@ -209,7 +209,7 @@ list_of!(list, "/groups", "listGroups", "groups", Groups, Group);
 #[utoipa::path(
     post,
     path = "/groups/{name}/members",
-    operation_id = "createGroupMember",
+    operation_id = "joinGroup",
     tag = "groups",
     params(
         (
@@ -245,7 +245,7 @@ pub(crate) async fn create(
 #[utoipa::path(
     put,
     path = "/groups/{name}/members/{session}",
-    operation_id = "joinGroup",
+    operation_id = "joinGroupInSession",
     tag = "groups",
     params(
         (

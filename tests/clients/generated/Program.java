@@ -47,13 +47,13 @@ class Program {
 
   static Claim acquire() throws ApiException {
     var request = new ClaimWithSession().ttl("60s");
-    return new LocksApi(client).createLockClaim(NAME, request, null, null, null);
+    return new LocksApi(client).acquireLock(NAME, request, null, null, null);
   }
 
   static void election() throws ApiException {
     var elections = new ElectionsApi(client);
     var request = new CandidateWithSession().ttl("60s");
-    Candidacy candidacy = elections.createCandidacy(NAME, request, null, null, null);
+    Candidacy candidacy = elections.campaign(NAME, request, null, null, null);
     expect(candidacy.getState().getValue(), "leader");
     expect(elections.getElection(NAME, null).getLeader().getId(), candidacy.getId());
     elections.resignFromElection(NAME, candidacy.getId(), null, null);

@@ -31,7 +31,7 @@ func main() {
 }
 
 func lock(ctx context.Context, client *openapi.APIClient) {
-	acquire := client.LocksAPI.CreateLockClaim(ctx, name).ClaimWithSession(*openapi.NewClaimWithSession(ttl))
+	acquire := client.LocksAPI.AcquireLock(ctx, name).ClaimWithSession(*openapi.NewClaimWithSession(ttl))
 	claim := ok(acquire.Execute())
 	expect(string(claim.State), "held")
 
@@ -49,7 +49,7 @@ func lock(ctx context.Context, client *openapi.APIClient) {
 
 func election(ctx context.Context, client *openapi.APIClient) {
 	elections := client.ElectionsAPI
-	candidacy := ok(elections.CreateCandidacy(ctx, name).CandidateWithSession(*openapi.NewCandidateWithSession(ttl)).Execute())
+	candidacy := ok(elections.Campaign(ctx, name).CandidateWithSession(*openapi.NewCandidateWithSession(ttl)).Execute())
 	expect(string(candidacy.State), "leader")
 	expect(ok(elections.GetElection(ctx, name).Execute()).GetLeader().Id, candidacy.Id)
 	must(elections.ResignFromElection(ctx, name, candidacy.Id).Execute())

@@ -34,7 +34,7 @@ useKey($config);
 function useLock(Configuration $config): void
 {
     $locks = new LocksApi(config: $config);
-    $acquire = fn () => $locks->createLockClaim(NAME, (new ClaimWithSession())->setTtl('60s'));
+    $acquire = fn () => $locks->acquireLock(NAME, (new ClaimWithSession())->setTtl('60s'));
     $claim = $acquire();
     expect($claim->getState(), 'held');
     expect($claim->getTtl(), '60s');
@@ -53,7 +53,7 @@ function useLock(Configuration $config): void
 function useElection(Configuration $config): void
 {
     $elections = new ElectionsApi(config: $config);
-    $candidacy = $elections->createCandidacy(NAME, (new CandidateWithSession())->setTtl('60s'));
+    $candidacy = $elections->campaign(NAME, (new CandidateWithSession())->setTtl('60s'));
     expect($candidacy->getState(), 'leader');
     expect($elections->getElection(NAME)->getLeader()->getId(), $candidacy->getId());
     $elections->resignFromElection(NAME, $candidacy->getId());

@@ -5,9 +5,9 @@ import os
 
 from quorate_client import AuthenticatedClient
 from quorate_client.api.configuration import get_config_values, publish_config
-from quorate_client.api.elections import create_candidacy, get_election, resign_from_election
+from quorate_client.api.elections import campaign, get_election, resign_from_election
 from quorate_client.api.kv import get_key, put_key
-from quorate_client.api.locks import create_lock_claim, release_lock
+from quorate_client.api.locks import acquire_lock, release_lock
 from quorate_client.api.sessions import keep_session_alive
 from quorate_client.models import CandidateWithSession, ClaimWithSession, ReleaseRequest
 from quorate_client.types import File
@@ -25,16 +25,16 @@ def ok(operation, *path, **arguments):
 
 def lock():
     request = ClaimWithSession(ttl="60s")
-    claim = ok(create_lock_claim, NAME, body=request)
+    claim = ok(acquire_lock, NAME, body=request)
     assert claim.state == "held", claim
-    assert create_lock_claim.sync(NAME, client=client, body=request).code == "lock-held"
+    assert acquire_lock.sync(NAME, client=client, body=request).code == "lock-held"
     assert ok(keep_session_alive, claim.session).keepalive_interval_ms == 20_000
     ok(release_lock, NAME, claim.id)
-    assert ok(create_lock_claim, NAME, body=request).token > claim.token
+    assert ok(acquire_lock, NAME, body=request).token > claim.token
 
 
 def election():
-    candidacy = ok(create_candidacy, NAME, body=CandidateWithSession(ttl="60s"))
+    candidacy = ok(campaign, NAME, body=CandidateWithSession(ttl="60s"))
     assert candidacy.state == "leader", candidacy
     assert ok(get_election, NAME).leader.id == candidacy.id
     ok(resign_from_election, NAME, candidacy.id)

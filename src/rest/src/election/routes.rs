@@ -89,7 +89,7 @@ pub(crate) async fn show(
 #[utoipa::path(
     post,
     path = "/elections/{name}/candidates",
-    operation_id = "createCandidacy",
+    operation_id = "campaign",
     tag = "elections",
     params(
         (
@@ -133,7 +133,7 @@ pub(crate) async fn create(
 #[utoipa::path(
     put,
     path = "/elections/{name}/candidates/{id}",
-    operation_id = "standForElection",
+    operation_id = "campaignInSession",
     tag = "elections",
     params(
         (

@@ -409,7 +409,7 @@ mod tests {
             );
             assert!(operation.summary.is_some(), "{path}");
         }
-        assert!(ids.contains("createLockClaim") && ids.contains("claimLock"));
+        assert!(ids.contains("acquireLock") && ids.contains("acquireLockInSession"));
     }
 
     #[test]

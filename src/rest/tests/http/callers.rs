@@ -104,8 +104,11 @@ impl Trial {
         let callers = callers_of(operation);
         // Each caller creates a resource of its own, so that the operation always has an effect.
         let proclaims = id.starts_with("proclaim");
+        let creates = ["create", "acquire", "campaign", "join"]
+            .iter()
+            .any(|verb| id.starts_with(verb));
         let resource = match method {
-            _ if id.starts_with("create") => format!("{who:?}-new"),
+            Method::POST if creates => format!("{who:?}-new"),
             Method::PUT if !proclaims => format!("{who:?}"),
             _ => format!("{:?}", CallerKind::Owner),
         };

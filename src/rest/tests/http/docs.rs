@@ -70,7 +70,7 @@ async fn the_examples_are_real_responses() {
 
 #[test]
 fn only_varying_values_may_differ() {
-    let claim = |fields: Value| json!({"createLockClaim": {"202": fields}});
+    let claim = |fields: Value| json!({"acquireLock": {"202": fields}});
     let real = claim(json!({"state": "queued", "revision": 7}));
     for (example, count) in [
         (json!({"state": "queued", "revision": 18}), 0),

@@ -237,8 +237,8 @@ claims_of!(
     "locks",
     "nightly",
     [
-        "createLockClaim",
-        "claimLock",
+        "acquireLock",
+        "acquireLockInSession",
         "getLockClaim",
         "releaseLock"
     ],
@@ -250,8 +250,8 @@ claims_of!(
     "rw-locks",
     "catalog",
     [
-        "createRwLockClaim",
-        "claimRwLock",
+        "acquireRwLock",
+        "acquireRwLockInSession",
         "getRwLockClaim",
         "releaseRwLock"
     ],
@@ -263,8 +263,8 @@ claims_of!(
     "semaphores",
     "workers",
     [
-        "createPermitClaim",
-        "claimPermits",
+        "acquirePermits",
+        "acquirePermitsInSession",
         "getPermitClaim",
         "releasePermits"
     ],
