@@ -209,7 +209,8 @@ function releaseContent(rows, base) {
     changes: Object.fromEntries(values),
     ...(files.length > 0 && { files: Object.fromEntries(files) }),
     ...(secret.length > 0 && { secret }),
-    ...(schema && { schema: schema.now ? parseExact(schema.now.value) : null }),
+    ...(schema?.now && { schema: parseExact(schema.now.value) }),
+    ...(schema && !schema.now && { delete_schema: true }),
   };
 }
 

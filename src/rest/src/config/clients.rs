@@ -49,12 +49,10 @@ pub(crate) struct AckRequest {
     /// configuration see it, so the member replaces literal quotes of the release's secrets.
     pub(crate) error: Option<String>,
     /// The client's labels.
-    #[serde(default)]
-    pub(crate) labels: BTreeMap<String, String>,
+    pub(crate) labels: Option<BTreeMap<String, String>>,
     /// Whether the client repeats a health check during a rollout. A step then waits 11 seconds
     /// longer after its bake, so that a check that has begun to fail can be reported.
-    #[serde(default)]
-    pub(crate) has_health_check: bool,
+    pub(crate) has_health_check: Option<bool>,
 }
 
 /// The last report of a client.
@@ -150,7 +148,8 @@ pub(crate) async fn acknowledge(
     Json(request): Json<AckRequest>,
 ) -> Result<Response, Problem> {
     let session = SessionId::parse(&request.session)?;
-    check_labels(&request.labels)?;
+    let labels = request.labels.unwrap_or_default();
+    check_labels(&labels)?;
     if request
         .error
         .as_ref()
@@ -171,8 +170,8 @@ pub(crate) async fn acknowledge(
         version,
         status: request.status,
         error,
-        labels: request.labels,
-        has_health_check: request.has_health_check,
+        labels,
+        has_health_check: request.has_health_check.unwrap_or(false),
         last_failure: None,
         at_ms: rest.handle().wall_clock_ms(),
     };

@@ -59,10 +59,10 @@ async fn a_release_deletes_items_and_the_schema_without_null() {
         assert_eq!(response.status, 400, "{body}");
     }
     let deleted = client
-        .post(RELEASES, r#"{"delete":["a"]}"#)
+        .post(RELEASES, r#"{"delete":["a"],"schema":null}"#)
         .await
         .expect(201);
-    assert_eq!(deleted["has_schema"], true);
+    assert_eq!(deleted["has_schema"], true, "null leaves the schema alone");
     let deleted = client
         .post(RELEASES, r#"{"delete_schema":true}"#)
         .await

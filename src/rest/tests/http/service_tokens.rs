@@ -199,7 +199,7 @@ async fn a_publisher_cannot_remove_the_schema_without_its_scope() {
     let publisher = admin
         .create(json!({"name": "publisher", "scopes": ["config:publish"]}))
         .await;
-    let release = r#"POST configs/shop/prod/releases {"changes":{"a":1},"schema":null}"#;
+    let release = r#"POST configs/shop/prod/releases {"changes":{"a":1},"delete_schema":true}"#;
     let problem = publisher.send(release).await.expect(403);
     assert_eq!(problem["missing"]["scope"], "config:schema");
     let deletion = r#"POST configs/shop/prod/releases {"delete_schema":true}"#;

@@ -52,7 +52,10 @@ pub(crate) async fn run(context: &Context, flags: &Apply) -> Result<(), Exit> {
     if let Some(schema) = desired.schema.or(flags.prune.then_some(Value::Null))
         && schema != current::get(context, &flags.set, "/schema").await?
     {
-        body["schema"] = schema;
+        match schema {
+            Value::Null => body["delete_schema"] = true.into(),
+            schema => body["schema"] = schema,
+        }
     }
     for (key, item) in &current.items {
         if !is_named(&body, key) && !current.secret_keys.contains(key) && is_deleted(item, flags) {

@@ -54,9 +54,8 @@ pub(crate) struct CacheParams {
 #[schema(example = json!({"context": {"targetingKey": "web-1", "zone": "a"}}))]
 pub(crate) struct EvaluationRequest {
     /// `targetingKey` and other attributes.
-    #[serde(default)]
-    #[schema(value_type = serde_json::Map<String, Value>)]
-    pub(crate) context: Map<String, Value>,
+    #[schema(value_type = Option<serde_json::Map<String, Value>>)]
+    pub(crate) context: Option<Map<String, Value>>,
 }
 
 /// The result of evaluating all flags.
@@ -126,7 +125,11 @@ pub(crate) struct BulkEvaluationFailure {
 impl EvaluationRequest {
     /// As in flagd, a context needs no `targetingKey`.
     fn checked(Json(request): Json<Self>) -> Result<Self, Problem> {
-        match request.context.get("targetingKey") {
+        match request
+            .context
+            .as_ref()
+            .and_then(|context| context.get("targetingKey"))
+        {
             None | Some(Value::Null | Value::String(_)) => Ok(request),
             Some(_) => Err(Problem::invalid("targetingKey must be a string")),
         }
@@ -254,7 +257,10 @@ pub(crate) async fn evaluate_one(
     let response = || match evaluate(
         &key,
         release,
-        &mut Context::new(request.context, rest.handle().wall_clock_ms() / 1000),
+        &mut Context::new(
+            request.context.unwrap_or_default(),
+            rest.handle().wall_clock_ms() / 1000,
+        ),
     ) {
         Ok(evaluated) => json_response(&evaluated),
         Err(error) => (StatusCode::BAD_REQUEST, json_response(&error)).into_response(),
@@ -308,7 +314,10 @@ pub(crate) async fn evaluate_all(
     let bytes = held.get().map_or(0, Release::flags_size);
     let sealer = stream_sealer(&rest, &headers, found.freshness).await;
     let response = || {
-        let mut context = Context::new(request.context, rest.handle().wall_clock_ms() / 1000);
+        let mut context = Context::new(
+            request.context.unwrap_or_default(),
+            rest.handle().wall_clock_ms() / 1000,
+        );
         let flags = held
             .get()
             .into_iter()

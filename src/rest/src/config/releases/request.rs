@@ -8,7 +8,7 @@ use configuration::item::{file_item, plain_item};
 use configuration::set::{ConfigSet, check_item};
 use coordination::config::{Edits, PublishRequest, Source};
 use recipes::config::{ITEMS_MAX, Item};
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
 
@@ -24,8 +24,7 @@ const MESSAGE_BYTES_MAX: usize = 4096;
 #[schema(example = json!({"changes": {"pool.size": 50}, "message": "larger pool"}))]
 pub(crate) struct ReleaseRequest {
     /// A description for people. At most 4096 bytes.
-    #[serde(default)]
-    message: String,
+    message: Option<String>,
     /// New values. Each member replaces the whole item of that name, and `null` deletes the item.
     /// To add a second spelling of a live key, such as `maxSize` beside `max-size`, name both.
     #[schema(value_type = Option<serde_json::Map<String, Value>>)]
@@ -33,33 +32,26 @@ pub(crate) struct ReleaseRequest {
     /// Deletes these items, as `null` in `changes` does. Many generated clients cannot send `null`.
     delete: Option<Vec<String>>,
     /// New items, each with its bytes in base64. Their media type is `application/octet-stream`.
-    #[serde(default)]
-    files: BTreeMap<String, String>,
+    files: Option<BTreeMap<String, String>>,
     /// Encrypts these items at rest, and all later values of their keys. If there is a schema, a
     /// key that is not secret yet needs the scope `config:schema`.
-    #[serde(default)]
-    #[schema(value_type = Vec<String>)]
-    secret: BTreeSet<String>,
+    #[schema(value_type = Option<Vec<String>>)]
+    secret: Option<BTreeSet<String>>,
     /// Ends the secrecy of these keys. Each needs a new value, or must be deleted. It excludes a
     /// rollout, and needs the right to read secrets, except in a check.
-    #[serde(default)]
-    #[schema(value_type = Vec<String>)]
-    not_secret: BTreeSet<String>,
-    /// The new JSON Schema. `null` deletes the schema. An access token needs the scope
-    /// `config:schema`, except in a check.
-    #[serde(default, deserialize_with = "keep_null")]
+    #[schema(value_type = Option<Vec<String>>)]
+    not_secret: Option<BTreeSet<String>>,
+    /// The new JSON Schema. An access token needs the scope `config:schema`, except in a check.
     schema: Option<Value>,
-    /// Deletes the schema, as `"schema": null` does.
-    #[serde(default)]
-    delete_schema: bool,
+    /// Deletes the schema. This needs the same scope as changing it.
+    delete_schema: Option<bool>,
     /// Publishes the items and the schema of this release again. If that changes the schema, it
     /// needs the scope `config:schema`.
     rollback_to: Option<u64>,
     /// Publishes only if this release is live; 0: only if none is.
     base: Option<u64>,
     /// Aborts an active rollout. The new release does not have the changes of that rollout.
-    #[serde(default)]
-    abort_rollout: bool,
+    abort_rollout: Option<bool>,
     /// Gives the release to clients in steps, as they report that they have applied it.
     rollout: Option<PlanRequest>,
 }
@@ -71,7 +63,11 @@ impl ReleaseRequest {
         set: ConfigSet,
         expected_latest: Option<u64>,
     ) -> Result<PublishRequest, Problem> {
-        if self.message.len() > MESSAGE_BYTES_MAX {
+        if self
+            .message
+            .as_ref()
+            .is_some_and(|message| message.len() > MESSAGE_BYTES_MAX)
+        {
             return Err(Problem::invalid(format!(
                 "a message has at most {MESSAGE_BYTES_MAX} bytes"
             )));
@@ -79,23 +75,23 @@ impl ReleaseRequest {
         Ok(PublishRequest {
             set,
             source: self.source()?,
-            message: self.message,
+            message: self.message.unwrap_or_default(),
             expected_latest,
             expected_live: self.base,
-            aborts_rollout: self.abort_rollout,
+            aborts_rollout: self.abort_rollout.unwrap_or(false),
             may_change_schema: false,
             rollout: self.rollout.as_ref().map(PlanRequest::plan).transpose()?,
         })
     }
 
     fn source(&self) -> Result<Source, Problem> {
-        self.check_secrecy()?;
         let edits = Edits {
             items: self.items()?,
             schema: self.schema_text()?,
-            secret: self.secret.clone(),
-            not_secret: self.not_secret.clone(),
+            secret: self.secret.clone().unwrap_or_default(),
+            not_secret: self.not_secret.clone().unwrap_or_default(),
         };
+        self.check_secrecy(&edits)?;
         let has_edits = !edits.items.is_empty()
             || edits.schema.is_some()
             || !edits.secret.is_empty()
@@ -112,17 +108,17 @@ impl ReleaseRequest {
         }
     }
 
-    fn check_secrecy(&self) -> Result<(), Problem> {
-        for key in self.secret.iter().chain(&self.not_secret) {
+    fn check_secrecy(&self, edits: &Edits) -> Result<(), Problem> {
+        for key in edits.secret.iter().chain(&edits.not_secret) {
             check_item(key)?;
         }
-        if let Some(key) = self.secret.intersection(&self.not_secret).next() {
+        if let Some(key) = edits.secret.intersection(&edits.not_secret).next() {
             return Err(Problem::invalid(format!(
                 r#"{key} is in "secret" and in "not_secret""#
             )));
         }
         // After a failed rollout, the live release would have a secret whose next value is clear.
-        if !self.not_secret.is_empty() && self.rollout.is_some() {
+        if !edits.not_secret.is_empty() && self.rollout.is_some() {
             return Err(Problem::invalid(
                 r#""not_secret" excludes a rollout; publish it without steps"#,
             ));
@@ -152,7 +148,7 @@ impl ReleaseRequest {
         for (key, value) in self.changes.iter().flatten() {
             add(key, (!value.is_null()).then(|| plain_item(value)))?;
         }
-        for (key, text) in &self.files {
+        for (key, text) in self.files.iter().flatten() {
             let bytes = STANDARD
                 .decode(text)
                 .map_err(|_| Problem::invalid(format!("the file {key:.512} is not base64")))?;
@@ -166,18 +162,13 @@ impl ReleaseRequest {
 
     /// Joins `schema` and `delete_schema`.
     fn schema_text(&self) -> Result<Option<Option<String>>, Problem> {
-        match (&self.schema, self.delete_schema) {
+        match (&self.schema, self.delete_schema.unwrap_or(false)) {
             (None, false) => Ok(None),
-            (None, true) | (Some(Value::Null), _) => Ok(Some(None)),
+            (None, true) => Ok(Some(None)),
             (Some(schema), false) => Ok(Some(Some(schema.to_string()))),
             (Some(_), true) => Err(Problem::invalid(
                 r#"give either "schema" or "delete_schema""#,
             )),
         }
     }
-}
-
-/// Deserializes a field for which `null` differs from its absence.
-fn keep_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Value>, D::Error> {
-    Value::deserialize(deserializer).map(Some)
 }

@@ -49,8 +49,7 @@ pub(crate) struct PlanRequest {
     /// Lets a bake continue although its clients restart, for workers that live shorter than the
     /// bake. One client, or `min_acks`, must run the release at its end. A release that makes a
     /// liveness probe restart its clients can then pass.
-    #[serde(default)]
-    pub(crate) allow_restarts: bool,
+    pub(crate) allow_restarts: Option<bool>,
 }
 
 /// A step: a percentage of all clients, or the clients with certain labels.
@@ -215,7 +214,7 @@ impl PlanRequest {
             .collect::<Result<_, _>>()?;
         Ok(Plan {
             steps,
-            allow_restarts: self.allow_restarts,
+            allow_restarts: self.allow_restarts.unwrap_or(false),
         })
     }
 }
