@@ -17,13 +17,13 @@ use http_body_util::LengthLimitError;
 use model::Rejection;
 use recipes::json_memory;
 use serde::de::DeserializeOwned;
+use serde_path_to_error::Segment;
 use server::{ARRIVAL_DEADLINE, Allowance, Callers, RequestMemoryExceeded, whole_body};
 use tokio::time::Instant;
 
 use crate::operation::{Operation, Target};
 use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller::identify;
-use crate::request::removed::advice_for_field;
 use crate::state::Rest;
 
 /// Largest JSON body in bytes.
@@ -232,22 +232,33 @@ pub(crate) fn parse<T: DeserializeOwned + Default>(bytes: &[u8]) -> Result<T, Pr
             "the body must be a JSON object: {\"name\": value, …}",
         ));
     }
-    serde_json::from_slice(bytes).map_err(|error| {
-        let extensions = ProblemExtensions {
-            line: Some(error.line()),
-            column: Some(error.column()),
-            ..ProblemExtensions::default()
+    let mut json = serde_json::Deserializer::from_slice(bytes);
+    let parsed = serde_path_to_error::deserialize(&mut json).map_err(|error| {
+        let field = match error.path().iter().next_back() {
+            None | Some(Segment::Unknown) => None,
+            Some(_) => Some(error.path().to_string()),
         };
-        let text = error.to_string();
-        // Shells and JavaScript accept names without double quotes.
-        let hint = if text.starts_with("key must be a string") {
-            Some("names and strings need double quotes")
-        } else {
-            text.strip_prefix("unknown field `")
-                .and_then(|rest| advice_for_field(rest.split('`').next()?))
-        };
-        let hint = hint.map(|hint| format!("; {hint}")).unwrap_or_default();
-        Problem::invalid(format!("invalid body: {text}{hint}")).with(extensions)
+        invalid_json(error.inner(), field)
+    })?;
+    json.end().map_err(|error| invalid_json(&error, None))?;
+    Ok(parsed)
+}
+
+/// Describes a parse error. `field` is where it occurred, such as `rollout.steps[0].bake`.
+fn invalid_json(error: &serde_json::Error, field: Option<String>) -> Problem {
+    let text = error.to_string();
+    let detail = match field {
+        // Shells and JavaScript both accept names without double quotes.
+        _ if text.starts_with("key must be a string") => {
+            format!("invalid body: {text}; names and strings need double quotes")
+        }
+        Some(field) => format!("invalid field {field:.200}: {text}"),
+        None => format!("invalid body: {text}"),
+    };
+    Problem::invalid(detail).with(ProblemExtensions {
+        line: Some(error.line()),
+        column: Some(error.column()),
+        ..ProblemExtensions::default()
     })
 }
 

@@ -18,7 +18,6 @@ use serde::de::{self, DeserializeOwned, Error as _, IntoDeserializer, Visitor};
 use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
 
 use crate::problem::Problem;
-use crate::request::removed::advice_for_field;
 
 /// Maximum number of parameters of a request.
 const PARAMETERS_MAX: usize = 32;
@@ -53,11 +52,8 @@ pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Problem> {
     let Some(Parameter { name, .. }) = unread.0.first() else {
         return Ok(parsed);
     };
-    let advice = advice_for_field(name)
-        .map(|advice| format!("; {advice}"))
-        .unwrap_or_default();
     Err(Problem::invalid(format!(
-        "there is no parameter {name:?} here{advice}"
+        "there is no parameter {name:?} here"
     )))
 }
 

@@ -5,30 +5,6 @@
 const SORTED_LOCKS: &str = "there are no lock sets: acquire the locks one by one, in the order of \
     their names, which cannot deadlock";
 
-/// What to do instead of using the field or the query parameter `name`.
-pub(crate) fn advice_for_field(name: &str) -> Option<&'static str> {
-    match name {
-        "hold" => Some(
-            "locks are not reentrant: give each acquisition its own claim id, SESSION.SUFFIX, and \
-             pass the claim to nested code instead of acquiring the lock again",
-        ),
-        "locks" => Some(SORTED_LOCKS),
-        "mode" => Some(
-            "only a new claim on a read-write lock takes a mode, and there is no upgrade or \
-             downgrade: release the claim, and acquire the lock again in the other mode",
-        ),
-        "disconnect_grace" => Some(
-            "a session does not end with its event stream: choose a shorter ttl, and close the \
-             session when the client stops",
-        ),
-        "dry_run" => Some(
-            "to check a release without publishing it, POST its body to \
-             /v1/configs/{app}/{env}/release-checks",
-        ),
-        _ => None,
-    }
-}
-
 /// What to do instead of requesting the unknown `path`.
 pub(crate) fn advice_for_path(path: &str) -> Option<&'static str> {
     let mut segments = path.strip_prefix("/v1/")?.split('/');

@@ -87,7 +87,7 @@ async fn neither_a_check_nor_a_dry_run_publishes() {
     for (query, body) in [("?dry_run=true", body), ("", r#"{"dry_run":true}"#)] {
         let refused = client.post(&format!("{RELEASES}{query}"), body).await;
         let detail = refused.problem(400, "invalid-request")["detail"].to_string();
-        assert!(detail.contains("release-checks"), "{detail}");
+        assert!(detail.contains("dry_run"), "{detail}");
     }
     assert_eq!(member.handle().revision(), revision);
     member.stop().await;
