@@ -17,6 +17,7 @@ mod operation;
 mod rendering;
 mod routes;
 mod state;
+mod suggestion;
 mod tokens;
 
 mod barrier;
@@ -47,6 +48,7 @@ use coordination::config::Settings;
 use server::{ApiContext, RestApi, RestOperation, RestOperations};
 
 use crate::state::{Rest, RestState};
+use crate::suggestion::Suggestions;
 use middleware::stack;
 use middleware::tickets::Tickets;
 use request::request_id::RequestIds;
@@ -120,6 +122,7 @@ pub fn router(context: &ApiContext) -> Router {
         request_ids: RequestIds::new(),
         requests: context.metrics.requests.clone(),
         operations: &OPERATIONS,
+        suggestions: Suggestions::new(ROUTES.iter().map(|route| &route.operation)),
         config_settings: Settings {
             vault,
             schema_program: options.schema_program.clone(),

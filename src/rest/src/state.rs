@@ -19,6 +19,7 @@ use crate::middleware::tickets::Tickets;
 use crate::problem::{Kind, Problem};
 use crate::request::request_id::RequestIds;
 use crate::routes::ReadFields;
+use crate::suggestion::Suggestions;
 
 /// State that all routes share. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -36,6 +37,7 @@ pub(crate) struct RestState {
     pub(crate) request_ids: RequestIds,
     pub(crate) requests: Requests,
     pub(crate) operations: &'static RestOperations,
+    pub(crate) suggestions: Suggestions,
     pub(crate) config_settings: Settings,
     pub(crate) tickets: Tickets,
     pub(crate) user_rates: UserRates,

@@ -2,7 +2,7 @@
 //! problems.
 
 use axum::body::Body;
-use axum::extract::Request;
+use axum::extract::{Request, State};
 use axum::http::header::{
     CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE,
 };
@@ -14,7 +14,6 @@ use server::REQUEST_ID;
 use crate::operation::BASE;
 use crate::problem::{self, Kind, Problem};
 use crate::request::header::short_header;
-use crate::request::removed::advice_for_path;
 use crate::request::request_id::RequestId;
 use crate::state::Rest;
 
@@ -76,27 +75,31 @@ fn write_out(problem: Problem, id: RequestId, revision: Revision, response: &mut
 }
 
 /// The response to a path without a route.
-pub(crate) async fn not_found(request: Request) -> Problem {
-    let advice = match request.uri().path() {
-        path if path.starts_with(BASE) => {
-            advice_for_path(path).unwrap_or("/docs lists all resources")
-        }
-        _ => "the paths of the REST API begin with /v1, and /docs lists them",
+pub(crate) async fn not_found(State(rest): State<Rest>, request: Request) -> Problem {
+    let fallback = if request.uri().path().starts_with(BASE) {
+        "/docs lists all resources"
+    } else {
+        "the paths of the REST API begin with /v1, and /docs lists them"
     };
-    Problem::new(
-        Kind::NotFound,
-        format!("there is no resource at {}; {advice}", path(&request)),
-    )
+    let detail = format!("there is no resource at {}", path(&request));
+    Problem::new(Kind::NotFound, detail).with_note(advice(&rest, &request, fallback))
 }
 
 /// The response to a method that the route does not have. The router adds `Allow`.
-pub(crate) async fn method_not_allowed(request: Request) -> Problem {
-    let detail = format!(
-        "{} is not a method of {}; the header Allow lists its methods",
-        request.method(),
-        path(&request)
-    );
-    Problem::new(Kind::MethodNotAllowed, detail)
+pub(crate) async fn method_not_allowed(State(rest): State<Rest>, request: Request) -> Problem {
+    let detail = format!("{} doesn't support {}", path(&request), request.method());
+    let fallback = "the Allow header lists the methods it does support";
+    Problem::new(Kind::MethodNotAllowed, detail).with_note(advice(&rest, &request, fallback))
+}
+
+fn advice(rest: &Rest, request: &Request, fallback: &str) -> String {
+    match rest
+        .suggestions
+        .find(request.method(), request.uri().path())
+    {
+        Some(suggestion) => format!("{suggestion} See /docs for all operations"),
+        None => fallback.to_owned(),
+    }
 }
 
 /// The path as the client sent it, shortened for people.

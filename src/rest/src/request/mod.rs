@@ -13,7 +13,6 @@ pub(crate) mod page;
 pub(crate) mod path;
 pub(crate) mod query;
 pub(crate) mod range;
-pub(crate) mod removed;
 pub(crate) mod reply;
 pub(crate) mod request_id;
 pub(crate) mod resource;
