@@ -88,6 +88,8 @@ pub(crate) struct Operation {
     pub(crate) path: String,
     /// The names of its parameters and headers.
     pub(crate) parameters: Vec<String>,
+    /// Whether it declares a request body.
+    pub(crate) takes_body: bool,
 }
 
 #[derive(Deserialize)]

@@ -106,6 +106,7 @@ impl Route {
                 method,
                 path,
                 parameters,
+                takes_body: described.request_body.is_some(),
             },
             handler,
             describe,

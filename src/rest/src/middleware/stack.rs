@@ -4,9 +4,11 @@
 //! every request. So an operation has a route with its full path, and its handler runs the layers.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::body::HttpBody;
 use axum::extract::Request;
 use axum::handler::Handler;
 use axum::http::header::VARY;
@@ -25,6 +27,7 @@ use crate::lock::if_lock;
 use crate::middleware::{audit, authentication, envelope, namespace_quota, rate_limit};
 use crate::operation::{BASE, KEY_SEGMENT, Operation, Target};
 use crate::problem::{Kind, Problem};
+use crate::request::body;
 use crate::request::conditions::refuse_ignored;
 use crate::request::idempotency::refuse_useless_key;
 use crate::routes::{HandlerFn, Route};
@@ -118,6 +121,23 @@ fn label_of(operation: &Operation) -> Option<String> {
         .then(|| format!("{BASE}{}", operation.path.replace("{*", "{")))
 }
 
+impl Endpoint {
+    /// Calls the handler, unless the request has a body that the handler would ignore.
+    fn respond(&self, mut request: Request) -> BoxFuture<'_, Response> {
+        match self.operation {
+            Some(operation) if !operation.takes_body && !request.body().is_end_stream() => {
+                Box::pin(async move {
+                    match body::expect_none(operation, take(request.body_mut())).await {
+                        Ok(()) => self.responder.call(request, &self.rest).await,
+                        Err(problem) => problem.into_response(),
+                    }
+                })
+            }
+            _ => self.responder.call(request, &self.rest),
+        }
+    }
+}
+
 impl Responder {
     fn new(rest: &Rest, route: &Route) -> Self {
         let handler = route.handler;
@@ -163,7 +183,7 @@ async fn through_layers(endpoint: &Endpoint, mut request: Request) -> Response {
     let mut record = metrics.map(|metrics| metrics.begin(request.method()));
     let entry = metrics.and_then(|_| audit::begin(operation, id, &request));
 
-    let handler = move |request| endpoint.responder.call(request, rest);
+    let handler = move |request| endpoint.respond(request);
     let guard = move |request| if_lock::name_broken_guard(request, handler);
     let counted = record.as_mut();
     let quota = move |request: Request| {

@@ -1,5 +1,6 @@
 //! Bodies of requests, bounded in size and in time.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::iter::successors;
 use std::pin::Pin;
@@ -16,7 +17,7 @@ use http_body::{Frame, SizeHint};
 use http_body_util::LengthLimitError;
 use model::Rejection;
 use recipes::json_memory;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_path_to_error::Segment;
 use server::{ARRIVAL_DEADLINE, Allowance, Callers, RequestMemoryExceeded, whole_body};
 use tokio::time::Instant;
@@ -91,6 +92,29 @@ pub(crate) async fn read_json(request: Request, bytes_max: usize) -> Result<Byte
         return Err(Problem::new(Kind::UnsupportedMediaType, detail));
     }
     Ok(text)
+}
+
+/// Rejects a body sent to an operation that doesn't take one, since the caller expects it to have
+/// some effect. `{}` and `null` are allowed because many clients send them by default.
+pub(crate) async fn expect_none(operation: &Operation, body: Body) -> Result<(), Problem> {
+    let text = read(body, JSON_BYTES_MAX, Kind::RequestTooLarge).await?;
+    if text.trim_ascii().is_empty() {
+        return Ok(());
+    }
+    let detail = "this operation doesn't take a request body, so nothing was done";
+    let Ok(fields) = serde_json::from_slice::<Option<BTreeMap<String, IgnoredAny>>>(&text) else {
+        return Err(Problem::invalid(detail));
+    };
+    let Some((field, _)) = fields.unwrap_or_default().pop_first() else {
+        return Ok(());
+    };
+    Err(
+        Problem::invalid(detail).with_note(if operation.takes(&field) {
+            format!("send {field} in the URL or a header instead, as shown in /docs")
+        } else {
+            format!("remove the field {field:.200}")
+        }),
+    )
 }
 
 /// Reads a body that becomes the value of a write.

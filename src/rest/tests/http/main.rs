@@ -6,6 +6,7 @@ mod audit;
 mod auth_switch;
 mod bad_input;
 mod barriers;
+mod bodies;
 mod callers;
 mod claim_ids;
 mod claims;
