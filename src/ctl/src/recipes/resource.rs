@@ -6,6 +6,64 @@ use serde_json::Value;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::recipes::rest::{self, Document, call, escaped, list_item, plain, request, summary};
+use crate::show::{Show, Style, Table};
+
+/// The columns of `list -w table`, in the order [`row`] fills them. Empty ones are left out.
+const COLUMNS: [&str; 9] = [
+    "kind", "name", "holder", "owner", "value", "token", "since", "waiting", "state",
+];
+
+/// A list of resources. Its table gives the holder's fields their own columns.
+pub(crate) struct Resources(pub(crate) Document);
+
+impl Show for Resources {
+    fn simple(&self, style: Style) -> Vec<u8> {
+        self.0.simple(style)
+    }
+
+    fn fields(&self) -> Option<String> {
+        self.0.fields()
+    }
+
+    fn json(&self, style: Style) -> Option<String> {
+        self.0.json(style)
+    }
+
+    fn table(&self) -> Option<Table> {
+        let rows: Vec<_> = self.0.json.as_array()?.iter().map(row).collect();
+        let used: Vec<usize> = (0..COLUMNS.len())
+            .filter(|column| rows.iter().any(|row| !row[*column].is_empty()))
+            .collect();
+        let cells = |row: &[String]| used.iter().map(|column| row[*column].clone()).collect();
+        Some(Table {
+            head: used.iter().map(|column| COLUMNS[*column]).collect(),
+            rows: rows.iter().map(|row| cells(row)).collect(),
+        })
+    }
+}
+
+fn row(resource: &Value) -> [String; COLUMNS.len()] {
+    let mut state = resource["state"].as_object().cloned().unwrap_or_default();
+    let holder = state.remove("holder").or_else(|| state.remove("leader"));
+    let holder = holder.unwrap_or_default();
+    let waiting = state.remove("waiting").unwrap_or_default();
+    if holder.is_object() {
+        // Having a holder already implies "held".
+        state.remove("state");
+    }
+    [
+        &resource["kind"],
+        &resource["name"],
+        holder.get("name").unwrap_or(&holder["session"]),
+        &holder["owner"],
+        &holder["value"],
+        &holder["token"],
+        &holder["since"],
+        &waiting,
+        &state.into(),
+    ]
+    .map(summary)
+}
 
 pub(crate) async fn list(context: &Context, kinds: &[String]) -> Result<(), Exit> {
     let query = if kinds.is_empty() {
@@ -17,7 +75,7 @@ pub(crate) async fn list(context: &Context, kinds: &[String]) -> Result<(), Exit
     if json.as_array().is_some_and(Vec::is_empty) {
         rest::explain_empty(context).await;
     }
-    context.out.show(&Document { json, lines })
+    context.out.show(&Resources(Document { json, lines }))
 }
 
 /// Breaks the claim that holds a lock, and prints its holder.

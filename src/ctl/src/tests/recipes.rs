@@ -16,7 +16,7 @@ use crate::recipes::config::diff::changes;
 use crate::recipes::config::rollout;
 use crate::recipes::config::set::value_of;
 use crate::recipes::config::{clients, releases, script};
-use crate::recipes::resource::lines;
+use crate::recipes::resource::{Resources, lines};
 use crate::recipes::rest::{Document, call};
 use crate::run::dispatch;
 use crate::show::{Printer, Show};
@@ -247,6 +247,40 @@ async fn roll_out(config: &Config, session: &str) {
         Err(8),
         "it would undo the first one"
     );
+}
+
+#[test]
+fn resource_table_gives_the_holder_its_own_columns() {
+    let table = |json| Resources(Document { json, lines }).table().unwrap();
+    let holder = json!({"id": "1f.a", "session": "1f", "name": "web", "token": 7, "since": "noon"});
+    let state = json!({"state": "held", "holder": holder, "waiting": 2});
+    let lock = json!({"kind": "locks", "name": "job", "state": state});
+    let locks = table(json!([lock]));
+    assert_eq!(
+        locks.head,
+        ["kind", "name", "holder", "token", "since", "waiting"]
+    );
+    assert_eq!(locks.rows, [["locks", "job", "web", "7", "noon", "2"]]);
+
+    let leader = json!({"session": "2f", "value": "east", "token": 9});
+    let mixed = table(json!([
+        {"kind": "elections", "name": "db", "state": {"leader": leader, "waiting": 0}},
+        {"kind": "counters", "name": "hits", "state": {"value": 3}},
+    ]));
+    assert_eq!(
+        mixed.head,
+        [
+            "kind", "name", "holder", "value", "token", "waiting", "state"
+        ]
+    );
+    assert_eq!(
+        mixed.rows,
+        [
+            ["elections", "db", "2f", "east", "9", "0", ""],
+            ["counters", "hits", "", "", "", "", "value 3"],
+        ]
+    );
+    assert_eq!(table(json!([])).render(), "");
 }
 
 #[test]
