@@ -71,10 +71,18 @@ const columns = [
   },
 ];
 
+/**
+ * Plain keys can live anywhere, so we start at the top for anyone who may list
+ * it. Everyone else starts at their namespace's plain keys.
+ */
+function homeFolder() {
+  if (auth.user === undefined) return "";
+  const me = polled("v1/me", 10000).value;
+  return me?.roles?.includes("root") ? "" : `/${page.ns}/kv/`;
+}
+
 export function show() {
-  // A token may list only the plain keys, not all folders of its namespace.
-  const home = auth.token && !auth.user ? `/${page.ns}/kv/` : `/${page.ns}/`;
-  const [prefix = home, selected] = page.parts;
+  const [prefix = homeFolder(), selected] = page.parts;
   /** @param {string} key */
   const relativeName = (key) => key.slice(prefix.length);
   /** @type {Source<{ items: KeyRow[], folders?: KeyRow[] }>} */

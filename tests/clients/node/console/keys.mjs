@@ -15,6 +15,19 @@ function key(space, name) {
 }
 
 export const checks = {
+  "the page opens at plain keys rather than internal records": async (
+    page,
+    space,
+  ) => {
+    const name = `hello-${space.name}`;
+    await send("PUT", `/v1/kv/${name}`, "world", {});
+    await space.session("billing-7");
+    await space.open(page, "keys");
+    await page.locator(".row", { hasText: name }).waitFor();
+    const internal = page.locator(".row", { hasText: "_sessions" });
+    assert.equal(await internal.count(), 0);
+  },
+
   "a key changed meanwhile: the conflict is shown, and nothing is lost": async (
     page,
     space,
