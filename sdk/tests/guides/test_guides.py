@@ -7,7 +7,7 @@ from harness.programs import Program
 
 # Of the lock, one of the two sorted locks, the reader, the writer, the permit and the leader.
 TOKEN_COUNT = 6
-# Of the cyclic barrier.
+# How many rounds the barrier guide's training loop runs.
 ROUNDS = 3
 
 
@@ -46,7 +46,7 @@ def test_the_code_does_what_the_pages_say(guide, cluster, api, tmp_path):
     assert lines[TOKEN_COUNT:] == [
         "ann@example.com",
         "now",
-        *["computed"] * (1 + ROUNDS),
+        *["computed"] * ROUNDS,
         "10.0.0.7:8080",
         "3",
         "red",
@@ -56,13 +56,13 @@ def test_the_code_does_what_the_pages_say(guide, cluster, api, tmp_path):
     api.expect("semaphores/gpu", {"limit": 4})
     api.expect("queues/emails", {"messages": 0})
     api.expect("schedules/nightly", {"cron": "0 3 * * *", "time_zone": "Europe/Berlin"})
-    api.expect("latches/shards", {"open": True})
+    api.expect("barriers/tests-4711", {"count": 2, "open": True})
+    api.expect("barriers/orders-schema-42", {"count": 1, "open": True})
 
 
 def be_the_second_party(api):
-    """Arrives at each barrier after the program, and leaves after it."""
-    for name, rounds in [("step", 2), ("round", ROUNDS)]:
-        barrier = f"cyclic-barriers/{name}"
-        for round in range(1, rounds + 1):
-            api.expect(barrier, {"arrived": 1, "round": round})
-            api.request("PUT", f"{barrier}/parties/test", {"count": 2, "round": round})
+    """Plays the other worker in the training loop, arriving last in each round."""
+    barrier = "barriers/train-17"
+    for round in range(1, ROUNDS + 1):
+        api.expect(barrier, {"arrived": 1, "round": round})
+        api.request("PUT", f"{barrier}/parties/worker-2", {"count": 2, "round": round})

@@ -26,8 +26,10 @@ class Worker:
 
     def arrive(self, round):
         self.round = round
-        party = {"party": self.name, "count": self.count, "round": round}
-        self.call = self.client.do("arrive", name="x", wait=10 * TIMEOUT, **party)
+        fields = {"name": "x", "party": self.name, "count": self.count, "round": round}
+        self.call = self.client.do(
+            "barrier_arrive_and_wait", wait=10 * TIMEOUT, **fields
+        )
 
 
 def test_nobody_is_ever_a_round_ahead(programs, connect, cluster, api):
@@ -50,13 +52,13 @@ def test_nobody_is_ever_a_round_ahead(programs, connect, cluster, api):
         for worker in fast:
             worker.arrive(round)
         state = {"round": round, "arrived": count - 1, "count": count}
-        api.expect("cyclic-barriers/x", state)
+        api.expect("barriers/x", state)
         if round % ROUNDS_PER_KILL == 0:
             restart(fast[0])
             # This one dies before its checkpoint, so it repeats the previous round.
             restart(slow)
             slow.call.expect("passed")
-            api.expect("cyclic-barriers/x", state)
+            api.expect("barriers/x", state)
         if round % ROUNDS_PER_FAILOVER == 0:
             cluster.start()
             cluster.leader().kill()
@@ -64,4 +66,4 @@ def test_nobody_is_ever_a_round_ahead(programs, connect, cluster, api):
         slow.arrive(round)
         for worker in workers:
             worker.call.expect("passed")
-    api.expect("cyclic-barriers/x", {"round": ROUNDS + 1, "arrived": 0})
+    api.expect("barriers/x", {"round": ROUNDS + 1, "arrived": 0})

@@ -1,4 +1,4 @@
-"""Barriers, latches and counters."""
+"""Barriers and counters."""
 
 import json
 import signal
@@ -7,106 +7,163 @@ from quorate_harness import TIMEOUT, eventually
 
 from harness.proxy import Action
 
-# A request that asks again about the barrier of an earlier response.
-REPETITION = "create_revision="
+# Matches the long polls that a client sends once it knows which barrier it's waiting on.
+POLL = "create_revision="
 
 
-def party(client, name, count, **fields):
-    """Returns the fields of a party at the barrier that has the name of its SDK."""
-    barrier = {"name": client.driver.sdk, "count": count}
-    return barrier | {"party": name, "wait": 10 * TIMEOUT} | fields
+def arrive_and_wait(client, party, round, **fields):
+    """Arrives at a barrier for two parties, which is named after the client's SDK."""
+    defaults = {"name": client.driver.sdk, "count": 2, "wait": 10 * TIMEOUT}
+    send = client.decide if "wait" in fields else client.do
+    return send(
+        "barrier_arrive_and_wait", party=party, round=round, **defaults | fields
+    )
 
 
-def arrive(api, barrier, name, count, round):
-    """Arrives over HTTP, and does not wait."""
-    path = f"cyclic-barriers/{barrier}/parties/{name}"
-    status, body = api.attempt("PUT", path, {"count": count, "round": round})
-    assert status == 200 or body["code"] == "wait-timeout", body
+def arrive(api, barrier, party, round, count=2):
+    """Records an arrival without going through an SDK."""
+    path = f"barriers/{barrier}/parties/{party}"
+    api.request("PUT", path, {"count": count, "round": round})
 
 
-def test_barrier_blocks_while_it_is_held(connect):
-    a, b = map(connect, "ab")
-    b.do("barrier_wait", name="schema").expect("passed")
-    a.do("barrier_hold", name="schema").expect("done")
-    waiter = b.do("barrier_wait", name="schema")
-    b.decide("barrier_wait", name="schema", wait=0.5).fails("Timeout")
-    assert not waiter.unread("passed")
-    a.do("barrier_release", name="schema").expect("done")
-    waiter.expect("passed")
-
-
-def test_waiter_sees_that_a_gate_was_free_between_two_polls(each_sdk, api):
+def test_missing_barrier_is_closed(each_sdk):
     def scenario(client, proxy):
         name = client.driver.sdk
-        api.request("PUT", f"barriers/{name}")
-        frozen = proxy.outage(Action.HANG, REPETITION)
-        waiter = client.do("barrier_wait", name=name)
-        frozen.await_hit()
-        api.request("DELETE", f"barriers/{name}")
-        api.request("PUT", f"barriers/{name}")
-        frozen.end()
-        proxy.disconnect()
-        waiter.expect("passed")
+        pod = client.do("barrier_wait", name=name)
+        for wait in (0, 0.5):
+            client.decide("barrier_wait", name=name, wait=wait).fails("Timeout")
+        assert not pod.unread("passed", "error")
+        # The migration job is retried after it has already opened the barrier.
+        for _ in range(2):
+            job = client.do("barrier_arrive", name=name, party="migration", count=1)
+            job.expect("done")
+        pod.expect("passed")
+        client.decide("barrier_wait", name=name, wait=0).expect("passed")
 
     each_sdk(scenario)
 
 
-def test_cyclic_barrier_opens_in_each_round(pair, api):
+def test_fan_in_counts_each_shard_once_and_rejects_extra_shards(each_sdk):
+    def scenario(client, proxy):
+        name = client.driver.sdk
+
+        def shard(party):
+            return client.do("barrier_arrive", name=name, party=party, count=2)
+
+        waiter = client.do("barrier_wait", name=name)
+        for _ in range(2):
+            shard("shard-1").expect("done")
+        error = client.decide("barrier_wait", name=name, wait=0.5).fails("Timeout")
+        assert "1 of 2 arrived: shard-1" in error["message"]
+        assert "your arrival" not in error["message"]
+        assert not waiter.unread("passed", "error")
+        shard("shard-2").expect("done")
+        waiter.expect("passed")
+        shard("shard-3").fails("Problem", code="barrier-full")
+
+    each_sdk(scenario)
+
+
+def test_barrier_opens_in_each_round(pair, api):
     a, b = pair
     for round in (1, 2, 3):
-        fields = {"name": "x", "count": 2, "round": round, "wait": TIMEOUT}
-        first = a.do("arrive", party="a", **fields)
-        api.expect("cyclic-barriers/x", {"arrived": 1, "round": round})
+        first = arrive_and_wait(a, "a", round, name="x")
+        api.expect("barriers/x", {"arrived": 1, "round": round})
         assert not first.unread("passed")
-        b.do("arrive", party="b", **fields).expect("passed")
+        arrive_and_wait(b, "b", round, name="x").expect("passed")
         first.expect("passed")
     assert not api.get("sessions")["items"]
 
 
+def test_last_party_passes_without_polling(each_sdk, api):
+    def scenario(client, proxy):
+        arrive(api, client.driver.sdk, "b", round=1)
+        arrive_and_wait(client, "a", round=1).expect("passed")
+        assert not proxy.matching(r"^GET .*/barriers/|wait=")
+
+    each_sdk(scenario)
+
+
+def test_reader_waits_for_a_later_round(each_sdk, api):
+    def scenario(client, proxy):
+        name = client.driver.sdk
+        reader = client.do("barrier_wait", name=name, round=3)
+        for round in (1, 2):
+            arrive(api, name, "worker", round, count=1)
+        client.decide("barrier_wait", name=name, round=2, wait=0).expect("passed")
+        client.decide("barrier_wait", name=name, round=3, wait=0.5).fails("Timeout")
+        assert not reader.unread("passed", "error")
+        arrive(api, name, "worker", round=3, count=1)
+        reader.expect("passed")
+
+    each_sdk(scenario)
+
+
+def test_round_zero_is_not_treated_as_the_default(each_sdk, api):
+    def scenario(client, proxy):
+        name = client.driver.sdk
+        arrive(api, name, "a", round=1, count=1)
+        for call in (
+            client.do("barrier_wait", name=name, round=0),
+            arrive_and_wait(client, "a", round=0, count=1),
+        ):
+            # Either the SDK or the server may reject it.
+            assert call.expect("error")["error"] in ("Invalid", "Problem")
+
+    each_sdk(scenario)
+
+
 def test_restarted_party_counts_once(connect, api):
-    fields = {"name": "x", "count": 3, "round": 1, "wait": TIMEOUT}
+    fields = {"name": "x", "count": 3, "round": 1}
     a = connect("a", fresh=True)
-    a.do("arrive", party="a", **fields)
-    waiter = connect("b").do("arrive", party="b", **fields)
-    api.expect("cyclic-barriers/x", {"arrived": 2})
+    arrive_and_wait(a, "a", **fields)
+    waiter = arrive_and_wait(connect("b"), "b", **fields)
+    api.expect("barriers/x", {"arrived": 2})
     a.signal(signal.SIGKILL)
     a = connect("a")
-    error = a.decide("arrive", party="a", **fields | {"wait": 0}).fails("Timeout")
+    error = arrive_and_wait(a, "a", wait=0, **fields).fails("Timeout")
     assert "2 of 3" in error["message"]
     assert not waiter.unread("passed")
-    arrive(api, "x", "c", count=3, round=1)
+    arrive(api, "x", "c", round=1, count=3)
     waiter.expect("passed")
-    a.do("arrive", party="a", **fields).expect("passed")
+    arrive_and_wait(a, "a", **fields).expect("passed")
 
 
-def test_surplus_parties_are_refused(each_sdk):
+def test_surplus_parties_are_rejected(each_sdk):
     def scenario(client, proxy):
-        calls = [
-            client.do("arrive", **party(client, f"caller/{number}", 2, round=1))
-            for number in range(9)
-        ]
+        calls = [arrive_and_wait(client, f"caller/{n}", round=1) for n in range(9)]
         eventually(lambda: all(c.unread("passed", "error") for c in calls), "results")
-        refused = [call for call in calls if not call.unread("passed")]
-        assert len(refused) == 7
-        for call in refused:
+        rejected = [call for call in calls if not call.unread("passed")]
+        assert len(rejected) == 7
+        for call in rejected:
             call.fails("Problem", code="barrier-full")
 
     each_sdk(scenario)
 
 
-def test_nobody_leaves_before_a_party_that_failed_in_the_block(each_sdk, api):
+def test_timeout_names_the_missing_party_and_keeps_the_arrival(each_sdk, api):
     def scenario(client, proxy):
-        name = client.driver.sdk
-        arrive(api, name, "casualty", count=2, round=1)
-        client.do("enter", **party(client, "a", 2)).expect("entered")
-        call = client.decide("leave", **party(client, "a", 2, wait=0.5))
-        assert "casualty" in call.fails("Timeout")["message"]
-        # The casualty restarts, and does its work again.
-        client.do("enter", **party(client, "casualty", 2)).expect("entered")
-        client.do("leave", **party(client, "casualty", 2)).expect("left")
-        client.do("leave", **party(client, "a", 2)).expect("left")
-        again = client.do("enter", **party(client, "a", 2))
-        again.fails("Problem", code="barrier-mismatch")
+        arrive(api, client.driver.sdk, "straggler", round=1)
+        arrive_and_wait(client, "a", round=1).expect("passed")
+        for wait in (0, 0.5):
+            error = arrive_and_wait(client, "a", round=2, wait=wait).fails("Timeout")
+            assert "missing: straggler; your arrival still counts" in error["message"]
+            assert error["message"].count("still counts") == 1
+        # The straggler restarts from its checkpoint, and passes although "a" has left.
+        for round in (1, 2):
+            arrive_and_wait(client, "straggler", round).expect("passed")
+        arrive_and_wait(client, "a", round=2).expect("passed")
+
+    each_sdk(scenario)
+
+
+def test_second_run_under_the_same_name_gets_a_mismatch(each_sdk):
+    def scenario(client, proxy):
+        for round in (1, 2):
+            for call in [arrive_and_wait(client, party, round) for party in "ab"]:
+                call.expect("passed")
+        second_run = arrive_and_wait(client, "a", round=1)
+        second_run.fails("Problem", code="barrier-mismatch")
 
     each_sdk(scenario)
 
@@ -114,17 +171,17 @@ def test_nobody_leaves_before_a_party_that_failed_in_the_block(each_sdk, api):
 def test_outage_neither_opens_a_round_nor_hides_its_opening(each_sdk, api):
     def scenario(client, proxy):
         name = client.driver.sdk
-        arrive(api, name, "b", count=2, round=1)
-        client.do("enter", **party(client, "a", 2)).expect("entered")
-        outage = proxy.outage(Action.FAIL, REPETITION)
-        leaving = client.do("leave", **party(client, "a", 2))
+        arrive(api, name, "b", round=1)
+        arrive_and_wait(client, "a", round=1).expect("passed")
+        outage = proxy.outage(Action.FAIL, POLL)
+        waiter = arrive_and_wait(client, "a", round=2)
         began = outage.await_hit().arrival
         eventually(lambda: outage.hits[-1].arrival > began + 3, "the end of the TTL")
-        assert not leaving.unread("left", "error")
+        assert not waiter.unread("passed", "error")
         for round in (2, 3):
-            arrive(api, name, "b", count=2, round=round)
+            arrive(api, name, "b", round)
         outage.end()
-        leaving.expect("left")
+        waiter.expect("passed")
 
     each_sdk(scenario, ttl=2)
 
@@ -132,55 +189,56 @@ def test_outage_neither_opens_a_round_nor_hides_its_opening(each_sdk, api):
 def test_abort_fails_only_the_unfinished_round(each_sdk, api):
     def scenario(client, proxy):
         name = client.driver.sdk
-        arrive(api, name, "b", count=2, round=1)
-        client.do("arrive", **party(client, "a", 2, round=1)).expect("passed")
-        waiter = client.do("arrive", **party(client, "a", 2, round=2))
-        api.expect(f"cyclic-barriers/{name}", {"round": 2, "arrived": 1})
-        abort = {"name": name, "count": 2, "party": "b", "reason": "disk full"}
-        client.do("barrier_abort", **abort).expect("done")
-        assert "disk full" in waiter.fails("Problem", code="barrier-broken")["message"]
-        client.do("arrive", **party(client, "b", 2, round=1)).expect("passed")
-
-        waiter = client.do("latch_wait", name=name)
-        client.do("latch_abort", name=name, reason="no input").expect("done")
-        assert "no input" in waiter.fails("Problem", code="barrier-broken")["message"]
+        arrive(api, name, "b", round=1)
+        arrive_and_wait(client, "a", round=1).expect("passed")
+        party = arrive_and_wait(client, "a", round=2)
+        reader = client.do("barrier_wait", name=name, round=2)
+        api.expect(f"barriers/{name}", {"round": 2, "arrived": 1})
+        client.do("barrier_abort", name=name, reason="disk full").expect("done")
+        for call in (party, reader):
+            error = call.fails("Problem", code="barrier-broken")
+            assert "disk full" in error["message"]
+        arrive_and_wait(client, "b", round=1).expect("passed")
+        client.do("barrier_wait", name=name).expect("passed")
 
     each_sdk(scenario)
 
 
-def test_wait_does_not_recreate_a_deleted_barrier(each_sdk, api):
+def test_abort_before_any_arrival_fails_the_readers(each_sdk):
     def scenario(client, proxy):
         name = client.driver.sdk
-        client.do("count_down", name=name, count=2, party="a", ttl=900).expect("done")
-        for path, command, fields in [
-            ("cyclic-barriers", "arrive", party(client, "a", 2, round=1, ttl=900)),
-            ("latches", "latch_wait", {"name": name}),
-        ]:
-            outage = proxy.outage(Action.FAIL, REPETITION)
-            waiter = client.do(command, **fields)
+        reader = client.do("barrier_wait", name=name)
+        client.do("barrier_abort", name=name, reason="no input", ttl=900).expect("done")
+        assert "no input" in reader.fails("Problem", code="barrier-broken")["message"]
+        assert "ttl" in json.loads(proxy.await_success("^POST .*/abort").body)
+
+    each_sdk(scenario)
+
+
+def test_waiters_fail_if_the_barrier_is_deleted_or_replaced(each_sdk, api):
+    def scenario(client, proxy):
+        name = client.driver.sdk
+        fields = {"name": name, "party": "a", "count": 2, "ttl": 900}
+
+        def delete_under(start_waiter):
+            outage = proxy.outage(Action.FAIL, POLL)
+            waiter = start_waiter()
             outage.await_hit()
-            api.request("DELETE", f"{path}/{name}")
-            outage.end()
-            waiter.fails("Problem", code="barrier-not-found")
-            assert "create_revision" not in api.get(f"{path}/{name}")
+            api.request("DELETE", f"barriers/{name}")
+            return outage, waiter
+
+        outage, party = delete_under(lambda: arrive_and_wait(client, round=1, **fields))
+        outage.end()
+        party.fails("Problem", code="barrier-not-found")
+        assert "create_revision" not in api.get(f"barriers/{name}")
+
+        client.do("barrier_arrive", **fields).expect("done")
+        outage, reader = delete_under(lambda: client.do("barrier_wait", name=name))
+        # The replacement is open, but it isn't the barrier the reader was waiting on.
+        arrive(api, name, "a", round=1, count=1)
+        outage.end()
+        reader.fails("Problem", code="barrier-not-found")
         assert all("ttl" in json.loads(put.body) for put in proxy.matching("^PUT"))
-
-    each_sdk(scenario)
-
-
-def test_latch_counts_each_name_once(each_sdk):
-    def scenario(client, proxy):
-        name = client.driver.sdk
-        waiter = client.do("latch_wait", name=name)
-        client.decide("latch_wait", name=name, wait=0).fails("Timeout")
-        for _ in range(2):
-            client.do("count_down", name=name, count=2, party="a").expect("done")
-        error = client.decide("latch_wait", name=name, wait=0.5).fails("Timeout")
-        assert "1 of 2" in error["message"]
-        assert not waiter.unread("passed")
-        for other in ("b", "surplus"):
-            client.do("count_down", name=name, count=2, party=other).expect("done")
-        waiter.expect("passed")
 
     each_sdk(scenario)
 

@@ -18,8 +18,7 @@ def test_wait_is_a_limit_in_an_outage(connect, proxy, action, session):
         a.do("elect", name="x", value="one", wait=1),
         a.do("semaphore", name="x", limit=1, wait=1),
         a.do("barrier_wait", name="x", wait=1),
-        a.do("latch_wait", name="x", wait=1),
-        a.do("arrive", name="x", count=2, party="a", round=1, wait=1),
+        a.do("barrier_arrive_and_wait", name="x", party="a", count=2, round=1, wait=1),
     ]
     for call in calls:
         call.fails("Unavailable", within=15)

@@ -48,15 +48,16 @@ def counter_flow(client, api, name):
     return f"counters/{name}", {"value": 1}
 
 
-def latch_flow(client, api, name):
-    client.do("count_down", name=name, count=2, party="a").expect("done")
-    return f"latches/{name}", {"arrived": 1, "open": False}
+def fan_in_flow(client, api, name):
+    client.do("barrier_arrive", name=name, party="a", count=2).expect("done")
+    return f"barriers/{name}", {"arrived": 1, "open": False}
 
 
-def barrier_flow(client, api, name):
-    party = {"count": 1, "party": "a", "round": 1, "wait": 600}
-    client.do("arrive", name=name, **party).expect("passed")
-    return f"cyclic-barriers/{name}", {"round": 2, "arrived": 0}
+def round_flow(client, api, name):
+    party = {"party": "a", "count": 1, "round": 1, "wait": 600}
+    client.do("barrier_arrive_and_wait", name=name, **party).expect("passed")
+    client.do("barrier_wait", name=name).expect("passed")
+    return f"barriers/{name}", {"round": 2, "arrived": 0}
 
 
 def config_flow(client, api, name):
@@ -72,8 +73,7 @@ FLOWS = {
     "claims": [lock_flow, waiter_flow, election_flow],
     "queue": [queue_flow],
     "counter": [counter_flow],
-    "latch": [latch_flow],
-    "barrier": [barrier_flow],
+    "barrier": [fan_in_flow, round_flow],
     "config": [config_flow],
 }
 # DELAY begins as FAIL does, so it covers both.

@@ -8,14 +8,13 @@ from harness.proxy import Action
 
 def test_all_waits_leave_a_paused_member(connect, api, proxy):
     api.publish({"size": 1})
-    api.request("PUT", "barriers/gate")
     rival = api.request("POST", "locks/x/claims", {"ttl": "300s"})
     a = connect(via=proxy, ttl=10)
     config = a.config()
     config.expect("ready")
     worker = a.work("jobs")
     waiter = a.do("lock", name="x")
-    barrier = a.do("barrier_wait", name="gate")
+    barrier = a.do("barrier_wait", name="schema")
     watch = a.do("kv_watch", prefix=api.namespace)
     api.expect("locks/x", {"waiting": 1})
     streams = [proxy.await_success(each) for each in ("/watch", "configs/.*/events")]
@@ -34,7 +33,7 @@ def test_all_waits_leave_a_paused_member(connect, api, proxy):
     api.publish({"size": 2})
     api.send("jobs", "one")
     api.request("DELETE", f"sessions/{rival['session']}")
-    api.request("DELETE", "barriers/gate")
+    api.request("PUT", "barriers/schema/parties/migration", {"count": 1})
     api.request("PUT", f"/v1/kv/{api.namespace}", b"new")
 
     config.skip_to("applied", values={"size": 2})

@@ -95,20 +95,7 @@ def test_write_avoids_a_connection_that_was_closed_while_idle(each_sdk, api):
 def test_late_duplicate_of_an_overwrite_changes_nothing(each_sdk, api):
     def scenario(client, proxy):
         name = client.driver.sdk
-        gate, counter = f"barriers/{name}", f"counters/{name}"
-        schedule = f"schedules/{name}"
-
-        late = proxy.inject(Action.DELAY, gate)
-        client.do("barrier_hold", name=name).expect("done")
-        api.request("DELETE", gate)
-        late.end()
-        assert not api.get(gate)["held"]
-
-        late = proxy.inject(Action.DELAY, gate)
-        client.do("barrier_release", name=name).expect("done")
-        api.request("PUT", gate)
-        late.end()
-        assert api.get(gate)["held"]
+        counter, schedule = f"counters/{name}", f"schedules/{name}"
 
         late = proxy.inject(Action.DELAY, counter)
         client.do("counter_set", name=name, value=1).expect("done")

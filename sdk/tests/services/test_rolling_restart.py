@@ -55,7 +55,6 @@ def journal(tmp_path):
 def replicas(service, gateway, api, journal):
     """Three replicas that have waited at the barrier, and now serve."""
     api.publish({"greeting": "Hello", "work.millis": 150})
-    api.request("PUT", "barriers/maintenance")
     with ExitStack() as stack:
         env = {
             "QUORATE": gateway.url,
@@ -77,7 +76,7 @@ def replicas(service, gateway, api, journal):
 
         eventually(all_wait, "the replicas at the barrier", within=360)
         assert api.get("elections/reporter")["leader"] is None
-        api.request("DELETE", "barriers/maintenance")
+        api.request("PUT", "barriers/maintenance/parties/operator", {"count": 1})
         for replica in replicas:
             replica.await_greeting("Hello")
         yield replicas
