@@ -1,7 +1,7 @@
 """Bytes, names, endpoints and namespaces mean the same in every language."""
 
 from contextlib import closing
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
 from harness.driver import data
 from harness.proxy import Proxy
@@ -9,6 +9,12 @@ from harness.proxy import Proxy
 # The second value is the first one in base64.
 VALUES = [b"\xff\x00\x01", b"/wAB", b'{"a":  1}', b'"text"', "grüß\n".encode(), b""]
 ODD_NAME = "a/b c+d%2F?é#:"
+# Many of these would collide if an SDK trimmed them or didn't escape them properly.
+IDEMPOTENCY_KEYS = [
+    *["Müller/1", "M%c3%bcller/1", '%"M%c3%bcller/1"', "注文🙂"],
+    *["a b", "a+b", " a b ", '"a b"', r"\"a b\"", "a b\\", "a b%", "a\nb"],
+    "ü" * 120,  # fits in 255 bytes, but only after decoding
+]
 
 
 def test_messages_keep_their_bytes(connect):
@@ -17,6 +23,18 @@ def test_messages_keep_their_bytes(connect):
     for value in VALUES:
         b.do("send", queue="jobs", data=data(value)).expect("sent")
         worker.expect("message", data=data(value))
+
+
+def test_idempotency_key_can_be_any_text(programs, connect, proxy, api):
+    # Every SDK sends every key twice, so they also have to agree with each other.
+    for program in programs:
+        client = connect(via=proxy, program=program)
+        for key in IDEMPOTENCY_KEYS * 2:
+            send = client.do("send", queue="jobs", data=data("x"), idempotency_key=key)
+            send.expect("sent")
+            header = proxy.matching("^POST .*/messages")[-1].headers["idempotency-key"]
+            assert unquote(header) == f'%"{key}"'
+        assert api.get("queues/jobs")["messages"] == len(IDEMPOTENCY_KEYS)
 
 
 def test_keys_keep_their_bytes(connect, api):
