@@ -258,36 +258,22 @@ class Command:
         members = await result(self.q.group(name).members())
         self.emit("members", values=[member.value for member in members])
 
-    async def barrier_hold(self, name: str) -> None:
-        await self.emit_after("done", self.q.barrier(name).hold())
+    async def barrier_arrive(
+        self, name: str, ttl: float | None = None, **options: Any
+    ) -> None:
+        await self.emit_after("done", self.q.barrier(name, ttl=ttl).arrive(**options))
 
-    async def barrier_release(self, name: str) -> None:
-        await self.emit_after("done", self.q.barrier(name).release())
+    async def barrier_wait(self, name: str, **options: Any) -> None:
+        await self.emit_after("passed", self.q.barrier(name).wait(**options))
 
-    async def barrier_wait(self, name: str, wait: float | None = None) -> None:
-        await self.emit_after("passed", self.q.barrier(name).wait(wait))
+    async def barrier_arrive_and_wait(
+        self, name: str, ttl: float | None = None, **options: Any
+    ) -> None:
+        barrier = self.q.barrier(name, ttl=ttl)
+        await self.emit_after("passed", barrier.arrive_and_wait(**options))
 
-    async def enter(self, wait: float, **party: Any) -> None:
-        await self.emit_after("entered", self.q.double_barrier(**party).enter(wait))
-
-    async def leave(self, wait: float, **party: Any) -> None:
-        await self.emit_after("left", self.q.double_barrier(**party).leave(wait))
-
-    async def arrive(self, round: int, wait: float, **party: Any) -> None:
-        barrier = self.q.cyclic_barrier(**party)
-        await self.emit_after("passed", barrier.arrive(round, wait))
-
-    async def barrier_abort(self, reason: str, **party: Any) -> None:
-        await self.emit_after("done", self.q.cyclic_barrier(**party).abort(reason))
-
-    async def count_down(self, name: str, **options: Any) -> None:
-        await self.emit_after("done", self.q.latch(name).count_down(**options))
-
-    async def latch_wait(self, name: str, wait: float | None = None) -> None:
-        await self.emit_after("passed", self.q.latch(name).wait(wait))
-
-    async def latch_abort(self, name: str, reason: str) -> None:
-        await self.emit_after("done", self.q.latch(name).abort(reason))
+    async def barrier_abort(self, reason: str, **options: Any) -> None:
+        await self.emit_after("done", self.q.barrier(**options).abort(reason))
 
     async def counter_set(self, name: str, value: int) -> None:
         await self.emit_after("done", self.q.counter(name).set(value))

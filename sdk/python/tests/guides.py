@@ -3,7 +3,7 @@
 import threading
 from dataclasses import dataclass
 
-from quorate_client import Held, Message, Problem, Quorate, WaitTimeout
+from quorate_client import Held, Message, Quorate, WaitTimeout
 
 LONG = 300
 handled = threading.Semaphore(0)
@@ -95,34 +95,26 @@ def workers(q: Quorate) -> None:
 
 def coordination(q: Quorate) -> None:
     # guide: recipes/barrier
-    barrier = q.barrier("imports")
-    barrier.hold()  # before maintenance
-    barrier.release()  # after it
-    barrier.wait()  # in each importer
+    # Fan-in: each shard arrives, and the deployment waits for both.
+    tests = q.barrier("tests-4711", ttl=86400)
+    tests.arrive("shard-1", count=2)
+    tests.arrive("shard-2", count=2)
+    tests.wait()
 
-    latch = q.latch("shards")
-    latch.count_down(count=2, party="shard-1")
-    latch.count_down(count=2, party="shard-2")
-    latch.wait()
+    # Migration: the job arrives when it's done, and each pod waits.
+    schema = q.barrier("orders-schema-42")
+    schema.arrive("migration", count=1)
+    schema.wait()
 
-    step = q.double_barrier("step", count=2, party="worker-1")
-    try:
-        step.enter(wait=600)
-    except Problem as problem:
-        if problem.code != "barrier-mismatch":  # else it restarted while leaving
-            raise
-    else:
-        compute()
-    step.leave(wait=600)  # only after success
-
-    rounds = q.cyclic_barrier("round", count=2, party="worker-1")
+    # Rounds: each worker waits for the other after every step.
+    training = q.barrier("train-17", ttl=86400)
     try:
         for number in range(load_round(), 4):
             save_round(number)
             compute()
-            rounds.arrive(number, wait=600)
+            training.arrive_and_wait("worker-1", count=2, round=number, wait=600)
     except WaitTimeout:
-        rounds.abort("worker-1 gave up")  # the others fail at once
+        training.abort("worker-1 gave up")  # so the other worker fails too
         raise
     # end
 

@@ -6,16 +6,7 @@ Start with `Quorate` for threads and gevent, or with `AsyncQuorate` for asyncio.
 
 from ._core.base.diagnostics import State
 from .async_client import AsyncQuorate
-from .barrier import (
-    AsyncBarrier,
-    AsyncCyclicBarrier,
-    AsyncDoubleBarrier,
-    AsyncLatch,
-    Barrier,
-    CyclicBarrier,
-    DoubleBarrier,
-    Latch,
-)
+from .barrier import AsyncBarrier, Barrier
 from .base_client import BaseClient
 from .client import Quorate
 from .config import Settings
@@ -62,15 +53,12 @@ __all__ = [
     "KV",
     "AsyncBarrier",
     "AsyncCounter",
-    "AsyncCyclicBarrier",
-    "AsyncDoubleBarrier",
     "AsyncElection",
     "AsyncGroup",
     "AsyncHandle",
     "AsyncHeld",
     "AsyncHeldLocks",
     "AsyncKV",
-    "AsyncLatch",
     "AsyncLock",
     "AsyncMembership",
     "AsyncQueue",
@@ -86,8 +74,6 @@ __all__ = [
     "Closed",
     "ConfigError",
     "Counter",
-    "CyclicBarrier",
-    "DoubleBarrier",
     "Election",
     "Entry",
     "Fence",
@@ -97,7 +83,6 @@ __all__ = [
     "Handle",
     "Held",
     "HeldLocks",
-    "Latch",
     "Leader",
     "Lock",
     "LockHeld",

@@ -12,7 +12,7 @@ from ._core.claims.hold import lock_target, sorted_lock_targets
 from ._core.recipes.config.applier import Subscription
 from ._core.recipes.consumer import Work
 from ._core.recipes.schedule import Schedule
-from .barrier import AsyncBarrier, AsyncCyclicBarrier, AsyncDoubleBarrier, AsyncLatch
+from .barrier import AsyncBarrier
 from .base_client import BaseClient
 from .config import Settings, _Follower, _publish
 from .counter import AsyncCounter
@@ -97,28 +97,9 @@ class AsyncQuorate(BaseClient):
         """Returns the election of this name."""
         return AsyncElection(self._context, name)
 
-    def barrier(self, name: str) -> AsyncBarrier:
-        """Returns the barrier of this name."""
-        return AsyncBarrier(self._context, name)
-
-    def cyclic_barrier(
-        self, name: str, count: int, party: str, *, ttl: float | None = None
-    ) -> AsyncCyclicBarrier:
-        """Returns one party's handle of a cyclic barrier.
-
-        `Quorate.cyclic_barrier` has the arguments.
-        """
-        return AsyncCyclicBarrier(self._context, name, count, party, ttl)
-
-    def double_barrier(
-        self, name: str, count: int, party: str, *, ttl: float | None = None
-    ) -> AsyncDoubleBarrier:
-        """Returns rounds 1 and 2 of the `cyclic_barrier` with these arguments."""
-        return AsyncDoubleBarrier(self.cyclic_barrier(name, count, party, ttl=ttl))
-
-    def latch(self, name: str) -> AsyncLatch:
-        """Returns the latch of this name. It stays open, so name it after its run."""
-        return AsyncLatch(self._context, name)
+    def barrier(self, name: str, *, ttl: float | None = None) -> AsyncBarrier:
+        """Returns the barrier with this name. See `Quorate.barrier` for details."""
+        return AsyncBarrier(self._context, name, ttl)
 
     def counter(self, name: str) -> AsyncCounter:
         """Returns the counter of this name."""

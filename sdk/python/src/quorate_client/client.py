@@ -14,15 +14,7 @@ from ._core.recipes import fork
 from ._core.recipes.config.applier import Subscription
 from ._core.recipes.consumer import Work
 from ._core.recipes.schedule import Schedule
-from .barrier import (
-    AsyncBarrier,
-    AsyncCyclicBarrier,
-    AsyncLatch,
-    Barrier,
-    CyclicBarrier,
-    DoubleBarrier,
-    Latch,
-)
+from .barrier import AsyncBarrier, Barrier
 from .base_client import BaseClient
 from .config import Settings, _Follower, _publish
 from .counter import AsyncCounter, Counter
@@ -121,34 +113,15 @@ class Quorate(BaseClient):
         """Returns the election of this name."""
         return Election(self._runtime, AsyncElection(self._context, name))
 
-    def barrier(self, name: str) -> Barrier:
-        """Returns the barrier of this name."""
-        return Barrier(self._runtime, AsyncBarrier(self._context, name))
-
-    def cyclic_barrier(
-        self, name: str, count: int, party: str, *, ttl: float | None = None
-    ) -> CyclicBarrier:
-        """Returns one party's handle of a cyclic barrier.
+    def barrier(self, name: str, *, ttl: float | None = None) -> Barrier:
+        """Returns the barrier with this name.
 
         Args:
-            name: Use a new one for each run, because a barrier remembers its rounds.
-            count: The number of parties, up to 4,000. All must give the same.
-            party: This party's name. It must differ from the others, and stay the
-                same after a restart, so that the party never counts twice.
-            ttl: Seconds from its creation after which the barrier is deleted.
+            name: Include the run or version, because a round stays open once it opens.
+            ttl: If an arrival or an abort creates the barrier, it's deleted this many
+                seconds later. By default it's kept forever.
         """
-        inner = AsyncCyclicBarrier(self._context, name, count, party, ttl)
-        return CyclicBarrier(self._runtime, inner)
-
-    def double_barrier(
-        self, name: str, count: int, party: str, *, ttl: float | None = None
-    ) -> DoubleBarrier:
-        """Returns rounds 1 and 2 of the `cyclic_barrier` with these arguments."""
-        return DoubleBarrier(self.cyclic_barrier(name, count, party, ttl=ttl))
-
-    def latch(self, name: str) -> Latch:
-        """Returns the latch of this name. It stays open, so name it after its run."""
-        return Latch(self._runtime, AsyncLatch(self._context, name))
+        return Barrier(self._runtime, AsyncBarrier(self._context, name, ttl))
 
     def counter(self, name: str) -> Counter:
         """Returns the counter of this name."""

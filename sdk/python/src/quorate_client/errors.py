@@ -62,7 +62,7 @@ class Unavailable(QuorateError):
 
 
 class WaitTimeout(QuorateError, TimeoutError):
-    """A barrier or a latch did not open within `wait`. The text says who arrived."""
+    """A barrier didn't open within `wait`. The message says who has arrived."""
 
 
 class ConfigError(QuorateError):
