@@ -212,9 +212,7 @@ class Claim(Use):
 
     async def _put(self, session: Session, deadline: float, is_last_try: bool) -> Any:
         resource = self.target.resource
-        body = dict(self.target.body)
-        if not resource.startswith("elections/"):
-            body["keep_position"] = not is_last_try
+        body = {**self.target.body, "keep_position": not is_last_try}
         request = Request(
             "PUT", claim_path(resource, f"{session.lease.id}.{self.key}"), body
         )
