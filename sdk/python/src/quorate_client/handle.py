@@ -8,8 +8,8 @@ import warnings
 from typing import TypeVar
 
 from ._core.base.diagnostics import log
-from ._core.base.endpoints import segment
 from ._core.base.thread_runtime import ThreadRuntime
+from ._core.base.values import display_string
 from ._core.claims.claim import Claim
 from ._core.claims.hold import Hold
 from .errors import LockLost
@@ -49,7 +49,7 @@ class Fence:
         namespace = document["etcd_key"].split("/")[1]
         name = document.get("election") or document["lock"]
         kind = ';kind="election"' if "election" in document else ""
-        return f'%"{segment(name)}"{kind};token={self.token};ns="{namespace}"'
+        return f'{display_string(name)}{kind};token={self.token};ns="{namespace}"'
 
 
 class Fences:

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 from ._core.base.diagnostics import OnError
 from ._core.base.endpoints import segment, with_query
 from ._core.base.thread_runtime import Blocking
-from ._core.base.values import check_seconds, encode, format_duration
+from ._core.base.values import check_seconds, display_string, encode, format_duration
 from ._core.recipes.consumer import Consumer, Work
 from ._core.recipes.context import Context
 from .message import Message
@@ -37,8 +37,8 @@ class Queue(Blocking["AsyncQueue"]):
         Args:
             value: Bytes stay as they are, text becomes UTF-8, and all else JSON.
             delay: Seconds before the first delivery: from 1 to a week.
-            idempotency_key: For 24 hours, calls with this key send one message. The
-                client's own retries are safe without it.
+            idempotency_key: Any text of 1 to 255 bytes. For 24 hours, calls with the
+                same key send only one message. The client's own retries don't need it.
         """
         return self._runtime.run(
             self._inner.send(value, delay=delay, idempotency_key=idempotency_key)
@@ -96,7 +96,9 @@ class AsyncQueue:
         path = with_query(
             f"{self._path}/messages", delay=format_duration(delay or None)
         )
-        headers = {"idempotency-key": idempotency_key} if idempotency_key else None
+        headers = {}
+        if idempotency_key is not None:
+            headers["idempotency-key"] = display_string(idempotency_key)
         sent = await self._context.channel.call("POST", path, encode(value)[0], headers)
         return str(sent["message"])
 

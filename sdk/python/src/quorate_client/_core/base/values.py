@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 from collections.abc import Mapping
 from math import ceil, inf
 from typing import Any
@@ -41,6 +42,14 @@ def encode(value: object) -> tuple[bytes, str]:
     if isinstance(value, str):
         return value.encode(), "text/plain; charset=utf-8"
     return json.dumps(value).encode(), "application/json"
+
+
+def display_string(text: str) -> str:
+    """Encodes any text for use in a header, as an RFC 9651 display string."""
+    escaped = re.sub(
+        rb'[^ -~]|[%"]', lambda byte: b"%%%02x" % byte[0][0], text.encode()
+    )
+    return f'%"{escaped.decode()}"'
 
 
 def decode(text: str, encoding: str | None) -> bytes:
