@@ -293,7 +293,8 @@ class Quorate(BaseClient):
 
         Args:
             name: The configuration, such as `shop/prod`.
-            changes: New values by key. None deletes an item.
+            changes: New values by key. None deletes an item, and a `timedelta` is
+                stored as text such as `"45s"`.
             message: A description for people.
             rollout: A plan, such as `{"steps": [{"percent": 10}, {"percent": 100}]}`.
 

@@ -1,7 +1,9 @@
 """Live configuration."""
 
+import json
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import aclosing, suppress
+from datetime import timedelta
 from typing import Any, Generic, TypeVar
 
 from ._core.base.endpoints import segment, with_query
@@ -192,9 +194,19 @@ async def _publish(
     message: str | None,
     rollout: Mapping[str, Any] | None,
 ) -> int:
-    body = fields(changes=dict(changes), message=message, rollout=rollout)
+    changes = json.loads(json.dumps(dict(changes), default=_duration_text))
+    body = fields(changes=changes, message=message, rollout=rollout)
     release = await context.channel.call("POST", f"{_path_of(name)}/releases", body)
     return int(release["version"])
+
+
+def _duration_text(value: object) -> str:
+    """Writes a `timedelta` in the form that every SDK's typed settings can read."""
+    if not isinstance(value, timedelta):
+        raise TypeError(f"can't publish a {type(value).__name__}: it has no JSON form")
+    if value < timedelta(0):
+        raise ValueError(f"can't publish a negative duration: {value.total_seconds()}s")
+    return f"{value.total_seconds():f}".rstrip("0").rstrip(".") + "s"
 
 
 def _path_of(name: str) -> str:
