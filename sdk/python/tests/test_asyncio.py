@@ -73,35 +73,6 @@ def test_a_cancelled_block_keeps_its_other_locks(
     assert not quorate.try_lock("y")
 
 
-@pytest.mark.parametrize("releases", [False, True])
-def test_a_block_that_the_program_cancels_keeps_its_lock_unless_it_releases(
-    quorate: Quorate, releases: bool
-) -> None:
-    holding = asyncio.Event()
-
-    async def work(q: AsyncQuorate) -> None:
-        async with q.lock("x") as held:
-            try:
-                holding.set()
-                await asyncio.sleep(60)
-            finally:
-                if releases:
-                    await held.release()
-
-    async def main() -> None:
-        async with AsyncQuorate(ttl=600) as q:
-            task = asyncio.create_task(work(q))
-            await holding.wait()
-            task.cancel()
-            await asyncio.wait([task])
-
-    asyncio.run(main())
-    if releases:
-        quorate.lock("x", wait=60).acquire().release()
-    else:
-        assert not quorate.try_lock("x")
-
-
 def test_a_leader_that_swallows_its_cancellation_keeps_its_term(
     q: AsyncQuorate,
 ) -> None:

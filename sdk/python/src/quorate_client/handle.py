@@ -7,6 +7,7 @@ import threading
 import warnings
 from typing import TypeVar
 
+from ._core.base.cancellation import is_caused_by_sdk
 from ._core.base.diagnostics import log
 from ._core.base.thread_runtime import ThreadRuntime
 from ._core.base.values import display_string
@@ -158,9 +159,9 @@ class Handle(BaseHandle):
 class AsyncHandle(BaseHandle):
     """`Handle` for asyncio. A loss cancels its block, which then raises `LockLost`.
 
-    A thread of a cancelled block may still run, so the release then comes a third of
-    the TTL later, whoever has cancelled it. If you know that the work has stopped, call
-    `release` in the block.
+    If your program cancels the block, the lock is released as soon as the block exits.
+    If the SDK cancels it (or the work around it), the release comes a third of the TTL
+    later, so that any threads the block started have time to stop.
     """
 
     def __init__(self, hold: Hold) -> None:
@@ -188,6 +189,7 @@ class AsyncHandle(BaseHandle):
         except LockLost:
             self._hold.release_in_background()
             raise
+        self._hold.scope.enter()
         self._hold.task = task = asyncio.current_task()
         if sys.version_info >= (3, 11) and task:
             self._earlier_cancellations = task.cancelling()
@@ -203,9 +205,9 @@ class AsyncHandle(BaseHandle):
         if isinstance(error, asyncio.CancelledError):
             if is_own:
                 error = None
-            else:
-                # A thread of the block may still run, whoever has cancelled it.
+            elif is_caused_by_sdk(error, self._hold.lease.deadline.time_to_stop):
                 self._hold.wind_down()
+        self._hold.scope.exit()
         await self._hold.check_and_release(error)
 
 

@@ -23,6 +23,7 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 from aiohttp.connector import Connection
 from yarl import URL
 
+from .cancellation import Scope
 from .endpoints import Endpoint
 from .runtime import (
     IDLE_CONNECTION_SECONDS,
@@ -60,10 +61,12 @@ class AsyncioRuntime:
     def spawn(self, coroutine: Coroutine[Any, Any, object]) -> "AsyncioTask":
         context = Context()
         context.run(is_background.set, True)
+        scope = Scope()
+        context.run(scope.enter)
         task = context.run(self._own_loop().create_task, coroutine)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
-        return AsyncioTask(task, Event(self))
+        return AsyncioTask(task, scope, Event(self))
 
     def exchange(
         self, endpoint: Endpoint, timeout: float, *, is_long: bool
@@ -136,14 +139,19 @@ class AsyncioRuntime:
 
 
 class AsyncioTask:
-    def __init__(self, task: asyncio.Task[object], done: Event) -> None:
+    def __init__(self, task: asyncio.Task[object], scope: Scope, done: Event) -> None:
         self.done = done
         self._task = task
-        task.add_done_callback(lambda _: done.set())
+        self._scope = scope
+        task.add_done_callback(self._on_done)
 
     def cancel(self) -> None:
         # Deferred, so that a new task starts first, and runs its `finally` blocks.
-        self._task.get_loop().call_soon(self._task.cancel)
+        self._task.get_loop().call_soon(self._scope.cancel, self._task)
+
+    def _on_done(self, _: object) -> None:
+        self._scope.exit()
+        self.done.set()
 
 
 class AsyncioWaiter:

@@ -115,6 +115,7 @@ class Service(ABC):
         handler_owner.set(self)
         if self.channel.runtime.can_cancel_calls:
             holder.task = asyncio.current_task()
+            holder.scope.enter()
         try:
             if holder.lease.is_alive() and not (self.is_stopping or holder.loss):
                 await function()
@@ -123,6 +124,7 @@ class Service(ABC):
             if not (holder.is_signalled and isinstance(error, LockLost)):
                 self.channel.hooks.report(holder.name, error, self.on_error)
         finally:
+            holder.scope.exit()
             await holder.release()
 
     async def _run(self) -> None:

@@ -1,9 +1,9 @@
 """How each hold ends: signal the holder, wait until it has stopped, and then release.
 
-The next holder begins at the release, so the client needs a proof that this one has
-stopped: its code has returned, or has released its handle. A cancelled task proves
-nothing, because a thread that it has started keeps running. After a cancellation or a
-time limit, the client therefore waits for the time to stop, a third of the TTL.
+The next holder starts as soon as we release, so we need to know that this one has
+stopped: either its code has exited or it has released its handle. Work that we cancel
+ourselves doesn't count, because a thread it started may still be running. After such a
+cancellation or a time limit, we wait a third of the TTL (the "time to stop") first.
 """
 
 import asyncio
@@ -11,6 +11,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable
 from math import inf
 
+from ..base.cancellation import Scope
 from ..base.diagnostics import log
 from ..base.runtime import clock
 from ..transport.channel import Channel
@@ -36,6 +37,7 @@ class Holder(ABC):
         self.loss: str | None = None
         # The task that a loss cancels. Threads and bare handles have none.
         self.task: asyncio.Task[object] | None = None
+        self.scope = Scope()
         self.is_running = False
         self.is_signalled = False
         self.was_cancelled = False
@@ -80,7 +82,7 @@ class Holder(ABC):
             holder._report_loss(reason)
 
     def wind_down(self) -> None:
-        """Notes a cancellation, which delays the release by the time to stop."""
+        """Delays the release by the time to stop, because we interrupted the work."""
         if self.is_running and not self.is_winding_down:
             self.is_winding_down = True
             time_to_stop = self.lease.deadline.time_to_stop
@@ -96,6 +98,7 @@ class Holder(ABC):
 
     def check_limit(self) -> None:
         if clock() >= self.hold_until:
+            self.scope.interrupt()
             self.lose(self.limit_reason)
             self.hold_until = inf
             self._release_at = clock() + self.lease.deadline.time_to_stop
@@ -119,7 +122,7 @@ class Holder(ABC):
         self.channel.changed.notify()
 
     def _cancel(self, task: asyncio.Task[object]) -> None:
-        if self.is_running and task.cancel():
+        if self.is_running and self.scope.cancel(task):
             self.was_cancelled = True
             self.wind_down()
 

@@ -32,6 +32,10 @@ class Ledger:
         self._releasing: set[str] = set()
         self._is_reading = False
 
+    @property
+    def is_releasing(self) -> bool:
+        return bool(self._releasing)
+
     def reconcile(self, state: Mapping[str, Any]) -> None:
         """Compares a keepalive's lists, or reads them if they were too long for it."""
         if state["complete"]:

@@ -100,7 +100,8 @@ class SessionPool:
 
     def _shared(self) -> Session | None:
         for session in self._tasks:
-            if not session.is_dedicated and session.lease.is_alive():
+            is_shared = not (session.is_dedicated or session.is_retiring)
+            if is_shared and session.lease.is_alive():
                 return session
         return None
 

@@ -1,10 +1,12 @@
 """One session: its opening, the timer of its keepalives, and its end."""
 
-from collections.abc import Mapping
+import asyncio
+from collections.abc import Callable, Mapping
 from math import inf
 from typing import Any
 
 from ..base.diagnostics import log
+from ..base.retry import GRACE_SECONDS
 from ..base.runtime import Event, Task, clock
 from ..base.values import parse_duration
 from ..transport.channel import Channel
@@ -25,6 +27,8 @@ TICK_SECONDS = 0.2
 class Session:
     def __init__(self, channel: Channel, *, dedicated: bool) -> None:
         self.is_dedicated = dedicated
+        # Set once the event loop is shutting down. New work then gets a new session.
+        self.is_retiring = False
         self.lease = Lease(channel, on_gone=self.lose)
         self.ledger = Ledger(self.lease)
         self.stream = SessionStream(self.lease, self.ledger)
@@ -81,13 +85,38 @@ class Session:
             raise self._opening_error
 
     async def keep_alive(self) -> None:
-        """Returns when the session has ended or has passed its deadline.
+        """Returns when the session has ended or has passed its deadline."""
+        try:
+            await self._renew_while(lambda: True)
+        except asyncio.CancelledError:
+            await self._outlast_canceled_holders()
+            raise
 
-        A keepalive can hang, so it runs in another task while this one reads the clock.
+    async def _outlast_canceled_holders(self) -> None:
+        """Keeps the session alive while an event loop shuts down.
+
+        `asyncio.run` cancels our tasks along with the program's. If the session ended
+        right then, the blocks that are unwinding couldn't release their locks.
         """
+        self.is_retiring = True
+        until = clock() + GRACE_SECONDS
+
+        def is_needed() -> bool:
+            nonlocal until
+            # The loop waits for these tasks anyway. Releases and bare handles only get
+            # a grace period, so that they can't keep the program from exiting.
+            if any(h.is_running and h.task and not h.task.done() for h in self.holders):
+                until = clock() + GRACE_SECONDS
+            may_release = any(not holder.is_winding_down for holder in self.holders)
+            return clock() < until and (may_release or self.ledger.is_releasing)
+
+        await self._renew_while(is_needed)
+
+    async def _renew_while(self, is_needed: Callable[[], bool]) -> None:
+        """A keepalive can hang, so it runs in another task while we watch the clock."""
         deadline = self.lease.deadline
         renewing: Task | None = None
-        while self.lease.is_alive():
+        while self.lease.is_alive() and is_needed():
             if not self.ledger.entries and clock() > self._used_at + IDLE_SECONDS:
                 return self.end("it is no longer needed")
             is_due = deadline.is_keepalive_due()

@@ -57,7 +57,8 @@ class SessionStream:
                             self._handle(event.event, event.data)
             except Exception as error:
                 self._lease.handle_error(error)
-            self.is_up = False
+            finally:
+                self.is_up = False
             self._renewed = Event(self._channel.runtime)
             await sleep(self._channel.runtime, backoff.next())
             await self._wait_unless_urgent()
