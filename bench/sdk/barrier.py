@@ -1,4 +1,4 @@
-"""Compares the double barrier of the Go SDK with that of etcd's Go client."""
+"""Compares two rounds of the Go SDK's barrier with etcd's double barrier."""
 
 import argparse
 import subprocess
@@ -44,7 +44,7 @@ def parse_options():
 
 def main():
     options = parse_options()
-    table("Double barriers", "measure", "Quorate", "etcd", "Quorate ÷ etcd")
+    table("Barriers", "measure", "Quorate", "etcd", "Quorate ÷ etcd")
     for title, arguments in MEASURES.items():
         ours, theirs = [], []
         for _ in range(options.trials):

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compares the double barrier with etcd's, on three members each: barrier.sh PROGRAM [OPTION...]
+# Compares our barrier with etcd's double barrier, on three members each: barrier.sh PROGRAM [OPTION...]
 set -euo pipefail
 # shellcheck source=scripts/tools.sh
 . "$(dirname "$0")/../../scripts/tools.sh"

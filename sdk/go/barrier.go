@@ -3,150 +3,144 @@ package quorate
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 )
 
-// A Barrier blocks its waiters while it is held.
-type Barrier remote
-
-// Barrier returns the barrier of this name. A new barrier is open.
-func (c *Client) Barrier(name string) *Barrier { return &Barrier{c, resource{"barriers", name}} }
-
-// Hold closes the barrier until any client releases it, even if this one dies.
-func (b *Barrier) Hold(ctx context.Context) error {
-	return b.client.call(ctx, b.resource.request("PUT", "", nil).withIdempotencyKey(), nil)
-}
-
-// Release opens the barrier.
-func (b *Barrier) Release(ctx context.Context) error {
-	return b.client.call(ctx, b.resource.request("DELETE", "", nil).withIdempotencyKey(), nil)
-}
-
-// Wait returns when the barrier is open, or with [ErrTimeout] after [Wait].
-func (b *Barrier) Wait(ctx context.Context, wait ...Wait) error {
-	return b.client.waitUntilOpen(ctx, b.resource.request("GET", "", nil), limitOf(wait...))
-}
-
-// BarrierTTL makes the members delete a latch or a cyclic barrier this long after its creation:
-// quorate.BarrierTTL(24 * time.Hour). Without it, they keep it.
-type BarrierTTL time.Duration
-
-// A Latch opens for good when a number of differently named parties have counted down.
-type Latch remote
-
-// Latch returns the latch of this name. It stays open, so name it after its run.
-func (c *Client) Latch(name string) *Latch { return &Latch{c, resource{"latches", name}} }
-
-// CountDown states that a party has finished, and does not wait for the others. Each name counts
-// only once, also after a restart. All parties must give the same count, up to 4,000, or the error
-// is the [*Problem] "barrier-mismatch".
-func (l *Latch) CountDown(ctx context.Context, count int, party string, ttl ...BarrierTTL) error {
-	return l.client.call(ctx, l.resource.arrival(party, withTTL(object{"count": count}, ttl)), nil)
-}
-
-// Wait returns when the latch is open, or with [ErrTimeout] after [Wait]. A latch that does not
-// exist yet is closed. The error is the [*Problem] "barrier-broken" after an abort, and
-// "barrier-not-found" if the latch has expired or was deleted during the wait.
-func (l *Latch) Wait(ctx context.Context, wait ...Wait) error {
-	return l.client.waitUntilOpen(ctx, l.resource.request("GET", "", nil), limitOf(wait...))
-}
-
-// Abort fails all waiters for good, unless the latch is open.
-func (l *Latch) Abort(ctx context.Context, reason string, ttl ...BarrierTTL) error {
-	return l.client.call(ctx, l.resource.request("POST", "/abort", withTTL(object{"reason": reason}, ttl)), nil)
-}
-
-// A CyclicBarrier lets the same named parties meet, round after round.
-type CyclicBarrier struct {
+// A Barrier opens a round once enough named parties have arrived in it. Rounds are numbered from 1
+// and stay open, so include the run or schema version in the barrier's name.
+//
+// Besides the usual errors, its methods can return a [*Problem] with one of these codes:
+//
+//   - "barrier-broken": the barrier was aborted before the round opened.
+//   - "barrier-full": the barrier already has all of its parties.
+//   - "barrier-mismatch": the count is wrong, or the party skipped a round or went back.
+//   - "barrier-not-found": the barrier expired or was deleted during the wait.
+type Barrier struct {
 	client   *Client
 	resource resource
-	count    int
-	party    string
-	ttl      []BarrierTTL
+	ttl      string // empty if the barrier shouldn't expire
 }
 
-// CyclicBarrier returns one party's handle of a cyclic barrier. Use a new name for each run, because
-// a barrier remembers its rounds. All parties must give the same count, up to 4,000. The party's name
-// must differ from the others, and stay the same after a restart, so that it never counts twice.
-func (c *Client) CyclicBarrier(name string, count int, party string, ttl ...BarrierTTL) *CyclicBarrier {
-	return &CyclicBarrier{c, resource{"cyclic-barriers", name}, count, party, ttl}
+// A BarrierOption configures [Client.Barrier].
+type BarrierOption func(*Barrier)
+
+// BarrierTTL makes the barrier expire this long after it's created. It only applies if an arrival
+// or an abort through this handle creates the barrier. By default, barriers never expire.
+func BarrierTTL(ttl time.Duration) BarrierOption {
+	return func(b *Barrier) { b.ttl = formatDuration(ttl) }
 }
 
-// Arrive states that this party has reached a round, and waits for the others. Rounds begin at 1,
-// and a party may repeat its latest one, as after a restart.
-//
-// The wait is required, because only a timeout reveals a dead party. After [ErrTimeout] the arrival
-// still counts, so call again, or abort. The error is the [*Problem] "barrier-broken" after an
-// abort, "barrier-full" for a surplus party, "barrier-mismatch" for a wrong count or round, and
-// "barrier-not-found" if the barrier has expired or was deleted during the wait.
-func (b *CyclicBarrier) Arrive(ctx context.Context, round int, wait time.Duration) error {
-	body := withTTL(object{"count": b.count, "round": round}, b.ttl)
-	return b.client.waitUntilOpen(ctx, b.resource.arrival(b.party, body), limitOf(Wait(wait)))
+// A BarrierWaitOption is either a [Wait] or a [Round].
+type BarrierWaitOption interface{ applyToBarrierWait(*barrierWait) }
+
+type barrierWait struct {
+	round          int
+	limit          waitLimit
+	createRevision int64 // 0 until we've seen the barrier
 }
 
-// Abort breaks all unfinished rounds for good, so that the others fail at once.
-func (b *CyclicBarrier) Abort(ctx context.Context, reason string) error {
-	return b.client.call(ctx, b.resource.request("POST", "/abort", withTTL(object{"reason": reason}, b.ttl)), nil)
+type roundOption int
+
+func (r roundOption) applyToBarrierWait(o *barrierWait) { o.round = int(r) }
+
+func (w Wait) applyToBarrierWait(o *barrierWait) { o.limit = limitOf(w) }
+
+// Round selects the round that [Barrier.Wait] waits for. The default is 1.
+func Round(round int) BarrierWaitOption { return roundOption(round) }
+
+// Barrier returns a handle to the named barrier, which doesn't have to exist yet.
+func (c *Client) Barrier(name string, options ...BarrierOption) *Barrier {
+	b := applyOptions(Barrier{client: c, resource: resource{"barriers", name}}, options)
+	return &b
 }
 
-// A DoubleBarrier lets named parties begin together and end together. Its waits have the errors of
-// [CyclicBarrier.Arrive].
-type DoubleBarrier struct{ rounds *CyclicBarrier }
-
-// DoubleBarrier returns rounds 1 and 2 of the [Client.CyclicBarrier] with these arguments.
-func (c *Client) DoubleBarrier(name string, count int, party string, ttl ...BarrierTTL) *DoubleBarrier {
-	return &DoubleBarrier{c.CyclicBarrier(name, count, party, ttl...)}
+// Arrive records a party's arrival in round 1 without waiting for the others. Every party must pass
+// the same count (at most 4,000). Each party counts only once, so give it a unique name that stays
+// the same across restarts.
+func (b *Barrier) Arrive(ctx context.Context, party string, count int) error {
+	return b.client.call(ctx, b.arrival(party, count, 1), nil)
 }
 
-// Enter returns when all parties have entered.
-func (b *DoubleBarrier) Enter(ctx context.Context, wait time.Duration) error {
-	return b.rounds.Arrive(ctx, 1, wait)
-}
-
-// Leave returns when all parties have left. Do not defer it, because the others would take failed
-// work for finished.
-func (b *DoubleBarrier) Leave(ctx context.Context, wait time.Duration) error {
-	return b.rounds.Arrive(ctx, 2, wait)
-}
-
-// Abort breaks the barrier for good, so that the others fail at once.
-func (b *DoubleBarrier) Abort(ctx context.Context, reason string) error {
-	return b.rounds.Abort(ctx, reason)
-}
-
-// waitUntilOpen repeats a request while the member responds with "wait-timeout". The first one does
-// not wait, so that the client learns the create_revision at once. With that, a member can tell
-// what has happened between two polls.
-func (c *Client) waitUntilOpen(ctx context.Context, r request, limit waitLimit) error {
-	ctx, cancel := c.waitContext(ctx, limit)
+// Wait blocks until round 1, or the given [Round], has opened. The caller doesn't have to be a
+// party, and a barrier that doesn't exist yet counts as closed. There's no time limit unless you
+// pass a [Wait], in which case the error is [ErrTimeout].
+func (b *Barrier) Wait(ctx context.Context, options ...BarrierWaitOption) error {
+	w := barrierWait{round: 1}
+	for _, option := range options {
+		option.applyToBarrierWait(&w)
+	}
+	ctx, cancel := b.client.waitContext(ctx, w.limit)
 	defer cancel()
-	path, since := r.path, ""
+	return b.poll(ctx, w)
+}
+
+// ArriveAndWait records a party's arrival in a round, like [Barrier.Arrive], and blocks until that
+// round opens. A party that restarts can safely repeat its latest round.
+//
+// The wait is required because a timeout is the only way to notice that another party has died. The
+// arrival still counts after [ErrTimeout], so you can either call again or [Barrier.Abort].
+func (b *Barrier) ArriveAndWait(ctx context.Context, party string, count, round int, wait time.Duration) error {
+	limit := limitOf(Wait(wait))
+	ctx, cancel := b.client.waitContext(ctx, limit)
+	defer cancel()
+	var state struct {
+		Open           bool
+		CreateRevision int64 `json:"create_revision"`
+	}
+	err := b.client.transport.fetch(ctx, b.arrival(party, count, round), &state)
+	if err != nil || state.Open {
+		return err
+	}
+	err = b.poll(ctx, barrierWait{round, limit, state.CreateRevision})
+	if errors.Is(err, ErrTimeout) {
+		return fmt.Errorf("%w; your arrival still counts", err)
+	}
+	return err
+}
+
+// Abort permanently breaks every round that hasn't opened yet, so its waiters fail immediately.
+func (b *Barrier) Abort(ctx context.Context, reason string) error {
+	return b.client.call(ctx, b.resource.request("POST", "/abort", b.withTTL(object{"reason": reason})), nil)
+}
+
+// poll waits for a round to open. Every request carries the first create revision we saw, so the
+// server can tell if the barrier was deleted between polls. If we don't have one yet, the first
+// request doesn't wait, which lets us learn it right away.
+func (b *Barrier) poll(ctx context.Context, w barrierWait) error {
+	var wait time.Duration
+	if w.createRevision != 0 {
+		wait = min(w.limit.remaining(), maxPoll)
+	}
 	for {
-		r.path = path + "?wait=" + formatDuration(r.poll) + since
-		err := c.transport.fetch(ctx, r, nil)
+		query := fmt.Sprintf("?round=%d&wait=%s", w.round, formatDuration(wait))
+		if w.createRevision != 0 {
+			query += fmt.Sprintf("&create_revision=%d", w.createRevision)
+		}
+		r := b.resource.request("GET", query, nil)
+		r.poll = wait
+		err := b.client.transport.fetch(ctx, r, nil)
 		problem := problemIn(err)
 		if problem.Code != "wait-timeout" {
 			return err
 		}
-		if r.poll = min(limit.remaining(), maxPoll); r.poll == 0 {
+		if wait = min(w.limit.remaining(), maxPoll); wait == 0 {
 			return fmt.Errorf("%w: %s", ErrTimeout, problem.Detail)
 		}
-		if since == "" && problem.createRevision != 0 {
-			since = fmt.Sprintf("&create_revision=%d", problem.createRevision)
-		}
+		w.createRevision = cmp.Or(w.createRevision, problem.createRevision)
 	}
 }
 
-func (r resource) arrival(party string, body object) request {
-	arrival := r.request("PUT", "/parties/"+escape(party), body)
-	arrival.err = cmp.Or(arrival.err, resource{"parties", party}.validate())
-	return arrival
+func (b *Barrier) arrival(party string, count, round int) request {
+	r := b.resource.request("PUT", "/parties/"+escape(party), b.withTTL(object{"count": count, "round": round}))
+	r.err = cmp.Or(r.err, resource{"parties", party}.validate())
+	return r
 }
 
-func withTTL(body object, ttls []BarrierTTL) object {
-	for _, ttl := range ttls {
-		body["ttl"] = formatDuration(time.Duration(ttl))
+func (b *Barrier) withTTL(body object) object {
+	if b.ttl != "" {
+		body["ttl"] = b.ttl
 	}
 	return body
 }

@@ -12,7 +12,7 @@ var (
 	ErrHeld = errors.New("quorate: held by another caller")
 	// ErrLost means that the hold of a lock or a message ends, or has ended. Stop the work.
 	ErrLost = errors.New("quorate: lost")
-	// ErrTimeout means that a barrier or a latch did not open in time. The text says who arrived.
+	// ErrTimeout means that a barrier didn't open in time. The message lists who has arrived.
 	ErrTimeout = errors.New("quorate: the wait is over")
 	// ErrUnavailable means that no member responded in time, or that the response to a write was lost.
 	ErrUnavailable = errors.New("quorate: no member responded")

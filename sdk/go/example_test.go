@@ -108,38 +108,24 @@ func ExampleGroup() {
 }
 
 func ExampleBarrier() {
-	if err := q.Barrier("imports").Wait(ctx, quorate.Wait(time.Minute)); err != nil {
+	tests := q.Barrier("tests-4711", quorate.BarrierTTL(24*time.Hour))
+	// Each of the eight shards arrives when it's done.
+	if err := tests.Arrive(ctx, "shard-3", 8); err != nil {
+		log.Fatal(err)
+	}
+	// The deployment waits for all of them.
+	if err := tests.Wait(ctx, quorate.Wait(time.Hour)); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func ExampleDoubleBarrier() {
-	step := q.DoubleBarrier("step-42", 8, "worker-3")
-	if err := step.Enter(ctx, time.Minute); err != nil {
-		log.Fatal(err)
-	}
-	log.Println("all eight work now")
-	if err := step.Leave(ctx, time.Hour); err != nil {
-		log.Fatal(err)
-	}
-}
-
-func ExampleCyclicBarrier() {
-	rounds := q.CyclicBarrier("run-42", 8, "worker-3", quorate.BarrierTTL(24*time.Hour))
-	round := 1 // after a restart, the saved one
-	if err := rounds.Arrive(ctx, round, time.Minute); errors.Is(err, quorate.ErrTimeout) {
-		log.Fatal(err, rounds.Abort(ctx, "worker-3 gave up"))
+func ExampleBarrier_ArriveAndWait() {
+	training := q.Barrier("train-17", quorate.BarrierTTL(24*time.Hour))
+	round := 1 // After a restart, resume from the saved round.
+	err := training.ArriveAndWait(ctx, "worker-3", 8, round, time.Minute)
+	if errors.Is(err, quorate.ErrTimeout) {
+		log.Fatal(err, training.Abort(ctx, "worker-3 gave up"))
 	} else if err != nil {
-		log.Fatal(err)
-	}
-}
-
-func ExampleLatch() {
-	latch := q.Latch("import-42")
-	if err := latch.CountDown(ctx, 8, "shard-3"); err != nil {
-		log.Fatal(err)
-	}
-	if err := latch.Wait(ctx); err != nil {
 		log.Fatal(err)
 	}
 }

@@ -1,4 +1,5 @@
-// Barrier measures the double barrier of the cluster in QUORATE, and prints one figure.
+// Barrier benchmarks two-round barriers against the cluster in QUORATE and prints one number. The
+// two rounds correspond to entering and leaving etcd's double barrier.
 //
 //	barrier quorate|etcd opening|rounds PARTIES
 package main
@@ -22,7 +23,7 @@ import (
 )
 
 const (
-	// How many double barriers the measure "rounds" passes.
+	// How many barriers the "rounds" benchmark goes through.
 	passes = 50
 	// Early parties arrive one by one, since the measure "opening" is not about their burst.
 	arrivalInterval = 10 * time.Millisecond
@@ -97,13 +98,13 @@ type quorateParty struct {
 func newQuorate() party { return quorateParty{must(quorate.New()), rand.Text()} }
 
 func (p quorateParty) enter(name string, count int) func() error {
-	barrier := p.client.DoubleBarrier(name, count, p.name)
-	check(barrier.Enter(ctx, wait))
-	return func() error { return barrier.Leave(ctx, wait) }
+	barrier := p.client.Barrier(name)
+	check(barrier.ArriveAndWait(ctx, p.name, count, 1, wait))
+	return func() error { return barrier.ArriveAndWait(ctx, p.name, count, 2, wait) }
 }
 
 func (p quorateParty) arrived(name string) int {
-	response := must(p.client.Request(ctx, "GET", "cyclic-barriers/"+name, nil, nil))
+	response := must(p.client.Request(ctx, "GET", "barriers/"+name, nil, nil))
 	var state struct{ Arrived int }
 	check(json.Unmarshal(response.Body, &state))
 	return state.Arrived

@@ -54,11 +54,11 @@ func (c *call) waits() []quorate.Wait {
 	return []quorate.Wait{quorate.Wait(c.Wait.duration())}
 }
 
-func (c *call) ttls() []quorate.BarrierTTL {
+func (c *call) barrier() *quorate.Barrier {
 	if c.TTL == 0 {
-		return nil
+		return c.q.Barrier(c.Name)
 	}
-	return []quorate.BarrierTTL{quorate.BarrierTTL(c.TTL.duration())}
+	return c.q.Barrier(c.Name, quorate.BarrierTTL(c.TTL.duration()))
 }
 
 func (c *call) lockOptions() []quorate.LockOption {

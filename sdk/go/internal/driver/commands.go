@@ -104,38 +104,25 @@ var commands = map[string]func(*call) error{
 		return c.reply(err, "members", fields{"values": values})
 	},
 
-	"barrier_hold": func(c *call) error {
-		return c.reply(c.q.Barrier(c.Name).Hold(c.ctx), "done", nil)
-	},
-	"barrier_release": func(c *call) error {
-		return c.reply(c.q.Barrier(c.Name).Release(c.ctx), "done", nil)
+	"barrier_arrive": func(c *call) error {
+		return c.reply(c.barrier().Arrive(c.ctx, c.Party, c.Count), "done", nil)
 	},
 	"barrier_wait": func(c *call) error {
-		return c.reply(c.q.Barrier(c.Name).Wait(c.ctx, c.waits()...), "passed", nil)
+		var options []quorate.BarrierWaitOption
+		if c.Round != nil {
+			options = append(options, quorate.Round(*c.Round))
+		}
+		if c.Wait != nil {
+			options = append(options, quorate.Wait(c.Wait.duration()))
+		}
+		return c.reply(c.barrier().Wait(c.ctx, options...), "passed", nil)
 	},
-	"enter": func(c *call) error {
-		barrier := c.q.DoubleBarrier(c.Name, c.Count, c.Party, c.ttls()...)
-		return c.reply(barrier.Enter(c.ctx, c.Wait.duration()), "entered", nil)
-	},
-	"leave": func(c *call) error {
-		barrier := c.q.DoubleBarrier(c.Name, c.Count, c.Party, c.ttls()...)
-		return c.reply(barrier.Leave(c.ctx, c.Wait.duration()), "left", nil)
-	},
-	"arrive": func(c *call) error {
-		barrier := c.q.CyclicBarrier(c.Name, c.Count, c.Party, c.ttls()...)
-		return c.reply(barrier.Arrive(c.ctx, c.Round, c.Wait.duration()), "passed", nil)
+	"barrier_arrive_and_wait": func(c *call) error {
+		err := c.barrier().ArriveAndWait(c.ctx, c.Party, c.Count, *c.Round, c.Wait.duration())
+		return c.reply(err, "passed", nil)
 	},
 	"barrier_abort": func(c *call) error {
-		return c.reply(c.q.CyclicBarrier(c.Name, c.Count, c.Party).Abort(c.ctx, c.Reason), "done", nil)
-	},
-	"count_down": func(c *call) error {
-		return c.reply(c.q.Latch(c.Name).CountDown(c.ctx, c.Count, c.Party, c.ttls()...), "done", nil)
-	},
-	"latch_wait": func(c *call) error {
-		return c.reply(c.q.Latch(c.Name).Wait(c.ctx, c.waits()...), "passed", nil)
-	},
-	"latch_abort": func(c *call) error {
-		return c.reply(c.q.Latch(c.Name).Abort(c.ctx, c.Reason), "done", nil)
+		return c.reply(c.barrier().Abort(c.ctx, c.Reason), "done", nil)
 	},
 	"counter_set": func(c *call) error {
 		return c.reply(c.q.Counter(c.Name).Set(c.ctx, int64(c.Value.(float64))), "done", nil)

@@ -22,20 +22,21 @@ type seconds float64
 func (s seconds) duration() time.Duration { return time.Duration(float64(s) * float64(time.Second)) }
 
 type command struct {
-	ID, Do                                      string
-	Endpoints, Names                            []string
-	Namespace, CA, User, Password, Traceparent  string
-	Name, Party, Reason, Mode, Method, Path     string
-	Queue, Cron, Set, Cache, Gate               string
-	Key, Prefix, Fence                          string
-	Limit, Permits, Round, Count, Workers, Jobs int
-	Secrets, Health, Stubborn                   bool
-	By                                          int64
-	Value, Body, Model                          any
-	Data                                        []byte
-	Meta, Values                                map[string]any
-	TTL, Timeout, Delay                         seconds
-	Wait, Drain                                 *seconds
+	ID, Do                                     string
+	Endpoints, Names                           []string
+	Namespace, CA, User, Password, Traceparent string
+	Name, Party, Reason, Mode, Method, Path    string
+	Queue, Cron, Set, Cache, Gate              string
+	Key, Prefix, Fence                         string
+	Limit, Permits, Count, Workers, Jobs       int
+	Round                                      *int
+	Secrets, Health, Stubborn                  bool
+	By                                         int64
+	Value, Body, Model                         any
+	Data                                       []byte
+	Meta, Values                               map[string]any
+	TTL, Timeout, Delay                        seconds
+	Wait, Drain                                *seconds
 
 	ApplyTimeout     seconds `json:"apply_timeout"`
 	EndpointsInOrder *bool   `json:"endpoints_in_order"`

@@ -178,47 +178,35 @@ func schedules(ctx context.Context, q *quorate.Client) error {
 
 func barriers(ctx context.Context, q *quorate.Client) error {
 	// guide: recipes/barrier
-	barrier := q.Barrier("imports")
-	if err := barrier.Hold(ctx); err != nil { // before maintenance
-		return err
-	}
-	if err := barrier.Release(ctx); err != nil { // after it
-		return err
-	}
-	if err := barrier.Wait(ctx); err != nil { // in each importer
-		return err
-	}
-
-	latch := q.Latch("shards")
+	// Fan-in: each shard arrives, and the deployment waits for both.
+	tests := q.Barrier("tests-4711", quorate.BarrierTTL(24*time.Hour))
 	for _, shard := range []string{"shard-1", "shard-2"} {
-		if err := latch.CountDown(ctx, 2, shard); err != nil {
+		if err := tests.Arrive(ctx, shard, 2); err != nil {
 			return err
 		}
 	}
-	if err := latch.Wait(ctx); err != nil {
+	if err := tests.Wait(ctx); err != nil {
 		return err
 	}
 
-	step := q.DoubleBarrier("step", 2, "worker-1")
-	var problem *quorate.Problem
-	switch err := step.Enter(ctx, 10*time.Minute); {
-	case err == nil:
-		compute()
-	case errors.As(err, &problem) && problem.Code == "barrier-mismatch": // restarted while leaving
-	default:
+	// Migration: the job arrives when it's done, and each pod waits.
+	schema := q.Barrier("orders-schema-42")
+	if err := schema.Arrive(ctx, "migration", 1); err != nil {
 		return err
 	}
-	if err := step.Leave(ctx, 10*time.Minute); err != nil { // only after success
+	if err := schema.Wait(ctx); err != nil {
 		return err
 	}
 
-	rounds := q.CyclicBarrier("round", 2, "worker-1")
+	// Rounds: each worker waits for the other after every step.
+	training := q.Barrier("train-17", quorate.BarrierTTL(24*time.Hour))
 	for round := loadRound(); round <= 3; round++ {
 		saveRound(round)
 		compute()
-		err := rounds.Arrive(ctx, round, 10*time.Minute)
+		err := training.ArriveAndWait(ctx, "worker-1", 2, round, 10*time.Minute)
 		if errors.Is(err, quorate.ErrTimeout) {
-			return errors.Join(err, rounds.Abort(ctx, "worker-1 gave up")) // the others fail at once
+			// Abort so the other worker fails too.
+			return errors.Join(err, training.Abort(ctx, "worker-1 gave up"))
 		}
 		if err != nil {
 			return err
