@@ -19,12 +19,6 @@ import {
     type Barrier,
     barrier,
     type BarrierOptions,
-    type CyclicBarrier,
-    cyclicBarrier,
-    type DoubleBarrier,
-    doubleBarrier,
-    type Latch,
-    latch,
 } from "./recipes/barrier.js";
 import {
     type ConfigOptions,
@@ -155,40 +149,9 @@ export class Quorate implements AsyncDisposable {
         return election(this.#core, name);
     }
 
-    /** Returns the barrier of this name. */
-    barrier(name: string): Barrier {
-        return barrier(this.#context, name);
-    }
-
-    /**
-     * Returns one party's handle of a cyclic barrier.
-     * @param name Use a new one for each run, because a barrier remembers its rounds.
-     * @param count The number of parties, up to 4,000. All must give the same.
-     * @param party This party's name. It must differ from the others, and stay the same
-     * after a restart, so that the party never counts twice.
-     */
-    cyclicBarrier(
-        name: string,
-        count: number,
-        party: string,
-        options?: BarrierOptions,
-    ): CyclicBarrier {
-        return cyclicBarrier(this.#context, name, count, party, options);
-    }
-
-    /** Returns rounds 1 and 2 of the {@link cyclicBarrier} with these arguments. */
-    doubleBarrier(
-        name: string,
-        count: number,
-        party: string,
-        options?: BarrierOptions,
-    ): DoubleBarrier {
-        return doubleBarrier(this.cyclicBarrier(name, count, party, options));
-    }
-
-    /** Returns the latch of this name. It stays open, so name it after its run. */
-    latch(name: string): Latch {
-        return latch(this.#context, name);
+    /** Returns a handle to the named barrier, which doesn't have to exist yet. */
+    barrier(name: string, options?: BarrierOptions): Barrier {
+        return barrier(this.#context, name, options);
     }
 
     /** Returns the counter of this name. */

@@ -12,9 +12,7 @@ export type {
     ArriveOptions,
     Barrier,
     BarrierOptions,
-    CyclicBarrier,
-    DoubleBarrier,
-    Latch,
+    BarrierWaitOptions,
 } from "./recipes/barrier.js";
 export type {
     ConfigOptions,

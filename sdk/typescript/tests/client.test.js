@@ -175,9 +175,22 @@ test("a run of node-cron leaves no abnormal end", async () => {
   expect((await read(`sessions/${id}`)).claims).toEqual([]);
 });
 
-test("a party must limit its wait", async () => {
-  const barrier = q.doubleBarrier("unlimited", 1, "me");
-  await expect(barrier.enter()).rejects.toThrow("waitMs");
+test("arriveAndWait requires both a round and a time limit", async () => {
+  for (const options of [undefined, { round: 1 }, { waitMs: 0 }]) {
+    const arrival = q.barrier("required").arriveAndWait("me", 1, options);
+    await expect(arrival).rejects.toThrow("requires round and waitMs");
+  }
+});
+
+test("an invalid round doesn't fall back to round 1", async () => {
+  const barrier = q.barrier("open");
+  await barrier.arrive("me", 1);
+  await expect(barrier.wait(2)).rejects.toThrow(TypeError);
+  for (const round of [0, null, 1.5]) {
+    await expect(barrier.wait({ round })).rejects.toThrow(RangeError);
+    const arrival = barrier.arriveAndWait("me", 1, { round, waitMs: 0 });
+    await expect(arrival).rejects.toThrow(RangeError);
+  }
 });
 
 const handler = () => {};
@@ -193,8 +206,10 @@ test.each(
     "election.run": (options) => q.election("o").run("me", handler, options),
     "election.observe": (options) => q.election("o").observe(options).next(),
     "barrier.wait": (options) => q.barrier("o").wait(options),
-    "latch.countDown": (options) => q.latch("o").countDown(1, "me", options),
-    cyclicBarrier: (options) => q.cyclicBarrier("o", 1, "me", options),
+    "barrier.arrive": (options) => q.barrier("o").arrive("me", 1, options),
+    "barrier.arriveAndWait": (options) =>
+      q.barrier("o").arriveAndWait("me", 1, options),
+    barrier: (options) => q.barrier("o", options),
     "counter.add": (options) => q.counter("o").add(1, options),
     "group.join": (options) => q.group("o").join("me", options),
     "queue.send": (options) => q.queue("o").send("a", options),

@@ -113,7 +113,6 @@ describe("when the time jumps", () => {
     await q.withLock("x", () => {});
     const [{ id }] = await sessions();
     sleptMs += 10_000;
-    await rival.barrier("b").hold();
     await expect(
       rival.barrier("b").wait({ waitMs: 500 }),
     ).rejects.toHaveProperty("name", "WaitTimeout");

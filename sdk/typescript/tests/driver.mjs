@@ -216,56 +216,24 @@ class Command {
     this.emit("members", { values: members.map(({ value }) => value) });
   }
 
-  async barrier_hold({ name }) {
-    await q.barrier(name).hold();
+  async barrier_arrive({ name, party, count, ttl }) {
+    await q.barrier(name, { ttlMs: ms(ttl) }).arrive(party, count);
     this.emit("done");
   }
 
-  async barrier_release({ name }) {
-    await q.barrier(name).release();
-    this.emit("done");
-  }
-
-  async barrier_wait({ name }) {
-    await q.barrier(name).wait(this.options);
+  async barrier_wait({ name, round }) {
+    await q.barrier(name).wait({ ...this.options, round });
     this.emit("passed");
   }
 
-  async enter({ name, count, party, ttl }) {
-    const barrier = q.doubleBarrier(name, count, party, { ttlMs: ms(ttl) });
-    await barrier.enter(this.options);
-    this.emit("entered");
-  }
-
-  async leave({ name, count, party, ttl }) {
-    const barrier = q.doubleBarrier(name, count, party, { ttlMs: ms(ttl) });
-    await barrier.leave(this.options);
-    this.emit("left");
-  }
-
-  async arrive({ name, count, party, round, ttl }) {
-    const barrier = q.cyclicBarrier(name, count, party, { ttlMs: ms(ttl) });
-    await barrier.arrive(round, this.options);
+  async barrier_arrive_and_wait({ name, party, count, round, ttl }) {
+    const barrier = q.barrier(name, { ttlMs: ms(ttl) });
+    await barrier.arriveAndWait(party, count, { ...this.options, round });
     this.emit("passed");
   }
 
-  async barrier_abort({ name, count, party, reason }) {
-    await q.cyclicBarrier(name, count, party).abort(reason);
-    this.emit("done");
-  }
-
-  async count_down({ name, count, party, ttl }) {
-    await q.latch(name).countDown(count, party, { ttlMs: ms(ttl) });
-    this.emit("done");
-  }
-
-  async latch_wait({ name }) {
-    await q.latch(name).wait(this.options);
-    this.emit("passed");
-  }
-
-  async latch_abort({ name, reason }) {
-    await q.latch(name).abort(reason);
+  async barrier_abort({ name, reason, ttl }) {
+    await q.barrier(name, { ttlMs: ms(ttl) }).abort(reason);
     this.emit("done");
   }
 

@@ -95,35 +95,28 @@ async function schedules(q) {
 
 async function coordination(q) {
   // guide: recipes/barrier
-  const barrier = q.barrier("imports");
-  await barrier.hold(); // before maintenance
-  await barrier.release(); // after it
-  await barrier.wait(); // in each importer
+  // Fan-in: each shard arrives, and the deployment waits for both.
+  const tests = q.barrier("tests-4711", { ttlMs: 86_400_000 });
+  await tests.arrive("shard-1", 2);
+  await tests.arrive("shard-2", 2);
+  await tests.wait();
 
-  const latch = q.latch("shards");
-  await latch.countDown(2, "shard-1");
-  await latch.countDown(2, "shard-2");
-  await latch.wait();
+  // Migration: the job arrives when it's done, and each pod waits.
+  const schema = q.barrier("orders-schema-42");
+  await schema.arrive("migration", 1);
+  await schema.wait();
 
-  const step = q.doubleBarrier("step", 2, "worker-1");
-  try {
-    await step.enter({ waitMs: 600_000 });
-    compute();
-  } catch (error) {
-    if (error.code !== "barrier-mismatch") throw error; // else it restarted while leaving
-  }
-  await step.leave({ waitMs: 600_000 }); // only after success
-
-  const rounds = q.cyclicBarrier("round", 2, "worker-1");
+  // Rounds: each worker waits for the other after every step.
+  const training = q.barrier("train-17", { ttlMs: 86_400_000 });
   try {
     for (let round = loadRound(); round <= 3; round++) {
       saveRound(round);
       compute();
-      await rounds.arrive(round, { waitMs: 600_000 });
+      await training.arriveAndWait("worker-1", 2, { round, waitMs: 600_000 });
     }
   } catch (error) {
     if (error instanceof WaitTimeout) {
-      await rounds.abort("worker-1 gave up"); // the others fail at once
+      await training.abort("worker-1 gave up"); // so the other worker fails too
     }
     throw error;
   }

@@ -54,7 +54,7 @@ export class Unavailable extends QuorateError {
     }
 }
 
-/** A barrier or a latch did not open within `waitMs`. The message says who arrived. */
+/** A barrier didn't open within `waitMs`. The message lists who has arrived. */
 export class WaitTimeout extends QuorateError {
     override name = "WaitTimeout";
 }
