@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"strings"
 	"time"
 )
@@ -21,9 +20,8 @@ type claimSpec struct {
 }
 
 type claimResponse struct {
-	CreateRevision int64 `json:"create_revision"`
-	Token          int64 // 0 while the claim waits
-	Leader         *Holder
+	CreateRevision int64  `json:"create_revision"`
+	Token          int64  // 0 while the claim waits
 	Key            string `json:"etcd_key"`
 }
 
@@ -82,10 +80,6 @@ func (c *claim) await(ctx context.Context, limit waitLimit) error {
 		if isHeld, err := c.accept(); isHeld || err != nil {
 			return err
 		}
-		if isLastTry {
-			detail := c.resource.String() + " is not free"
-			return &Problem{Status: http.StatusConflict, Code: "lock-held", Detail: detail, Holder: response.Leader}
-		}
 		if isHeld, err := c.awaitGrant(ctx, limit); isHeld || err != nil {
 			return err
 		}
@@ -94,9 +88,7 @@ func (c *claim) await(ctx context.Context, limit waitLimit) error {
 
 func (c *claim) put(ctx context.Context, isLastTry bool) (result claimResponse, err error) {
 	body := maps.Clone(c.body)
-	if !c.resource.isElection() {
-		body["keep_position"] = !isLastTry
-	}
+	body["keep_position"] = !isLastTry
 	response, err := c.session.do(ctx, c.resource.claimRequest("PUT", c.id, body))
 	// ErrHeld shows that the claim is in no wait queue. Any other refusal can follow an attempt that
 	// has succeeded unnoticed.

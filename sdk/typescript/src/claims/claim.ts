@@ -24,13 +24,12 @@ export interface Target {
     };
 }
 
-/** A response names the current `holder` of a lock, or the `leader` of an election. */
+/** The part of a `lock-held` problem that names the holder or leader. */
 interface CurrentHolder {
     holder?: { name?: string; session?: string };
-    leader?: { name?: string; session?: string };
 }
 
-interface ClaimDocument extends CurrentHolder {
+interface ClaimDocument {
     create_revision: number;
     etcd_key: string;
     token?: number;
@@ -87,9 +86,7 @@ export class Claim extends Holder {
 
     /** Creates the claim, or asks for it again. A last try does not queue. */
     async put(session: Session, wait: Wait, isLastTry: boolean): Promise<void> {
-        const body = this.isLeader
-            ? this.target.body
-            : { keep_position: !isLastTry, ...this.target.body };
+        const body = { keep_position: !isLastTry, ...this.target.body };
         const request = new Request("PUT", this.#path, { body });
         try {
             const { checkMayWait } = session.context;
@@ -99,11 +96,11 @@ export class Claim extends Holder {
         } catch (error) {
             this.#mayExist ||= request.outcomeUnknown;
             if (!hasCode(error, "lock-held")) throw error;
-            throw this.lockHeldError(error.document);
+            throw this.#lockHeldError(error.document);
         }
     }
 
-    lockHeldError({ leader, holder = leader }: CurrentHolder): LockHeld {
+    #lockHeldError({ holder }: CurrentHolder): LockHeld {
         const name = holder?.name ?? holder?.session;
         return new LockHeld(
             `${this.name} is held by ${name ?? "another client"}`,

@@ -104,7 +104,6 @@ export class Claims {
             const isLastTry = wait.isOver;
             await claim.put(session, wait, isLastTry);
             if (isDecided()) break;
-            if (isLastTry) throw claim.lockHeldError(claim.document!);
             await this.#waitForEvent(claim, wait, isDecided);
         } while (!isDecided());
         if (claim.outcome === "gone") return false;
