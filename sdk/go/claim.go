@@ -158,7 +158,7 @@ func (c *claim) Token() int64 { return c.createRevision }
 
 // Fence implements [Fencer].
 func (c *claim) Fence() string {
-	item := fmt.Sprintf("%%%q;ns=%q;token=%d", escape(c.resource.name), c.namespace, c.Token())
+	item := fmt.Sprintf("%s;ns=%q;token=%d", displayString(c.resource.name), c.namespace, c.Token())
 	switch {
 	case c.resource.isElection():
 		return item + `;kind="election"`

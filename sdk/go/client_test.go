@@ -268,6 +268,15 @@ func TestRequestSendsTextAsItIs(t *testing.T) {
 	}
 }
 
+func TestEmptyIdempotencyKeyIsRejected(t *testing.T) {
+	q := quoratetest.Start(t).Client()
+	_, err := q.Queue("jobs").Send(t.Context(), nil, quorate.IdempotencyKey(""))
+	var problem *quorate.Problem
+	if !errors.As(err, &problem) || problem.Status != http.StatusBadRequest {
+		t.Errorf("got %v, want status 400", err)
+	}
+}
+
 func TestRolloutSelectsClientsByLabel(t *testing.T) {
 	ctx := t.Context()
 	q := quoratetest.Start(t).Client()

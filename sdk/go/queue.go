@@ -32,9 +32,10 @@ type sendOptions struct {
 // Delay postpones the first delivery, by 1 second to 7 days.
 func Delay(delay time.Duration) SendOption { return func(o *sendOptions) { o.delay = delay } }
 
-// IdempotencyKey makes all sends with this key within 24 hours count as one.
+// IdempotencyKey makes all sends with this key within 24 hours count as one. The key can be any
+// text of 1 to 255 bytes.
 func IdempotencyKey(key string) SendOption {
-	return func(o *sendOptions) { o.header = http.Header{"Idempotency-Key": {key}} }
+	return func(o *sendOptions) { o.header = http.Header{"Idempotency-Key": {displayString(key)}} }
 }
 
 // Queue returns the queue of this name.

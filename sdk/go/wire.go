@@ -62,6 +62,9 @@ func escape(text string) string {
 	return strings.ReplaceAll(url.QueryEscape(text), "+", "%20")
 }
 
+// displayString encodes arbitrary text for use in a header.
+func displayString(text string) string { return `%"` + escape(text) + `"` }
+
 // formatDuration rounds up to milliseconds.
 func formatDuration(d time.Duration) string {
 	return fmt.Sprintf("%dms", (d + time.Millisecond - 1).Milliseconds())

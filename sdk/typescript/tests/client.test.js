@@ -61,6 +61,12 @@ test("misuse throws", async () => {
   expect(() => q.queue("c").work()).toThrow(TypeError);
 });
 
+test("an empty or null idempotency key is rejected", async () => {
+  const send = (idempotencyKey) => q.queue("c").send("a", { idempotencyKey });
+  await expect(send("")).rejects.toHaveProperty("status", 400);
+  await expect(send(null)).rejects.toThrow(TypeError);
+});
+
 test("an abort at any step leaves no claim", async () => {
   const names = Array.from({ length: 30 }, (_, number) => `d${number}`);
   for (const [number, name] of names.entries()) {

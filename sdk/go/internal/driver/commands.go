@@ -138,8 +138,8 @@ var commands = map[string]func(*call) error{
 
 	"send": func(c *call) error {
 		options := []quorate.SendOption{quorate.Delay(c.Delay.duration())}
-		if c.IdempotencyKey != "" {
-			options = append(options, quorate.IdempotencyKey(c.IdempotencyKey))
+		if c.IdempotencyKey != nil {
+			options = append(options, quorate.IdempotencyKey(*c.IdempotencyKey))
 		}
 		_, err := c.q.Queue(c.Queue).Send(c.ctx, c.Data, options...)
 		return c.reply(err, "sent", nil)

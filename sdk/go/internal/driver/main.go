@@ -41,7 +41,7 @@ type command struct {
 	ApplyTimeout     seconds `json:"apply_timeout"`
 	EndpointsInOrder *bool   `json:"endpoints_in_order"`
 	HoldAtMost       seconds `json:"hold_at_most"`
-	IdempotencyKey   string  `json:"idempotency_key"`
+	IdempotencyKey   *string `json:"idempotency_key"`
 	IfRevision       *int64  `json:"if_revision"`
 	MaxAttempts      int     `json:"max_attempts"`
 	TimeZone         string  `json:"time_zone"`

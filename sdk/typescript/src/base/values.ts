@@ -16,6 +16,11 @@ export function parseDuration(seconds: unknown): number {
     return parseFloat(String(seconds)) * 1000;
 }
 
+/** Encodes arbitrary text for use in a header. */
+export function displayString(text: string): string {
+    return `%"${encodeURIComponent(text)}"`;
+}
+
 export function encode(value: unknown): { bytes: Buffer; mediaType: string } {
     const view = types.isAnyArrayBuffer(value) ? new Uint8Array(value) : value;
     if (ArrayBuffer.isView(view)) {

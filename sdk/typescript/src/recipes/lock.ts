@@ -10,6 +10,7 @@ import { LockHeld } from "../base/errors.js";
 import type { WaitOptions } from "../base/options.js";
 import { segment } from "../base/paths.js";
 import { onAbort, Wait } from "../base/time.js";
+import { displayString } from "../base/values.js";
 import type { Claim, Target } from "../claims/claim.js";
 import type { Claims } from "../claims/claims.js";
 
@@ -154,14 +155,15 @@ export class Hold extends Handle implements Held {
     /** The header that makes a write depend on a lock or a leadership. */
     static ifLock(fence: Held): string {
         const claim = fence instanceof Hold ? fence.#claim : undefined;
-        const [kind, name] = claim?.target.resource.split("/") ?? [];
+        const [kind, name = ""] = claim?.target.resource.split("/") ?? [];
         if (kind !== "locks" && kind !== "elections")
             throw new TypeError("a fence must be one lock or a leadership");
         // The client does not know its namespace if the access token decides it. So
         // it reads the namespace from the claim's key.
         const namespace = claim?.document?.etcd_key.split("/")[1];
         const parameter = kind === "elections" ? ';kind="election"' : "";
-        return `%"${name}"${parameter};token=${fence.token};ns="${namespace}"`;
+        const item = displayString(decodeURIComponent(name));
+        return `${item}${parameter};token=${fence.token};ns="${namespace}"`;
     }
 
     check(): void {

@@ -3,7 +3,7 @@
 import { checkDurations, checkOptionNames } from "../base/checks.js";
 import type { CallOptions } from "../base/options.js";
 import { segment, withQuery } from "../base/paths.js";
-import { formatDuration } from "../base/values.js";
+import { displayString, formatDuration } from "../base/values.js";
 import { Consumer, HANDLER_OPTIONS } from "./consumer.js";
 import type { Core } from "./core.js";
 import type { Handler, Worker, WorkOptions } from "./worker.js";
@@ -13,8 +13,8 @@ export interface SendOptions extends CallOptions {
     /** The time before the first delivery: from a second to a week. */
     delayMs?: number;
     /**
-     * For 24 hours, calls with this key send one message. The client's own
-     * retries are safe without it.
+     * Any text of 1 to 255 bytes. Calls that use the same key within 24 hours send
+     * only one message. The client's own retries are safe without a key.
      */
     idempotencyKey?: string;
 }
@@ -50,7 +50,7 @@ export function queue(core: Core, name: string): Queue {
                 "POST",
                 withQuery(`${path}/messages`, { delay }),
                 { signal },
-                { body, headers: { "idempotency-key": idempotencyKey } },
+                { body, headers: keyHeader(idempotencyKey) },
             );
             return sent.message;
         },
@@ -59,4 +59,12 @@ export function queue(core: Core, name: string): Queue {
             return core.start(new Consumer(core, path, handler, options));
         },
     };
+}
+
+function keyHeader(key: string | undefined): Record<string, string> {
+    if (key === undefined) return {};
+    // Otherwise null would become the key "null" and deduplicate unrelated messages.
+    if (typeof key !== "string")
+        throw new TypeError(`idempotencyKey must be a string, not ${key}`);
+    return { "idempotency-key": displayString(key) };
 }
