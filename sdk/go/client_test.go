@@ -277,6 +277,20 @@ func TestEmptyIdempotencyKeyIsRejected(t *testing.T) {
 	}
 }
 
+func TestPublishedDurationsRoundTrip(t *testing.T) {
+	type pool struct{ Idle time.Duration }
+	type shop struct {
+		Timeout time.Duration
+		Pools   [1]pool
+	}
+	want := shop{45 * time.Second, [1]pool{{250 * time.Microsecond}}}
+	q := quoratetest.Start(t).Client()
+	must(q.Publish(t.Context(), "shop/prod", map[string]any{"timeout": want.Timeout, "pools": want.Pools}))
+	if got := must(quorate.Config[shop](t.Context(), q, "shop/prod", nil)).Values(); got != want {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
 func TestRolloutSelectsClientsByLabel(t *testing.T) {
 	ctx := t.Context()
 	q := quoratetest.Start(t).Client()

@@ -143,7 +143,7 @@ func (n node) bindList(target reflect.Value, encoded []byte) error {
 func bindScalar(target reflect.Value, encoded []byte) error {
 	var text string
 	isText := json.Unmarshal(encoded, &text) == nil
-	if target.Type() == reflect.TypeFor[time.Duration]() {
+	if target.Type() == durationType {
 		duration, err := time.ParseDuration(text)
 		if err != nil {
 			return errors.New(`expected a duration in ms, s, m or h, such as "30s" or "1h30m"`)

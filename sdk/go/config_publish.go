@@ -11,9 +11,9 @@ import (
 type PublishOption func(*releaseRequest)
 
 type releaseRequest struct {
-	Changes map[string]any `json:"changes"`
-	Message string         `json:"message,omitempty"`
-	Rollout *RolloutPlan   `json:"rollout,omitempty"`
+	Changes any          `json:"changes"`
+	Message string       `json:"message,omitempty"`
+	Rollout *RolloutPlan `json:"rollout,omitempty"`
 }
 
 // A RolloutPlan gives a release to more and more clients, while they apply it.
@@ -64,12 +64,19 @@ func Rollout(plan RolloutPlan) PublishOption { return func(r *releaseRequest) { 
 
 // Publish releases the live configuration with these changes, and returns the new version. A nil
 // value deletes its item. A release that breaks the schema is a [*Problem].
+//
+// Values are encoded with encoding/json, except that a [time.Duration] at any depth becomes text
+// such as "45s", which every SDK can read back. A negative duration is [ErrInvalid].
 func (c *Client) Publish(ctx context.Context, name string, changes map[string]any, options ...PublishOption) (int64, error) {
 	path, err := configPath(name)
 	if err != nil {
 		return 0, err
 	}
-	body := applyOptions(releaseRequest{Changes: changes}, options)
+	encoded, err := encodeChanges(changes)
+	if err != nil {
+		return 0, invalid("%v", err)
+	}
+	body := applyOptions(releaseRequest{Changes: encoded}, options)
 	var published struct{ Version int64 }
 	err = c.call(ctx, request{method: "POST", path: path + "/releases", body: body}, &published)
 	return published.Version, err

@@ -1,0 +1,146 @@
+package quorate
+
+import (
+	"bytes"
+	"cmp"
+	"encoding"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"strconv"
+	"strings"
+	"time"
+)
+
+var durationType = reflect.TypeFor[time.Duration]()
+
+// encodeChanges returns changes as a JSON tree in which durations are text rather than nanoseconds.
+// We let encoding/json go first and patch its output, so struct tags and custom marshalers work as
+// usual.
+func encodeChanges(changes map[string]any) (tree any, err error) {
+	encoded, err := json.Marshal(changes)
+	if err != nil {
+		return nil, err
+	}
+	decoder := json.NewDecoder(bytes.NewReader(encoded))
+	decoder.UseNumber()
+	if err := decoder.Decode(&tree); err != nil {
+		return nil, err
+	}
+	return patchDurations(tree, reflect.ValueOf(changes))
+}
+
+// patchDurations walks a JSON tree alongside the Go value it came from.
+func patchDurations(tree any, source reflect.Value) (_ any, err error) {
+	for source.Kind() == reflect.Pointer || source.Kind() == reflect.Interface {
+		source = source.Elem()
+	}
+	if !source.IsValid() || hasEncoder(source) {
+		return tree, nil
+	}
+	if source.Type() == durationType {
+		return durationText(time.Duration(source.Int()))
+	}
+	switch tree := tree.(type) {
+	case []any:
+		for i := range tree {
+			if tree[i], err = patchDurations(tree[i], source.Index(i)); err != nil {
+				return nil, err
+			}
+		}
+	case map[string]any:
+		return patchObject(tree, source)
+	}
+	return tree, nil
+}
+
+func patchObject(members map[string]any, source reflect.Value) (_ any, err error) {
+	sources := jsonMembers(source)
+	hasDurationKeys := source.Kind() == reflect.Map && source.Type().Key() == durationType
+	patched := object{}
+	for name, member := range members {
+		if member, err = patchDurations(member, sources[name]); err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
+		}
+		if hasDurationKeys {
+			nanoseconds, _ := strconv.ParseInt(name, 10, 64) // encoding/json wrote this number.
+			if name, err = durationText(time.Duration(nanoseconds)); err != nil {
+				return nil, err
+			}
+		}
+		patched[name] = member
+	}
+	return patched, nil
+}
+
+// jsonMembers returns a map's values or a struct's fields under the names encoding/json gives them.
+func jsonMembers(source reflect.Value) map[string]reflect.Value {
+	members := map[string]reflect.Value{}
+	if source.Kind() == reflect.Map {
+		for key, value := range source.Seq2() {
+			members[jsonKey(key)] = value
+		}
+		return members
+	}
+	// When names collide, the shallowest field wins, and a tagged one breaks the tie.
+	type entry struct {
+		value reflect.Value
+		depth int
+	}
+	depths := map[string]int{}
+	for queue := []entry{{source, 0}}; len(queue) > 0; queue = queue[1:] {
+		parent, depth := queue[0].value, queue[0].depth
+		for i := range parent.NumField() {
+			field, value := parent.Type().Field(i), parent.Field(i)
+			tag := field.Tag.Get("json")
+			tagged, _, _ := strings.Cut(tag, ",")
+			name := cmp.Or(tagged, field.Name)
+			isEmbedded := field.Anonymous && reflect.Indirect(value).Kind() == reflect.Struct
+			switch {
+			case tag == "-" || !field.IsExported() && !isEmbedded:
+			case isEmbedded && tagged == "":
+				queue = append(queue, entry{reflect.Indirect(value), depth + 1})
+			case !members[name].IsValid() || tagged != "" && depths[name] == depth:
+				members[name], depths[name] = value, depth
+			}
+		}
+	}
+	return members
+}
+
+func jsonKey(key reflect.Value) string {
+	marshaler, isMarshaler := key.Interface().(encoding.TextMarshaler)
+	switch {
+	case key.Kind() == reflect.String:
+		return key.String()
+	case key.Kind() == reflect.Pointer && key.IsNil():
+		return ""
+	case isMarshaler:
+		text, _ := marshaler.MarshalText() // encoding/json would have reported an error.
+		return string(text)
+	case key.CanInt():
+		return strconv.FormatInt(key.Int(), 10)
+	default:
+		return strconv.FormatUint(key.Uint(), 10)
+	}
+}
+
+func hasEncoder(source reflect.Value) bool {
+	if source.CanAddr() {
+		source = source.Addr()
+	}
+	return source.Type().Implements(reflect.TypeFor[json.Marshaler]()) ||
+		source.Type().Implements(reflect.TypeFor[encoding.TextMarshaler]())
+}
+
+// durationText avoids what the other SDKs can't read: a sign, and units smaller than "ms".
+func durationText(d time.Duration) (string, error) {
+	switch {
+	case d < 0:
+		return "", fmt.Errorf("can't publish the negative duration %v", d)
+	case 0 < d && d < time.Millisecond:
+		return strconv.FormatFloat(float64(d)/float64(time.Millisecond), 'f', -1, 64) + "ms", nil
+	default:
+		return d.String(), nil
+	}
+}
