@@ -30,6 +30,21 @@ test("withLock releases after an error, and passes the error on", async () => {
   expect(await member.client(OPTIONS).withLock("a", () => 7)).toBe(7);
 });
 
+test("aborting withLock keeps the lock until the function exits", async () => {
+  const rival = member.client(OPTIONS);
+  const controller = new AbortController();
+  const { signal } = controller;
+  async function work() {
+    controller.abort();
+    expect(await rival.tryLock("aborted")).toBeNull();
+    signal.throwIfAborted();
+  }
+  const error = await q.withLock("aborted", work, { signal }).catch((e) => e);
+  expect(error).toBe(signal.reason);
+  // A delayed release would take 40 seconds, a third of the TTL.
+  await rival.withLock("aborted", () => {}, { waitMs: 20_000 });
+});
+
 test("withLock ends in the loss of its lock", async () => {
   const work = ({ signal }) =>
     Promise.all([once(signal, "abort"), member.loseLock("b")]);
