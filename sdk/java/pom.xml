@@ -29,6 +29,7 @@
     <slf4j.version>2.0.17</slf4j.version>
     <spring-boot.version>4.2.1</spring-boot.version>
     <spring-cloud.version>5.1.0</spring-cloud.version>
+    <spring-integration.version>7.2.1</spring-integration.version>
   </properties>
 
   <build>

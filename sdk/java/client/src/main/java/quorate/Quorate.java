@@ -110,6 +110,14 @@ public interface Quorate extends AutoCloseable {
    */
   HeldLocks locks(Collection<String> names, LockOptions options);
 
+  /**
+   * Returns the lock {@code name} as a {@link java.util.concurrent.locks.Lock} that is reentrant
+   * per thread. Everything this client returns for the same name is interchangeable, so there's no
+   * need to cache the result. {@link #lock(String)} competes for the same lock, but never re-enters
+   * it.
+   */
+  ReentrantLock reentrantLock(String name);
+
   /** Returns a handle for a read-write lock. */
   ReadWriteLock rwLock(String name);
 

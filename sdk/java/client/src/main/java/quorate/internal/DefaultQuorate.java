@@ -25,6 +25,7 @@ import quorate.Message;
 import quorate.Queue;
 import quorate.Quorate;
 import quorate.ReadWriteLock;
+import quorate.ReentrantLock;
 import quorate.Response;
 import quorate.Rollout;
 import quorate.Semaphore;
@@ -43,6 +44,11 @@ record DefaultQuorate(Core core) implements Quorate {
   @Override
   public HeldLocks locks(Collection<String> names, LockOptions options) {
     return core.locks.acquireAll(names, options);
+  }
+
+  @Override
+  public ReentrantLock reentrantLock(String name) {
+    return new DefaultReentrantLock(core, Target.lock(name));
   }
 
   @Override

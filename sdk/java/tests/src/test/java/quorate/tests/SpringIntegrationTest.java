@@ -1,0 +1,166 @@
+package quorate.tests;
+
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.net.Socket;
+import java.net.URI;
+import java.time.Duration;
+import java.util.Map;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.locks.Lock;
+import org.junit.jupiter.api.Test;
+import org.springframework.integration.leader.Context;
+import org.springframework.integration.leader.DefaultCandidate;
+import org.springframework.integration.support.leader.LockRegistryLeaderInitiator;
+import org.springframework.integration.support.locks.LockRegistry;
+import quorate.Quorate;
+import quorate.UnavailableException;
+import quorate.testing.TestMember;
+
+/** Runs Spring Integration's leader election on top of {@link Quorate#reentrantLock}. */
+class SpringIntegrationTest extends MemberFixture {
+  private static final String ROLE = "leader";
+
+  @Test
+  void candidatesSettleOnOneLeaderAfterTheLockIsBroken() throws Exception {
+    try (var first = new Candidate(newClient());
+        var second = new Candidate(newClient())) {
+      first.start();
+      eventually(() -> isOnlyLeader(first, second));
+      second.start();
+
+      TestMember.loseLock(client, ROLE);
+      eventually(() -> isOnlyLeader(first, second) || isOnlyLeader(second, first));
+
+      handOver(second, first);
+      handOver(first, second);
+    }
+  }
+
+  @Test
+  void candidatesSettleOnOneLeaderAfterTheLeadersSessionExpires() throws Exception {
+    var builder = MEMBER.builder().namespace(namespace).ttl(Duration.ofSeconds(4));
+    try (var proxy = new Proxy();
+        var first = new Candidate(builder.endpoints(proxy.address()).build());
+        var second = new Candidate(newClient())) {
+      first.start();
+      eventually(() -> isOnlyLeader(first, second));
+      second.start();
+
+      proxy.isPartitioned = true;
+      assertThrows(UnavailableException.class, first.quorate.reentrantLock("other")::tryLock);
+      // The old leader has to step down on its own, since it can't hear from the server.
+      eventually(() -> isOnlyLeader(second, first));
+
+      proxy.isPartitioned = false;
+      eventually(() -> read("locks/" + ROLE, "waiting").equals(1L));
+      assertFalse(first.initiator.getContext().isLeader());
+
+      handOver(second, first);
+      handOver(first, second);
+    }
+  }
+
+  /** Restarts one candidate, leaving it stopped until the other one leads. */
+  private void handOver(Candidate from, Candidate to) throws InterruptedException {
+    from.initiator.stop();
+    eventually(() -> isOnlyLeader(to, from));
+    from.start();
+  }
+
+  private boolean isOnlyLeader(Candidate leader, Candidate follower) {
+    return read("locks/" + ROLE, "holder") instanceof Map<?, ?> holder
+        && holder.get("token").equals(leader.token)
+        && leader.initiator.getContext().isLeader()
+        && follower.token == null;
+  }
+
+  private static final class Candidate extends DefaultCandidate implements AutoCloseable {
+    final Quorate quorate;
+    LockRegistryLeaderInitiator initiator;
+
+    /** The fencing token, or null while Spring doesn't consider this candidate the leader. */
+    volatile Long token;
+
+    Candidate(Quorate quorate) {
+      super(null, ROLE);
+      this.quorate = quorate;
+    }
+
+    /** Uses a new initiator, because restarting one races with its previous thread. */
+    void start() {
+      LockRegistry<Lock> registry = key -> quorate.reentrantLock(key.toString());
+      initiator = new LockRegistryLeaderInitiator(registry, this);
+      initiator.setApplicationEventPublisher(event -> {});
+      initiator.setHeartBeatMillis(200);
+      initiator.start();
+    }
+
+    @Override
+    public void onGranted(Context context) {
+      token = quorate.reentrantLock(ROLE).held().token();
+    }
+
+    @Override
+    public void onRevoked(Context context) {
+      token = null;
+    }
+
+    @Override
+    public void close() {
+      if (initiator != null) {
+        initiator.stop();
+      }
+      quorate.close();
+    }
+  }
+
+  /** A TCP proxy that drops any connection with traffic on it while it's partitioned. */
+  private static final class Proxy implements AutoCloseable {
+    volatile boolean isPartitioned;
+
+    private final ServerSocket listener =
+        new ServerSocket(0, 0, InetAddress.getByName("127.0.0.1"));
+    private final ExecutorService threads = Executors.newCachedThreadPool();
+
+    Proxy() throws IOException {
+      URI member = URI.create(MEMBER.url());
+      threads.submit(
+          () -> {
+            while (true) {
+              Socket downstream = listener.accept();
+              Socket upstream = new Socket(member.getHost(), member.getPort());
+              threads.submit(() -> forward(downstream, upstream));
+              threads.submit(() -> forward(upstream, downstream));
+            }
+          });
+    }
+
+    String address() {
+      return "127.0.0.1:" + listener.getLocalPort();
+    }
+
+    private Void forward(Socket from, Socket to) throws IOException {
+      try (from;
+          to) {
+        byte[] buffer = new byte[8192];
+        int length;
+        while ((length = from.getInputStream().read(buffer)) > 0 && !isPartitioned) {
+          to.getOutputStream().write(buffer, 0, length);
+        }
+        return null;
+      }
+    }
+
+    @Override
+    public void close() throws IOException {
+      listener.close();
+      threads.shutdown();
+    }
+  }
+}
