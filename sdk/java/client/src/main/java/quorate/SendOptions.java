@@ -6,8 +6,8 @@ import java.time.Duration;
  * How to send a message. Start from {@link #DEFAULT}.
  *
  * @param delay the time until the first delivery, from 1 s to 7 days. Default: null
- * @param idempotencyKey for 24 hours, calls with the same key send one message. Default: null, for
- *     a random key
+ * @param idempotencyKey any text of 1 to 255 UTF-8 bytes. Calls that use the same key within 24
+ *     hours send only one message. Default: null, for a random key
  */
 public record SendOptions(Duration delay, String idempotencyKey) {
   /** The defaults. */

@@ -48,8 +48,8 @@ class DefaultHeld implements Held {
       throw new UnsupportedOperationException("only a lock or a leadership can fence a write");
     }
     String kind = resource.isElection() ? ";kind=\"election\"" : "";
-    String name = Resource.encode(resource.name());
-    return "%\"" + name + "\"" + kind + ";ns=\"" + claim.namespace() + "\";token=" + token();
+    String name = Resource.displayString(resource.name());
+    return name + kind + ";ns=\"" + claim.namespace() + "\";token=" + token();
   }
 
   @Override

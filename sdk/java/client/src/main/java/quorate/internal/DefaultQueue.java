@@ -12,10 +12,11 @@ import quorate.Worker;
 record DefaultQueue(Core core, Resource resource) implements Queue {
   @Override
   public String send(byte[] value, SendOptions options) {
+    String key = options.idempotencyKey();
     Request request =
         new Request("POST", resource.path() + "/messages")
             .query("delay", Clock.format(options.delay()))
-            .header(Request.IDEMPOTENCY_KEY, options.idempotencyKey())
+            .header(Request.IDEMPOTENCY_KEY, key == null ? null : Resource.displayString(key))
             .body(Objects.requireNonNull(value));
     return core.send(request).text("message");
   }

@@ -25,6 +25,11 @@ record Resource(String kind, String name) {
     return URLEncoder.encode(segment, UTF_8).replace("+", "%20");
   }
 
+  /** Encodes any text for a header, as an RFC 9651 display string. */
+  static String displayString(String text) {
+    return "%\"" + encode(text) + "\"";
+  }
+
   boolean isElection() {
     return kind.equals("elections");
   }

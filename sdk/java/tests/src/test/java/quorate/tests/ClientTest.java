@@ -25,8 +25,10 @@ import quorate.Held;
 import quorate.HeldLocks;
 import quorate.LockLostException;
 import quorate.Message;
+import quorate.ProblemException;
 import quorate.Quorate;
 import quorate.QuorateException;
+import quorate.SendOptions;
 import quorate.Subscription;
 import quorate.WorkOptions;
 import quorate.WriteOptions;
@@ -181,6 +183,12 @@ class ClientTest extends MemberFixture {
   void aPartyNeedsAMaximumWait() {
     var barrier = client.doubleBarrier("step", 1, "a");
     assertThrows(IllegalArgumentException.class, () -> barrier.enter(null));
+  }
+
+  @Test
+  void anEmptyIdempotencyKeyIsRejected() {
+    var options = SendOptions.DEFAULT.withIdempotencyKey("");
+    assertThrows(ProblemException.class, () -> client.queue("jobs").send(new byte[0], options));
   }
 
   @Test
