@@ -8,7 +8,6 @@ import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicBoolean;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
-import quorate.LockHeldException;
 import quorate.LockLostException;
 import quorate.ProblemException;
 
@@ -59,9 +58,6 @@ final class Claim extends Hold {
         return false;
       }
       onResponse(response.get());
-      if (isUndecided() && isLastTry) {
-        throw heldBy(response.get());
-      }
       awaitDecision(call);
     }
     // The holder registers before the check. Then a session that ends either fails the check, or
@@ -169,8 +165,7 @@ final class Claim extends Hold {
   private Json body(Map<String, ?> meta, boolean isLastTry) {
     Json body = new Json().put("meta", meta);
     target.fields().forEach(body::put);
-    // A candidacy always keeps its position.
-    return isLastTry || resource.isElection() ? body : body.put("keep_position", true);
+    return body.put("keep_position", !isLastTry);
   }
 
   /** Asks for the claim. The result is empty if it or its session is lost. */
@@ -223,12 +218,6 @@ final class Claim extends Hold {
         return;
       }
     }
-  }
-
-  private LockHeldException heldBy(Json queued) {
-    String holder = queued.object(resource.isElection() ? "leader" : "holder").text("name");
-    return new LockHeldException(
-        resource + " is held" + (holder.isEmpty() ? "" : " by " + holder), holder);
   }
 
   private boolean isGranted() {
