@@ -246,7 +246,8 @@ public interface Quorate extends AutoCloseable {
    * quorate.publish("shop/prod", Map.of("pool.size", 50), "larger pool", rollout);
    * }</pre>
    *
-   * @param changes new values by item. A null value deletes the item
+   * @param changes new values by item. A null value deletes the item, and a {@link Duration} is
+   *     written as text, such as {@code 45s}
    * @param message a description for people
    * @param rollout the steps, or null for all clients at once
    * @return the version of the new release

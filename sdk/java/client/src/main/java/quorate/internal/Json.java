@@ -8,23 +8,33 @@ import com.google.gson.JsonElement;
 import com.google.gson.JsonObject;
 import com.google.gson.JsonParseException;
 import com.google.gson.JsonParser;
+import com.google.gson.JsonPrimitive;
+import com.google.gson.JsonSerializer;
 import com.google.gson.ToNumberPolicy;
+import java.math.BigDecimal;
 import java.time.Duration;
 import java.util.Base64;
 import java.util.Collections;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.stream.Stream;
 import quorate.QuorateException;
 
 /** A JSON object of the REST API. Only this class knows the JSON library. */
 final class Json {
+  private static final JsonSerializer<Duration> DURATION =
+      (duration, type, json) -> new JsonPrimitive(toText(duration));
+  private static final JsonSerializer<Optional<?>> OPTIONAL =
+      (optional, type, json) -> json.serialize(optional.orElse(null));
   private static final Gson GSON =
       new GsonBuilder()
           .serializeNulls()
           .disableHtmlEscaping()
           .setObjectToNumberStrategy(ToNumberPolicy.LONG_OR_DOUBLE)
+          .registerTypeAdapter(Duration.class, DURATION)
+          .registerTypeAdapter(Optional.class, OPTIONAL)
           .create();
 
   private final JsonObject object;
@@ -124,6 +134,15 @@ final class Json {
     } catch (JsonParseException e) {
       throw new IllegalArgumentException("the value cannot be written as JSON", e);
     }
+  }
+
+  /** Formats a duration so that every SDK's typed settings can read it back. */
+  private static String toText(Duration duration) {
+    Arguments.require(!duration.isNegative(), "a duration must not be negative: " + duration);
+    if (duration.getNano() == 0) {
+      return duration.getSeconds() + "s";
+    }
+    return BigDecimal.valueOf(duration.toNanos(), 6).stripTrailingZeros().toPlainString() + "ms";
   }
 
   private static Object plain(JsonElement element) {

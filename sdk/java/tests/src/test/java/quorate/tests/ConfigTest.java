@@ -61,6 +61,33 @@ class ConfigTest extends MemberFixture {
   }
 
   @Test
+  void publishedDurationsRoundTrip() {
+    record Retry(Duration delay, Optional<Duration> limit) {}
+    record Timeouts(Duration read, List<Duration> steps, Map<String, Retry> retries) {}
+    var sent =
+        new Timeouts(
+            Duration.ofSeconds(45),
+            List.of(Duration.ZERO, Duration.ofMillis(1500), Duration.ofNanos(1)),
+            Map.of("db", new Retry(Duration.ofDays(7), Optional.of(Duration.ofMillis(250)))));
+    client.publish(
+        "shop/prod", Map.of("read", sent.read(), "steps", sent.steps(), "retries", sent.retries()));
+    assertEquals(sent, client.config("shop/prod", Timeouts.class).values());
+    // Java would also accept ISO 8601, but most other SDKs wouldn't.
+    assertEquals(
+        Map.of(
+            "read", "45s",
+            "steps", List.of("0s", "1500ms", "0.000001ms"),
+            "retries", Map.of("db", Map.of("delay", "604800s", "limit", "250ms"))),
+        client.config("shop/prod", values -> {}, ConfigOptions.DEFAULT).values());
+  }
+
+  @Test
+  void publishRejectsANegativeDuration() {
+    var changes = Map.of("read", Duration.ofSeconds(-1));
+    assertThrows(IllegalArgumentException.class, () -> client.publish("shop/prod", changes));
+  }
+
+  @Test
   void aTextFieldGetsANumberAsItWasWritten() {
     record Texts(List<String> texts) {}
     client.publish("shop/prod", Map.of("texts", List.of(123456, true, 0.0001, 2.0)));
