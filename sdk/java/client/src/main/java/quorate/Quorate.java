@@ -127,36 +127,18 @@ public interface Quorate extends AutoCloseable {
   /** Returns a handle for an election. */
   Election election(String name);
 
-  /** Returns a handle for a barrier. */
-  Barrier barrier(String name);
-
-  /** Returns a party of a double barrier without a TTL. */
-  default DoubleBarrier doubleBarrier(String name, int count, String party) {
-    return doubleBarrier(name, count, party, null);
+  /** Returns a handle for a barrier without a TTL. */
+  default Barrier barrier(String name) {
+    return barrier(name, null);
   }
 
   /**
-   * Returns a party of a double barrier. See {@link #cyclicBarrier(String, int, String, Duration)}.
-   */
-  DoubleBarrier doubleBarrier(String name, int count, String party, Duration ttl);
-
-  /** Returns a party of a cyclic barrier without a TTL. */
-  default CyclicBarrier cyclicBarrier(String name, int count, String party) {
-    return cyclicBarrier(name, count, party, null);
-  }
-
-  /**
-   * Returns a party of a cyclic barrier. The first arrival creates the barrier.
+   * Returns a handle for a barrier.
    *
-   * @param name a new one for each run, because a barrier remembers its parties and rounds
-   * @param count the number of parties, from 1 to 4,000. All must name the same
-   * @param party a name that no other party has, and that stays the same after a restart
-   * @param ttl the time from the barrier's creation to its deletion, or null to keep it
+   * @param ttl how long after its creation the barrier is deleted, or null to keep it. This only
+   *     applies if an arrival or an abort through this handle creates the barrier
    */
-  CyclicBarrier cyclicBarrier(String name, int count, String party, Duration ttl);
-
-  /** Returns a handle for a latch. */
-  Latch latch(String name);
+  Barrier barrier(String name, Duration ttl);
 
   /** Returns a handle for a counter. */
   Counter counter(String name);

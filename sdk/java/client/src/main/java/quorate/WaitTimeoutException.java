@@ -1,6 +1,6 @@
 package quorate;
 
-/** A barrier or a latch did not open within the maximum wait. */
+/** A barrier did not open within the maximum wait. */
 public class WaitTimeoutException extends QuorateException {
   private static final long serialVersionUID = 1;
 

@@ -2,21 +2,63 @@ package quorate.internal;
 
 import java.time.Duration;
 import quorate.Barrier;
+import quorate.WaitTimeoutException;
 
-/** A barrier. */
-record DefaultBarrier(Core core, Resource resource) implements Barrier {
+record DefaultBarrier(Core core, Resource resource, Duration ttl) implements Barrier {
   @Override
-  public void hold() {
-    core.send(new Request("PUT", resource.path()).idempotent());
+  public void arrive(String party, int count) {
+    core.send(arrival(party, count, 1));
   }
 
   @Override
-  public void release() {
-    core.send(new Request("DELETE", resource.path()).idempotent());
+  public void await(long round, Duration maxWait) {
+    poll(round, null, core.waitingCall(maxWait), "");
   }
 
   @Override
-  public void await(Duration maxWait) {
-    Barriers.await(core, () -> new Request("GET", resource.path()), maxWait);
+  public void arriveAndWait(String party, int count, long round, Duration maxWait) {
+    Arguments.require(maxWait != null, "maxWait is required, because another party may die");
+    Call call = core.waitingCall(maxWait);
+    Json barrier = core.transport.send(arrival(party, count, round), call).document();
+    if (!barrier.isTrue("open")) {
+      poll(round, barrier.number("create_revision"), call, "; your arrival still counts");
+    }
+  }
+
+  @Override
+  public void abort(String reason) {
+    Json body = new Json().put("reason", reason).put("ttl", Clock.format(ttl));
+    core.send(new Request("POST", resource.path() + "/abort").body(body));
+  }
+
+  private Request arrival(String party, int count, long round) {
+    return new Request("PUT", resource.path() + "/" + new Resource("parties", party).path())
+        .body(new Json().put("count", count).put("round", round).put("ttl", Clock.format(ttl)));
+  }
+
+  /**
+   * Polls until the round opens. Sending {@code createRevision} lets the server notice a barrier
+   * that was deleted between polls, so if we don't know it yet, the first request doesn't wait.
+   */
+  private void poll(long round, Long createRevision, Call call, String timeoutSuffix) {
+    for (boolean isProbe = createRevision == null; ; isProbe = false) {
+      Request request =
+          new Request("GET", resource.path())
+              .query("round", round)
+              .query("create_revision", createRevision);
+      request.acceptsWaitTimeout = true;
+      Exchange response =
+          core.transport.send(isProbe ? request.query("wait", "0s") : request.longPoll(call), call);
+      if (response.status() == 200) {
+        return;
+      }
+      Json timeout = response.document();
+      if (!call.mayWait()) {
+        throw new WaitTimeoutException(timeout.text("detail") + timeoutSuffix);
+      }
+      if (createRevision == null && timeout.has("create_revision")) {
+        createRevision = timeout.number("create_revision");
+      }
+    }
   }
 }

@@ -10,8 +10,6 @@ import java.util.function.Function;
 import quorate.Barrier;
 import quorate.ConfigOptions;
 import quorate.Counter;
-import quorate.CyclicBarrier;
-import quorate.DoubleBarrier;
 import quorate.Election;
 import quorate.Event;
 import quorate.Group;
@@ -19,7 +17,6 @@ import quorate.Handler;
 import quorate.Held;
 import quorate.HeldLocks;
 import quorate.KeyValueStore;
-import quorate.Latch;
 import quorate.LockOptions;
 import quorate.Message;
 import quorate.Queue;
@@ -67,23 +64,8 @@ record DefaultQuorate(Core core) implements Quorate {
   }
 
   @Override
-  public Barrier barrier(String name) {
-    return new DefaultBarrier(core, new Resource("barriers", name));
-  }
-
-  @Override
-  public DoubleBarrier doubleBarrier(String name, int count, String party, Duration ttl) {
-    return new PartyBarrier(core, new Resource("cyclic-barriers", name), count, party, ttl);
-  }
-
-  @Override
-  public CyclicBarrier cyclicBarrier(String name, int count, String party, Duration ttl) {
-    return new PartyBarrier(core, new Resource("cyclic-barriers", name), count, party, ttl);
-  }
-
-  @Override
-  public Latch latch(String name) {
-    return new DefaultLatch(core, new Resource("latches", name));
+  public Barrier barrier(String name, Duration ttl) {
+    return new DefaultBarrier(core, new Resource("barriers", name), ttl);
   }
 
   @Override

@@ -178,47 +178,22 @@ public final class Driver {
     String party = command.get("party");
     Duration ttl = command.duration("ttl").orElse(null);
     int count = command.integer("count").orElse(0);
+    int round = command.integer("round").orElse(1);
     switch (verb) {
-      case "barrier_hold" -> {
-        client.barrier(name).hold();
-        command.emit("done");
-      }
-      case "barrier_release" -> {
-        client.barrier(name).release();
+      case "barrier_arrive" -> {
+        client.barrier(name, ttl).arrive(party, count);
         command.emit("done");
       }
       case "barrier_wait" -> {
-        client.barrier(name).await(command.maxWait());
+        client.barrier(name).await(round, command.maxWait());
         command.emit("passed");
       }
-      case "enter" -> {
-        client.doubleBarrier(name, count, party, ttl).enter(command.maxWait());
-        command.emit("entered");
-      }
-      case "leave" -> {
-        client.doubleBarrier(name, count, party, ttl).leave(command.maxWait());
-        command.emit("left");
-      }
-      case "arrive" -> {
-        client
-            .cyclicBarrier(name, count, party, ttl)
-            .arrive(command.get("round"), command.maxWait());
+      case "barrier_arrive_and_wait" -> {
+        client.barrier(name, ttl).arriveAndWait(party, count, round, command.maxWait());
         command.emit("passed");
       }
       case "barrier_abort" -> {
-        client.cyclicBarrier(name, count, party, ttl).abort(command.get("reason"));
-        command.emit("done");
-      }
-      case "count_down" -> {
-        client.latch(name).countDown(count, party, ttl);
-        command.emit("done");
-      }
-      case "latch_wait" -> {
-        client.latch(name).await(command.maxWait());
-        command.emit("passed");
-      }
-      case "latch_abort" -> {
-        client.latch(name).abort(command.get("reason"), ttl);
+        client.barrier(name, ttl).abort(command.get("reason"));
         command.emit("done");
       }
       case "counter_set" -> {

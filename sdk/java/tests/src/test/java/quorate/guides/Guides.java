@@ -12,7 +12,6 @@ import quorate.Handler;
 import quorate.Held;
 import quorate.HeldLocks;
 import quorate.Message;
-import quorate.ProblemException;
 import quorate.Quorate;
 import quorate.WaitTimeoutException;
 import quorate.WorkOptions;
@@ -134,37 +133,27 @@ final class Guides {
 
   private static void coordination(Quorate q) {
     // guide: recipes/barrier
-    var barrier = q.barrier("imports");
-    barrier.hold(); // before maintenance
-    barrier.release(); // after it
-    barrier.await(); // in each importer
+    // Fan-in: each shard arrives, and the deployment waits for both.
+    var tests = q.barrier("tests-4711", Duration.ofDays(1));
+    tests.arrive("shard-1", 2);
+    tests.arrive("shard-2", 2);
+    tests.await();
 
-    var latch = q.latch("shards");
-    latch.countDown(2, "shard-1");
-    latch.countDown(2, "shard-2");
-    latch.await();
+    // Migration: the job arrives when it's done, and each pod waits.
+    var schema = q.barrier("orders-schema-42");
+    schema.arrive("migration", 1);
+    schema.await();
 
-    var maxWait = Duration.ofMinutes(10);
-    var step = q.doubleBarrier("step", 2, "worker-1");
-    try {
-      step.enter(maxWait);
-      compute();
-    } catch (ProblemException e) {
-      if (!e.code().equals("barrier-mismatch")) { // else it restarted while leaving
-        throw e;
-      }
-    }
-    step.leave(maxWait); // only after a success
-
-    var rounds = q.cyclicBarrier("round", 2, "worker-1");
+    // Rounds: each worker waits for the other after every step.
+    var training = q.barrier("train-17", Duration.ofDays(1));
     try {
       for (int round = loadRound(); round <= 3; round++) {
         saveRound(round);
         compute();
-        rounds.arrive(round, maxWait);
+        training.arriveAndWait("worker-1", 2, round, Duration.ofMinutes(10));
       }
     } catch (WaitTimeoutException e) {
-      rounds.abort("worker-1 gave up"); // fails the others at once
+      training.abort("worker-1 gave up"); // so the other worker fails too
       throw e;
     }
     // end

@@ -180,9 +180,9 @@ class ClientTest extends MemberFixture {
   }
 
   @Test
-  void aPartyNeedsAMaximumWait() {
-    var barrier = client.doubleBarrier("step", 1, "a");
-    assertThrows(IllegalArgumentException.class, () -> barrier.enter(null));
+  void arriveAndWaitRequiresAMaximumWait() {
+    var barrier = client.barrier("step");
+    assertThrows(IllegalArgumentException.class, () -> barrier.arriveAndWait("a", 1, 1, null));
   }
 
   @Test
