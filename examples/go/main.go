@@ -31,10 +31,6 @@ func run(ctx context.Context) error {
 	}
 	defer q.Close()
 
-	events.Info("waiting")
-	if err := q.Barrier("maintenance").Wait(ctx); err != nil {
-		return err
-	}
 	address := "127.0.0.1:" + cmp.Or(os.Getenv("PORT"), "8080")
 	// A release counts as applied only when the service responds with it.
 	health := quorate.Health(func(ctx context.Context) error { return probe(ctx, "http://"+address+"/greeting") })

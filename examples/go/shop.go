@@ -15,7 +15,7 @@ import (
 
 const maxOrderBytes = 64 << 10
 
-// events prints lines such as {"event": "waiting"}.
+// events prints lines such as {"event": "lead-began", "token": 18432}.
 var events = slog.New(slog.NewJSONHandler(os.Stdout, &slog.HandlerOptions{
 	ReplaceAttr: func(_ []string, attribute slog.Attr) slog.Attr {
 		if attribute.Key == slog.MessageKey {

@@ -28,8 +28,6 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     # The end of this block finishes open orders, resigns, and closes the session.
     async with AsyncQuorate(ttl=SESSION_TTL) as q:
         app.state.q = q
-        record("waiting")
-        await q.barrier("maintenance").wait()
         app.state.settings = await q.config("shop/prod", model=Shop)
         await q.election("reporter").run(f"127.0.0.1:{PORT}", lead)
         await q.queue("orders").work(handle_order, workers=4, max_attempts=5)

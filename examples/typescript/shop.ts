@@ -11,8 +11,6 @@ const ttlMs = Number(process.env.SESSION_TTL ?? 30) * 1000;
 // The end of this module finishes open orders, resigns, and closes the session.
 await using q = new Quorate({ ttlMs });
 
-record("waiting");
-await q.barrier("maintenance").wait();
 const settings = await q.config("shop/prod", {
     model: { greeting: "string", workMillis: "integer" },
 });

@@ -53,7 +53,7 @@ def journal(tmp_path):
 
 @pytest.fixture
 def replicas(service, gateway, api, journal):
-    """Three replicas that have waited at the barrier, and now serve."""
+    """Three replicas that are serving requests."""
     api.publish({"greeting": "Hello", "work.millis": 150})
     with ExitStack() as stack:
         env = {
@@ -67,16 +67,6 @@ def replicas(service, gateway, api, journal):
             stack.enter_context(closing(Replica(program, journal, env)))
             for _ in range(3)
         ]
-
-        def all_wait():
-            gateway.assert_running()
-            for replica in replicas:
-                replica.process.assert_running()
-            return len(journal.events("waiting")) >= len(replicas)
-
-        eventually(all_wait, "the replicas at the barrier", within=360)
-        assert api.get("elections/reporter")["leader"] is None
-        api.request("PUT", "barriers/maintenance/parties/operator", {"count": 1})
         for replica in replicas:
             replica.await_greeting("Hello")
         yield replicas

@@ -23,8 +23,6 @@ public class ShopApplication {
 
   @Bean
   Settings<Shop> settings(Quorate quorate) {
-    Events.print("waiting", Map.of());
-    quorate.barrier("maintenance").await();
     return quorate.config("shop/prod", Shop.class);
   }
 
