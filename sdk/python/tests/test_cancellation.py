@@ -295,6 +295,36 @@ def test_lock_inside_a_handler_that_times_out_is_delayed(
     expect_held(q)
 
 
+@pytest.mark.parametrize("replacement", [None, ConnectionError("rollback failed")])
+def test_nested_block_that_hides_the_sdks_cancellation_is_delayed(
+    q: Quorate, replacement: Exception | None
+) -> None:
+    async def test(client: AsyncQuorate) -> None:
+        inner = await client.lock("x")
+        with suppress(LockLost, ConnectionError):
+            async with client.lock("outer", hold_at_most=LIMIT), inner:
+                with suppress(asyncio.CancelledError):
+                    await forever()
+                if replacement:
+                    raise replacement
+
+    run(test)
+    expect_held(q)
+
+
+def test_lock_acquired_while_cleaning_up_is_released_normally() -> None:
+    async def test(q: AsyncQuorate) -> None:
+        with suppress(LockLost):
+            async with q.lock("outer", hold_at_most=LIMIT):
+                with suppress(asyncio.CancelledError):
+                    await forever()
+                async with q.lock("x"):
+                    pass
+        await expect_released()
+
+    run(test)
+
+
 def test_child_canceled_in_response_to_hold_at_most_is_delayed(q: Quorate) -> None:
     async def test(client: AsyncQuorate) -> None:
         job = Job(await client.lock("x"))

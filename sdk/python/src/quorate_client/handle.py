@@ -7,7 +7,6 @@ import threading
 import warnings
 from typing import TypeVar
 
-from ._core.base.cancellation import is_caused_by_sdk
 from ._core.base.diagnostics import log
 from ._core.base.thread_runtime import ThreadRuntime
 from ._core.base.values import display_string
@@ -202,11 +201,11 @@ class AsyncHandle(BaseHandle):
         is_own = self._hold.was_cancelled
         if sys.version_info >= (3, 11) and is_own and self._hold.task:
             is_own = self._hold.task.uncancel() <= self._earlier_cancellations
-        if isinstance(error, asyncio.CancelledError):
-            if is_own:
-                error = None
-            elif is_caused_by_sdk(error, self._hold.lease.deadline.time_to_stop):
-                self._hold.wind_down()
+        time_to_stop = self._hold.lease.deadline.time_to_stop
+        if self._hold.scope.was_interrupted(error, time_to_stop):
+            self._hold.wind_down()
+        if is_own and isinstance(error, asyncio.CancelledError):
+            error = None
         self._hold.scope.exit()
         await self._hold.check_and_release(error)
 

@@ -25,10 +25,12 @@ class Scope:
     """
 
     def __init__(self) -> None:
+        self._entered_at = clock()
         self._has_ended = False
         self._interrupted_at: float | None = None
 
     def enter(self) -> None:
+        self._entered_at = clock()
         # Dropping scopes that no longer matter keeps a chain of tasks from growing.
         outer = [s for s in _scopes.get() if not s._has_ended or s._interrupted_at]
         _scopes.set((*outer, self))
@@ -49,16 +51,24 @@ class Scope:
             self.interrupt()
         return was_running
 
+    def was_interrupted(self, error: BaseException | None, time_to_stop: float) -> bool:
+        """Whether the SDK interrupted the work around this block, which is now exiting.
 
-def is_caused_by_sdk(error: asyncio.CancelledError, time_to_stop: float) -> bool:
-    """Whether the current task's cancellation may be the result of an interruption.
+        The block may have swallowed the cancellation or replaced it with another error,
+        so any interruption while it was open counts. Earlier ones only count if the
+        block was canceled, since cleanup code may acquire and release locks normally.
 
-    Interrupted work often cancels its children without waiting for them, so its scope
-    still counts after it has ended. But a child that keeps running for longer than
-    `time_to_stop` is on its own.
-    """
-    return MESSAGE in error.args or any(
-        scope._interrupted_at is not None
-        and (not scope._has_ended or clock() < scope._interrupted_at + time_to_stop)
-        for scope in _scopes.get()
-    )
+        Interrupted work often cancels its children without waiting for them, so its
+        scope still counts after it has ended. But a child that keeps running for longer
+        than `time_to_stop` is on its own.
+        """
+        was_canceled = isinstance(error, asyncio.CancelledError)
+        if error and was_canceled and MESSAGE in error.args:
+            return True
+        return any(
+            (at := scope._interrupted_at) is not None
+            and (was_canceled or at >= self._entered_at)
+            and (not scope._has_ended or clock() < at + time_to_stop)
+            for scope in _scopes.get()
+            if was_canceled or scope is not self
+        )
