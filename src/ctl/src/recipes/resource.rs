@@ -42,14 +42,35 @@ impl Show for Resources {
     }
 }
 
+/// A resource's state for display. A barrier that has just opened reports zero arrivals in its next
+/// round, which looks as if it opened early, so we describe the round that opened instead.
+fn state_of(resource: &Value) -> Value {
+    let state = &resource["state"];
+    if resource["kind"] != "barriers" {
+        return state.clone();
+    }
+    let [round, arrived, count] =
+        ["round", "arrived", "count"].map(|field| state[field].as_u64().unwrap_or(0));
+    let progress = match (round, arrived) {
+        (2.., 0) => format!("round {} open: {count} of {count} arrived", round - 1),
+        (_, 0) => "no party has arrived".to_owned(),
+        _ => format!("round {round} closed: {arrived} of {count} arrived"),
+    };
+    match state.get("abort_reason") {
+        Some(reason) => format!("{progress}, aborted: {}", list_item(reason)).into(),
+        None => progress.into(),
+    }
+}
+
 fn row(resource: &Value) -> [String; COLUMNS.len()] {
-    let mut state = resource["state"].as_object().cloned().unwrap_or_default();
-    let holder = state.remove("holder").or_else(|| state.remove("leader"));
+    let mut state = state_of(resource);
+    let mut take = |field| state.as_object_mut()?.remove(field);
+    let waiting = take("waiting").unwrap_or_default();
+    let holder = take("holder").or_else(|| take("leader"));
     let holder = holder.unwrap_or_default();
-    let waiting = state.remove("waiting").unwrap_or_default();
     if holder.is_object() {
         // Having a holder already implies "held".
-        state.remove("state");
+        take("state");
     }
     [
         &resource["kind"],
@@ -60,7 +81,7 @@ fn row(resource: &Value) -> [String; COLUMNS.len()] {
         &holder["token"],
         &holder["since"],
         &waiting,
-        &state.into(),
+        &state,
     ]
     .map(summary)
 }
@@ -115,7 +136,7 @@ pub(crate) async fn unlock(
 /// Formats resources, one per line: the kind, the name, and the state.
 pub(crate) fn lines(resources: &Value) -> String {
     let line = |resource: &Value| {
-        let state = summary(&resource["state"]);
+        let state = summary(&state_of(resource));
         let parts = [
             plain(&resource["kind"]),
             list_item(&resource["name"]),

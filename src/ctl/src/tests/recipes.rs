@@ -284,6 +284,27 @@ fn resource_table_gives_the_holder_its_own_columns() {
 }
 
 #[test]
+fn barrier_list_describes_the_latest_round_with_arrivals() {
+    for (state, expected) in [
+        (
+            json!({"count": 3, "round": 2, "arrived": 0}),
+            "round 1 open: 3 of 3 arrived",
+        ),
+        (
+            json!({"count": 3, "round": 2, "arrived": 1}),
+            "round 2 closed: 1 of 3 arrived",
+        ),
+        (
+            json!({"round": 1, "arrived": 0, "abort_reason": "x"}),
+            "no party has arrived, aborted: x",
+        ),
+    ] {
+        let list = json!([{"kind": "barriers", "name": "b", "state": state}]);
+        assert_eq!(lines(&list), format!("barriers, b, {expected}\n"));
+    }
+}
+
+#[test]
 fn documents_have_all_formats_for_people() {
     let show = |json: Value| Document { json, lines };
     let listed = show(
