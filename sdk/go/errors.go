@@ -13,7 +13,7 @@ var (
 	// ErrLost means that the hold of a lock or a message ends, or has ended. Stop the work.
 	ErrLost = errors.New("quorate: lost")
 	// ErrTimeout means that a barrier didn't open in time. The message lists who has arrived.
-	ErrTimeout = errors.New("quorate: the wait is over")
+	ErrTimeout = errors.New("quorate: timed out")
 	// ErrUnavailable means that no member responded in time, or that the response to a write was lost.
 	ErrUnavailable = errors.New("quorate: no member responded")
 	// ErrOutcomeUnknown accompanies another error, usually [ErrUnavailable], if a write may have

@@ -100,20 +100,27 @@ fn fan_in_counts_each_party_once() {
 
     site.run("barrier abort next --reason no-disk").succeeds();
     site.expect("barrier wait next", 8, "no-disk");
+    site.run("barrier abort brief --reason no-disk --ttl 1s")
+        .succeeds();
+    wait_until("the aborted barrier to expire", || {
+        let status = site.run("barrier wait brief --wait 0s").output();
+        status.expect("the program runs").status.code() == Some(124)
+    });
 }
 
 #[test]
 fn arrive_requires_an_explicit_choice_about_waiting() {
     let site = Site::new();
-    for (flags, hint) in [
-        ("", "--no-wait"),
-        ("--round 2", "--wait"),
-        ("--wait 1m", "--round"),
-        ("--no-wait --round 2", "cannot be used with"),
-        ("--no-wait --round 2 --wait 1m", "cannot be used with"),
+    for flags in [
+        "",
+        "--round 2",
+        "--wait 1m",
+        "--no-wait=false",
+        "--no-wait --round 2",
+        "--no-wait --round 2 --wait 1m",
     ] {
         let line = format!("barrier arrive job --party a --count 2 {flags}");
-        site.run(line.trim()).fails_with(hint);
+        site.expect(line.trim(), 128, "specify either --no-wait, or both");
     }
 }
 

@@ -28,7 +28,7 @@ pub enum Error {
     #[error("lost: {0}")]
     LockLost(String),
     /// A barrier didn't open in time. The text says who has arrived and who is known to be missing.
-    #[error("the wait is over: {0}")]
+    #[error("timed out: {0}")]
     WaitTimeout(String),
     /// No member served the call in time, or the response to a [`Write`](crate::Write) was lost.
     #[error("no member served the call: {reason}")]

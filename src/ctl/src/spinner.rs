@@ -18,6 +18,12 @@ pub(crate) fn with_message(message: &str) -> ProgressBar {
     start("{spinner} {msg} ({elapsed})", message)
 }
 
+/// Shows `subject` and a message that the caller can replace, until the result is dropped. The
+/// message is cut to one line, since a wrapped one would overwrite any warnings printed meanwhile.
+pub(crate) fn status(subject: &str, message: &str) -> ProgressBar {
+    start("{spinner} {prefix} ({elapsed}): {wide_msg}", message).with_prefix(subject.to_owned())
+}
+
 /// Shows a count that the caller raises, followed by `message`, until the result is dropped.
 pub(crate) fn counter(message: &str) -> ProgressBar {
     start("{spinner} {pos} {msg} ({elapsed})", message)

@@ -28,7 +28,7 @@ mod recipes;
 pub(crate) use access::{
     Auth, Permission, Quota, QuotaLimit, QuotaSet, Role, Token, TokenCreate, User, UserAdd, UserGet,
 };
-pub(crate) use barriers::Barrier;
+pub(crate) use barriers::{Arrival, Barrier};
 pub(crate) use cluster::{
     Alarm, Check, Completion, Defrag, Downgrade, Endpoint, EndpointTask, Member, MemberAdd,
     MemberList, Snapshot, Workload,

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::flags::Barrier;
+use crate::flags::{Arrival, Barrier};
 use crate::interrupts::Interrupts;
 use crate::recipes::config::live;
 use crate::recipes::lock::ended_by;
@@ -27,30 +27,41 @@ pub(crate) async fn barrier(context: &Context, task: &Barrier) -> Result<(), Exi
 }
 
 async fn run(context: &Context, quorate: &Quorate, task: &Barrier) -> Result<(), Exit> {
+    let barrier = |name, ttl: Option<Duration>| match ttl {
+        Some(ttl) => quorate.barrier(name).ttl(ttl),
+        None => quorate.barrier(name),
+    };
     match task {
         Barrier::Arrive(arrival) => {
-            let mut barrier = quorate.barrier(&arrival.name);
-            if let Some(ttl) = arrival.ttl {
-                barrier = barrier.ttl(ttl);
+            let Arrival {
+                name, party, count, ..
+            } = arrival;
+            let barrier = barrier(name, arrival.ttl);
+            // Neither mode is the default, because a script that assumed the wrong one would
+            // silently run ahead of the other parties, or hang.
+            match (arrival.no_wait, arrival.round, arrival.wait) {
+                (true, None, None) => Ok(barrier.arrive(party, *count).await?),
+                (false, Some(round), Some(wait)) => {
+                    let opened = barrier.arrive_and_wait(party, *count, round, wait);
+                    pass(context, name, opened).await
+                }
+                _ => Err(Exit::bad_args(
+                    "specify either --no-wait, or both --round N and --wait DURATION",
+                )),
             }
-            let Some((round, wait)) = arrival.round.zip(arrival.wait) else {
-                return Ok(barrier.arrive(&arrival.party, arrival.count).await?);
-            };
-            let arrived = barrier.arrive_and_wait(&arrival.party, arrival.count, round, wait);
-            pass(context, &arrival.name, arrived).await
         }
         Barrier::Wait { name, round, wait } => {
             let opened = quorate.barrier(name).wait_for_round(*round);
             pass(context, name, opened.at_most(wait.unwrap_or(Duration::MAX))).await
         }
-        Barrier::Abort { name, reason } => Ok(quorate.barrier(name).abort(reason).await?),
+        Barrier::Abort { name, reason, ttl } => Ok(barrier(name, *ttl).abort(reason).await?),
     }
 }
 
 /// Waits, and shows the progress in a terminal. A log gets one line if the command has to wait,
 /// because a wrong name or namespace would otherwise look like a hang.
 async fn pass(context: &Context, name: &str, wait: Wait) -> Result<(), Exit> {
-    let spinner = spinner::with_message("waiting for a member");
+    let spinner = spinner::status(&printable::line(name), "connecting");
     let (progress, mut progressed) = watch::channel(());
     let wait = wait.on_progress(move |text| {
         spinner.set_message(printable::line(text));
@@ -72,7 +83,7 @@ async fn pass(context: &Context, name: &str, wait: Wait) -> Result<(), Exit> {
     };
     result.map_err(|error| match error {
         Error::WaitTimeout(_) | Error::Unavailable { .. } => {
-            Exit::too_late(printable::line(&error.to_string()))
+            Exit::too_late(printable::line(&format!("{name}: {error}")))
         }
         error => error.into(),
     })
