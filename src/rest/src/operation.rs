@@ -88,8 +88,9 @@ pub(crate) struct Operation {
     pub(crate) path: String,
     /// The names of its parameters and headers.
     pub(crate) parameters: Vec<String>,
-    /// Whether it declares a request body.
-    pub(crate) takes_body: bool,
+    /// The top-level fields of its request body, or `None` if it takes no body. The list is empty
+    /// if the body is raw bytes.
+    pub(crate) body_fields: Option<Vec<String>>,
 }
 
 #[derive(Deserialize)]

@@ -2,15 +2,17 @@
 //!
 //! A handler's `#[utoipa::path]` gives its path, its method and its entry in the OpenAPI document.
 
+use std::collections::BTreeMap;
+
 use axum::extract::Request;
 use axum::http::Method;
 use axum::response::Response;
 use coordination::ReadAt;
 use futures::future::BoxFuture;
 use recipes::Resource;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use utoipa::openapi::path::{self, PathItem};
-use utoipa::openapi::{OpenApi, RefOr};
+use utoipa::openapi::{OpenApi, RefOr, Schema};
 
 use crate::operation::{Facts, Operation};
 use crate::state::Rest;
@@ -81,7 +83,9 @@ pub(crate) use routes;
 impl Route {
     /// `describe` builds a document with exactly one operation.
     pub(crate) fn new(facts: Facts, handler: HandlerFn, describe: fn() -> OpenApi) -> Self {
-        let (path, mut item) = describe()
+        let api = describe();
+        let schemas = api.components.map(|all| all.schemas).unwrap_or_default();
+        let (path, mut item) = api
             .paths
             .paths
             .into_iter()
@@ -99,6 +103,10 @@ impl Route {
                 RefOr::Ref(_) => None,
             })
             .collect();
+        let body_fields = described
+            .request_body
+            .as_ref()
+            .map(|body| fields_of(&json!(body), &schemas));
         Self {
             operation: Operation {
                 facts,
@@ -106,12 +114,22 @@ impl Route {
                 method,
                 path,
                 parameters,
-                takes_body: described.request_body.is_some(),
+                body_fields,
             },
             handler,
             describe,
             list_fields: None,
         }
+    }
+}
+
+/// The field names of a request body's JSON schema.
+fn fields_of(body: &Value, schemas: &BTreeMap<String, RefOr<Schema>>) -> Vec<String> {
+    let reference = body["content"]["application/json"]["schema"]["$ref"].as_str();
+    let name = reference.and_then(|reference| reference.rsplit('/').next());
+    match name.and_then(|name| schemas.get(name)) {
+        Some(RefOr::T(Schema::Object(object))) => object.properties.keys().cloned().collect(),
+        _ => Vec::new(),
     }
 }
 

@@ -125,7 +125,9 @@ impl Endpoint {
     /// Calls the handler, unless the request has a body that the handler would ignore.
     fn respond(&self, mut request: Request) -> BoxFuture<'_, Response> {
         match self.operation {
-            Some(operation) if !operation.takes_body && !request.body().is_end_stream() => {
+            Some(operation)
+                if operation.body_fields.is_none() && !request.body().is_end_stream() =>
+            {
                 Box::pin(async move {
                     match body::expect_none(operation, take(request.body_mut())).await {
                         Ok(()) => self.responder.call(request, &self.rest).await,
@@ -250,6 +252,7 @@ fn admit(operation: Option<&Operation>, request: &Request) -> Result<(), Problem
         return Err(Problem::invalid(reason.clone()));
     }
     operation.map_or(Ok(()), |operation| {
+        body::check_head(operation, request)?;
         refuse_useless_key(operation, request.headers())?;
         refuse_ignored(operation, request.headers())
     })

@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 
 use axum::body::{Body, HttpBody};
 use axum::extract::{FromRequest, Request};
-use axum::http::header::CONTENT_TYPE;
+use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue, Method};
 use bytes::Bytes;
 use configuration::item::check_parsed_bytes;
@@ -44,12 +44,13 @@ impl<T: DeserializeOwned + Default, S: Sync> FromRequest<S> for Json<T> {
 
     async fn from_request(request: Request, _: &S) -> Result<Self, Problem> {
         let accepts_null = !replaces_settings(&request);
+        let operation = Operation::from_extensions(request.extensions());
         let text = read_json(request, JSON_BYTES_MAX).await?;
         // Generated clients for Go and Rust write an optional body that is not set as `null`.
         if accepts_null && text.trim_ascii() == b"null" {
             return Ok(Self(T::default()));
         }
-        parse(&text).map(Self)
+        parse(&text, operation).map(Self)
     }
 }
 
@@ -70,11 +71,12 @@ impl<T: DeserializeOwned + Default + Send> FromRequest<Rest> for LargeJson<T> {
         let (caller, _) = identify(&parts, rest)
             .await
             .map_err(Problem::from_read_error)?;
+        let operation = Operation::from_extensions(&parts.extensions);
         let text = read_json(Request::from_parts(parts, body), LARGE_JSON_BYTES_MAX).await?;
         let checked_parse = || {
             // Small objects take a hundred times the memory of their text.
             check_parsed_bytes(json_memory(&text))?;
-            parse(&text).map(Self)
+            parse(&text, operation).map(Self)
         };
         rest.coordinator
             .render(&caller, text.len(), checked_parse)
@@ -92,6 +94,27 @@ pub(crate) async fn read_json(request: Request, bytes_max: usize) -> Result<Byte
         return Err(Problem::new(Kind::UnsupportedMediaType, detail));
     }
     Ok(text)
+}
+
+/// Rejects a body field that was sent as a query parameter, and a compressed body, which we would
+/// otherwise store or parse as it is.
+pub(crate) fn check_head(operation: &Operation, request: &Request) -> Result<(), Problem> {
+    let Some(fields) = &operation.body_fields else {
+        return Ok(());
+    };
+    let encoding = request.headers().get(CONTENT_ENCODING);
+    if encoding.is_some_and(|name| !name.as_bytes().eq_ignore_ascii_case(b"identity")) {
+        let detail = "Content-Encoding isn't supported; send the body uncompressed";
+        return Err(Problem::new(Kind::UnsupportedMediaType, detail));
+    }
+    let pairs = request.uri().query().unwrap_or_default().split('&');
+    let mut names = pairs.filter_map(|pair| pair.split('=').next());
+    match names.find(|name| fields.iter().any(|field| field == name) && !operation.takes(name)) {
+        Some(name) => Err(Problem::invalid(format!(
+            "{name} belongs in the JSON body, not in the URL"
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Rejects a body sent to an operation that doesn't take one, since the caller expects it to have
@@ -246,7 +269,10 @@ pub(crate) fn essence(headers: &HeaderMap) -> String {
 }
 
 /// Parses a JSON body.
-pub(crate) fn parse<T: DeserializeOwned + Default>(bytes: &[u8]) -> Result<T, Problem> {
+fn parse<T: DeserializeOwned + Default>(
+    bytes: &[u8],
+    operation: Option<&Operation>,
+) -> Result<T, Problem> {
     if bytes.is_empty() {
         return Ok(T::default());
     }
@@ -262,10 +288,20 @@ pub(crate) fn parse<T: DeserializeOwned + Default>(bytes: &[u8]) -> Result<T, Pr
             None | Some(Segment::Unknown) => None,
             Some(_) => Some(error.path().to_string()),
         };
-        invalid_json(error.inner(), field)
+        match field {
+            Some(name) if operation.is_some_and(|operation| is_only_in_url(operation, &name)) => {
+                Problem::invalid(format!("{name} belongs in the URL, not in the JSON body"))
+            }
+            field => invalid_json(error.inner(), field),
+        }
     })?;
     json.end().map_err(|error| invalid_json(&error, None))?;
     Ok(parsed)
+}
+
+fn is_only_in_url(operation: &Operation, name: &str) -> bool {
+    let mut fields = operation.body_fields.iter().flatten();
+    operation.takes(name) && !fields.any(|field| field == name)
 }
 
 /// Describes a parse error. `field` is where it occurred, such as `rollout.steps[0].bake`.
@@ -276,6 +312,7 @@ fn invalid_json(error: &serde_json::Error, field: Option<String>) -> Problem {
         _ if text.starts_with("key must be a string") => {
             format!("invalid body: {text}; names and strings need double quotes")
         }
+        Some(field) if text.starts_with(&format!("unknown field `{field}`")) => text,
         Some(field) => format!("invalid field {field:.200}: {text}"),
         None => format!("invalid body: {text}"),
     };

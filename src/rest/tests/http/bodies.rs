@@ -126,6 +126,47 @@ async fn operation_without_a_body_accepts_only_empty_ones() {
 }
 
 #[tokio::test]
+async fn misplaced_field_is_told_where_it_belongs() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let arrival = "/v1/barriers/b/parties/p";
+    for (response, expected) in [
+        (
+            client
+                .post("/v1/locks/a/claims?wait=1s", r#"{"ttl":"1m"}"#)
+                .await,
+            "wait belongs in the JSON body, not in the URL",
+        ),
+        (
+            client
+                .put(&format!("{arrival}?round=2"), r#"{"count":2}"#)
+                .await,
+            "round belongs in the JSON body, not in the URL",
+        ),
+        (
+            client.put(arrival, r#"{"count":2,"wait":"1s"}"#).await,
+            "wait belongs in the URL, not in the JSON body",
+        ),
+    ] {
+        assert_eq!(response.problem(400, "invalid-request")["detail"], expected);
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn compressed_body_is_rejected() {
+    let member = RestMember::start().await;
+    for (encoding, status) in [("gzip", 415), ("identity", 201)] {
+        let headers = [("content-encoding", encoding)];
+        let put = member
+            .client
+            .call(http::Method::PUT, "/v1/kv/a", &headers, "x");
+        assert_eq!(put.await.status, status);
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn optional_fields_accept_null() {
     let member = RestMember::start().await;
     for (operation, fields) in all_fields(member.client).await {
