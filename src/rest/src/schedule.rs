@@ -187,8 +187,9 @@ pub(crate) async fn set(
         .next(now_ms);
     let next_at_ms = next_at_ms.ok_or_else(|| refusal(CronError::Never))?;
     let queue = queue.unwrap_or_else(|| schedule.name.clone());
-    let queue =
-        escape(&Resource::new(schedule.namespace.clone(), ResourceKind::Queues, &queue)?.name);
+    let queue = Resource::new(schedule.namespace.clone(), ResourceKind::Queues, &queue)
+        .map_err(|reason| Problem::invalid_field("queue", reason))?;
+    let queue = escape(&queue.name);
     let spec = Some(ScheduleSpec {
         cron,
         time_zone,

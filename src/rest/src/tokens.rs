@@ -275,7 +275,7 @@ fn lifetime(text: &str) -> Result<Option<Duration>, Problem> {
     match lifetime {
         Some(lifetime) if allowed.contains(&lifetime) => Ok(Some(lifetime)),
         _ => Err(Problem::invalid(format!(
-            "a token expires after 1s to {LIFETIME_DAYS_MAX}d, such as 12h or 30d, or never"
+            "expires_in must be from 1s to {LIFETIME_DAYS_MAX}d, such as 12h or 30d, or never"
         ))),
     }
 }

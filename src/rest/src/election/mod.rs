@@ -180,7 +180,7 @@ fn check_content_type(media_type: String) -> Result<String, Problem> {
         || media_type.chars().any(char::is_control)
     {
         return Err(Problem::invalid(format!(
-            "a content type has 1 to {CONTENT_TYPE_BYTES_MAX} bytes and no control characters"
+            "content_type must be 1 to {CONTENT_TYPE_BYTES_MAX} bytes, without control characters"
         )));
     }
     Ok(media_type)

@@ -178,6 +178,11 @@ impl Problem {
         Self::new(Kind::InvalidRequest, detail)
     }
 
+    /// An invalid request, caused by the value of `field`.
+    pub(crate) fn invalid_field(field: &str, reason: impl std::fmt::Display) -> Self {
+        Self::invalid(format!("invalid field {field}: {reason}"))
+    }
+
     /// Adds a delay before the next try.
     pub(crate) fn retry_after(mut self, delay: Duration) -> Self {
         self.0.retry_after = Some(delay);

@@ -176,7 +176,8 @@ impl<S: Send + Sync> FromRequestParts<S> for PartyPath {
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
         let params = Params::extract(parts, state).await?;
         let party = params.part("party").to_owned();
-        check_name(&party)?;
+        check_name(&party)
+            .map_err(|reason| Problem::invalid(format!("invalid party: {reason}")))?;
         let resource = params.resource()?;
         Ok(Self { resource, party })
     }
