@@ -38,9 +38,13 @@ pub(super) fn rejected(resource: &Resource, sent_count: Option<u32>, refusal: Re
                     "this party hasn't arrived at {name} before, so it must start with round 1; if \
                      it has, the barrier has since expired or been deleted"
                 ),
+                _ if latest_round == round => format!(
+                    "this party has reached round {round} of {name}, which is still closed, so it \
+                     can only repeat that round; to start over, use a new barrier name"
+                ),
                 _ => format!(
-                    "{name} is in round {round} and this party has reached round {latest_round}; \
-                     continue from there, or use a new barrier name for a new run"
+                    "this party has reached round {latest_round} of {name}, so it can only repeat \
+                     that round or arrive in round {round}; to start over, use a new barrier name"
                 ),
             };
             Problem::new(Kind::BarrierMismatch, detail).with(ProblemExtensions {
