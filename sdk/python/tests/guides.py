@@ -3,7 +3,7 @@
 import threading
 from dataclasses import dataclass
 
-from quorate_client import Held, Message, Quorate, WaitTimeout
+from quorate_client import Held, Message, Quorate, Unavailable, WaitTimeout
 
 LONG = 300
 handled = threading.Semaphore(0)
@@ -113,7 +113,7 @@ def coordination(q: Quorate) -> None:
             save_round(number)
             compute()
             training.arrive_and_wait("worker-1", count=2, round=number, wait=600)
-    except WaitTimeout:
+    except (WaitTimeout, Unavailable):
         training.abort("worker-1 gave up")  # so the other worker fails too
         raise
     # end

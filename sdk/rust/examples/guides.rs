@@ -133,7 +133,7 @@ async fn coordination(q: &Quorate) -> Result<()> {
         save_round(round);
         compute();
         let passed = training.arrive_and_wait("worker-1", 2, round, wait).await;
-        if let Err(Error::WaitTimeout(_)) = passed {
+        if let Err(Error::WaitTimeout(_) | Error::Unavailable { .. }) = passed {
             // Make the other worker fail too.
             training.abort("worker-1 gave up").await?;
         }

@@ -1,7 +1,7 @@
 // The code of the guides. sdk/tests/guides runs it, and compares it with the pages.
 
 import { EventEmitter, on, once } from "node:events";
-import { Quorate, WaitTimeout } from "../dist/index.js";
+import { Quorate, Unavailable, WaitTimeout } from "../dist/index.js";
 
 const LONG_MS = 300_000;
 const handlers = new EventEmitter();
@@ -115,7 +115,7 @@ async function coordination(q) {
       await training.arriveAndWait("worker-1", 2, { round, waitMs: 600_000 });
     }
   } catch (error) {
-    if (error instanceof WaitTimeout) {
+    if (error instanceof WaitTimeout || error instanceof Unavailable) {
       await training.abort("worker-1 gave up"); // so the other worker fails too
     }
     throw error;

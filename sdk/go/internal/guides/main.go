@@ -204,7 +204,8 @@ func barriers(ctx context.Context, q *quorate.Client) error {
 		saveRound(round)
 		compute()
 		err := training.ArriveAndWait(ctx, "worker-1", 2, round, 10*time.Minute)
-		if errors.Is(err, quorate.ErrTimeout) {
+		if errors.Is(err, quorate.ErrTimeout) ||
+			errors.Is(err, quorate.ErrUnavailable) {
 			// Abort so the other worker fails too.
 			return errors.Join(err, training.Abort(ctx, "worker-1 gave up"))
 		}

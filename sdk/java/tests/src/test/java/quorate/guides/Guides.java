@@ -13,6 +13,7 @@ import quorate.Held;
 import quorate.HeldLocks;
 import quorate.Message;
 import quorate.Quorate;
+import quorate.UnavailableException;
 import quorate.WaitTimeoutException;
 import quorate.WorkOptions;
 import quorate.Worker;
@@ -152,7 +153,7 @@ final class Guides {
         compute();
         training.arriveAndWait("worker-1", 2, round, Duration.ofMinutes(10));
       }
-    } catch (WaitTimeoutException e) {
+    } catch (WaitTimeoutException | UnavailableException e) {
       training.abort("worker-1 gave up"); // so the other worker fails too
       throw e;
     }
