@@ -13,6 +13,9 @@ impl Quorate {
     /// Releases the live configuration with the changes in a JSON object, and returns the new
     /// version. A null deletes its item. A release that breaks the schema is an
     /// [`Error::Problem`](crate::Error::Problem).
+    ///
+    /// Write durations as text such as `"45s"`. Serde turns a `Duration` into an object, which the
+    /// other SDKs can't read as one.
     pub fn publish(&self, name: &str, changes: Value) -> Publish {
         Publish {
             client: self.clone(),

@@ -5,7 +5,8 @@ import java.util.concurrent.locks.Lock;
 /**
  * A Quorate lock for code that expects a {@link Lock}, such as Spring Integration. Unlike a {@link
  * Held}, it belongs to the thread that acquired it. That thread can acquire it again, and must call
- * {@link #unlock} once for each successful acquisition.
+ * {@link #unlock} once for each successful acquisition. If a thread ends without unlocking, every
+ * other process stays blocked until this client closes.
  *
  * <pre>{@code
  * var lock = quorate.reentrantLock("nightly");
