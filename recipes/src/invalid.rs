@@ -50,13 +50,10 @@ pub enum Invalid {
     /// The command has more parts than allowed.
     #[error("the request has too many changes or conditions; send them in several requests")]
     TooMany,
-    /// A plan has 1 to 64 steps. Each step has a percentage from 1 to 100 or 1 to 64 labels, needs
-    /// at least one acknowledgement, and bakes for at most 30 days. The labels of all steps have at
-    /// most 16 KiB.
+    /// A rollout plan exceeds one of its limits.
     #[error(
-        "a rollout has 1 to 64 steps, each of 1 to 100 percent or of 1 to 64 labels, of at least \
-         one acknowledgement, and of at most 30 days; the labels of all steps together have at \
-         most 16 KiB"
+        "a rollout allows up to 64 canaries of 1 to 256 bytes each, a bake of up to 30 days, and \
+         a timeout between 1ms and 7 days"
     )]
     BadPlan,
     /// Only commands whose outcome is stored can be idempotent.

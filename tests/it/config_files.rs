@@ -76,6 +76,14 @@ impl Site {
             .succeeds();
     }
 
+    /// Starts a client that accepts every release, and waits for its first report.
+    fn connect(&self, name: &str) -> Background {
+        let line = format!("follow --secrets --client {name} true");
+        let client = Background::start(&mut self.config(&line));
+        self.wait_for_report(&format!("{name}, version"));
+        client
+    }
+
     fn rollout(&self) -> Value {
         serde_json::from_str(&self.config("rollout -w json").succeeds()).expect("JSON")
     }
@@ -427,7 +435,7 @@ fn a_program_that_crashes_fails_the_rollout_and_a_stopped_one_does_not() {
     site.apply("pool: 1").succeeds();
     let mut exec = site.config("exec --only POOL --restart --spread 0s -- sh -c");
     exec.arg("printf $POOL >> starts; test $POOL != 0 || exit 9; exec sleep 600");
-    let rollout = ["--steps=100", "--bake=10m"];
+    let rollout = ["--bake=10m"];
     let mut crashing = Background::start(&mut exec);
     site.wait_for_report("version 1 applied");
     wait_until("the start", || site.read("starts") == "1");
@@ -461,9 +469,7 @@ fn a_program_that_stops_working_fails_the_rollout() {
             .arg("touch serves-$POOL; printf $POOL >> starts; exec sleep 600"),
     );
     site.wait_for_report("version 1 applied");
-    site.apply("pool: 2")
-        .args(["--steps=100", "--bake=10m"])
-        .succeeds();
+    site.apply("pool: 2").arg("--bake=10m").succeeds();
     site.wait_for_report("version 2 applied");
     fs::remove_file(site.path("serves-2")).expect("a file");
     site.wait_for_rollout("rolled-back");
@@ -483,7 +489,7 @@ fn waiting_and_new_programs_never_get_a_release_that_has_crashed_another() {
         exec
     };
     let [leaving, _waiting] = ["leaving", "waiting"].map(|name| start(name, "1000000h"));
-    site.apply("pool: 0").arg("--steps=100").succeeds();
+    site.apply("pool: 0").arg("--bake=10m").succeeds();
     drop(leaving);
     assert_eq!(site.rollout()["state"], "running", "it had not taken it");
     site.config("exec --only POOL --restart -- sh -c")
@@ -504,30 +510,52 @@ fn a_program_that_is_stopped_before_it_works_fails_the_rollout() {
             .args(["test $POOL = 1", "sleep", "600"]),
     );
     site.wait_for_report("version 1 applied");
-    site.apply("pool: 0").arg("--steps=100").succeeds();
+    site.apply("pool: 0").arg("--bake=10m").succeeds();
     site.wait_for_report("version 2 applying");
     drop(exec);
     site.wait_for_rollout("rolled-back");
 }
 
 #[test]
-fn an_init_container_and_an_early_sidecar_let_a_rollout_complete() {
+fn sidecar_that_starts_before_its_service_lets_a_rollout_complete() {
     let site = Site::start();
     site.apply("a: 1").succeeds();
-    site.apply("a: 2")
-        .args(["--steps=100", "--bake=0s", "--min-acks=2"])
-        .succeeds();
-    site.config("follow --to out --once").succeeds();
-    assert_eq!(site.read("out/a"), "2");
+    // This client holds the rollout open until the sidecar has joined.
+    let _other = Background::start(
+        site.config("follow --to other --health")
+            .arg("grep -q 1 other/a || test -e serves"),
+    );
+    site.wait_for_report("version 1 applied");
+    site.apply("a: 2").arg("--bake=0s").succeeds();
     let _sidecar = Background::start(
         site.config("follow --to out --client early -- sh -c")
             .arg("printf . >> reloads; test -e serves"),
     );
     wait_until("a retry", || site.read("reloads").len() > 1);
-    site.wait_for_report("version 2 applying");
+    site.wait_for_report("early, version 2 applying");
     site.write("serves", "");
-    let _other = Background::start(&mut site.config("follow --client other true"));
     site.wait_for_rollout("completed");
+}
+
+#[test]
+fn canary_flag_starts_a_rollout_that_a_rollback_can_replace() {
+    let site = Site::start();
+    site.config("set a=1").succeeds();
+    let _clients = ["web-1", "web-10"].map(|name| site.connect(name));
+    for line in [
+        "set a=2 --canary web-1,wbe-*",
+        "set a=2 --canary wbe-* --dry-run",
+    ] {
+        site.config(line).fails_with(r#""wbe-*" doesn't match"#);
+    }
+    let started = site.config("set a=2 --canary web-1 --bake 10m").succeeds();
+    let expected = "version 2 in namespace default\na: 1 -> 2\nversion 2, running, stage canary, ";
+    assert!(started.starts_with(expected), "{started}");
+    site.wait_for_report("web-1, version 2 applied\nweb-10, version 1 applied\n");
+    assert_eq!(
+        site.config("rollback 1 --abort-rollout").succeeds(),
+        "version 3 in namespace default\n"
+    );
 }
 
 #[test]
@@ -563,8 +591,8 @@ fn a_withdrawn_secret_leaves_the_live_value_clear() {
     let site = Site::start();
     site.write("pin", "2");
     site.apply("pin: 1").succeeds();
-    site.config("apply --secret pin=@pin --steps 100 --min-acks 1")
-        .succeeds();
+    let _client = site.connect("web");
+    site.config("apply --secret pin=@pin --bake 10m").succeeds();
     site.config("rollout abort").succeeds();
     site.config("set a=1").succeeds();
     site.apply("pin: 1\na: 2").succeeds();
@@ -577,7 +605,9 @@ fn a_withdrawn_secret_leaves_the_live_value_clear() {
 #[test]
 fn a_rollback_does_not_guess_its_version_after_a_rollout() {
     let site = Site::start();
-    for line in ["set a=1", "set a=2", "set a=3 --steps 100 --min-acks 1"] {
+    site.config("set a=1").succeeds();
+    let _client = site.connect("web");
+    for line in ["set a=2", "set a=3 --bake 10m"] {
         site.config(line).succeeds();
     }
     for line in ["rollback", "rollback --abort-rollout"] {
@@ -635,9 +665,19 @@ fn one_command_gives_all_sets_a_new_key_and_names_the_rest() {
     let sets = ["shop/prod", "ledger/prod --ns pay", "shop/new"];
     fs::write(folder.join("pin"), "swordfish").expect("a file");
     let server = start(&["01"]);
-    for (set, steps) in sets.iter().zip(["", "", " --steps=100 --min-acks=1"]) {
-        config(&server, &format!("set {set} --secret pin=@pin{steps}")).succeeds();
+    config(&server, "set shop/new a=1").succeeds();
+    // The long spread keeps this client from taking the release, so the rollout stays open.
+    let line = "exec shop/new --only A --restart --spread 1000000h sleep 600";
+    let client = Background::start(&mut config(&server, line));
+    wait_until("a report", || {
+        config(&server, "clients shop/new")
+            .succeeds()
+            .contains("applied")
+    });
+    for (set, bake) in sets.iter().zip(["", "", " --bake=10m"]) {
+        config(&server, &format!("set {set} --secret pin=@pin{bake}")).succeeds();
     }
+    drop(client);
     server.kill();
 
     let server = start(&["02", "01"]);
@@ -652,7 +692,7 @@ fn one_command_gives_all_sets_a_new_key_and_names_the_rest() {
     config(&server, "rollout shop/new promote").succeeds();
     assert_eq!(
         config(&server, "reencrypt").succeeds(),
-        "shop/new in default: published as version 2\n\
+        "shop/new in default: published as version 3\n\
          No configuration in any namespace needs an old key\n"
     );
     server.kill();

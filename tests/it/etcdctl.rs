@@ -423,8 +423,6 @@ fn a_raw_lock_has_etcdctls_key_and_no_session_record() {
 }
 
 fn configurations_of_the_command_line(quorate: &mut dyn FnMut(&[&str], &str) -> String) {
-    let running = "version 4, running, step 1 of 2, 0 applied, 0 failed\nStep 1 waits, because \
-        it selects 0 of the connected clients, and needs 1.";
     for (words, input, output) in [
         (
             &[
@@ -463,25 +461,6 @@ fn configurations_of_the_command_line(quorate: &mut dyn FnMut(&[&str], &str) -> 
             "version 3 in namespace default\ncolour: none -> \"red\"",
         ),
         (&["get", "shop/prod", "colour"], "", "red"),
-        (
-            &[
-                "set",
-                "shop/prod",
-                "colour=blue",
-                "--steps",
-                "50,100",
-                "--min-acks=1",
-            ],
-            "",
-            &format!("version 4 in namespace default\ncolour: \"red\" -> \"blue\"\n{running}"),
-        ),
-        (&["rollout", "shop/prod"], "", running),
-        (&["get", "shop/prod", "colour"], "", "red"),
-        (
-            &["rollback", "shop/prod", "1", "--abort-rollout"],
-            "",
-            "version 5 in namespace default",
-        ),
     ] {
         assert_eq!(
             quorate(&[&["config"], words].concat(), input),

@@ -187,7 +187,12 @@ async fn a_close_finishes_the_first_health_check_of_dropped_settings() {
     with_member(async |member| {
         let (q, operator) = (member.client(), member.client());
         operator.publish("shop/prod", json!({ "a": 1 })).await?;
-        let plan = json!({ "steps": [{ "percent": 100, "min_acks": 1, "bake": "1h" }] });
+        let _other = operator.config::<Value>("shop/prod").await?;
+        let poller = testkit::Poller::start();
+        while get(&operator, "configs/shop/prod/clients").await?["items"] == json!([]) {
+            poller.wait("the first report").await;
+        }
+        let plan = json!({ "bake": "1h" });
         let release = operator.publish("shop/prod", json!({ "a": 2 }));
         release.rollout(plan).await?;
         let client = q.clone();

@@ -19,20 +19,14 @@ const SET: &str = "/v1/configs/bench/prod";
 /// Measures reports of this number of clients, each with its own session.
 pub(super) async fn run(server: &Server, plan: &Plan, clients: usize) -> Result<Sample, Failure> {
     let mut rest = Rest::open(&server.endpoint()).await?;
-    // No bake begins, because each changed report would make it begin again.
-    let rollout = json!({"steps": [{"percent": 100, "min_acks": clients + 1, "bake": "1h"}]});
-    for release in [
-        json!({"changes": {}}),
-        json!({"changes": {}, "rollout": rollout}),
-    ] {
-        send(
-            &mut rest,
-            Method::POST,
-            &format!("{SET}/releases"),
-            Some(release),
-        )
-        .await?;
-    }
+    let releases = format!("{SET}/releases");
+    send(
+        &mut rest,
+        Method::POST,
+        &releases,
+        Some(json!({"changes": {}})),
+    )
+    .await?;
     let mut starting = JoinSet::new();
     for endpoint in server.endpoints().iter().cycle().take(CONNECTIONS) {
         starting.spawn(Reporter::start(
@@ -45,6 +39,10 @@ pub(super) async fn run(server: &Server, plan: &Plan, clients: usize) -> Result<
         .await
         .into_iter()
         .collect::<Result<_, _>>()?;
+    // Without `allow_restarts`, the changing reports would keep restarting the bake.
+    let release = json!({"changes": {}, "rollout": {"bake": "1h", "allow_restarts": true}});
+    let mut rest = Rest::open(&server.endpoint()).await?;
+    send(&mut rest, Method::POST, &releases, Some(release)).await?;
     let load = drive(reporters, || server.usage(), plan.window).await?;
     let mut rest = Rest::open(&server.endpoint()).await?;
     let rollout = send(&mut rest, Method::GET, &format!("{SET}/rollout"), None).await?;
@@ -94,11 +92,15 @@ impl Reporter {
 impl Operation for Reporter {
     async fn call(&mut self) -> Result<(), Failure> {
         let session = &self.sessions[self.sent % self.sessions.len()];
-        // Each client alternates between two labels, because a repeated report writes nothing.
-        let labels = json!({"zone": (self.sent / self.sessions.len() % 2).to_string()});
+        let round = self.sent / self.sessions.len();
         self.sent += 1;
-        let report =
-            json!({"session": session, "version": 2, "status": "applied", "labels": labels});
+        let report = json!({
+            "session": session,
+            "version": if round == 0 { 1 } else { 2 },
+            "status": "applied",
+            // Something has to change each round, because a repeated report writes nothing.
+            "has_health_check": round.is_multiple_of(2),
+        });
         let path = format!("{SET}/clients/{session}");
         send(&mut self.rest, Method::PUT, &path, Some(report))
             .await

@@ -91,29 +91,20 @@ fn expect() -> impl Strategy<Value = Expect> {
 }
 
 fn plan() -> impl Strategy<Value = Plan> {
-    let labels = proptest::collection::btree_map("[a-z]{0,3}", "[a-zü]{0,3}", 0..3);
-    let scope = prop_oneof![
-        any::<u32>().prop_map(Scope::Percent),
-        labels.prop_map(Scope::Selector)
-    ];
     let max_failures = prop_oneof![
         any::<u32>().prop_map(MaxFailures::Count),
         any::<u32>().prop_map(MaxFailures::Percent)
     ];
-    let step = (scope, any::<Option<u32>>(), any::<[u32; 2]>(), max_failures);
-    let step = step.prop_map(
-        |(scope, min_acks, [bake_ms, timeout_ms], max_failures)| Step {
-            scope,
-            min_acks,
+    let canaries = vec("[a-zü*]{0,3}", 0..3);
+    (canaries, any::<[u32; 2]>(), max_failures, any::<bool>()).prop_map(
+        |(canaries, [bake_ms, timeout_ms], max_failures, allow_restarts)| Plan {
+            canaries,
             bake_ms,
             timeout_ms,
             max_failures,
+            allow_restarts,
         },
-    );
-    (vec(step, 0..3), any::<bool>()).prop_map(|(steps, allow_restarts)| Plan {
-        steps,
-        allow_restarts,
-    })
+    )
 }
 
 fn version() -> impl Strategy<Value = u64> {

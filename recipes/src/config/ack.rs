@@ -33,7 +33,7 @@ pub struct Acknowledge {
     pub lease: LeaseId,
     /// The release.
     pub version: u64,
-    /// The report in JSON, with `version`, `status` and `labels`.
+    /// The report in JSON, with at least `version` and `status`.
     pub value: Bytes,
 }
 
@@ -159,14 +159,12 @@ impl Acknowledge {
     ) -> Result<(), L::Fault> {
         let Self { set, client, .. } = self;
         let now = ledger.revision();
-        if let Some((previous, since)) = previous
-            && let Some(previous) = participant(&rollout, set, client, &previous, since)
-        {
+        if let Some((previous, since)) = previous {
+            let previous = participant(&rollout, client, &previous, since);
             rollout.tally.remove(previous);
         }
-        if let Some(present) = participant(&rollout, set, client, report, now) {
-            rollout.tally.add(present);
-        }
+        let present = participant(&rollout, client, report, now);
+        rollout.tally.add(present);
         let key = below(&acks_prefix(set, rollout.version), client);
         let is_first_failure = report.progress(rollout.version) == Some(Progress::Failed)
             && ledger.get(&key)?.is_none();

@@ -58,10 +58,10 @@ impl EndWait {
         };
         match self.kind {
             TimerKind::Bake => {
-                // Count the reports again before the step passes. The counters are updated one
+                // Count the reports again before the stage passes. The counters are updated one
                 // report at a time, so they still include a report whose key a client has deleted
                 // directly.
-                if let Some(fleet) = Fleet::read(ledger, &self.set, rollout.plan.steps.len())? {
+                if let Some(fleet) = Fleet::read(ledger, &self.set)? {
                     fleet.count(&mut rollout);
                 }
                 rollout.end_bake(ledger.revision());

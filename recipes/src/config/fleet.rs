@@ -5,7 +5,7 @@ use model::{KeyRange, KeyValue, Revision};
 
 use super::keys::below;
 use super::part;
-use super::plan::first_step;
+use super::plan::Stage;
 use super::report::Report;
 use super::rollout::Rollout;
 use super::tally::Participant;
@@ -20,9 +20,6 @@ const REPORTS_BYTES_MAX: usize = 64 << 20;
 /// Maximum work to count them, in bytes of parsed JSON. Other commands wait meanwhile.
 const COUNT_WORK_MAX: usize = 256 << 20;
 
-/// Number of steps that take as long to match against a report as the report takes to parse.
-const STEPS_PER_PARSE: usize = 8;
-
 /// The reports of all live clients of a set.
 pub(super) struct Fleet<'a> {
     set: &'a [u8],
@@ -30,17 +27,12 @@ pub(super) struct Fleet<'a> {
 }
 
 impl<'a> Fleet<'a> {
-    /// Reads the reports for a plan with this many steps; `None` if they are too large.
-    pub(super) fn read<L: Ledger>(
-        ledger: &L,
-        set: &'a [u8],
-        steps: usize,
-    ) -> Result<Option<Self>, L::Fault> {
+    /// Reads the reports; `None` if they are too large.
+    pub(super) fn read<L: Ledger>(ledger: &L, set: &'a [u8]) -> Result<Option<Self>, L::Fault> {
         let folder = KeyRange::prefix(below(set, part::CLIENTS));
         let mut reports = ledger.read(&folder, CLIENTS_MAX + 1, REPORTS_BYTES_MAX)?;
         let bytes: usize = reports.iter().map(|kv| kv.value.len()).sum();
-        let parsed: usize = reports.iter().map(|kv| json_memory(&kv.value)).sum();
-        let work = parsed.saturating_mul(steps.div_ceil(STEPS_PER_PARSE));
+        let work: usize = reports.iter().map(|kv| json_memory(&kv.value)).sum();
         if reports.len() > CLIENTS_MAX || bytes > REPORTS_BYTES_MAX || work > COUNT_WORK_MAX {
             return Ok(None);
         }
@@ -56,36 +48,29 @@ impl<'a> Fleet<'a> {
 
     /// Sets the rollout's numbers of live clients.
     pub(super) fn count(&self, rollout: &mut Rollout) {
-        rollout.tally.clear_live(rollout.plan.steps.len());
+        rollout.tally.clear_live();
         for (name, kv) in self.names().zip(&self.reports) {
-            if let Some(report) = Report::parse(&kv.value)
-                && let Some(client) = participant(rollout, self.set, name, &report, kv.mod_revision)
-            {
+            if let Some(report) = Report::parse(&kv.value) {
+                let client = participant(rollout, name, &report, kv.mod_revision);
                 rollout.tally.add(client);
             }
         }
     }
 }
 
-/// The client with a report that was written at `since`. `None` if no step selects it.
+/// Classifies a client by its latest report, which was written at revision `since`.
 pub(super) fn participant(
     rollout: &Rollout,
-    set: &[u8],
     client: &[u8],
     report: &Report,
     since: Revision,
-) -> Option<Participant> {
+) -> Participant {
     let progress = report.progress(rollout.version);
-    // A client that reports the release already has it, so it counts as selected from the first
-    // step on, even if its labels have changed and no step would select it now.
-    let step = if progress.is_some() {
-        0
-    } else {
-        first_step(&rollout.plan.steps, set, client, &report.labels)?
-    };
-    Some(Participant {
-        step,
+    Participant {
+        // A client that reports on the release has it, whatever name it used to read it. Counting
+        // it here keeps the number of results from exceeding the number of selected clients.
+        is_canary: progress.is_some() || rollout.plan.selects(Stage::Canary, client),
         progress,
         since: since.get(),
-    })
+    }
 }

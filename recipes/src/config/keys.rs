@@ -15,7 +15,7 @@ pub const ITEMS_MAX: usize = 10_000;
 /// Prefix of the keys of all timers; the set's or the schedule's key follows.
 pub const TIMERS: &[u8] = b"/_timers";
 
-/// Suffix of the timer for the timeout of a step.
+/// Suffix of the timer for the timeout of a stage.
 pub(super) const TIMEOUT: &[u8] = b"timeout";
 
 /// The prefix of all sets of a namespace.
@@ -119,7 +119,7 @@ pub(crate) fn timer_key(of: &[u8]) -> Bytes {
     [TIMERS, of].concat().into()
 }
 
-/// The key of the timer for the timeout of a step in `set`.
+/// The key of the timer for the timeout of a stage in `set`.
 pub(crate) fn timeout_key(set: &[u8]) -> Bytes {
     [TIMERS, set, TIMEOUT].concat().into()
 }

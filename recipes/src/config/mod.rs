@@ -11,7 +11,7 @@
 //! <set>acks/<16 digits>/<client>    a client's failure in that rollout: `failed[: error]` or `lost`
 //! <set>clients/<client>             the last report of a client, while its session lives
 //! /_timers<set>                     the bake time for which a rollout waits, if it does
-//! /_timers<set>timeout              the timeout of the rollout's current step
+//! /_timers<set>timeout              the timeout of the rollout's current stage
 //! ```
 //!
 //! - A release is a key, not a revision of other keys, so compaction does not affect it. Its number
@@ -53,7 +53,8 @@ pub use keys::{
 };
 pub(crate) use keys::{timeout_key, timer_key};
 pub use plan::{
-    BAKE_MS_MAX, MaxFailures, Plan, STEPS_MAX, Scope, Step, TIMEOUT_MS_MAX, first_step,
+    BAKE_MS_MAX, CANARIES_MAX, CANARY_BYTES_MAX, MaxFailures, MissingClients, Plan, Stage,
+    TIMEOUT_MS_MAX, base_name,
 };
 pub use publish::{Publish, PublishOutcome, ReleaseLimit};
 pub use report::{Progress, REPORT_BOUND, Report};

@@ -1,153 +1,134 @@
-//! The plan of a rollout, and the clients that its steps select: by their labels, or by a hash of
-//! their names. The log counts clients by the same rule by which members serve them.
-
-use std::collections::BTreeMap;
+//! Describes who gets a release first, and how long each stage of its rollout lasts.
+//!
+//! The state machine counts canaries with the same rule that members use to serve them, so every
+//! version of the server has to match names the same way.
 
 use model::wire;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 
 use crate::invalid::Invalid;
 
-/// Maximum number of a plan's steps.
-pub const STEPS_MAX: usize = 64;
+/// Maximum number of canary patterns in a plan.
+pub const CANARIES_MAX: usize = 64;
 
-/// Longest bake time of a step in milliseconds: 30 days.
+/// Maximum length of a canary pattern in bytes, enough for any host name. Plans have to stay small
+/// because every client report rewrites the rollout record.
+pub const CANARY_BYTES_MAX: usize = 256;
+
+/// Maximum bake time in milliseconds (30 days).
 pub const BAKE_MS_MAX: u32 = 30 * 24 * 3_600_000;
 
-/// Longest timeout of a step in milliseconds: 7 days.
+/// Maximum stage timeout in milliseconds (7 days).
 pub const TIMEOUT_MS_MAX: u32 = 7 * 24 * 3_600_000;
 
-/// Maximum number of a step's labels.
-const LABELS_MAX: usize = 64;
-
-/// Maximum size of all selectors of a plan in bytes. It is small, because each report of a client
-/// rewrites the rollout with its plan, and members with followers parse it again.
-const SELECTORS_BYTES_MAX: usize = 16 * 1024;
-
-/// Size of a label in a selector, beside its name and its value.
-const LABEL_BYTES: usize = 8;
-
-/// Plan of a rollout.
+/// A rollout's settings, which apply to both of its stages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// The steps in order; each adds its clients to those of the earlier ones. If no step reaches
-    /// all clients, the rollout is ready after the last one, and waits for an operator.
-    pub steps: Vec<Step>,
-    /// Whether a bake continues although its sessions are replaced. A recycled worker looks exactly
-    /// like one that a probe restarts because the release hangs it, so the publisher must decide.
+    /// The clients that get the release first. Each pattern is a client name, or a prefix followed
+    /// by `*`. If the list is empty, the rollout skips the canary stage.
+    pub canaries: Vec<String>,
+    /// How long the same sessions must run the release in each stage, in milliseconds.
+    pub bake_ms: u32,
+    /// How long a stage may take on top of twice its bake, in milliseconds. At least 1.
+    pub timeout_ms: u32,
+    /// How many clients may fail, across both stages, before the release is rolled back.
+    pub max_failures: MaxFailures,
+    /// Whether a bake keeps going when its sessions are replaced. A recycled worker looks exactly
+    /// like one that a liveness probe restarted, so only the publisher can decide this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_restarts: bool,
 }
 
 wire!(Plan {
-    allow_restarts,
-    steps
-});
-
-/// A step of a rollout.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Step {
-    /// Clients that get the release with this step.
-    #[serde(flatten)]
-    pub scope: Scope,
-    /// Number of live clients, over all steps, that must run the release before the next step
-    /// begins; at least 1. `None` follows the number of selected clients.
-    pub min_acks: Option<u32>,
-    /// Time in milliseconds for which the same sessions must run the release.
-    pub bake_ms: u32,
-    /// Time in milliseconds that the step may take in addition to twice its bake; at least 1.
-    pub timeout_ms: u32,
-    /// The failures, over all steps, above which the rollout is rolled back.
-    pub max_failures: MaxFailures,
-}
-
-wire!(Step {
-    scope,
-    min_acks,
+    canaries,
     bake_ms,
     timeout_ms,
-    max_failures
+    max_failures,
+    allow_restarts
 });
 
-/// The failures that a step tolerates.
+/// Which clients a rollout has reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Stage {
+    /// Only the canaries get the release.
+    Canary,
+    /// Every named client gets the release, but it can still be rolled back.
+    All,
+}
+
+/// How many failed clients a rollout tolerates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MaxFailures {
-    /// This number of clients.
+    /// A fixed number of clients.
     Count(u32),
-    /// This percentage of the most clients that the rollout has selected at one time.
+    /// A percentage of the most clients that the rollout has selected at one time.
     Percent(u32),
 }
 
 wire! { MaxFailures: 0 count => Count(count), 1 percent => Percent(percent) }
 
-/// Clients of a step.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Scope {
-    /// This percentage of the clients, from 1 to 100; always the same ones.
-    Percent(u32),
-    /// Clients with all these labels; at least one label.
-    Selector(BTreeMap<String, String>),
+/// Why a rollout can't start with the clients that are connected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MissingClients {
+    /// No client is reporting at all.
+    All,
+    /// No client matches this canary pattern.
+    Canary(String),
 }
-
-wire! { Scope: 0 percent => Percent(percent), 1 labels => Selector(labels) }
 
 impl Plan {
-    pub(crate) fn check(&self) -> Result<(), Invalid> {
-        let fits = |step: &Step| {
-            let scope = match &step.scope {
-                Scope::Percent(percent) => (1..=100).contains(percent),
-                Scope::Selector(labels) => (1..=LABELS_MAX).contains(&labels.len()),
-            };
-            scope
-                && step.min_acks != Some(0)
-                && step.bake_ms <= BAKE_MS_MAX
-                && (1..=TIMEOUT_MS_MAX).contains(&step.timeout_ms)
-        };
-        let size = |step: &Step| match &step.scope {
-            Scope::Percent(_) => 0,
-            Scope::Selector(labels) => labels
-                .iter()
-                .map(|(name, value)| LABEL_BYTES + name.len() + value.len())
-                .sum(),
-        };
-        let is_small = self.steps.iter().map(size).sum::<usize>() <= SELECTORS_BYTES_MAX;
-        let is_plan =
-            (1..=STEPS_MAX).contains(&self.steps.len()) && is_small && self.steps.iter().all(fits);
-        if is_plan {
-            Ok(())
-        } else {
-            Err(Invalid::BadPlan)
-        }
+    /// Whether `client` gets the release during `stage`.
+    #[must_use]
+    pub fn selects(&self, stage: Stage, client: &[u8]) -> bool {
+        let name = base_name(client);
+        stage == Stage::All || self.canaries.iter().any(|pattern| matches(pattern, name))
     }
 
-    /// Raises the percentages of the steps without `min_acks` until they select one of `clients`.
-    /// In a small fleet, ten percent can be no client at all, and the step would wait for a report
-    /// until its timeout.
-    pub(super) fn fit<'c>(&mut self, set: &[u8], clients: impl Iterator<Item = &'c [u8]>) {
-        let lowest = clients.map(|client| percentile(set, client)).min();
-        for step in &mut self.steps {
-            if let (Scope::Percent(percent), None) = (&mut step.scope, step.min_acks) {
-                *percent = lowest.unwrap_or(0).max(*percent);
+    /// Checks that each stage, and each canary pattern, selects at least one of `clients`.
+    ///
+    /// # Errors
+    ///
+    /// Returns the first gap. The publisher should fix the pattern or start the missing client.
+    pub fn check_clients<'c>(
+        &self,
+        clients: impl Iterator<Item = &'c [u8]>,
+    ) -> Result<(), MissingClients> {
+        let names: Vec<_> = clients.map(base_name).collect();
+        if names.is_empty() {
+            return Err(MissingClients::All);
+        }
+        for pattern in &self.canaries {
+            if !names.iter().any(|name| matches(pattern, name)) {
+                return Err(MissingClients::Canary(pattern.clone()));
             }
         }
+        Ok(())
     }
 
-    pub(super) fn reaches_all(&self) -> bool {
-        self.steps
-            .iter()
-            .any(|step| step.scope == Scope::Percent(100))
-    }
-}
-
-impl Step {
-    /// Time in milliseconds after which the step has failed. It has room for two bakes, because a
-    /// deployment can make a bake begin again just before its end.
+    /// How long a stage may last before it fails, in milliseconds. There's room for two bakes,
+    /// because a deployment can restart a bake just before it would have finished.
     #[must_use]
     pub fn deadline_ms(&self) -> u64 {
         u64::from(self.timeout_ms) + 2 * u64::from(self.bake_ms)
+    }
+
+    pub(crate) fn check(&self) -> Result<(), Invalid> {
+        let fits = |pattern: &String| (1..=CANARY_BYTES_MAX).contains(&pattern.len());
+        let is_valid = self.canaries.len() <= CANARIES_MAX
+            && self.canaries.iter().all(fits)
+            && self.bake_ms <= BAKE_MS_MAX
+            && (1..=TIMEOUT_MS_MAX).contains(&self.timeout_ms);
+        is_valid.then_some(()).ok_or(Invalid::BadPlan)
+    }
+
+    pub(super) const fn first_stage(&self) -> Stage {
+        if self.canaries.is_empty() {
+            Stage::All
+        } else {
+            Stage::Canary
+        }
     }
 }
 
@@ -163,43 +144,10 @@ impl MaxFailures {
     }
 }
 
-/// The index of the first of `steps` that selects a client of `set`; `None` if none does.
+/// Turns `web~2` into `web`. A client adds that suffix when it finds its name taken, which can
+/// happen after it has received the release, so the suffix mustn't affect whether it's a canary.
 #[must_use]
-pub fn first_step(
-    steps: &[Step],
-    set: &[u8],
-    client: &[u8],
-    labels: &BTreeMap<String, String>,
-) -> Option<usize> {
-    let percentile = percentile(set, client);
-    steps.iter().position(|step| match &step.scope {
-        Scope::Percent(percent) => percentile <= *percent,
-        Scope::Selector(wanted) => wanted
-            .iter()
-            .all(|(name, value)| labels.get(name) == Some(value)),
-    })
-}
-
-/// The lowest percentage that selects a client. It is the same for every release of a set. It
-/// differs between sets, so that the first clients are not always the same.
-fn percentile(set: &[u8], client: &[u8]) -> u32 {
-    let digest = Sha256::new()
-        .chain_update(set)
-        .chain_update(without_number(client))
-        .finalize();
-    // The first eight bytes of the hash, as a big-endian number modulo 10,000. Members serve
-    // clients by the rule by which the log counts them, so all versions must compute the same
-    // value.
-    let position = digest
-        .iter()
-        .take(8)
-        .fold(0, |rest, byte| (rest * 256 + u32::from(*byte)) % 10_000);
-    position / 100 + 1
-}
-
-/// Turns `web~2` into `web`. A client whose name is taken reports under such a numbered name, and
-/// must stay in the step that has given it the release.
-fn without_number(mut name: &[u8]) -> &[u8] {
+pub fn base_name(mut name: &[u8]) -> &[u8] {
     while let Some(at) = name.iter().rposition(|byte| !byte.is_ascii_digit())
         && let (own, [b'~', _, ..]) = name.split_at(at)
     {
@@ -208,33 +156,27 @@ fn without_number(mut name: &[u8]) -> &[u8] {
     name
 }
 
+fn matches(pattern: &str, name: &[u8]) -> bool {
+    match pattern.strip_suffix('*') {
+        Some(prefix) => name.starts_with(prefix.as_bytes()),
+        None => name == pattern.as_bytes(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::tests::plan_with;
 
     #[test]
-    fn only_a_numbered_name_shares_the_percentile() {
-        let of = |name: &str| percentile(b"/set/", name.as_bytes());
-        assert_eq!(["web1~2", "web1~13", "web1~2~2"].map(of), [of("web1"); 3]);
-        for name in ["web-2", "web~", "web~a2", "12"] {
-            assert_eq!(without_number(name.as_bytes()), name.as_bytes());
+    fn canaries_match_whole_names_or_prefixes() {
+        let plan = plan_with(&["web-1", "canary-*"]);
+        for name in ["web-1", "web-1~2", "web-1~13~2", "canary-", "canary-x7~2"] {
+            assert!(plan.selects(Stage::Canary, name.as_bytes()), "{name}");
         }
-    }
-
-    #[test]
-    fn a_percentage_selects_that_share_of_the_clients() {
-        let percentiles: Vec<u32> = (0..10_000)
-            .map(|client| format!("web-{client}"))
-            .map(|name| percentile(b"/default/config/shop/prod/", name.as_bytes()))
-            .collect();
-        for (percent, expected) in [
-            (0, 0..1),
-            (5, 400..600),
-            (50, 4700..5300),
-            (100, 10_000..10_001),
-        ] {
-            let selected = percentiles.iter().filter(|own| **own <= percent).count();
-            assert!(expected.contains(&selected), "{percent} %: {selected}");
+        for name in ["web-10", "web-", "web-1~", "web-1~a2", "my-canary-1", "12"] {
+            assert!(!plan.selects(Stage::Canary, name.as_bytes()), "{name}");
+            assert!(plan.selects(Stage::All, name.as_bytes()), "{name}");
         }
     }
 }

@@ -9,7 +9,7 @@ use model::{LeaseId, Right, wire};
 use super::fleet::Fleet;
 use super::item::Content;
 use super::keys::{ITEMS_MAX, about_key, below, check_set, latest, live, release_key};
-use super::plan::Plan;
+use super::plan::{MissingClients, Plan};
 use super::rollout::{Rollout, RolloutState};
 use super::rollout_timer::StoredTimers;
 use super::secrecy::MarkChanges;
@@ -42,7 +42,7 @@ pub struct Publish {
     pub expect: Option<u64>,
     /// Aborts the active rollout if it is of this release.
     pub aborts: Option<u64>,
-    /// The steps by which clients get the release; `None` makes it live at once.
+    /// How to roll the release out. `None` makes it live immediately.
     pub rollout: Option<Plan>,
 }
 
@@ -82,8 +82,8 @@ pub enum PublishOutcome {
     },
     /// Another release is live, or a key has become secret. Nothing was written.
     Outdated,
-    /// No client reports, and the first step has no `min_acks`. Nothing was written.
-    NoClients,
+    /// The rollout needs clients that aren't connected. Nothing was written.
+    NoClients(MissingClients),
     /// The release exceeds a limit. Nothing was written.
     TooLarge(ReleaseLimit),
     /// A rollout is active. Nothing was written.
@@ -165,17 +165,15 @@ impl Publish {
         ledger: &L,
         version: u64,
     ) -> Result<Result<Option<Rollout>, PublishOutcome>, L::Fault> {
-        let Some(mut plan) = self.rollout.clone() else {
+        let Some(plan) = self.rollout.clone() else {
             return Ok(Ok(None));
         };
-        let Some(fleet) = Fleet::read(ledger, &self.set, plan.steps.len())? else {
+        let Some(fleet) = Fleet::read(ledger, &self.set)? else {
             return Ok(Err(PublishOutcome::TooLarge(ReleaseLimit::Clients)));
         };
-        let min_acks = plan.steps.first().and_then(|step| step.min_acks);
-        if min_acks.is_none() && fleet.names().next().is_none() {
-            return Ok(Err(PublishOutcome::NoClients));
+        if let Err(missing) = plan.check_clients(fleet.names()) {
+            return Ok(Err(PublishOutcome::NoClients(missing)));
         }
-        plan.fit(&self.set, fleet.names());
         let mut rollout = Rollout::new(version, self.base, plan);
         fleet.count(&mut rollout);
         rollout.tally.peak = rollout.selected();

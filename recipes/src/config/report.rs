@@ -1,17 +1,15 @@
 //! The report of a client, as the log reads it. Other fields are ignored.
 //!
 //! ```text
-//! clients/<client>    {"version":42,"status":"applied","labels":{"zone":"a"}}
+//! clients/<client>    {"version":42,"status":"applied"}
 //! ```
-
-use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde::Deserialize;
 
 use crate::RecordBound;
 
-/// Bound of a stored report. The largest one has 64 labels and two errors.
+/// Bound of a stored report. The largest one has two error messages.
 pub const REPORT_BOUND: RecordBound = RecordBound {
     bytes: 128 * 1024,
     values: 128,
@@ -34,8 +32,6 @@ pub struct Report {
     pub(super) version: u64,
     status: String,
     pub(super) error: Option<String>,
-    #[serde(default)]
-    pub(super) labels: BTreeMap<String, String>,
     /// Whether the session reported a failure in the rollout before this success. The list of
     /// clients shows that it has recovered, but it can no longer vouch for the release.
     #[serde(default)]

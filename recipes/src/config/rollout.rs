@@ -1,13 +1,13 @@
-//! Rollouts: a release reaches clients in steps, and their reports decide how it continues.
+//! Rollouts: a release goes to the canaries and then to everyone, driven by client reports.
 //!
 //! The state is one key, a JSON document for all to read. It changes in the log entry of a client's
 //! report, of the end of its session, of an operator's command, or of the end of a wait. So all
 //! members compute the same state.
 //!
-//! **A step passes when most of its clients have run the release for the whole bake, and all that
+//! **A stage passes when most of its clients have run the release for the whole bake, and all that
 //! took it have been heard from afterwards. Failures above `max_failures`, or the deadline, roll it
 //! back.** Keepalives are not in the log, so the leader checks the "heard from" before it proposes
-//! the end of a bake. No other command lets a step pass.
+//! the end of a bake. No other command lets a stage pass.
 
 use bytes::Bytes;
 use model::{Event, EventKind, KeyRange, LeaseId, Revision};
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::keys::{acks_prefix, below};
 use super::part;
-use super::plan::{Plan, Step};
+use super::plan::{Plan, Stage};
 use super::rollout_timer::{StoredTimers, Timer, TimerKind};
 use super::tally::{Bake, Tally};
 use crate::{Ledger, RecordBound};
@@ -28,10 +28,10 @@ const FORGOTTEN_MAX: usize = 2;
 /// can write large ones.
 const FORGOTTEN_BYTES_MAX: usize = 1024 * 1024;
 
-/// Maximum size of the fields before a rollout's `step`.
+/// Maximum size of the fields before a rollout's `stage`.
 const HEAD_BYTES_MAX: usize = 128;
 
-/// Bound of a rollout. The largest one has 64 steps with their selectors.
+/// Limits parsing of a stored rollout. A real one has at most 64 canaries and a few dozen fields.
 const ROLLOUT_BOUND: RecordBound = RecordBound {
     bytes: usize::MAX,
     values: 32 * 1024,
@@ -45,23 +45,23 @@ pub enum RolloutState {
     Running,
     /// The release is live now.
     Completed,
-    /// A failed step ended it, so all clients get the live release again.
+    /// A failed stage ended it, so all clients get the live release again.
     RolledBack,
     /// An operator ended it.
     Aborted,
 }
 
-/// The reason why a step failed.
+/// The reason why a stage failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StopCause {
     /// Too many clients failed or were lost.
     Failures,
-    /// The step did not pass in time.
+    /// The stage did not pass in time.
     Timeout,
 }
 
-/// A rollout with its progress. `version` and `state` must stay before `step`, because
+/// A rollout with its progress. `version` and `state` must stay before `stage`, because
 /// `Head::parse` reads the JSON only up to that field.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollout {
@@ -72,13 +72,9 @@ pub struct Rollout {
     pub base: Option<u64>,
     /// Its state.
     pub state: RolloutState,
-    /// The present step, counted from 0.
-    pub step: usize,
-    /// Whether all steps have ended, but none reaches all clients. An operator decides whether the
-    /// others get the release.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_ready: bool,
-    /// Whether a bake of the present step has lost too many of its sessions. It explains a timeout.
+    /// The current stage, or the one in which the rollout ended.
+    pub stage: Stage,
+    /// Whether a bake of the present stage has lost too many of its sessions. It explains a timeout.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_interrupted: bool,
     /// Why it was rolled back.
@@ -106,7 +102,7 @@ impl Head {
     /// Parses only the beginning of a value. Each member calls this for every write of a rollout's
     /// key, and clients can write large values there, so a full parse would be too slow.
     fn parse(value: &[u8]) -> Option<Self> {
-        const NEXT: &[u8] = br#","step":"#;
+        const NEXT: &[u8] = br#","stage":"#;
         let end = value
             .windows(NEXT.len())
             .take(HEAD_BYTES_MAX)
@@ -159,15 +155,14 @@ impl RolloutState {
 }
 
 impl Rollout {
-    /// A rollout at its first step, without clients.
+    /// A rollout at its first stage, without clients.
     #[must_use]
     pub fn new(version: u64, base: Option<u64>, plan: Plan) -> Self {
         Self {
             version,
             base,
             state: RolloutState::Running,
-            step: 0,
-            is_ready: false,
+            stage: plan.first_stage(),
             was_interrupted: false,
             cause: None,
             tally: Box::default(),
@@ -180,45 +175,24 @@ impl Rollout {
     #[must_use]
     pub fn parse(value: &[u8]) -> Option<Self> {
         let rollout: Self = ROLLOUT_BOUND.read(value)?;
-        let is_at_a_step = rollout.step < rollout.plan.steps.len();
-        (rollout.plan.check().is_ok() && is_at_a_step).then_some(rollout)
+        rollout.plan.check().is_ok().then_some(rollout)
     }
 
-    /// The steps whose clients have access to the release.
-    #[must_use]
-    pub fn steps_begun(&self) -> &[Step] {
-        self.plan
-            .steps
-            .get(..=self.step)
-            .filter(|_| self.state.is_active())
-            .unwrap_or_default()
-    }
-
-    /// Number of live clients that the steps so far select.
+    /// Number of connected clients in the current stage.
     #[must_use]
     pub fn selected(&self) -> u32 {
-        let begun = self.tally.by_step.iter().take(self.step + 1);
-        begun.copied().fold(0, u32::saturating_add)
+        match self.stage {
+            Stage::Canary => self.tally.canaries,
+            Stage::All => self.tally.clients,
+        }
     }
 
-    /// Number of clients that must run the release for a bake to begin. The default is nine in ten,
-    /// rounded up and at least 1.
+    /// Number of clients that must run the release before a bake starts: 90% of those that haven't
+    /// failed, rounded up, and at least one.
     #[must_use]
-    pub fn min_acks(&self) -> u32 {
+    pub fn bake_threshold(&self) -> u32 {
         let able = self.able();
-        self.min_acks_or((able - able / 10).max(1))
-    }
-
-    /// Number of clients that must run the release at the end of a bake, even with restarts.
-    #[must_use]
-    pub fn min_survivors(&self) -> u32 {
-        self.min_acks_or(1)
-    }
-
-    /// The present step; `None` only in a rollout that [`Self::parse`] would refuse.
-    #[must_use]
-    pub fn present_step(&self) -> Option<&Step> {
-        self.plan.steps.get(self.step)
+        (able - able / 10).max(1)
     }
 
     pub(crate) fn read<L: Ledger>(ledger: &L, set: &[u8]) -> Result<Option<Self>, L::Fault> {
@@ -294,14 +268,13 @@ impl Rollout {
 
     /// The timer of this kind that it needs, if any.
     pub(super) fn timer(&self, kind: TimerKind) -> Option<Timer> {
-        let step = self.present_step()?;
         let (since, for_ms) = match kind {
-            TimerKind::Bake => (Some(self.tally.bake?.since), step.bake_ms.into()),
-            TimerKind::Timeout => (None, step.deadline_ms()),
+            TimerKind::Bake => (Some(self.tally.bake?.since), self.plan.bake_ms.into()),
+            TimerKind::Timeout => (None, self.plan.deadline_ms()),
         };
-        (self.state.is_active() && !self.is_ready).then_some(Timer {
+        self.state.is_active().then_some(Timer {
             version: self.version,
-            step: self.step,
+            stage: self.stage,
             since,
             for_ms,
         })
@@ -322,14 +295,11 @@ impl Rollout {
             applied,
             ..
         } = *self.tally;
-        if self
-            .present_step()
-            .is_some_and(|step| step.max_failures.is_exceeded(failed, peak))
-        {
+        if self.plan.max_failures.is_exceeded(failed, peak) {
             self.roll_back(StopCause::Failures);
-        } else if !self.is_ready && !self.is_baking() {
+        } else if !self.is_baking() {
             self.was_interrupted |= self.tally.bake.is_some();
-            self.tally.bake = (applied >= self.min_acks()).then_some(Bake {
+            self.tally.bake = (applied >= self.bake_threshold()).then_some(Bake {
                 since: now.get(),
                 sessions: applied,
                 peak: able,
@@ -337,17 +307,14 @@ impl Rollout {
         }
     }
 
-    /// Ends the bake, after the leader has heard from its clients. The step passes if enough of
+    /// Ends the bake, after the leader has heard from its clients. The stage passes if enough of
     /// them are left, and otherwise needs another bake.
     pub(super) fn end_bake(&mut self, now: Revision) {
-        self.was_interrupted = !self.is_baking() || self.tally.applied < self.min_survivors();
+        self.was_interrupted = !self.is_baking() || self.tally.applied == 0;
         if !self.was_interrupted {
-            if self.step + 1 < self.plan.steps.len() {
-                self.step += 1;
-            } else if self.plan.reaches_all() {
-                return self.end(RolloutState::Completed);
-            } else {
-                self.is_ready = true;
+            match self.stage {
+                Stage::Canary => self.stage = Stage::All,
+                Stage::All => return self.end(RolloutState::Completed),
             }
         }
         self.tally.bake = None;
@@ -367,18 +334,13 @@ impl Rollout {
     /// Whether a bake has begun, and still has enough of its original sessions. The majority refers
     /// to the peak, because clients that a release hangs are absent between their restarts.
     fn is_baking(&self) -> bool {
-        self.tally.bake.is_some_and(|bake| {
-            self.plan.allow_restarts || bake.sessions >= self.min_acks_or(bake.peak / 2 + 1)
-        })
+        self.tally
+            .bake
+            .is_some_and(|bake| self.plan.allow_restarts || bake.sessions > bake.peak / 2)
     }
 
     /// The selected clients without those that have failed, for which `max_failures` decides.
     fn able(&self) -> u32 {
         self.selected().saturating_sub(self.tally.refusing)
-    }
-
-    fn min_acks_or(&self, default: u32) -> u32 {
-        let explicit = self.present_step().and_then(|step| step.min_acks);
-        explicit.unwrap_or(default)
     }
 }

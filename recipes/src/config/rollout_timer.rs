@@ -1,8 +1,8 @@
 //! Timers: the times for which rollouts wait.
 //!
 //! ```text
-//! /_timers<set>           {"version":42,"step":1,"since":977,"for_ms":30000}    the bake
-//! /_timers<set>timeout    {"version":42,"step":1,"for_ms":660000}               the whole step
+//! /_timers<set>           {"version":42,"stage":"all","since":977,"for_ms":30000}    the bake
+//! /_timers<set>timeout    {"version":42,"stage":"all","for_ms":660000}               the whole stage
 //! ```
 //!
 //! Recipes have no clock. A waiting rollout writes a timer beside those of all other sets, where
@@ -15,9 +15,10 @@ use model::{KeyValue, LeaseId, wire};
 use serde::{Deserialize, Serialize};
 
 use super::keys::{TIMEOUT, timeout_key, timer_key};
+use super::plan::Stage;
 use crate::{Ledger, RecordBound};
 
-/// A year in milliseconds, which no step reaches. A forged time must not overflow the leader's
+/// A year in milliseconds, which no stage reaches. A forged time must not overflow the leader's
 /// clock.
 const WAIT_MS_MAX: u64 = 365 * 24 * 3_600_000;
 
@@ -26,8 +27,8 @@ const WAIT_MS_MAX: u64 = 365 * 24 * 3_600_000;
 pub struct Timer {
     /// The release.
     pub version: u64,
-    /// The present step of the rollout, counted from 0.
-    pub step: usize,
+    /// The rollout's stage when the timer was set.
+    pub stage: Stage,
     /// The revision at which the bake began, so that a new bake sets the timer again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<i64>,
@@ -38,9 +39,9 @@ pub struct Timer {
 /// The purpose of a rollout's timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimerKind {
-    /// The step can pass after it, once the leader has heard from its clients.
+    /// The stage can pass after it, once the leader has heard from its clients.
     Bake,
-    /// The step has taken too long after it.
+    /// The stage has taken too long after it.
     Timeout,
 }
 

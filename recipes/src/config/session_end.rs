@@ -122,13 +122,8 @@ impl SessionEnd {
         let name = &key[set.len() + part::CLIENTS.len()..];
         let report = self.get(ledger, key)?;
         let client = report.and_then(|kv| {
-            participant(
-                rollout,
-                set,
-                name,
-                &Report::parse(&kv.value)?,
-                kv.mod_revision,
-            )
+            let report = Report::parse(&kv.value)?;
+            Some(participant(rollout, name, &report, kv.mod_revision))
         });
         let Some(client) = client else {
             return Ok(());

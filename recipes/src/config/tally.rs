@@ -18,8 +18,10 @@ const KEPT_ERROR_BYTES_MAX: usize = 1024;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Tally {
-    /// For each step, the live clients that it is the first to select.
-    pub by_step: Vec<u32>,
+    /// Connected clients.
+    pub clients: u32,
+    /// Connected clients that count toward the canary stage.
+    pub canaries: u32,
     /// The most live clients that were selected at one time.
     pub peak: u32,
     /// Live clients that run the release.
@@ -30,7 +32,7 @@ pub struct Tally {
     pub failed: u32,
     /// Those of `failed` that were lost.
     pub lost: u32,
-    /// The bake of the present step, if it is running.
+    /// The bake of the present stage, if it is running.
     pub bake: Option<Bake>,
 }
 
@@ -45,11 +47,10 @@ pub struct Bake {
     pub peak: u32,
 }
 
-/// A live client that the plan selects, now or later.
+/// One connected client's contribution to a [`Tally`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Participant {
-    /// The first step that selects it.
-    pub(super) step: usize,
+    pub(super) is_canary: bool,
     /// `None` if it has not taken the release.
     pub(super) progress: Option<Progress>,
     /// The revision of its report.
@@ -75,9 +76,10 @@ impl Tally {
         self.change(client, -1);
     }
 
-    /// Forgets all live clients of a plan with this many steps.
-    pub(super) fn clear_live(&mut self, steps: usize) {
-        self.by_step = vec![0; steps];
+    /// Resets the counts of connected clients before a recount. Past failures are kept.
+    pub(super) fn clear_live(&mut self) {
+        self.clients = 0;
+        self.canaries = 0;
         self.applied = 0;
         self.refusing = 0;
         if let Some(bake) = &mut self.bake {
@@ -93,8 +95,9 @@ impl Tally {
 
     fn change(&mut self, client: Participant, by: i32) {
         let change = |count: &mut u32| *count = count.saturating_add_signed(by);
-        if let Some(count) = self.by_step.get_mut(client.step) {
-            change(count);
+        change(&mut self.clients);
+        if client.is_canary {
+            change(&mut self.canaries);
         }
         match client.progress {
             Some(Progress::Applied) => {

@@ -105,24 +105,19 @@ pub(super) fn rollout(store: &MemoryLedger) -> Rollout {
     rollout.expect("there is a rollout")
 }
 
-/// A plan with two steps: one acknowledgement for the first, three for the second, one failure
-/// allowed.
-pub(super) fn plan() -> Plan {
-    let step = |percent, min_acks| Step {
-        scope: Scope::Percent(percent),
-        min_acks: Some(min_acks),
+/// A plan that tolerates one failure.
+pub(super) fn plan_with(canaries: &[&str]) -> Plan {
+    Plan {
+        canaries: canaries.iter().map(|name| (*name).to_owned()).collect(),
         bake_ms: 0,
         timeout_ms: 600_000,
         max_failures: MaxFailures::Count(1),
-    };
-    Plan {
-        steps: vec![step(10, 1), step(100, 3)],
         allow_restarts: false,
     }
 }
 
 pub(super) fn to_rollout() -> Publish {
-    release(Some(plan()))
+    release(Some(plan_with(&["canary"])))
 }
 
 /// The bake timer of the set, and the revision at which it was set.
@@ -144,8 +139,14 @@ fn live() -> MemoryLedger {
     live_with(&[])
 }
 
-/// A published set with these items.
+/// A published set with these items, and a client named `canary` that runs them.
 fn live_with(items: &[(&str, &str)]) -> MemoryLedger {
+    let mut store = without_clients(items);
+    ack(&mut store, "canary", 1, AckStatus::Applied);
+    store
+}
+
+fn without_clients(items: &[(&str, &str)]) -> MemoryLedger {
     let mut store = MemoryLedger::default();
     assert!(store.grant(LEASE, 10));
     let first = Publish {
@@ -312,29 +313,18 @@ fn a_release_follows_the_one_that_was_meant() {
 
 #[test]
 fn invalid_commands_are_refused_in_any_state() {
-    let plan_of = |scope, min_acks| Plan {
-        steps: vec![Step {
-            scope,
-            min_acks: Some(min_acks),
-            bake_ms: 0,
-            timeout_ms: 1,
-            max_failures: MaxFailures::Count(0),
-        }],
-        allow_restarts: false,
-    };
-    let mut endless = plan();
-    endless.steps[0].bake_ms = BAKE_MS_MAX + 1;
-    let no_labels = Scope::Selector(std::collections::BTreeMap::new());
     for plan in [
+        plan_with(&[""]),
+        plan_with(&[&"x".repeat(CANARY_BYTES_MAX + 1)]),
+        plan_with(&["x"; CANARIES_MAX + 1]),
         Plan {
-            steps: vec![],
-            allow_restarts: false,
+            bake_ms: BAKE_MS_MAX + 1,
+            ..plan_with(&[])
         },
-        plan_of(Scope::Percent(0), 1),
-        plan_of(Scope::Percent(101), 1),
-        plan_of(Scope::Percent(1), 0),
-        plan_of(no_labels, 1),
-        endless,
+        Plan {
+            timeout_ms: 0,
+            ..plan_with(&[])
+        },
     ] {
         let publish = release(Some(plan));
         assert_eq!(publish.check(), Err(Invalid::BadPlan));

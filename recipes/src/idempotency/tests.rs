@@ -3,7 +3,7 @@
 use model::KeyRange;
 
 use super::*;
-use crate::config::{ControlRollout, Plan, Publish, RolloutAction, Scope, Step};
+use crate::config::{ControlRollout, Plan, Publish, RolloutAction};
 use crate::counter::Increment;
 use crate::election::Campaign;
 use crate::group::Join;
@@ -72,22 +72,20 @@ fn send(delay: Option<OpenSession>) -> Command {
     })
 }
 
-/// A store with a session that holds a claim.
+/// A store with a session, and a configuration client so that rollouts can start.
 fn store() -> MemoryLedger {
     let mut ledger = MemoryLedger::default();
     assert!(ledger.grant(SESSION, 10));
+    ledger.put_all([("s/clients/web".into(), "{}".into(), SESSION)]);
     ledger
 }
 
 fn publish() -> Command {
     let plan = Plan {
-        steps: vec![Step {
-            scope: Scope::Percent(10),
-            min_acks: Some(1),
-            bake_ms: 0,
-            timeout_ms: 1,
-            max_failures: crate::config::MaxFailures::Count(0),
-        }],
+        canaries: vec![],
+        bake_ms: 0,
+        timeout_ms: 1,
+        max_failures: crate::config::MaxFailures::Count(0),
         allow_restarts: false,
     };
     Command::Publish(Publish {

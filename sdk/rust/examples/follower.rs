@@ -16,8 +16,7 @@ struct Shop {
 async fn main() -> Result<(), BoxError> {
     let mut terminate = signal(SignalKind::terminate())?;
     let q = Quorate::builder().name(&env::var("INSTANCE")?).build()?;
-    let labels = [("tier", env::var("TIER")?)];
-    let settings = q.config::<Shop>("shop/prod").client_labels(labels).await?;
+    let settings = q.config::<Shop>("shop/prod").await?;
     let interval = Duration::from_secs(1);
     while timeout(interval, terminate.recv()).await.is_err() {
         let jobs = 1000 / settings.values().pool_size;

@@ -14,7 +14,6 @@ pub mod item;
 pub mod redaction;
 pub mod release;
 pub mod report;
-pub mod rollout;
 pub mod schema;
 pub mod secret;
 pub mod selection;

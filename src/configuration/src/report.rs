@@ -1,7 +1,5 @@
 //! The last report of a client, as a record in the store.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use recipes::config::REPORT_BOUND;
 use serde::{Deserialize, Serialize};
@@ -17,9 +15,6 @@ pub struct Report {
     /// Error message of the client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// The client's labels.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub labels: BTreeMap<String, String>,
     /// Whether the client repeats a health check during a rollout.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_health_check: bool,

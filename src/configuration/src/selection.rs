@@ -1,15 +1,14 @@
 //! Selects the one release that a client gets.
 //!
-//! During a rollout, a client of a step that has begun gets the new release. All other clients get
-//! the live release.
+//! During a rollout, the clients in the current stage get the new release. Everyone else gets the
+//! live one, including readers that don't give a name.
 
 use std::sync::Arc;
 
-use recipes::config::{Rollout, Step, number};
+use recipes::config::{Plan, Rollout, Stage, number};
 use recipes::json_memory;
 
 use crate::report::{Report, Status};
-use crate::rollout::Client;
 use crate::set::ConfigSet;
 
 /// Longest stored rollout that is parsed, in bytes. Each read of a configuration parses the
@@ -22,8 +21,8 @@ const ACTIVE_ROLLOUT_BYTES_MAX: usize = 64 * 1024;
 pub struct Selection {
     /// The set.
     pub set: ConfigSet,
-    /// The client, if it takes part in rollouts.
-    pub client: Option<Client>,
+    /// The client's name, if it takes part in rollouts.
+    pub client: Option<String>,
 }
 
 /// The live release of a set, and that of its rollout. All its clients share them.
@@ -37,7 +36,8 @@ pub struct Pointers {
 #[derive(Debug)]
 struct ActiveRollout {
     version: u64,
-    steps_begun: Vec<Step>,
+    stage: Stage,
+    plan: Plan,
     /// Estimated memory in bytes.
     memory: usize,
 }
@@ -62,12 +62,14 @@ impl Pointers {
 
     /// The number of the selected release; `None` if nothing is published for this client.
     pub fn version(&self, selection: &Selection) -> Option<u64> {
-        self.version_for(&selection.set, selection.client.as_ref())
+        self.version_for(selection.client.as_deref())
     }
 
-    fn version_for(&self, set: &ConfigSet, client: Option<&Client>) -> Option<u64> {
+    fn version_for(&self, client: Option<&str>) -> Option<u64> {
         match (&self.rollout, client) {
-            (Some(rollout), Some(client)) if client.is_selected(set, &rollout.steps_begun) => {
+            (Some(rollout), Some(client))
+                if rollout.plan.selects(rollout.stage, client.as_bytes()) =>
+            {
                 Some(rollout.version)
             }
             _ => self.live,
@@ -75,12 +77,8 @@ impl Pointers {
     }
 
     /// The release that the client `name` should run, unless its last report says that it does.
-    pub fn missing_release(&self, set: &ConfigSet, name: &str, report: &Report) -> Option<u64> {
-        let client = self.rollout.is_some().then(|| Client {
-            name: name.to_owned(),
-            labels: report.labels.clone(),
-        });
-        let expected = self.version_for(set, client.as_ref())?;
+    pub fn missing_release(&self, name: &str, report: &Report) -> Option<u64> {
+        let expected = self.version_for(Some(name))?;
         (report.status != Status::Applied || report.version != expected).then_some(expected)
     }
 
@@ -103,10 +101,11 @@ impl ActiveRollout {
         if value.len() > ACTIVE_ROLLOUT_BYTES_MAX {
             return None;
         }
-        let rollout = Rollout::parse(value).filter(|rollout| !rollout.steps_begun().is_empty())?;
+        let rollout = Rollout::parse(value).filter(|rollout| rollout.state.is_active())?;
         Some(Self {
             version: rollout.version,
-            steps_begun: rollout.steps_begun().to_vec(),
+            stage: rollout.stage,
+            plan: rollout.plan,
             memory: json_memory(value),
         })
     }
@@ -115,7 +114,7 @@ impl ActiveRollout {
 /// Ignores the estimate of the memory, which depends on the counters.
 impl PartialEq for ActiveRollout {
     fn eq(&self, other: &Self) -> bool {
-        self.version == other.version && self.steps_begun == other.steps_begun
+        self.version == other.version && self.stage == other.stage && self.plan == other.plan
     }
 }
 

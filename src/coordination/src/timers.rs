@@ -4,8 +4,8 @@
 //! Timers are replicated ([`Timer`]), and so is the end of a wait: the leader proposes it to its
 //! own log, in the term in which it decided. For a schedule the proposal includes the next due
 //! time. A time of day has come when the clocks of a majority have reached it, so one wrong clock
-//! changes nothing. The times of a rollout's step use the leader's monotonic clock, from when
-//! it saw the timer. A new leader counts from zero, so a step can take longer, but never less.
+//! changes nothing. The times of a rollout stage use the leader's monotonic clock, from when
+//! it saw the timer. A new leader counts from zero, so a stage can take longer, but never less.
 //!
 //! The clock of a single member, or those of a majority, can still be wrong for a while. So the
 //! leader corrects each next time of a schedule that was computed in the future.
@@ -569,7 +569,13 @@ mod tests {
     fn a_bake_time_counts_from_when_its_timer_was_seen() {
         let mut timers = Timers::default();
         let start = Instant::now();
-        let baking = |written| timer("/a/", written, r#"{"version":2,"step":0,"for_ms":1000}"#);
+        let baking = |written| {
+            timer(
+                "/a/",
+                written,
+                r#"{"version":2,"stage":"all","for_ms":1000}"#,
+            )
+        };
         let at = |ms| start + Duration::from_millis(ms);
         timers.set(&baking(5), at(0));
         assert_eq!(check(&mut timers, at(0), 0), (vec![], Some(1000)));
@@ -610,7 +616,7 @@ mod tests {
             timer("/c/", 7, "noon"),
             timer("/ns/schedules/e", 8, r#"{"until_ms":50001,"queue":"q"}"#),
             timer("/ns/locks/e", 8, r#"{"until_ms":1,"queue":"q"}"#),
-            timer("/d", 7, r#"{"version":2,"step":0,"for_ms":1}"#),
+            timer("/d", 7, r#"{"version":2,"stage":"all","for_ms":1}"#),
         ] {
             timers.set(&timer, now);
         }

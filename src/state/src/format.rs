@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! key                                      value
-//! 00                                       "quorate" format:u8 (= 5)                             always there
+//! 00                                       "quorate" format:u8 (= 6)                             always there
 //! 01                                       head                                                  always there
 //! 02                                       membership, opaque                                    if there ever was one
 //! 03                                       (revision:u64 bytes:u64 versions:u64)*                size of the history, see history_bytes.rs
@@ -80,7 +80,7 @@ pub(crate) const LOG_PARTITION: usize = 2;
 /// Key of the record that marks a store as ours.
 pub(crate) const MAGIC_KEY: Bytes = Bytes::from_static(&[0x00]);
 /// That record. Its last byte is the number of the format.
-pub(crate) const MAGIC: Bytes = Bytes::from_static(b"quorate\x05");
+pub(crate) const MAGIC: Bytes = Bytes::from_static(b"quorate\x06");
 /// Key of the head record.
 pub(crate) const HEAD_KEY: Bytes = Bytes::from_static(&[0x01]);
 /// Key of the membership record.

@@ -7,7 +7,7 @@
 //! | bytes | content |
 //! |---|---|
 //! | 0..8 | magic `QUORWAL\n` |
-//! | 8..12 | format number, 6. It rises with each change of this layout, or of the payloads in it |
+//! | 8..12 | format number, 7. It rises with each change of this layout, or of the payloads in it |
 //! | 12..16 | CRC-32C of the header without these four bytes |
 //! | 16..24 | sequence number, as in the name |
 //! | 24..32 | first index, as in the name |
@@ -61,7 +61,7 @@ pub const MAX_BODY: usize = 64 << 20;
 /// Largest payload of an entry, in bytes.
 pub const MAX_PAYLOAD: usize = MAX_BODY - ENTRY_HEADER;
 /// The format number this build reads and writes.
-pub(crate) const FORMAT: u32 = 6;
+pub(crate) const FORMAT: u32 = 7;
 /// Bytes before the first frame.
 pub(crate) const SEGMENT_HEADER: usize = 40;
 /// Bytes before a frame's body.

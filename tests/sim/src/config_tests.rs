@@ -52,15 +52,16 @@ fn each_session_that_a_longer_outage_ends_is_a_failure() {
 #[test]
 fn a_dead_canary_passes_no_bake_whichever_member_fails() {
     for paused in [None, Some(1), Some(2), Some(3)] {
-        let rollout = simulate(async |cluster| lose_a_canary(cluster, 1, 2, paused).await);
+        let rollout = simulate(async |cluster| lose_a_client(cluster, 1, 2, paused).await);
         assert_eq!(rollout["state"], "rolled-back", "{paused:?}: {rollout}");
+        assert_eq!(rollout["stage"], "canary");
     }
 }
 
 #[test]
 fn one_of_twenty_that_dies_late_in_the_last_bake_rolls_back() {
     let rollout =
-        simulate(async |cluster| lose_a_canary(cluster, 20, BAKE_SECONDS - 3, None).await);
+        simulate(async |cluster| lose_a_client(cluster, 20, BAKE_SECONDS - 3, None).await);
     assert_eq!(rollout["state"], "rolled-back", "{rollout}");
     assert_eq!(rollout["lost_clients"], json!(["web0"]));
 }
@@ -85,7 +86,7 @@ fn a_health_check_has_time_to_report_a_failure_from_the_end_of_the_bake() {
 }
 
 #[test]
-fn a_dead_replacement_passes_no_step_that_allows_restarts() {
+fn dead_replacement_fails_a_stage_that_allows_restarts() {
     let rollout = simulate(async |cluster| {
         let operator = begin_short_bake(cluster, true).await;
         let first = start_worker(&operator, "30s").await;
@@ -98,7 +99,7 @@ fn a_dead_replacement_passes_no_step_that_allows_restarts() {
 }
 
 #[test]
-fn recycled_workers_pass_only_a_step_that_allows_restarts() {
+fn recycled_workers_pass_only_with_allow_restarts() {
     for (allow_restarts, detail) in [(true, "is live"), (false, "set allow_restarts")] {
         let rollout = simulate(async |cluster| {
             let operator = begin_short_bake(cluster, allow_restarts).await;
@@ -115,7 +116,7 @@ fn recycled_workers_pass_only_a_step_that_allows_restarts() {
 }
 
 #[test]
-fn a_step_explains_that_it_waits_for_a_client_with_a_long_ttl() {
+fn stage_reports_waiting_for_a_client_with_a_long_ttl() {
     let rollout = simulate(async |cluster| {
         let operator = begin_short_bake(cluster, false).await;
         let worker = start_worker(&operator, "5m").await;
@@ -148,14 +149,31 @@ fn thirty_clients_publish_at_three_members_without_a_retry() {
     assert_eq!(live["values"].as_object().expect("values").len(), 30);
 }
 
-/// Begins a rollout of one step with a bake of 2 s, and returns its operator.
+/// Begins a rollout with no canaries and a bake of 2 s, and returns its operator.
 async fn begin_short_bake(cluster: &Cluster, allow_restarts: bool) -> Client {
     let operator = client(cluster, "operator", Instant::now());
-    let step = json!({"percent": 100, "min_acks": 1, "bake": "2s", "timeout": "45s"});
-    let plan = json!({"steps": [step], "allow_restarts": allow_restarts});
+    let plan = json!({"bake": "2s", "timeout": "45s", "allow_restarts": allow_restarts});
+    begin_rollout(&operator, &plan).await;
+    operator
+}
+
+/// Starts rolling out release 2. The client that this requires leaves again, so that each test can
+/// bring its own.
+async fn begin_rollout(operator: &Client, plan: &Value) {
+    operator
+        .send(&release(&json!({"changes": {}})), &[201])
+        .await;
+    let session = Session::open_with(operator, &json!({})).await;
+    report_applied(operator, "web0", &session.id, 1).await;
     let request = release(&json!({"changes": {}, "rollout": plan}));
     operator.send(&request, &[201]).await;
-    operator
+    session.close().await;
+}
+
+async fn report_applied(client: &Client, name: &str, session: &str, version: u64) {
+    let report = Request::put(&format!("{CONFIG}/clients/{name}"))
+        .json(&json!({"session": session, "version": version, "status": "applied"}));
+    client.send(&report, &[200, 201]).await;
 }
 
 async fn start_worker(client: &Client, ttl: &str) -> Session {
@@ -164,11 +182,11 @@ async fn start_worker(client: &Client, ttl: &str) -> Session {
     session
 }
 
-/// Reports on the first release, with the session's id as the name.
+/// Reports on release 2, with the session's id as the name.
 async fn report(client: &Client, session: &Session, status: &str, has_health_check: bool) {
     let request = Request::put(&format!("{CONFIG}/clients/{}", session.id)).json(&json!({
         "session": session.id,
-        "version": 1,
+        "version": 2,
         "status": status,
         "has_health_check": has_health_check,
     }));
@@ -186,6 +204,7 @@ async fn roll_out_through(cluster: &Cluster, paused: [NodeIndex; 2], seconds: u6
     for number in 0..SERVICES {
         let service = client(cluster, &format!("web{number}"), Instant::now());
         let session = Session::open_with(&service, &json!({})).await;
+        report_applied(&service, &service.name, &session.id, 1).await;
         sessions.push((service, session.id.clone()));
         services.spawn(async move {
             session.run(pending::<()>()).await;
@@ -195,14 +214,11 @@ async fn roll_out_through(cluster: &Cluster, paused: [NodeIndex; 2], seconds: u6
     }
     // A rollout stops counting when it ends, so this one ends only with the last possible failure.
     let bake = format!("{BAKE_SECONDS}s");
-    let step =
-        json!({"percent": 100, "min_acks": SERVICES, "bake": bake, "max_failures": SERVICES - 1});
-    let request = release(&json!({"changes": {}, "rollout": {"steps": [step]}}));
+    let plan = json!({"bake": bake, "max_failures": SERVICES - 1});
+    let request = release(&json!({"changes": {}, "rollout": plan}));
     operator.send(&request, &[201]).await;
     for (service, session) in &sessions {
-        let report = Request::put(&format!("{CONFIG}/clients/{}", service.name))
-            .json(&json!({"session": session, "version": 2, "status": "applied"}));
-        service.send(&report, &[201]).await;
+        report_applied(service, &service.name, session, 2).await;
     }
     let rollout = format!("{CONFIG}/rollout");
     assert_eq!(operator.get(&rollout).await["baking"], true);
@@ -212,24 +228,25 @@ async fn roll_out_through(cluster: &Cluster, paused: [NodeIndex; 2], seconds: u6
     outcome(&operator, |_| {}).await
 }
 
-/// Rolls out a release to `count` canaries, one of which dies `seconds` into the bake. Then the
-/// member `paused` fails for a while. Returns the rollout when it has ended.
-async fn lose_a_canary(
+/// Rolls out a release to `count` clients, one of which dies `seconds` into the bake, and then
+/// freezes the member `paused` for a while. A lone client is a canary. Returns the finished rollout.
+async fn lose_a_client(
     cluster: &Cluster,
     count: usize,
     seconds: u64,
     paused: Option<NodeIndex>,
 ) -> Value {
     let operator = client(cluster, "operator", Instant::now());
-    let step = json!({"percent": 100, "min_acks": 1, "bake": format!("{BAKE_SECONDS}s")});
-    let request = release(&json!({"changes": {}, "rollout": {"steps": [step]}}));
-    operator.send(&request, &[201]).await;
+    let canaries = (count == 1).then_some(["web0"]);
+    begin_rollout(
+        &operator,
+        &json!({"canaries": canaries, "bake": BAKE_SECONDS}),
+    )
+    .await;
     let mut sessions = Vec::new();
     for number in 0..count {
         let session = Session::open_with(&operator.elsewhere(), &json!({})).await;
-        let report = Request::put(&format!("{CONFIG}/clients/web{number}"))
-            .json(&json!({"session": session.id, "version": 1, "status": "applied"}));
-        operator.send(&report, &[201]).await;
+        report_applied(&operator, &format!("web{number}"), &session.id, 2).await;
         sessions.push(session);
     }
     sleep(Duration::from_secs(seconds)).await;
@@ -239,12 +256,12 @@ async fn lose_a_canary(
     }
     let mut was_named = false;
     let ended = outcome(&operator, |running| {
-        was_named |= text(&running["detail"]).contains("(not heard from: web0)");
+        was_named |= text(&running["detail"]).contains("(pending: web0)");
     })
     .await;
     assert!(
         was_named,
-        "the step did not say for whom it waited: {ended}"
+        "the stage did not say for whom it waited: {ended}"
     );
     ended
 }

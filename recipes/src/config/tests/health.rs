@@ -9,21 +9,14 @@ const FOUR: [&str; 4] = ["canary-1", "canary-2", "canary-3", "canary-4"];
 
 /// A rollout of release 2: first to the clients whose names begin with `canary`, then to all.
 fn begin(clients: &[&str], change: impl FnOnce(&mut Plan)) -> MemoryLedger {
-    let mut store = live();
+    let mut store = without_clients(&[]);
     for client in clients {
         run(&mut store, client, 1);
     }
-    let step = |scope| Step {
-        scope,
-        min_acks: None,
-        bake_ms: 30_000,
-        timeout_ms: 600_000,
-        max_failures: MaxFailures::Count(0),
-    };
-    let first = step(Scope::Selector([("canary".into(), "true".into())].into()));
     let mut plan = Plan {
-        steps: vec![first, step(Scope::Percent(100))],
-        allow_restarts: false,
+        bake_ms: 30_000,
+        max_failures: MaxFailures::Count(0),
+        ..plan_with(&["canary*"])
     };
     change(&mut plan);
     publish(&mut store, release(Some(plan)));
@@ -44,9 +37,8 @@ pub(super) fn report_status(store: &mut MemoryLedger, client: &str, version: u64
     let unused = LeaseId::new(100 + store.latest().get());
     let lease = session_of(store, client).map_or(unused, |kv| kv.lease);
     store.grant(lease, 10);
-    let labels = json!({"canary": client.starts_with("canary").to_string()});
     let at_ms = store.latest().get();
-    let report = json!({"version": version, "status": status, "labels": labels, "at_ms": at_ms});
+    let report = json!({"version": version, "status": status, "at_ms": at_ms});
     store.run(Acknowledge {
         set: set(),
         client: client.to_owned().into(),
@@ -80,10 +72,9 @@ pub(super) fn fire(store: &mut MemoryLedger, kind: TimerKind) -> u64 {
 fn assert_rolled_back(store: &MemoryLedger, cause: StopCause) {
     let rollout = rollout(store);
     assert_eq!(
-        (rollout.state, rollout.step, rollout.cause),
-        (RolloutState::RolledBack, 0, Some(cause))
+        (rollout.state, rollout.stage, rollout.cause),
+        (RolloutState::RolledBack, Stage::Canary, Some(cause))
     );
-    assert!(rollout.steps_begun().is_empty(), "nobody gets the release");
     assert_eq!(store.range(&KeyRange::prefix(TIMERS.into())).count(), 0);
 }
 
@@ -109,9 +100,7 @@ fn close_all(store: &mut MemoryLedger, clients: &[&str]) {
 }
 
 fn tolerate_one(plan: &mut Plan) {
-    for step in &mut plan.steps {
-        step.max_failures = MaxFailures::Count(1);
-    }
+    plan.max_failures = MaxFailures::Count(1);
 }
 
 #[test]
@@ -190,22 +179,23 @@ fn allow_restarts_needs_a_client_at_the_end_of_the_bake() {
     run(&mut store, "canary", 2);
     end(&mut store, "canary", LeaseEnd::Closed);
     fire(&mut store, TimerKind::Bake);
-    assert_eq!((rollout(&store).step, timer(&store)), (0, None));
+    assert_eq!(
+        (rollout(&store).stage, timer(&store)),
+        (Stage::Canary, None)
+    );
 }
 
 #[test]
 fn a_bake_begins_again_unless_its_sessions_remain_a_majority() {
     let new = ["canary-5", "canary-6", "canary-7", "canary-8"];
-    for (started, closed, min_acks, continues) in [
-        (3, 0, None, true),
-        (0, 1, None, true),
-        (4, 0, None, false),
-        (0, 2, None, false),
-        (4, 4, None, false),
-        (4, 0, Some(4), true),
-        (0, 1, Some(3), false),
+    for (started, closed, continues) in [
+        (3, 0, true),
+        (0, 1, true),
+        (4, 0, false),
+        (0, 2, false),
+        (4, 4, false),
     ] {
-        let mut store = begin(&FOUR, |plan| plan.steps[0].min_acks = min_acks);
+        let mut store = begin(&FOUR, |_| {});
         run_all(&mut store, &FOUR);
         let bake = timer(&store);
         run_all(&mut store, &new[..started]);
@@ -261,21 +251,19 @@ fn late_duplicates_of_reports_change_nothing() {
 }
 
 #[test]
-fn the_default_of_min_acks_follows_the_live_clients() {
+fn bake_threshold_tracks_connected_canaries() {
     let mut store = begin(&["canary-1", "canary-2", "web"], |_| {});
     run(&mut store, "canary-1", 2);
-    assert_eq!((rollout(&store).min_acks(), timer(&store)), (2, None));
+    assert_eq!((rollout(&store).bake_threshold(), timer(&store)), (2, None));
     end(&mut store, "canary-2", LeaseEnd::Closed);
     assert!(timer(&store).is_some());
     end(&mut store, "canary-1", LeaseEnd::Closed);
-    assert_eq!((rollout(&store).min_acks(), timer(&store)), (1, None));
+    assert_eq!((rollout(&store).bake_threshold(), timer(&store)), (1, None));
 }
 
 #[test]
 fn a_percentage_of_failures_includes_the_lost_clients() {
-    let mut store = begin(&FOUR, |plan| {
-        plan.steps[0].max_failures = MaxFailures::Percent(25)
-    });
+    let mut store = begin(&FOUR, |plan| plan.max_failures = MaxFailures::Percent(25));
     run_all(&mut store, &FOUR);
     end(&mut store, FOUR[0], LeaseEnd::Expired);
     assert!(rollout(&store).state.is_active());
@@ -289,5 +277,67 @@ fn a_deleted_report_passes_no_bake() {
     run(&mut store, "canary", 2);
     store.delete_all(&[below(SET, part::client("canary"))]);
     fire(&mut store, TimerKind::Bake);
-    assert_eq!((rollout(&store).step, timer(&store)), (0, None));
+    assert_eq!(
+        (rollout(&store).stage, timer(&store)),
+        (Stage::Canary, None)
+    );
+}
+
+#[test]
+fn canaries_cannot_vouch_for_the_second_stage() {
+    let mut store = begin(&["canary", "web-1", "web-2"], |_| {});
+    run_all(&mut store, &["canary"]);
+    fire(&mut store, TimerKind::Bake);
+    assert_eq!((rollout(&store).stage, timer(&store)), (Stage::All, None));
+    run_all(&mut store, &["web-1", "web-2"]);
+    assert!(timer(&store).is_some());
+}
+
+#[test]
+fn rollout_survives_a_deployment_that_renames_every_client() {
+    let [old, new] = [["canary-old", "web-old"], ["canary-new", "web-new"]];
+    for (stage, reached) in [(Stage::Canary, 1), (Stage::All, 2)] {
+        for stops_first in [false, true] {
+            let mut store = begin(&old, |_| {});
+            run_all(&mut store, &old[..1]);
+            if stage == Stage::All {
+                fire(&mut store, TimerKind::Bake);
+                run_all(&mut store, &old[1..]);
+            }
+            if stops_first {
+                close_all(&mut store, &old);
+            }
+            run(&mut store, "web-new", 1);
+            run_all(&mut store, &new[..reached]);
+            if !stops_first {
+                close_all(&mut store, &old);
+            }
+            let current = rollout(&store);
+            assert_eq!(
+                (current.stage, current.selected() as usize),
+                (stage, reached)
+            );
+            if stage == Stage::Canary {
+                fire(&mut store, TimerKind::Bake);
+                run_all(&mut store, &new[1..]);
+            }
+            fire(&mut store, TimerKind::Bake);
+            assert_eq!(rollout(&store).state, RolloutState::Completed);
+        }
+    }
+}
+
+#[test]
+fn fix_completes_after_the_only_canary_or_another_client_died() {
+    for dead in ["canary", "web"] {
+        let mut store = begin(&["canary", "web"], |_| {});
+        end(&mut store, dead, LeaseEnd::Expired);
+        run_all(&mut store, &["canary"]);
+        fire(&mut store, TimerKind::Bake);
+        if dead != "web" {
+            run_all(&mut store, &["web"]);
+        }
+        fire(&mut store, TimerKind::Bake);
+        assert_eq!(rollout(&store).state, RolloutState::Completed, "{dead}");
+    }
 }

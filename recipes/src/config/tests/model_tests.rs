@@ -14,7 +14,6 @@ use super::*;
 
 type Name = &'static str;
 
-/// The first step selects the canaries, and the second one all.
 const CLIENTS: &[Name] = &["canary-1", "canary-2", "canary-3", "web"];
 
 #[derive(Clone, Copy, Debug)]
@@ -31,15 +30,15 @@ enum Action {
 
 #[derive(Clone, Copy, Debug)]
 struct Options {
-    min_acks: Option<u32>,
+    has_canaries: bool,
     max_failures: u32,
     allow_restarts: bool,
 }
 
 fn action() -> impl Strategy<Value = Action> {
-    let options = (proptest::option::of(1..3_u32), 0..3_u32, any::<bool>()).prop_map(
-        |(min_acks, max_failures, allow_restarts)| Options {
-            min_acks,
+    let options = (any::<bool>(), 0..3_u32, any::<bool>()).prop_map(
+        |(has_canaries, max_failures, allow_restarts)| Options {
+            has_canaries,
             max_failures,
             allow_restarts,
         },
@@ -64,29 +63,22 @@ fn action() -> impl Strategy<Value = Action> {
 
 impl Options {
     fn plan(self) -> Plan {
-        let canaries = Scope::Selector([("canary".into(), "true".into())].into());
-        let steps = [canaries, Scope::Percent(100)].map(|scope| Step {
-            scope,
-            min_acks: self.min_acks,
-            bake_ms: 0,
-            timeout_ms: 1,
-            max_failures: MaxFailures::Count(self.max_failures),
-        });
         Plan {
-            steps: steps.into(),
+            max_failures: MaxFailures::Count(self.max_failures),
             allow_restarts: self.allow_restarts,
+            ..plan_with(if self.has_canaries {
+                &["canary-*"]
+            } else {
+                &[]
+            })
         }
-    }
-
-    fn needs(self, default: usize) -> usize {
-        self.min_acks.map_or(default, |count| count as usize)
     }
 }
 
 /// The active rollout, which is of the newest release.
 struct Rolling {
     options: Options,
-    step: usize,
+    stage: Stage,
     /// The open sessions that took the release.
     taken: BTreeMap<Name, Progress>,
     failed: BTreeSet<Name>,
@@ -105,18 +97,18 @@ impl Rolling {
     fn follow(&mut self, clients: impl Iterator<Item = Name>) {
         let is_able = |name: &Name| match self.taken.get(name) {
             Some(progress) => *progress != Progress::Failed,
-            None => self.step == 1 || name.starts_with("canary"),
+            None => self.stage == Stage::All || name.starts_with("canary"),
         };
         let able = clients.filter(is_able).count();
         let applied = self.applied();
         if let Some((sessions, most)) = &mut self.bake {
             sessions.retain(|name| applied.contains(name));
             *most = able.max(*most);
-            if self.options.allow_restarts || sessions.len() >= self.options.needs(*most / 2 + 1) {
+            if self.options.allow_restarts || sessions.len() > *most / 2 {
                 return;
             }
         }
-        self.bake = (applied.len() >= self.options.needs(able.max(1))).then_some((applied, able));
+        self.bake = (applied.len() >= able.max(1)).then_some((applied, able));
     }
 }
 
@@ -164,8 +156,11 @@ impl Pair {
             aborts: Some(self.latest),
             ..release(options.map(Options::plan))
         });
-        if self.reports.is_empty() && options.is_some_and(|options| options.min_acks.is_none()) {
-            assert_eq!(outcome, PublishOutcome::NoClients);
+        let has_canary = self.reports.keys().any(|name| name.starts_with("canary"));
+        if let Some(options) = options
+            && (self.reports.is_empty() || (options.has_canaries && !has_canary))
+        {
+            assert!(matches!(outcome, PublishOutcome::NoClients(_)));
             return;
         }
         self.latest += 1;
@@ -174,7 +169,11 @@ impl Pair {
         }
         self.rolling = options.map(|options| Rolling {
             options,
-            step: 0,
+            stage: if options.has_canaries {
+                Stage::Canary
+            } else {
+                Stage::All
+            },
             taken: BTreeMap::new(),
             failed: BTreeSet::new(),
             bake: None,
@@ -225,9 +224,10 @@ impl Pair {
             && rolling.bake.take().is_some()
         {
             fire(&mut self.store, TimerKind::Bake);
-            rolling.step += usize::from(rolling.applied().len() >= rolling.options.needs(1));
-            if rolling.step == 2 {
-                (self.live, self.rolling) = (self.latest, None);
+            match rolling.stage {
+                _ if rolling.applied().is_empty() => {}
+                Stage::Canary => rolling.stage = Stage::All,
+                Stage::All => (self.live, self.rolling) = (self.latest, None),
             }
         }
     }
@@ -250,9 +250,12 @@ impl Pair {
             return;
         };
         let Rollout {
-            state, step, tally, ..
+            state,
+            stage,
+            tally,
+            ..
         } = rollout(store);
-        assert_eq!((state, step), (RolloutState::Running, rolling.step));
+        assert_eq!((state, stage), (RolloutState::Running, rolling.stage));
         assert_eq!(tally.applied as usize, rolling.applied().len());
         assert_eq!(tally.failed as usize, rolling.failed.len());
         assert_eq!(count(below(SET, b"acks/")), rolling.failed.len());
@@ -277,7 +280,8 @@ proptest! {
     #[test]
     fn keys_match_the_model(actions in vec(action(), 1..100)) {
         let reports = BTreeMap::new();
-        let mut pair = Pair { store: live(), latest: 1, live: 1, rolling: None, reports };
+        let store = without_clients(&[]);
+        let mut pair = Pair { store, latest: 1, live: 1, rolling: None, reports };
         for action in actions {
             pair.act(action);
             pair.check();

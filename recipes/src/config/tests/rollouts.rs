@@ -1,22 +1,26 @@
-//! Rollouts: steps, failures, timers and acknowledgements.
+//! Rollouts: stages, failures, timers and acknowledgements.
 
 use super::*;
 
-/// A store whose rollout waits for the bake time of its first step.
+/// A store whose rollout waits for the bake time of its first stage.
 fn baking() -> MemoryLedger {
     let mut store = live();
     publish(&mut store, to_rollout());
-    ack(&mut store, "a", 2, AckStatus::Applied);
+    ack(&mut store, "canary", 2, AckStatus::Applied);
     store
 }
 
 #[test]
-fn only_the_end_of_its_bake_lets_a_step_pass_and_only_once() {
+fn stage_passes_once_when_its_bake_ends() {
     let mut store = baking();
     for client in ["b", "c"] {
         ack(&mut store, client, 2, AckStatus::Applied);
     }
-    assert_eq!(rollout(&store).step, 0, "although the bake is zero");
+    assert_eq!(
+        rollout(&store).stage,
+        Stage::Canary,
+        "although the bake is zero"
+    );
     let (first, _) = timer(&store).expect("a bake");
     assert_eq!(end_wait(&mut store, first), WaitOutcome::Ended);
     assert_eq!(end_wait(&mut store, first), WaitOutcome::Obsolete);
@@ -101,7 +105,7 @@ fn an_event_shows_the_state_that_a_rollout_reaches() {
 #[test]
 fn only_the_beginning_of_a_rollout_is_parsed_for_its_state() {
     let kv = |other: &str, rest: &str| {
-        let value = format!(r#"{{"version":2,"other":"{other}","state":"aborted","step":{rest}"#);
+        let value = format!(r#"{{"version":2,"other":"{other}","state":"aborted","stage":{rest}"#);
         KeyValue {
             key: below(SET, b"rollout"),
             value: value.into(),
@@ -174,40 +178,35 @@ fn a_release_can_replace_a_rollout() {
 }
 
 #[test]
-fn a_rollout_to_some_clients_waits_for_an_operator() {
+fn rollout_without_canaries_bakes_once() {
     let mut store = live();
-    let mut some = plan();
-    some.steps.truncate(1);
-    some.steps[0].bake_ms = 60_000;
-    publish(&mut store, release(Some(some)));
-    ack(&mut store, "a", 2, AckStatus::Applied);
-    assert!(!rollout(&store).is_ready, "its bake time has not passed");
-    let (written, _) = timer(&store).expect("a timer");
-    end_wait(&mut store, written);
-    let ready = |store: &MemoryLedger| {
-        (
-            rollout(store).state,
-            rollout(store).is_ready,
-            timer(store).is_some(),
-        )
-    };
-    assert_eq!(ready(&store), (RolloutState::Running, true, false));
-    assert_eq!(
-        value(&store, "live").as_deref(),
-        Some("1"),
-        "the other clients keep their release"
-    );
-    let mut failed = store.clone();
-    ack(&mut failed, "a", 2, AckStatus::Failed);
-    ack(&mut failed, "b", 2, AckStatus::Failed);
-    assert_eq!(
-        rollout(&failed).state,
-        RolloutState::RolledBack,
-        "failures still count"
-    );
-    control(&mut store, 2, RolloutAction::Promote);
-    assert_eq!(rollout(&store).state, RolloutState::Completed);
+    publish(&mut store, release(Some(plan_with(&[]))));
+    assert_eq!(rollout(&store).stage, Stage::All);
+    ack(&mut store, "canary", 2, AckStatus::Applied);
+    assert_eq!(value(&store, "live").as_deref(), Some("1"));
+    let (bake, _) = timer(&store).expect("a bake");
+    end_wait(&mut store, bake);
     assert_eq!(value(&store, "live").as_deref(), Some("2"));
+}
+
+#[test]
+fn unmatched_canary_leaves_the_active_rollout_untouched() {
+    let mut store = baking();
+    // A key without a session isn't a client.
+    store.put_all([(below(SET, b"clients/web"), "{}".into(), LeaseId::NONE)]);
+    let before = store.clone();
+    for pattern in ["canery", "canar", "web", "w*"] {
+        let replacement = Publish {
+            aborts: Some(2),
+            ..release(Some(plan_with(&["canary", pattern])))
+        };
+        let missing = MissingClients::Canary(pattern.to_owned());
+        assert_eq!(
+            publish(&mut store, replacement),
+            PublishOutcome::NoClients(missing)
+        );
+        assert_eq!(store, before);
+    }
 }
 
 #[test]
@@ -220,8 +219,8 @@ fn a_timer_without_its_rollout_goes() {
 }
 
 #[test]
-fn a_timer_for_which_the_rollout_does_not_wait_goes_and_ends_no_step() {
-    for foreign in ["odd", r#"{"version":2,"step":0,"for_ms":1}"#] {
+fn unexpected_timer_is_deleted_without_ending_the_stage() {
+    for foreign in ["odd", r#"{"version":2,"stage":"canary","for_ms":1}"#] {
         let mut store = live();
         publish(&mut store, to_rollout());
         let before = value(&store, "rollout");

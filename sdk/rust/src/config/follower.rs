@@ -3,7 +3,6 @@
 //! Each event has the whole release. So a client that was away never gets a release that has been
 //! rolled back meanwhile.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,7 +30,6 @@ use crate::protocol::transport::Failure;
 #[derive(Default)]
 pub(super) struct Selection {
     pub(super) name: String,
-    pub(super) client_labels: BTreeMap<String, String>,
     pub(super) has_secrets: bool,
     pub(super) has_metadata: bool,
     pub(super) is_unlisted: bool,
@@ -110,9 +108,8 @@ impl Follower {
 
     fn new(context: Arc<Context>, selection: Selection, has_health_check: bool) -> Result<Self> {
         let path = path_of(&selection.name)?;
-        let labels = selection.client_labels.clone();
         let secrets = selection.has_secrets;
-        let reporter = Reporter::new(context.clone(), &path, labels, secrets, has_health_check);
+        let reporter = Reporter::new(context.clone(), &path, secrets, has_health_check);
         Ok(Self {
             reporter: (!selection.is_unlisted).then(|| Arc::new(reporter)),
             context,

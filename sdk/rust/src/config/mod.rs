@@ -157,18 +157,6 @@ impl<T> Follow<T> {
         self.selection.cache = Some(file.into());
         self
     }
-
-    /// Describes this client, so that a step of a rollout can select it.
-    pub fn client_labels(
-        mut self,
-        labels: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
-    ) -> Self {
-        self.selection.client_labels = labels
-            .into_iter()
-            .map(|(name, value)| (name.into(), value.into()))
-            .collect();
-        self
-    }
 }
 
 impl<T: DeserializeOwned + Send + Sync + 'static> IntoFuture for Follow<T> {

@@ -41,8 +41,9 @@ impl Publish {
         self
     }
 
-    /// Publishes in steps, with a plan such as `{"steps": [{"percent": 10}, {"percent": 100}]}`.
-    /// Add `"allow_restarts": true` if processes are replaced faster than a step bakes.
+    /// Sends the release to canaries first, and rolls it back if clients fail. `plan` is the REST
+    /// API's `rollout` object, such as `{"canaries": ["shop-canary-*"], "bake": "5m"}`. If a canary
+    /// matches no connected client, the call fails with `no-clients` and publishes nothing.
     pub fn rollout(mut self, plan: Value) -> Self {
         self.body["rollout"] = plan;
         self

@@ -3,7 +3,6 @@
 //! Another session can have the client's name. If that is this service before a restart, it ends
 //! within a TTL. So the client takes `NAME~2` only after two TTLs, or for an urgent report.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::mem::replace;
 use std::sync::Arc;
@@ -80,7 +79,6 @@ impl Reports {
 pub(super) struct Reporter {
     context: Arc<Context>,
     path: String,
-    labels: BTreeMap<String, String>,
     has_secrets: bool,
     has_health_check: bool,
     reports: watch::Sender<Reports>,
@@ -91,7 +89,6 @@ impl Reporter {
     pub(super) fn new(
         context: Arc<Context>,
         path: &str,
-        labels: BTreeMap<String, String>,
         has_secrets: bool,
         has_health_check: bool,
     ) -> Self {
@@ -99,23 +96,15 @@ impl Reporter {
             listed_name: Mutex::new(context.options().name.clone()),
             context,
             path: format!("{path}/clients"),
-            labels,
             has_secrets,
             has_health_check,
             reports: watch::Sender::default(),
         }
     }
 
-    /// Adds the parameters by which a rollout selects this client.
+    /// Adds the client's name, which a rollout matches against its canaries.
     pub(super) fn identify(&self, request: Request) -> Request {
-        let labels: Vec<_> = self
-            .labels
-            .iter()
-            .map(|(name, value)| format!("{name}:{value}"))
-            .collect();
-        request
-            .query("client", &self.context.options().name)
-            .query("client_labels", &labels.join(","))
+        request.query("client", &self.context.options().name)
     }
 
     pub(super) fn set(&self, version: u64, outcome: Outcome<'_>) {
@@ -279,7 +268,6 @@ impl Reporter {
 
     async fn send(&self, session: &Session, name: &str, mut body: Value) -> Result<()> {
         body["session"] = session.id.as_str().into();
-        body["labels"] = json!(self.labels);
         body["has_health_check"] = self.has_health_check.into();
         let request = Request::new(Method::PUT, format!("{}/{}", self.path, escape(name)));
         session.send(request.json(&body)).await.map(drop)
@@ -293,7 +281,7 @@ mod tests {
 
     fn reporter() -> Reporter {
         let context = Context::new(Options::new(|_| None)).unwrap();
-        Reporter::new(Arc::new(context), "", BTreeMap::new(), false, false)
+        Reporter::new(Arc::new(context), "", false, false)
     }
 
     /// Plays a member that stores all pending reports.

@@ -1,8 +1,6 @@
 //! Selection of the release for a client.
 
-use std::collections::BTreeMap;
-
-use recipes::config::{MaxFailures, Plan, RolloutState, Scope};
+use recipes::config::{CANARIES_MAX, CANARY_BYTES_MAX, MaxFailures, RolloutState};
 use recipes::names::Namespace;
 
 use super::*;
@@ -11,38 +9,23 @@ fn unnamed() -> Selection {
     Selection::live(ConfigSet::parse(Namespace::default(), "shop", "prod").unwrap())
 }
 
-fn zone(zone: &str) -> BTreeMap<String, String> {
-    BTreeMap::from([("zone".to_owned(), zone.to_owned())])
-}
-
-fn in_zone(name: &str) -> Selection {
-    let client = Client {
-        name: "web-1".to_owned(),
-        labels: zone(name),
-    };
+fn named(name: &str) -> Selection {
     Selection {
-        client: Some(client),
+        client: Some(name.to_owned()),
         ..unnamed()
     }
 }
 
-/// A rollout of release 9 in its last step.
-fn rollout(scopes: Vec<Scope>) -> Rollout {
-    let step = |scope| Step {
-        scope,
-        min_acks: None,
+/// A rollout of release 9 that has just started.
+fn rollout(canaries: &[&str]) -> Rollout {
+    let plan = Plan {
+        canaries: canaries.iter().map(|name| (*name).to_owned()).collect(),
         bake_ms: 0,
         timeout_ms: 1,
         max_failures: MaxFailures::Count(0),
-    };
-    let plan = Plan {
-        steps: scopes.into_iter().map(step).collect(),
         allow_restarts: false,
     };
-    Rollout {
-        step: plan.steps.len() - 1,
-        ..Rollout::new(9, Some(2), plan)
-    }
+    Rollout::new(9, Some(2), plan)
 }
 
 /// The pointers of a set whose live release is 2.
@@ -54,45 +37,46 @@ fn pointers(rollout: &Rollout) -> Pointers {
 }
 
 #[test]
-fn a_rollout_reaches_the_clients_of_its_steps() {
-    let mut rollout = rollout(vec![Scope::Selector(zone("a")), Scope::Selector(zone("b"))]);
-    let clients = [in_zone("a"), in_zone("b"), in_zone("c"), unnamed()];
-    for (state, expected) in [
-        (RolloutState::Running, [9, 9, 2, 2]),
-        (RolloutState::RolledBack, [2, 2, 2, 2]),
-        (RolloutState::Aborted, [2, 2, 2, 2]),
+fn rollout_reaches_only_clients_in_its_current_stage() {
+    let mut rollout = rollout(&["web-1"]);
+    let clients = [named("web-1"), named("web-10"), unnamed()];
+    for (state, stage, expected) in [
+        (RolloutState::Running, Stage::Canary, [9, 2, 2]),
+        (RolloutState::Running, Stage::All, [9, 9, 2]),
+        (RolloutState::RolledBack, Stage::All, [2, 2, 2]),
+        (RolloutState::Aborted, Stage::Canary, [2, 2, 2]),
     ] {
-        rollout.state = state;
+        (rollout.state, rollout.stage) = (state, stage);
         let versions = clients
             .each_ref()
             .map(|client| pointers(&rollout).version(client));
-        assert_eq!(versions, expected.map(Some), "{state:?}");
+        assert_eq!(versions, expected.map(Some), "{state:?} {stage:?}");
     }
 }
 
 #[test]
-fn a_rollout_is_followed_up_to_the_limit_of_its_selectors() {
+fn largest_valid_plan_is_served_but_oversized_records_are_not() {
     // Quotes need twice their size in JSON.
-    let selector = Scope::Selector(zone(&"\"".repeat(248)));
-    let largest = rollout([vec![selector.clone(); 63], vec![Scope::Percent(100)]].concat());
-    assert_eq!(pointers(&largest).version(&in_zone("a")), Some(9));
-    let too_large = serde_json::to_vec(&rollout(vec![selector; 64])).unwrap();
+    let name = &*"\"".repeat(CANARY_BYTES_MAX);
+    let largest = rollout(&[name; CANARIES_MAX]);
+    assert_eq!(pointers(&largest).version(&named(name)), Some(9));
+    assert!(pointers(&largest).memory() > pointers(&rollout(&[])).memory());
+    let too_large = serde_json::to_vec(&rollout(&[name; CANARIES_MAX + 1])).unwrap();
     assert!(Rollout::parse(&too_large).is_none());
     let padded = Rollout {
         forgotten: " ".repeat(ACTIVE_ROLLOUT_BYTES_MAX),
         ..largest
     };
-    assert_eq!(pointers(&padded).version(&in_zone("a")), Some(2));
+    assert_eq!(pointers(&padded).version(&named(name)), Some(2));
 }
 
 #[test]
-fn a_step_of_a_rollout_changes_the_pointers_and_a_report_does_not() {
-    let after = |steps: usize, applied| {
-        let mut rollout = rollout(vec![Scope::Percent(100); steps]);
-        rollout.tally.applied = applied;
+fn pointers_change_with_the_stage_but_not_with_reports() {
+    let after = |stage, applied| {
+        let mut rollout = rollout(&["web-1"]);
+        (rollout.stage, rollout.tally.applied) = (stage, applied);
         pointers(&rollout)
     };
-    assert_eq!(after(1, 0), after(1, 1000));
-    assert_ne!(after(1, 0), after(2, 0));
-    assert!(after(64, 0).memory() > after(1, 0).memory());
+    assert_eq!(after(Stage::Canary, 0), after(Stage::Canary, 1000));
+    assert_ne!(after(Stage::Canary, 0), after(Stage::All, 0));
 }

@@ -12,7 +12,7 @@ use crate::{Error, ProposeError};
 /// A store with our mark and no head.
 fn damaged() -> MemoryLocation {
     let storage = MemoryStorage::new();
-    let mark = Bytes::from_static(b"quorate\x05");
+    let mark = Bytes::from_static(b"quorate\x06");
     storage
         .ingest(&mut std::iter::once((Bytes::from_static(&[0]), Some(mark))))
         .unwrap();

@@ -120,7 +120,7 @@ impl Count<'_> {
         for kv in kvs.iter().filter(|kv| kv.lease.is_some()) {
             if let Ok(name) = str::from_utf8(&kv.key[folder..])
                 && let Some(report) = Report::read(&kv.value)
-                && pointers.missing_release(set, name, &report).is_some()
+                && pointers.missing_release(name, &report).is_some()
             {
                 match report.status {
                     Status::Failed | Status::Rejected => self.behind.failed += 1,

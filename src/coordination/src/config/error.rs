@@ -3,6 +3,7 @@
 use configuration::flags::InvalidFlag;
 use configuration::set::ConfigSet;
 use model::{Rejection, Revision};
+use recipes::config::MissingClients;
 
 /// The reason why an operation on a configuration failed. Only [`Error::Write`] can have changed
 /// anything.
@@ -54,17 +55,32 @@ pub enum Error {
         /// The release of that rollout.
         version: u64,
     },
-    /// No client would report to a rollout. The client must publish without one, or set `min_acks`.
+    /// No client is reporting, so a rollout couldn't advance. Start one, or publish directly.
     #[error(
-        "no client reports on this configuration, so a rollout would not advance; \"config \
-         follow\" reports only with a script or --to, and \"config exec\" only with --restart; \
-         start a client, publish without steps, or set min_acks; to give a flag to a share of \
-         users, use \"fractional\""
+        "can't start a rollout because no client is reporting on this configuration; start a \
+         service that uses an SDK, \"config exec --restart\", or \"config follow\" with a command \
+         or --to, or publish without a rollout (to enable a flag for a percentage of users, use \
+         a \"fractional\" rule)"
     )]
     NoClients,
+    /// This canary pattern matches no reporting client. Fix the pattern, or start the canary.
+    #[error(
+        "the canary {0:?} doesn't match any connected client; use a name from the configuration's \
+         client list, or a prefix followed by *"
+    )]
+    UnmatchedCanary(String),
     /// Other clients changed the set during each attempt. The client may retry.
     #[error("other requests changed the configuration during each attempt")]
     Contended,
+}
+
+impl From<MissingClients> for Error {
+    fn from(missing: MissingClients) -> Self {
+        match missing {
+            MissingClients::All => Self::NoClients,
+            MissingClients::Canary(pattern) => Self::UnmatchedCanary(pattern),
+        }
+    }
 }
 
 impl Error {

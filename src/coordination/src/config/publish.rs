@@ -53,7 +53,7 @@ pub struct PublishRequest {
     pub aborts_rollout: bool,
     /// Whether the caller may change what the schema checks. A preview ignores it.
     pub may_change_schema: bool,
-    /// The steps by which clients get the release; `None` makes it live at once.
+    /// How to roll the release out. `None` makes it live immediately.
     pub rollout: Option<Plan>,
 }
 
@@ -97,7 +97,8 @@ pub struct Preview {
 /// # Errors
 ///
 /// Those of [`preview`], and [`Error::LatestChanged`], [`Error::RolloutActive`],
-/// [`Error::SchemaProtected`], [`Error::NoClients`], [`Error::Contended`] or [`Error::Write`].
+/// [`Error::SchemaProtected`], [`Error::NoClients`], [`Error::UnmatchedCanary`],
+/// [`Error::Contended`] or [`Error::Write`].
 ///
 /// # Cancel safety
 ///
@@ -147,7 +148,7 @@ pub async fn publish(
         match outcome {
             PublishOutcome::Published { version } => return Ok(Published { version, revision }),
             PublishOutcome::Outdated => {}
-            PublishOutcome::NoClients => return Err(Error::NoClients),
+            PublishOutcome::NoClients(missing) => return Err(missing.into()),
             // A rollout has begun since this request looked for one. The command aborts only the
             // rollout that it names, so try again with the new one.
             PublishOutcome::RolloutActive { .. } if request.aborts_rollout => {}
@@ -346,8 +347,8 @@ fn too_large(set: &ConfigSet, limit: ReleaseLimit) -> Error {
             set.app, set.env
         )),
         ReleaseLimit::Clients => Error::too_large(format!(
-            "a rollout has at most {CLIENTS_MAX} clients, and fewer with large reports or many \
-             steps; divide the configuration"
+            "a rollout supports at most {CLIENTS_MAX} clients, or fewer if their reports are large; \
+             split the configuration"
         )),
     }
 }

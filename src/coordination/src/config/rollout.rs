@@ -1,11 +1,11 @@
 //! Reads and controls rollouts. The log decides how a rollout proceeds.
 
 use configuration::report::{Report, Status};
-use configuration::rollout::Client;
 use configuration::set::ConfigSet;
 use model::{Identity, KeyRange, LeaseId, RangeRequest, Revision};
 use recipes::config::{
-    ControlOutcome, ControlRollout, Failure, Rollout, RolloutAction, StopCause, acks_prefix, part,
+    ControlOutcome, ControlRollout, Failure, Plan, Rollout, RolloutAction, StopCause, acks_prefix,
+    part,
 };
 
 use crate::config::clients::reports;
@@ -51,6 +51,33 @@ pub async fn read(
     Ok((revision, kv.and_then(|kv| Rollout::parse(&kv.value))))
 }
 
+/// Checks whether `plan` could start with the clients that are connected now. This is for dry runs,
+/// since a real publish makes the same check in the state machine.
+///
+/// # Errors
+///
+/// [`Error::NoClients`] or [`Error::UnmatchedCanary`] if it couldn't, and [`Error::Read`] if the
+/// member can't read for the caller.
+pub async fn check_clients(
+    coordinator: &Coordinator,
+    caller: &Identity,
+    set: &ConfigSet,
+    plan: &Plan,
+) -> Result<(), Error> {
+    let request = RangeRequest {
+        keys_only: true,
+        ..RangeRequest::new(set.folder(part::CLIENTS))
+    };
+    let read = coordinator.latest(caller).range(request).await;
+    let kvs = read.map_err(Error::Read)?.kvs;
+    let prefix_len = set.key(part::CLIENTS).len();
+    let check = || {
+        let connected = kvs.iter().filter(|kv| kv.lease.is_some());
+        plan.check_clients(connected.map(|kv| &kv.key[prefix_len..]))
+    };
+    Ok(coordinator.render(caller, bytes_of(&kvs), check).await?)
+}
+
 /// The first 100 failed clients, by name, of a rollout that the caller has read at this member.
 ///
 /// # Errors
@@ -83,7 +110,7 @@ pub async fn failed_clients(
     Ok(clients.collect())
 }
 
-/// Up to 100 clients for which the step waits, or waited at its deadline. Before a bake, these are
+/// Up to 100 clients for which the stage waits, or waited at its deadline. Before a bake, these are
 /// the selected clients without a result. During a bake, they have taken the release, and lack a
 /// result or owe a keepalive. `at` is the revision at which the caller read the rollout.
 ///
@@ -102,7 +129,7 @@ pub async fn silent_clients(
         // So only the reports up to the rollout's last change count.
         let stored = at.key(set.key(part::ROLLOUT)).await.map_err(Error::Read)?;
         stored.map_or(at.revision, |kv| kv.mod_revision)
-    } else if rollout.state.is_active() && !rollout.is_ready {
+    } else if rollout.state.is_active() {
         at.revision
     } else {
         return Ok(Vec::new());
@@ -113,7 +140,6 @@ pub async fn silent_clients(
         Err(error) if error.is_compacted() => latest.range(folder()).await.map_err(Error::Read)?,
         read => read?,
     };
-    let steps = rollout.plan.steps.get(..=rollout.step).unwrap_or_default();
     let is_baking = rollout.tally.bake.is_some();
     let bytes = bytes_of(&read.kvs);
     let (mut silent, mut baking) = (Vec::new(), Vec::new());
@@ -124,27 +150,22 @@ pub async fn silent_clients(
         for (name, report, kv) in
             reports(set, read.kvs)?.filter(|(.., kv)| kv.mod_revision <= until)
         {
-            let has_result = has_result(&report, rollout.version);
-            let client = Client {
-                name,
-                labels: report.labels,
-            };
-            if has_result {
+            if has_result(&report, rollout.version) {
                 if kv.mod_revision.get() <= bake_revision {
                     began_ms = began_ms.max(Some(report.at_ms));
                 }
-                baking.extend(is_baking.then_some((client.name, kv.lease)));
+                baking.extend(is_baking.then_some((name, kv.lease)));
             } else if report.version == rollout.version
-                || (!is_baking && client.is_selected(set, steps))
+                || (!is_baking && rollout.plan.selects(rollout.stage, name.as_bytes()))
             {
-                silent.push(client.name);
+                silent.push(name);
             }
         }
         Ok::<_, Error>(())
     };
     at.coordinator.render(at.caller, bytes, search).await?;
-    let after_bake_ms = began_ms.zip(steps.last()).and_then(|(began_ms, step)| {
-        let end_ms = began_ms.saturating_add(step.bake_ms.into());
+    let after_bake_ms = began_ms.and_then(|began_ms| {
+        let end_ms = began_ms.saturating_add(rollout.plan.bake_ms.into());
         at.coordinator.handle.wall_clock_ms().checked_sub(end_ms)
     });
     for clients in baking.chunks(LIFETIMES_AT_ONCE) {

@@ -27,7 +27,7 @@ const PAGE: PageBounds = PageBounds {
 /// Shortest time between two checks of a session.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
-/// The part of the wait so far that passes between two checks. So a step is at most that much late,
+/// The part of the wait so far that passes between two checks. So a stage is at most that much late,
 /// and a session that stays silent for days costs only a few hundred checks.
 const POLL_DIVISOR: u32 = 20;
 
@@ -42,8 +42,8 @@ pub(super) struct BakeEnd<'a> {
     ended_at: Instant,
     /// Whether one of the sessions has a health check.
     has_health_check: bool,
-    /// Number of sessions that must both run the release and send a keepalive.
-    min_heard: u32,
+    /// Whether at least one of the sessions must still run the release when we hear from it.
+    needs_survivor: bool,
     /// Each with the key of its report, and its progress at that time.
     sessions: Vec<(LeaseId, Bytes, Progress)>,
 }
@@ -58,15 +58,14 @@ impl<'a> BakeEnd<'a> {
         let key = [&end.set, part::ROLLOUT.as_bytes()].concat();
         let stored = member.reader().get_at(&key, Revision::ZERO)?;
         // With `allow_restarts`, the log also counts sessions that come after this listing.
-        let min_heard = block_in_place(|| Rollout::parse(&stored?.value))
-            .filter(|rollout| rollout.plan.allow_restarts)
-            .map_or(0, |rollout| rollout.min_survivors());
+        let needs_survivor = block_in_place(|| Rollout::parse(&stored?.value))
+            .is_some_and(|rollout| rollout.plan.allow_restarts);
         let mut bake = Self {
             member,
             end,
             ended_at,
             has_health_check: false,
-            min_heard,
+            needs_survivor,
             sessions: Vec::new(),
         };
         let prefix = Bytes::from([&end.set, part::CLIENTS.as_bytes()].concat());
@@ -97,7 +96,7 @@ impl<'a> BakeEnd<'a> {
     /// Waits until each session has ended, or has a result and a later keepalive. It returns early
     /// if the timer changes, which makes the end of the bake obsolete.
     ///
-    /// Returns false if too few were left to vouch for the release. The caller must then list their
+    /// Returns false if none was left to vouch for the release. The caller must then list their
     /// replacements.
     ///
     /// It waits for one session after the other, so a check costs the same in a fleet of any size.
@@ -115,16 +114,16 @@ impl<'a> BakeEnd<'a> {
         if self.has_health_check {
             since = since.max(self.ended_at + HEALTH_REPORT_DELAY);
         }
-        let mut heard = 0;
+        let mut lacks_survivor = self.needs_survivor;
         for (lease, key, _) in &self.sessions {
             if self.hear_from(*lease, key, since).await?
-                && heard < self.min_heard
+                && lacks_survivor
                 && self.has(*lease, key, Progress::Applied)?
             {
-                heard += 1;
+                lacks_survivor = false;
             }
         }
-        if heard == self.min_heard || self.timer()?.is_none() {
+        if !lacks_survivor || self.timer()?.is_none() {
             return Ok(true);
         }
         self.pause().await;

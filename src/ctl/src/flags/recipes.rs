@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use model::{GoDurationError, go_duration};
 use regex::Regex;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 /// Exit codes of these commands, for scripts.
 const EXIT_CODES: &str = "Exit codes: 0 success; 7 not found; 8 changed meanwhile, or in use; 128 \
@@ -153,8 +153,7 @@ pub(crate) enum Config {
             hide_possible_values = true
         )]
         action: Option<String>,
-        /// Prints the progress until the rollout ends or waits for "promote". The exit code is 1 if
-        /// it was rolled back or aborted
+        /// Prints progress until the rollout finishes. Exits with 1 if it was rolled back or aborted
         #[arg(long)]
         wait: bool,
     },
@@ -305,10 +304,6 @@ pub(crate) struct Exec {
     /// Name of this service in rollouts, different for each process [default: the host name]
     #[arg(long, requires = "restart", value_name = "NAME")]
     pub(crate) client: Option<String>,
-    /// Label by which a step of a rollout can select this service, such as tier=canary. Can be
-    /// repeated
-    #[arg(long, requires = "restart", value_name = "NAME=VALUE", value_parser = label)]
-    pub(crate) label: Vec<(String, String)>,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -362,13 +357,10 @@ pub(crate) struct Follow {
     /// Name of this service in rollouts, different for each process [default: the host name]
     #[arg(long, requires = "receiver", value_name = "NAME")]
     pub(crate) client: Option<String>,
-    /// Label by which a step of a rollout can select this service, such as tier=canary. Can be
-    /// repeated
-    #[arg(long, requires = "receiver", value_name = "NAME=VALUE", value_parser = label)]
-    pub(crate) label: Vec<(String, String)>,
 }
 
 #[derive(Clone, Debug, Args)]
+#[command(group = ArgGroup::new("rollout").multiple(true))]
 pub(crate) struct Release {
     /// Purpose of the release
     #[arg(short, long, default_value = "", hide_default_value = true)]
@@ -376,32 +368,32 @@ pub(crate) struct Release {
     /// Validates the release and prints its changes, but publishes nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Reaches clients in steps, and rolls the release back if the clients of a step fail with
-    /// it. A step is a percentage of the clients, or the clients with a label:
-    /// tier=canary,10,100. If the last step is not 100, the other clients get the release with:
-    /// config rollout APP/ENV promote
-    #[arg(long, value_name = "STEP,...", value_delimiter = ',', value_parser = step)]
-    pub(crate) steps: Vec<Value>,
-    /// Lets a bake continue although its clients restart, for workers that live shorter than it
-    #[arg(long, requires = "steps")]
-    pub(crate) allow_restarts: bool,
-    /// Time for which most clients of a step must run the release before the next step begins
-    /// [default: 60s]
-    #[arg(long, requires = "steps", value_name = "DURATION", value_parser = rest_duration)]
+    /// Sends the release to these clients first and then to everyone, rolling it back if they
+    /// fail. Each pattern is a name from "config clients", or a prefix followed by *, such as
+    /// 'shop-canary-*'
+    #[arg(
+        long,
+        group = "rollout",
+        value_name = "PATTERN,...",
+        value_delimiter = ','
+    )]
+    pub(crate) canary: Vec<String>,
+    /// How long clients must run the release in each stage of the rollout. Without --canary, this
+    /// sends the release to all clients together and rolls it back if they fail [default: 60s]
+    #[arg(long, group = "rollout", value_name = "DURATION", value_parser = rest_duration)]
     pub(crate) bake: Option<String>,
-    /// Time to wait for clients. A step fails after this time plus twice the bake [default: 10m]
-    #[arg(long, requires = "steps", value_name = "DURATION", value_parser = rest_duration)]
-    pub(crate) step_timeout: Option<String>,
-    /// Number of clients that must apply the release in each step [default: follows the number of
-    /// selected clients]
-    #[arg(long, requires = "steps", value_name = "N")]
-    pub(crate) min_acks: Option<u32>,
+    /// Keeps a bake going when clients restart. Use this for workers that don't live as long as
+    /// the bake
+    #[arg(long, requires = "rollout")]
+    pub(crate) allow_restarts: bool,
+    /// How long each stage may wait for clients, on top of twice the bake [default: 10m]
+    #[arg(long, requires = "rollout", value_name = "DURATION", value_parser = rest_duration)]
+    pub(crate) stage_timeout: Option<String>,
     /// Number of clients that may fail or be lost, or a percentage such as 5% [default: 0]
-    #[arg(long, requires = "steps", value_name = "N", value_parser = max_failures)]
+    #[arg(long, requires = "rollout", value_name = "N", value_parser = max_failures)]
     pub(crate) max_failures: Option<Value>,
-    /// Prints the progress until the rollout ends or waits for "promote". The exit code is 1 if it
-    /// was rolled back or aborted
-    #[arg(long, requires = "steps")]
+    /// Prints progress until the rollout finishes. Exits with 1 if it was rolled back or aborted
+    #[arg(long, requires = "rollout")]
     pub(crate) wait: bool,
     /// Aborts the rollout that is under way, if there is one, and withdraws its changes
     #[arg(long)]
@@ -502,13 +494,6 @@ pub(crate) enum Session {
     },
 }
 
-fn label(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text
-        .split_once('=')
-        .ok_or("a label has the form NAME=VALUE")?;
-    Ok((name.to_owned(), value.to_owned()))
-}
-
 fn keyed_file(text: &str) -> Result<(String, PathBuf), String> {
     if let Some((key, path)) = text.split_once('=') {
         return Ok((key.to_owned(), path.into()));
@@ -540,23 +525,6 @@ fn max_failures(text: &str) -> Result<Value, String> {
         Err(_) if text.ends_with('%') => Ok(text.into()),
         Err(_) => Err("expected a number such as 3, or a percentage such as 5%".to_owned()),
     }
-}
-
-/// Converts a step of a rollout to the format of the REST API.
-fn step(text: &str) -> Result<Value, String> {
-    if text.contains('=') {
-        let (name, value) = label(text)?;
-        return Ok(json!({ "selector": { name: value } }));
-    }
-    let percent = text
-        .strip_suffix('%')
-        .unwrap_or(text)
-        .parse()
-        .ok()
-        .filter(|percent| (1..=100).contains(percent));
-    let percent: u32 =
-        percent.ok_or("a step is a percentage from 1 to 100, or a label like tier=canary")?;
-    Ok(json!({ "percent": percent }))
 }
 
 /// Checks the name of a configuration. Its two parts become segments of a path without escaping.

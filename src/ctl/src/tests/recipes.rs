@@ -153,7 +153,7 @@ async fn an_operator_breaks_locks_and_follows_rollouts() {
     member.stop().await;
 }
 
-/// Renews a session for ever, because a step passes only after a keepalive.
+/// Renews a session forever, because a stage passes only after a keepalive.
 async fn keep_alive(config: &Config, session: &str) {
     let path = format!("sessions/{session}/keepalive");
     loop {
@@ -162,25 +162,29 @@ async fn keep_alive(config: &Config, session: &str) {
     }
 }
 
-/// Publishes releases in steps, after the first release, whose item `a` is 1.
+/// Rolls out several releases after the first release, whose item `a` is 1.
 async fn roll_out(config: &Config, session: &str) {
+    let report = async |version: u64, status: &str| {
+        let report = json!({"session": session, "version": version, "status": status});
+        send_request(
+            config,
+            Method::PUT,
+            "configs/shop/prod/clients/web-1",
+            report,
+        )
+        .await;
+    };
+    report(1, "applied").await;
     for (version, status, expected) in [(2, "applied", Ok(())), (3, "failed", Err(1))] {
         let publish = &format!(
-            "quorate config set shop/prod a={version} --steps 100 --bake 100ms --allow-restarts \
-            --min-acks 1 --step-timeout 5m --max-failures 0% --wait"
+            "quorate config set shop/prod a={version} --bake 100ms --allow-restarts \
+            --stage-timeout 5m --max-failures 0% --wait"
         );
         let reported = async {
             while newest(config).await != version {
                 sleep(Duration::from_millis(20)).await;
             }
-            let report = json!({"session": session, "version": version, "status": status});
-            send_request(
-                config,
-                Method::PUT,
-                "configs/shop/prod/clients/web-1",
-                report,
-            )
-            .await;
+            report(version, status).await;
         };
         assert_eq!(
             tokio::join!(run(config, publish), reported).0,
@@ -205,25 +209,12 @@ async fn roll_out(config: &Config, session: &str) {
     assert_eq!(
         run(
             config,
-            "quorate config set shop/prod a=4 --steps zone=a --bake 0s"
+            "quorate config set shop/prod a=4 --canary web-1,web-* --bake 1h"
         )
         .await,
         Ok(())
     );
-    let report =
-        json!({"session": session, "version": 4, "status": "applied", "labels": {"zone": "a"}});
-    send_request(
-        config,
-        Method::PUT,
-        "configs/shop/prod/clients/web-1",
-        report,
-    )
-    .await;
-    assert_eq!(
-        run(config, "quorate config rollout shop/prod --wait").await,
-        Ok(()),
-        "it is ready"
-    );
+    report(4, "applied").await;
     assert_eq!(
         run(config, "quorate config set shop/prod a=5").await,
         Err(8),
@@ -389,39 +380,31 @@ fn operators_see_releases_and_failed_clients() {
     let lines = "web-1, version 1 applied, should run version 3, version 2 failed: no memory\n\
         web-2, version 2 failed: no memory\n";
     assert_eq!(clients(&listed), lines);
-    let state = json!({"version": 2, "state": "rolled-back", "step": 1, "applied": 2, "failed": 2,
-        "steps": [{}], "detail": "The reason.", "lost_clients": ["web-3"],
+    let state = json!({"version": 2, "state": "rolled-back", "stage": "all", "applied": 2,
+        "failed": 2, "detail": "The reason.", "lost_clients": ["web-3"],
         "failures": [{"name": "web-2", "error": "no memory"}]});
-    let lines = "version 2, rolled-back, step 1 of 1, 2 applied, 2 failed\nThe reason.\n\
+    let lines = "version 2, rolled-back, stage all, 2 applied, 2 failed\nThe reason.\n\
         web-2 failed: no memory\nweb-3 was lost: its session did not end cleanly\n";
     assert_eq!(rollout::lines(&state), lines);
 }
 
 #[test]
-fn a_step_is_a_percentage_or_a_label() {
-    let parsed = |steps: &str| {
-        let line = ["quorate", "config", "set", "shop/prod", "--steps", steps];
-        let matches = commands("quorate").try_get_matches_from(line).ok()?;
-        let (_, config) = matches.subcommand()?;
-        Some(
-            config
-                .subcommand()?
-                .1
-                .get_many::<Value>("steps")?
-                .cloned()
-                .collect::<Vec<_>>(),
-        )
+fn rollout_options_require_a_canary_or_a_bake() {
+    let parses = |flags: String| {
+        let line = format!("quorate config set shop/prod {flags}");
+        commands("quorate")
+            .try_get_matches_from(line.split(' '))
+            .is_ok()
     };
-    assert_eq!(parsed("10%"), Some(vec![json!({"percent": 10})]));
-    assert_eq!(
-        parsed("canary=yes,10"),
-        Some(vec![
-            json!({"selector": {"canary": "yes"}}),
-            json!({"percent": 10})
-        ])
-    );
-    for wrong in ["0", "101", "canary"] {
-        assert_eq!(parsed(wrong), None, "{wrong}");
+    for option in [
+        "--wait",
+        "--allow-restarts",
+        "--max-failures=1",
+        "--stage-timeout=1m",
+    ] {
+        assert!(!parses(option.to_owned()), "{option}");
+        assert!(parses(format!("{option} --canary=web-1")), "{option}");
+        assert!(parses(format!("{option} --bake=1m")), "{option}");
     }
 }
 

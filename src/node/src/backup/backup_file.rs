@@ -1,7 +1,7 @@
 //! The file of a backup, as `Maintenance.Snapshot` streams it and `quorate snapshot` reads it.
 //!
 //! ```text
-//! file     = magic:8 (= "quorsnap") format:u32 (= 8) origin frame* end padding checksum:32
+//! file     = magic:8 (= "quorsnap") format:u32 (= 10) origin frame* end padding checksum:32
 //! origin   = cluster:u64 time_ms:u64 version:32       the version of the program, padded with spaces
 //! frame    = length:u32 (not 0) block                 an LZ4 block with one piece
 //! piece    = up to 262144 bytes of the state, in the form that one member sends another
@@ -23,7 +23,7 @@ use state::{Export, Fault};
 use thiserror::Error;
 
 const MAGIC: &[u8; 8] = b"quorsnap";
-const FORMAT: u32 = 9;
+const FORMAT: u32 = 10;
 
 /// Largest piece in bytes: small enough for the message limit of any gRPC client, large enough for
 /// few of them.

@@ -6,7 +6,6 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use configuration::report::{ClientFailure, Report, Status};
-use configuration::rollout::check_labels;
 use configuration::set::ConfigSet;
 use coordination::config::{clients, secrets};
 use coordination::{bytes_of, config};
@@ -18,7 +17,6 @@ use server::{Encoded, read_range};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::config::item::permit_secrets;
-use crate::config::selection::parse_labels;
 use crate::config::set::{ClientPath, SetParams, SetPath, set_url};
 use crate::lists::Listing;
 use crate::problem::{Kind, Problem};
@@ -48,9 +46,7 @@ pub(crate) struct AckRequest {
     /// Error message of the client, if the release failed. At most 4096 bytes. All readers of the
     /// configuration see it, so the member replaces literal quotes of the release's secrets.
     pub(crate) error: Option<String>,
-    /// The client's labels.
-    pub(crate) labels: Option<BTreeMap<String, String>>,
-    /// Whether the client repeats a health check during a rollout. A step then waits 11 seconds
+    /// Whether the client repeats a health check during a rollout. A stage then waits 11 seconds
     /// longer after its bake, so that a check that has begun to fail can be reported.
     pub(crate) has_health_check: Option<bool>,
 }
@@ -71,9 +67,6 @@ pub(crate) struct ClientDocument {
     /// Error message of the client, if the release failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) error: Option<String>,
-    /// Its labels.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) labels: BTreeMap<String, String>,
     /// The last release that the client could not apply. It stays until the client has applied that
     /// release or a newer one.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -148,8 +141,6 @@ pub(crate) async fn acknowledge(
     Json(request): Json<AckRequest>,
 ) -> Result<Response, Problem> {
     let session = SessionId::parse(&request.session)?;
-    let labels = request.labels.unwrap_or_default();
-    check_labels(&labels)?;
     if request
         .error
         .as_ref()
@@ -170,7 +161,6 @@ pub(crate) async fn acknowledge(
         version,
         status: request.status,
         error,
-        labels,
         has_health_check: request.has_health_check.unwrap_or(false),
         last_failure: None,
         at_ms: rest.handle().wall_clock_ms(),
@@ -253,7 +243,6 @@ impl ClientDocument {
             version: report.version,
             status: report.status,
             error: report.error,
-            labels: report.labels,
             last_failure: report.last_failure,
             since: Timestamp::from_ms(report.at_ms),
             expected: None,
@@ -277,13 +266,10 @@ pub(crate) struct Filter {
     /// `applying`, `applied`, `failed` or `rejected`
     #[param(value_type = Option<String>)]
     status: Option<Status>,
-    /// Only clients with these labels: `zone:a,tier:web`
-    labels: Option<String>,
 }
 
 impl Filter {
-    /// Whether a client passes. `labels` is the parsed parameter.
-    fn matches(&self, labels: &BTreeMap<String, String>, client: &ClientDocument) -> bool {
+    fn matches(&self, client: &ClientDocument) -> bool {
         self.version
             .is_none_or(|version| client.version == version.unsigned())
             && self
@@ -293,9 +279,6 @@ impl Filter {
                 .behind
                 .is_none_or(|behind| client.expected.is_some() == behind)
             && self.status.is_none_or(|status| client.status == status)
-            && labels
-                .iter()
-                .all(|(name, value)| client.labels.get(name) == Some(value))
     }
 }
 
@@ -325,7 +308,6 @@ pub(crate) async fn list(
 ) -> Result<Response, Problem> {
     let folder = set.key(part::CLIENTS);
     let page = Page::new(page, &folder)?;
-    let labels = parse_labels(filter.labels.as_deref().unwrap_or_default())?;
     let read = RangeRequest::new(set.folder(part::CLIENTS)).at(page.revision());
     let read = read_range(rest.handle(), &caller, read, Encoded::Once)
         .await
@@ -348,7 +330,7 @@ pub(crate) async fn list(
             let of_release = counts.entry(report.version).or_default();
             *of_release.entry(report.status).or_default() += 1;
             let session = SessionId::from_lease(kv.lease);
-            let expected = pointers.missing_release(&set, &name, &report);
+            let expected = pointers.missing_release(&name, &report);
             let mut client = ClientDocument::new(&set, name, report, session, kv.mod_revision);
             client.expected = expected;
             behind += usize::from(client.expected.is_some());
@@ -356,7 +338,7 @@ pub(crate) async fn list(
                 .from
                 .as_ref()
                 .is_none_or(|cursor| client.name.as_bytes() > &*cursor.after);
-            if is_new && filter.matches(&labels, &client) {
+            if is_new && filter.matches(&client) {
                 is_last = matching.len() < limit && !size.is_full();
                 if is_last {
                     matching.push(size.count(client));

@@ -32,7 +32,7 @@ impl From<Error> for Problem {
                 problem(Kind::RolloutActive).with(current_version(version))
             }
             Error::SchemaProtected(_) => Self::denied_because(error.to_string()),
-            Error::NoClients => problem(Kind::NoClients),
+            Error::NoClients | Error::UnmatchedCanary(_) => problem(Kind::NoClients),
             Error::LiveChanged => problem(Kind::VersionConflict),
             Error::Contended => problem(Kind::ConfigContended),
         }

@@ -246,9 +246,10 @@ problems! {
     RolloutEnded("rollout-ended", CONFLICT, "The rollout has ended"):
         "A rollout that is completed, rolled back or aborted cannot be changed. Publish the \
          release again.";
-    NoClients("no-clients", CONFLICT, "No client would report to the rollout"):
-        "A rollout selects clients that report, never the users of a flag. Publish without steps, \
-         or set min_acks to wait for clients. A fractional rule gives a flag to a share of users.";
+    NoClients("no-clients", CONFLICT, "No matching clients"):
+        "A rollout needs at least one reporting client, and every canary must match one. Check the \
+         names with `quorate config clients`, or publish without a rollout. Rollouts select \
+         service instances; use a flag's fractional rule to reach a percentage of users.";
     SchemaViolation(
         "schema-violation",
         UNPROCESSABLE_ENTITY,

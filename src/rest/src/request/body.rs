@@ -304,7 +304,7 @@ fn is_only_in_url(operation: &Operation, name: &str) -> bool {
     operation.takes(name) && !fields.any(|field| field == name)
 }
 
-/// Describes a parse error. `field` is where it occurred, such as `rollout.steps[0].bake`.
+/// Describes a parse error. `field` is where it occurred, such as `rollout.canaries[0]`.
 fn invalid_json(error: &serde_json::Error, field: Option<String>) -> Problem {
     let text = error.to_string();
     let detail = match field {

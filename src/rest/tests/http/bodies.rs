@@ -35,7 +35,7 @@ fn object<'a>(api: &'a Value, schema: &'a Value) -> Option<&'a Value> {
 
 /// A field of a request body, at any depth.
 struct Field {
-    /// For example, `rollout.steps[0].bake`.
+    /// For example, `rollout.bake`.
     path: String,
     schema: Value,
     is_required: bool,

@@ -265,9 +265,8 @@ async fn flags_are_evaluated_as_openfeature_asks() {
             .status,
         304
     );
-    let steps = json!([{"selector": {"zone": "a"}, "min_acks": 1}]);
-    let request =
-        json!({"changes": {"checkout": flag("off")}, "rollout": {"steps": steps}}).to_string();
+    client.connect_fleet(SET, &["web-1"]).await;
+    let request = json!({"changes": {"checkout": flag("off")}, "rollout": {}}).to_string();
     client
         .post(&format!("{SET}/releases"), &request)
         .await

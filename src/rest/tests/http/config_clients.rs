@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::config_time::pass_step;
+use crate::config_time::pass_stage;
 use crate::support::{Client, RestMember};
 
 const SET: &str = "/v1/configs/shop/prod";
@@ -14,13 +14,8 @@ async fn publish(client: Client, request: Value) {
         .expect(201);
 }
 
-async fn report(client: Client, session: &str, name: &str, version: u64, zone: &str) -> Value {
-    let report = json!({
-        "session": session,
-        "version": version,
-        "status": "applied",
-        "labels": {"zone": zone}
-    });
+async fn report(client: Client, session: &str, name: &str, version: u64) -> Value {
+    let report = json!({"session": session, "version": version, "status": "applied"});
     client
         .put(&format!("{SET}/clients/{name}"), &report.to_string())
         .await
@@ -33,8 +28,8 @@ async fn a_client_is_behind_its_own_expected_release() {
     let client = member.client;
     let session = client.session().await;
     publish(client, json!({"changes": {}})).await;
-    for (name, zone) in [("web-1", "a"), ("web-2", "a"), ("web-3", "b")] {
-        report(client, &session, name, 1, zone).await;
+    for name in ["web-1", "web-2", "web-3"] {
+        report(client, &session, name, 1).await;
     }
     let list = async |query: &str| {
         client
@@ -54,11 +49,8 @@ async fn a_client_is_behind_its_own_expected_release() {
             })
             .collect()
     };
-    let steps = json!([
-        {"selector": {"zone": "a"}, "min_acks": 2, "bake": "0s"},
-        {"percent": 100, "min_acks": 3, "bake": "0s"}
-    ]);
-    publish(client, json!({"changes": {}, "rollout": {"steps": steps}})).await;
+    let plan = json!({"canaries": ["web-1", "web-2"], "bake": "0s"});
+    publish(client, json!({"changes": {}, "rollout": plan})).await;
     assert_eq!(
         names(&list("behind=true").await),
         ["web-1 2", "web-2 2"],
@@ -66,9 +58,9 @@ async fn a_client_is_behind_its_own_expected_release() {
     );
     assert_eq!(names(&list("behind=false").await), ["web-3 null"]);
     for name in ["web-1", "web-2"] {
-        report(client, &session, name, 2, "a").await;
+        report(client, &session, name, 2).await;
     }
-    pass_step(client, &session, 1).await;
+    pass_stage(client, &session, "canary").await;
     let left = list("behind=true").await;
     assert_eq!(
         (names(&left), &left["behind"]),
@@ -91,57 +83,70 @@ async fn a_client_is_behind_its_own_expected_release() {
 }
 
 #[tokio::test]
-async fn a_step_waits_for_nine_in_ten_of_its_clients() {
+async fn bake_starts_when_ninety_percent_have_applied() {
     let member = RestMember::start().await;
     let client = member.client;
     let session = client.session().await;
     publish(client, json!({"changes": {}})).await;
     for number in 0..12 {
-        report(
-            client,
-            &session,
-            &format!("web-{number}"),
-            1,
-            if number < 2 { "a" } else { "b" },
-        )
-        .await;
+        report(client, &session, &format!("web-{number}"), 1).await;
     }
-    let steps = json!([
-        {"selector": {"zone": "a"}, "bake": "0s"},
-        {"percent": 100}
-    ]);
-    publish(client, json!({"changes": {}, "rollout": {"steps": steps}})).await;
+    publish(client, json!({"changes": {}, "rollout": {}})).await;
     let rollout = async || client.get(&format!("{SET}/rollout")).await.expect(200);
-    for name in ["web-0", "web-1"] {
-        assert_eq!(rollout().await["min_acks"], 2);
-        report(client, &session, name, 2, "a").await;
+    for number in 0..11 {
+        assert_eq!(rollout().await.get("baking"), None);
+        report(client, &session, &format!("web-{number}"), 2).await;
     }
-    let second = pass_step(client, &session, 1).await;
-    assert_eq!([&second["selected"], &second["min_acks"]], [12, 11]);
-    let defaults = json!({"percent": 100, "bake": "60s", "timeout": "600s", "max_failures": "0"});
-    assert_eq!(second["steps"][1], defaults);
+    let baking = rollout().await;
+    assert_eq!(baking["baking"], true);
+    assert_eq!(baking["selected"], 12);
+    let defaults = ["stage", "bake", "timeout", "max_failures"].map(|field| &baking[field]);
+    assert_eq!(defaults, ["all", "60s", "600s", "0"]);
     member.stop().await;
 }
 
 #[tokio::test]
-async fn the_first_step_reaches_a_client_even_in_a_small_fleet() {
+async fn only_named_canaries_get_the_release_first() {
     let member = RestMember::start().await;
     let client = member.client;
-    let session = client.session().await;
     publish(client, json!({"changes": {}})).await;
-    for name in ["web-1", "web-2", "web-3"] {
-        report(client, &session, name, 1, "a").await;
+    let names = ["web-1", "web-1~2", "canary-x7", "web-10", "web"];
+    client.connect_fleet(SET, &names).await;
+    let plan = json!({"canaries": ["web-1", "canary-*"]});
+    publish(client, json!({"changes": {}, "rollout": plan})).await;
+    for (name, version) in names.into_iter().zip([2, 2, 2, 1, 1]) {
+        let read = client.get(&format!("{SET}?client={name}")).await;
+        assert_eq!(read.expect(200)["version"], version, "{name}");
     }
-    publish(
-        client,
-        json!({"changes": {}, "rollout": {"steps": [{"percent": 1}, {"percent": 100}]}}),
-    )
-    .await;
-    let behind = client
-        .get(&format!("{SET}/clients?behind=true"))
-        .await
-        .expect(200);
-    assert_eq!(behind["behind"], 1);
+    let rollout = client.get(&format!("{SET}/rollout")).await.expect(200);
+    assert_eq!(rollout["selected"], 3);
+    assert_eq!(rollout["canaries"], plan["canaries"]);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn unusable_canaries_are_rejected_before_publishing() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    publish(client, json!({"changes": {}})).await;
+    client.connect_fleet(SET, &["web-1", "web-1~2"]).await;
+    let revision = member.handle().revision();
+    for (canaries, status, code, advice) in [
+        (vec!["web-1", "wbe-*"], 409, "no-clients", "wbe-*"),
+        (vec!["*-1"], 409, "no-clients", "prefix followed by *"),
+        (vec!["*"], 400, "invalid-request", "every client"),
+        (vec![""], 400, "invalid-request", "expected a client name"),
+        (vec!["web-1~2"], 400, "invalid-request", "share a name"),
+        (vec!["web-1"; 65], 400, "invalid-request", "at most 64"),
+    ] {
+        let release = json!({"changes": {"a": 1}, "rollout": {"canaries": canaries}}).to_string();
+        for path in ["release-checks", "releases"] {
+            let response = client.post(&format!("{SET}/{path}"), &release).await;
+            let detail = response.problem(status, code)["detail"].to_string();
+            assert!(detail.contains(advice), "{path}: {detail}");
+        }
+    }
+    assert_eq!(member.handle().revision(), revision);
     member.stop().await;
 }
 
@@ -152,13 +157,13 @@ async fn pages_show_one_revision() {
     let session = client.session().await;
     publish(client, json!({"changes": {}})).await;
     for name in ["b", "d"] {
-        report(client, &session, name, 1, "a").await;
+        report(client, &session, name, 1).await;
     }
     let first = client
         .get(&format!("{SET}/clients?limit=1"))
         .await
         .expect(200);
-    report(client, &session, "c", 1, "a").await;
+    report(client, &session, "c", 1).await;
     let token = first["next_page_token"].as_str().expect("there is more");
     let second = client
         .get(&format!("{SET}/clients?limit=1&page_token={token}"))
@@ -183,7 +188,7 @@ async fn two_processes_cannot_report_under_one_name() {
     publish(client, json!({"changes": {}})).await;
     let old = client.session().await;
     let new = client.session().await;
-    let first = report(client, &old, "web-1", 1, "a").await;
+    let first = report(client, &old, "web-1", 1).await;
     assert_eq!(first["resource"], "/v1/configs/shop/prod/clients/web-1");
     assert!(first["since"].as_str().expect("a time").ends_with('Z'));
     let other = json!({"session": new, "version": 1, "status": "failed"}).to_string();
@@ -227,7 +232,7 @@ async fn a_failure_stays_until_a_newer_release_is_applied() {
         (3, Value::Null),
         (1, Value::Null),
     ] {
-        let reported = report(client, &session, "web-1", version, "a").await;
+        let reported = report(client, &session, "web-1", version).await;
         assert_eq!(
             (&reported["last_failure"], &reported["status"]),
             (&kept, &json!("applied")),

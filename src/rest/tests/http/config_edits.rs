@@ -123,7 +123,7 @@ async fn a_release_without_valid_content_is_refused() {
         r#"{"secret":["a"],"rollback_to":1}"#,
         r#"{"changes":{"password":"a"},"secret":["pasword"]}"#,
         r#"{"changes":{"a":1},"secret":["a"],"not_secret":["a"]}"#,
-        r#"{"not_secret":["a"],"rollout":{"steps":[{"percent":100,"min_acks":1}]}}"#,
+        r#"{"not_secret":["a"],"rollout":{}}"#,
     ] {
         for path in [RELEASES, &format!("{SET}/release-checks")] {
             assert_eq!(client.post(path, body).await.status, 400, "{body}");

@@ -3,7 +3,7 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::config_time::pass_step;
+use crate::config_time::pass_stage;
 use crate::support::{Client, RestMember, TestResponse};
 
 const SET: &str = "/v1/configs/shop/prod";
@@ -62,15 +62,15 @@ async fn a_configuration_is_published_changed_and_taken_back() {
         json!({"colour": "red", "pool.size": 50})
     );
 
-    let rollout = r#"{"changes":{"a":1},"rollout":{"steps":[{"percent":100,"min_acks":1}]}}"#;
-    client
-        .post("/v1/configs/shop/test/releases", rollout)
-        .await
-        .expect(201);
-    client
-        .post("/v1/configs/other/prod/releases", rollout)
-        .await
-        .expect(201);
+    for set in ["shop/test", "other/prod"] {
+        client
+            .post(
+                &format!("/v1/configs/{set}/releases"),
+                r#"{"changes":{"a":1}}"#,
+            )
+            .await
+            .expect(201);
+    }
     let mut listed = Vec::new();
     let mut token = String::new();
     loop {
@@ -102,10 +102,7 @@ async fn a_configuration_is_published_changed_and_taken_back() {
         (&prod["app"], &prod["env"], &prod["version"]),
         (&json!("shop"), &json!("prod"), &json!(3))
     );
-    assert!(
-        prod["released_at"].as_str().expect("a time").ends_with('Z')
-            && test.get("version").is_none()
-    );
+    assert!(prod["released_at"].as_str().expect("a time").ends_with('Z') && test["version"] == 1);
     member.stop().await;
 }
 
@@ -125,19 +122,13 @@ async fn the_list_has_counts_for_each_configuration() {
     )
     .await
     .expect(201);
-    let rollout = json!({"steps": [{"percent": 100, "min_acks": 9}]});
+    let session = client.connect_fleet(SET, &["web-1"]).await;
     publish(
         client,
-        json!({"message": "try", "changes": {"a": 1}, "rollout": rollout}),
+        json!({"message": "try", "changes": {"a": 1}, "rollout": {}}),
     )
     .await
     .expect(201);
-    let session = client.session().await;
-    let report = json!({"session": session, "version": 1, "status": "applied"}).to_string();
-    client
-        .put(&format!("{SET}/clients/web-1"), &report)
-        .await
-        .expect(201);
     let set = listed().await;
     assert_eq!(
         (&set["live"]["version"], &set["live"]["message"]),
@@ -292,14 +283,14 @@ async fn a_failed_rollout_leaves_no_value_but_its_secret_key() {
     publish(client, json!({"changes": {"timeout": 5, "pin": 1}}))
         .await
         .expect(201);
-    let plan = json!({"steps": [{"percent": 100, "min_acks": 2}]});
-    let bad = json!({"changes": {"timeout": 0, "pin": 2}, "secret": ["pin"], "rollout": plan});
+    let session = client.connect_fleet(SET, &["web-1"]).await;
+    let bad = json!({"changes": {"timeout": 0, "pin": 2}, "secret": ["pin"], "rollout": {}});
     publish(client, bad).await.expect(201);
-    let report = json!({"session": client.session().await, "version": 2, "status": "failed"});
+    let report = json!({"session": session, "version": 2, "status": "failed"});
     client
         .put(&format!("{SET}/clients/web-1"), &report.to_string())
         .await
-        .expect(201);
+        .expect(200);
     let rollout = client.get(&format!("{SET}/rollout")).await.expect(200);
     assert_eq!(rollout["state"], "rolled-back");
     publish(client, json!({"changes": {"pin": 3}}))
@@ -336,8 +327,8 @@ async fn one_request_replaces_a_rollout() {
     publish(client, json!({"changes": {"checkout": true, "pool": 1}}))
         .await
         .expect(201);
-    let plan = json!({"steps": [{"percent": 100, "min_acks": 9}]});
-    publish(client, json!({"changes": {"pool": 2}, "rollout": plan}))
+    client.connect_fleet(SET, &["web-1"]).await;
+    publish(client, json!({"changes": {"pool": 2}, "rollout": {}}))
         .await
         .expect(201);
     let refused = publish(client, json!({"changes": {"checkout": false}})).await;
@@ -358,12 +349,9 @@ async fn a_rollout_proceeds_by_the_reports_of_clients() {
     publish(client, json!({"changes": {"a": "1"}}))
         .await
         .expect(201);
-    let steps = json!([
-        {"selector": {"zone": "a"}, "min_acks": 1, "bake": "0s"},
-        {"percent": 100, "min_acks": 2, "bake": "0s"}
-    ]);
+    let session = client.connect_fleet(SET, &["web-1", "web-2"]).await;
     let roll_out = async |value: &str| {
-        let plan = json!({"steps": steps});
+        let plan = json!({"canaries": ["web-1"], "bake": "0s"});
         publish(client, json!({"changes": {"a": value}, "rollout": plan}))
             .await
             .expect(201)
@@ -379,19 +367,10 @@ async fn a_rollout_proceeds_by_the_reports_of_clients() {
             .expect(200)
     };
     assert_eq!(read("").await, json!({"a": "1"}));
-    assert_eq!(
-        read("client=web-1&client_labels=zone:a").await,
-        json!({"a": "2"})
-    );
+    assert_eq!(read("client=web-1").await, json!({"a": "2"}));
     assert_eq!(read("client=web-2").await, json!({"a": "1"}));
-    let session = client.session().await;
     let report = async |name: &str, version: u64, status: &str| {
-        let body = json!({
-            "session": session,
-            "version": version,
-            "status": status,
-            "labels": {"zone": "a"}
-        });
+        let body = json!({"session": session, "version": version, "status": status});
         client
             .put(&format!("{SET}/clients/{name}"), &body.to_string())
             .await
@@ -399,22 +378,22 @@ async fn a_rollout_proceeds_by_the_reports_of_clients() {
     report("web-1", 9, "applied")
         .await
         .problem(404, "config-not-found");
-    let first = report("web-1", 2, "applied").await.expect(201);
+    let first = report("web-1", 2, "applied").await.expect(200);
     let again = report("web-1", 2, "applied").await.expect(200);
     assert_eq!(first, again, "a repetition changes nothing");
     let late = report("web-1", 2, "applying").await.expect(200);
     assert_eq!(first, late, "the response has the stored report");
-    pass_step(client, &session, 1).await;
+    pass_stage(client, &session, "canary").await;
     assert_eq!(read("client=web-2").await, json!({"a": "2"}));
     assert_eq!(read("").await, json!({"a": "1"}));
     let rollout = async || client.get(&format!("{SET}/rollout")).await.expect(200);
     let running = rollout().await;
     assert_eq!(
-        (&running["state"], &running["step"], &running["applied"]),
-        (&json!("running"), &json!(2), &json!(1))
+        (&running["state"], &running["stage"], &running["applied"]),
+        (&json!("running"), &json!("all"), &json!(1))
     );
-    report("web-2", 2, "applied").await.expect(201);
-    pass_step(client, &session, 2).await;
+    report("web-2", 2, "applied").await.expect(200);
+    pass_stage(client, &session, "all").await;
     assert_eq!(read("").await, json!({"a": "2"}), "it is live");
     assert_eq!(rollout().await["state"], "completed");
     let control = async |action: &str| client.post(&format!("{SET}/rollout/{action}"), "").await;
@@ -424,16 +403,10 @@ async fn a_rollout_proceeds_by_the_reports_of_clients() {
     control("abort?version=2")
         .await
         .problem(412, "version-conflict");
-    assert_eq!(
-        read("client=web-1&client_labels=zone:a").await,
-        json!({"a": "3"})
-    );
+    assert_eq!(read("client=web-1").await, json!({"a": "3"}));
     report("web-1", 3, "failed").await.expect(200);
     assert_eq!(rollout().await["state"], "rolled-back");
-    assert_eq!(
-        read("client=web-1&client_labels=zone:a").await,
-        json!({"a": "2"})
-    );
+    assert_eq!(read("client=web-1").await, json!({"a": "2"}));
     member.stop().await;
 }
 

@@ -104,7 +104,6 @@ async fn a_malformed_selection_is_refused() {
         ("version=1", "version"),
         ("client=a/b", "client"),
         ("client_labels=a:b", "client_labels"),
-        ("client=a&client_labels=ab", "labels"),
         ("view=document", "view"),
         ("view=values", "view"),
     ] {

@@ -235,12 +235,12 @@ async fn a_cached_release_needs_the_right_to_its_key() {
 
 /// Otherwise, a rollout would cost the square of the number of its clients.
 #[tokio::test]
-async fn a_report_within_a_step_wakes_no_follower() {
+async fn report_within_a_stage_wakes_no_subscriber() {
     let member = RestMember::start().await;
     let client = member.client;
     publish(client, "prod", json!({"a": 1})).await;
-    let rollout = json!({"steps": [{"percent": 100, "min_acks": 2}]});
-    let request = json!({"changes": {"a": 2}, "rollout": rollout}).to_string();
+    client.connect_fleet(SET, &["web-2"]).await;
+    let request = json!({"changes": {"a": 2}, "rollout": {}}).to_string();
     client
         .post(&format!("{SET}/releases"), &request)
         .await

@@ -31,14 +31,14 @@ async fn stopped(client: Client) -> Value {
     }
 }
 
-/// Renews a session until the step with this number has ended, and returns the rollout.
-pub(crate) async fn pass_step(client: Client, session: &str, step: u64) -> Value {
+/// Renews a session until `stage` is over, and returns the rollout.
+pub(crate) async fn pass_stage(client: Client, session: &str, stage: &str) -> Value {
     let poller = Poller::start();
     loop {
         let keepalive = format!("/v1/sessions/{session}/keepalive");
         client.post(&keepalive, "").await.expect(200);
         let rollout = rollout(client).await;
-        if rollout["state"] != "running" || rollout["step"] != step {
+        if rollout["state"] != "running" || rollout["stage"] != stage {
             return rollout;
         }
         poller.wait(&format!("it shall pass, but: {rollout}")).await;
@@ -58,10 +58,8 @@ async fn start_canary(client: Client, version: u64, ttl: &str) -> String {
     format!("/v1/sessions/{id}")
 }
 
-/// Reports a result. The client's label `zone` is the first letter of its name.
 async fn report(client: Client, session: &str, name: &str, version: u64, status: &str) {
-    let labels = json!({"zone": &name[..1]});
-    let body = json!({"session": session, "version": version, "status": status, "labels": labels});
+    let body = json!({"session": session, "version": version, "status": status});
     let path = format!("{SET}/clients/{name}");
     let response = client.put(&path, &body.to_string()).await;
     assert!(response.status < 300, "{response:?}");
@@ -78,16 +76,15 @@ async fn follow(client: Client) -> Events {
 }
 
 #[tokio::test]
-async fn a_step_bakes_before_the_next_begins() {
+async fn stage_bakes_before_it_passes() {
     let member = RestMember::start().await;
     let client = member.client;
     let mut events = follow(client).await;
-    let session = client.session().await;
+    let session = client.connect_fleet(SET, &["web-1"]).await;
     let roll_out = async |version: u64, bake: &str| {
-        let steps = json!([{"percent": 100, "min_acks": 1, "bake": bake}]);
         publish(
             client,
-            json!({"changes": {"a": version}, "rollout": {"steps": steps}}),
+            json!({"changes": {"a": version}, "rollout": {"bake": bake}}),
         )
         .await;
         let report =
@@ -100,21 +97,20 @@ async fn a_step_bakes_before_the_next_begins() {
         (&baking["state"], &baking["baking"]),
         (&json!("running"), &json!(true))
     );
-    assert_eq!(baking["steps"][0]["bake"], "2592000s");
+    assert_eq!(baking["bake"], "2592000s");
     client
         .post(&format!("{SET}/rollout/abort"), "")
         .await
         .expect(200);
     roll_out(3, "5ms").await;
-    pass_step(client, &session, 1).await;
+    pass_stage(client, &session, "all").await;
     assert_eq!(
         events.expect("message").await.data["version"],
         3,
         "only the end of the bake time can have advanced the rollout"
     );
     assert_eq!(rollout(client).await["state"], "completed");
-    let step = json!({"percent": 100, "min_acks": 1, "bake": "721h"});
-    let endless = json!({"changes": {}, "rollout": {"steps": [step]}}).to_string();
+    let endless = json!({"changes": {}, "rollout": {"bake": "721h"}}).to_string();
     client
         .post(&format!("{SET}/releases"), &endless)
         .await
@@ -128,12 +124,15 @@ async fn a_release_that_kills_its_canary_reaches_nobody_else() {
     let member = RestMember::start().await;
     let client = member.client;
     let mut others = follow(client).await;
-    let canaries = json!({"selector": {"canary": "yes"}, "min_acks": 1, "bake": "0s"});
-    let plan = json!({"steps": [canaries, {"percent": 100}]});
+    let plan = json!({"canaries": ["web-0"], "bake": "0s"});
     for (version, expires) in [(2, true), (3, false)] {
+        let replaced = client.connect_fleet(SET, &["web-0"]).await;
         publish(client, json!({"changes": {"a": 0}, "rollout": plan})).await;
-        let replaced = start_canary(client, version, "5m").await;
-        client.delete(&replaced).await.expect(204);
+        report(client, &replaced, "web-0", version, "applied").await;
+        client
+            .delete(&format!("/v1/sessions/{replaced}"))
+            .await
+            .expect(204);
         let closed = rollout(client).await;
         assert_eq!([&closed["applied"], &closed["failed"]], [0, 0]);
         if expires {
@@ -155,7 +154,7 @@ async fn a_release_that_kills_its_canary_reaches_nobody_else() {
             [0, 1, 1]
         );
         assert_eq!(ended["lost_clients"], json!(["web-0"]));
-        let detail = "In step 1, more clients failed than max_failures allows (web-0).";
+        let detail = "The canary stage stopped because more clients failed than max_failures allows (web-0).";
         assert_eq!(ended["detail"], detail);
     }
     publish(client, json!({"changes": {"a": 4}})).await;
@@ -164,50 +163,55 @@ async fn a_release_that_kills_its_canary_reaches_nobody_else() {
 }
 
 #[tokio::test]
-async fn a_step_without_reports_is_refused_or_times_out() {
+async fn rollout_without_reports_is_rejected_or_times_out() {
     let member = RestMember::start().await;
     let client = member.client;
-    let roll_out = async |step: &Value| {
-        let request = json!({"changes": {}, "rollout": {"steps": [step]}}).to_string();
+    let roll_out = async |plan: &Value| {
+        let request = json!({"changes": {}, "rollout": plan}).to_string();
         client.post(&format!("{SET}/releases"), &request).await
     };
-    let mut step = json!({"percent": 1, "bake": "0s", "timeout": "5ms", "max_failures": "5%"});
-    let refused = roll_out(&step).await.problem(409, "no-clients");
+    let plan = json!({"bake": "0s", "timeout": "5ms", "max_failures": "5%"});
+    let refused = roll_out(&plan).await.problem(409, "no-clients");
     assert!(refused["detail"].to_string().contains("fractional"));
-    step["min_acks"] = json!(1);
+    publish(client, json!({"changes": {}})).await;
+    let session = client.connect_fleet(SET, &["web-1"]).await;
     for (field, value) in [
         ("max_failures", "five"),
         ("max_failures", "101%"),
         ("timeout", "0s"),
     ] {
-        let mut step = step.clone();
-        step[field] = json!(value);
-        roll_out(&step).await.problem(400, "invalid-request");
+        let mut plan = plan.clone();
+        plan[field] = json!(value);
+        roll_out(&plan).await.problem(400, "invalid-request");
     }
-    roll_out(&step).await.expect(201);
+    roll_out(&plan).await.expect(201);
     let ended = stopped(client).await;
     assert_eq!(
         [&ended["state"], &ended["cause"]],
         ["rolled-back", "timeout"]
     );
-    assert_eq!(ended["steps"][0]["max_failures"], "5%");
+    assert_eq!(ended["max_failures"], "5%");
     assert_eq!(
         ended["detail"],
-        "Step 1 did not pass within 0.005s, because it selects 0 of the connected clients, and \
-         needs 1."
+        "The rollout to all clients timed out after 0.005s because too few clients have applied \
+         the release: 0 of the 1 needed (pending: web-1)."
     );
     let late = client.post(&format!("{SET}/rollout/promote"), "").await;
     let late = late.problem(409, "rollout-ended");
     assert!(late["detail"].to_string().contains("rolled-back"), "{late}");
-    let step = json!({"selector": {"tier": "typo"}, "min_acks": 1});
-    roll_out(&step).await.expect(201);
-    let detail = "Step 1 waits, because no connected client matches tier=typo.";
+    let plan = json!({"canaries": ["web-1"]});
+    roll_out(&plan).await.expect(201);
+    client
+        .delete(&format!("/v1/sessions/{session}"))
+        .await
+        .expect(204);
+    let detail = "The canary stage is waiting because no connected client matches web-1.";
     assert_eq!(rollout(client).await["detail"], detail);
     member.stop().await;
 }
 
 #[tokio::test]
-async fn a_step_that_times_out_names_its_silent_clients_also_after_the_rollback() {
+async fn timed_out_stage_still_names_its_silent_clients() {
     let member = RestMember::start().await;
     let client = member.client;
     let session = client.session().await;
@@ -219,8 +223,8 @@ async fn a_step_that_times_out_names_its_silent_clients_also_after_the_rollback(
     let mut version = 1;
     let running = loop {
         version += 1;
-        let step = json!({"selector": {"zone": "a"}, "bake": "0s", "timeout": version});
-        publish(client, json!({"changes": {}, "rollout": {"steps": [step]}})).await;
+        let plan = json!({"canaries": ["a-*"], "bake": "0s", "timeout": version});
+        publish(client, json!({"changes": {}, "rollout": plan})).await;
         report(client, &session, "a-healthy", version, "applied").await;
         report(client, &session, "a-starting", version, "applying").await;
         let rollout = rollout(client).await;
@@ -230,8 +234,8 @@ async fn a_step_that_times_out_names_its_silent_clients_also_after_the_rollback(
     };
     assert_eq!(
         running["detail"],
-        "Step 1 waits, because 1 of its clients applied the release, and it needs 3 (not heard \
-         from: a-hung, a-starting)."
+        "The canary stage is waiting because too few clients have applied the release: 1 of the 3 \
+         needed (pending: a-hung, a-starting)."
     );
     let ended = stopped(client).await;
     assert_eq!(
@@ -248,41 +252,48 @@ async fn a_step_that_times_out_names_its_silent_clients_also_after_the_rollback(
 }
 
 #[tokio::test]
-async fn a_step_waits_for_the_result_of_a_client_that_is_applying() {
+async fn stage_waits_for_a_client_that_is_still_applying() {
     let member = RestMember::start().await;
     let client = member.client;
-    let session = client.session().await;
-    for (version, timeout, state) in [(1, "1s", "rolled-back"), (2, "1h", "completed")] {
-        let step = json!({"percent": 100, "min_acks": 1, "bake": "0s", "timeout": timeout});
-        publish(client, json!({"changes": {}, "rollout": {"steps": [step]}})).await;
+    publish(client, json!({"changes": {}})).await;
+    // Nine of ten clients are enough to start the bake.
+    let fast = ["b", "c", "d", "e", "f", "g", "h", "i", "j"];
+    let session = client.connect_fleet(SET, &fast).await;
+    for (version, timeout, state) in [(2, "1s", "rolled-back"), (3, "1h", "completed")] {
+        let plan = json!({"bake": "0s", "timeout": timeout});
+        publish(client, json!({"changes": {}, "rollout": plan})).await;
         report(client, &session, "a-slow", version, "applying").await;
-        report(client, &session, "a-fast", version, "applied").await;
+        for name in fast {
+            report(client, &session, name, version, "applied").await;
+        }
         if state == "completed" {
             assert_eq!(rollout(client).await["silent_clients"][0], "a-slow");
             report(client, &session, "a-slow", version, "applied").await;
         }
-        assert_eq!(pass_step(client, &session, 1).await["state"], state);
+        assert_eq!(pass_stage(client, &session, "all").await["state"], state);
     }
     member.stop().await;
 }
 
 /// Clients repeat their health checks while their release is in a rollout.
 #[tokio::test]
-async fn a_failure_after_a_success_counts_during_the_bake_and_in_later_steps() {
+async fn canary_failure_after_success_counts_in_both_stages() {
     let member = RestMember::start().await;
     let client = member.client;
     let session = client.session().await;
     publish(client, json!({"changes": {"a": 1}})).await;
     report(client, &session, "b-other", 1, "applied").await;
-    for (version, bake, step) in [(2, "1h", 1), (3, "0s", 2)] {
+    for (version, bake, stage) in [(2, "1h", "canary"), (3, "0s", "all")] {
         report(client, &session, "a-canary", 1, "applied").await;
-        let canaries = json!({"selector": {"zone": "a"}, "bake": bake});
-        let plan = json!({"steps": [canaries, {"percent": 100}]});
+        let plan = json!({"canaries": ["a-*"], "bake": bake});
         publish(client, json!({"changes": {"a": 2}, "rollout": plan})).await;
         report(client, &session, "a-canary", version, "applied").await;
-        pass_step(client, &session, step - 1).await;
+        if stage == "all" {
+            pass_stage(client, &session, "canary").await;
+        }
         let running = rollout(client).await;
-        assert_eq!([&running["step"], &running["applied"]], [step, 1]);
+        assert_eq!(running["stage"], stage);
+        assert_eq!(running["applied"], 1);
         report(client, &session, "a-canary", version, "failed").await;
         let ended = rollout(client).await;
         assert_eq!(

@@ -3,7 +3,7 @@
 use admission::Purpose;
 use serde_json::{Value, json};
 
-use crate::config_time::pass_step;
+use crate::config_time::pass_stage;
 use crate::support::{Client, Events, RestMember, seconds};
 
 const SET: &str = "/v1/configs/shop/prod";
@@ -112,8 +112,8 @@ async fn an_aborted_rollout_causes_no_event_for_other_clients() {
     publish(client, json!({"a": "1"})).await;
     let mut events = watch(client, "", &[]).await;
     events.expect("message").await;
-    let rollout = json!({"steps": [{"percent": 100, "min_acks": 1}]});
-    let kept = json!({"changes": {"a": "2"}, "rollout": rollout}).to_string();
+    client.connect_fleet(SET, &["web-1"]).await;
+    let kept = json!({"changes": {"a": "2"}, "rollout": {}}).to_string();
     client
         .post(&format!("{SET}/releases"), &kept)
         .await
@@ -132,31 +132,28 @@ async fn an_aborted_rollout_causes_no_event_for_other_clients() {
 }
 
 #[tokio::test]
-async fn a_client_gets_a_release_with_its_step_of_the_rollout() {
+async fn subscriber_gets_the_release_when_its_stage_starts() {
     let member = RestMember::start().await;
     let client = member.client;
     publish(client, json!({"a": "1"})).await;
-    let mut first = watch(client, "client=web-1&client_labels=zone:a", &[]).await;
+    let mut first = watch(client, "client=web-1", &[]).await;
     let mut second = watch(client, "client=web-2", &[]).await;
     first.expect("message").await;
     second.expect("message").await;
-    let steps = json!([
-        {"selector": {"zone": "a"}, "min_acks": 1, "bake": "0s"},
-        {"percent": 100, "min_acks": 2, "bake": "0s"}
-    ]);
-    let request = json!({"changes": {"a": "2"}, "rollout": {"steps": steps}}).to_string();
+    let session = client.connect_fleet(SET, &["web-1", "web-2"]).await;
+    let plan = json!({"canaries": ["web-1"], "bake": "0s"});
+    let request = json!({"changes": {"a": "2"}, "rollout": plan}).to_string();
     client
         .post(&format!("{SET}/releases"), &request)
         .await
         .expect(201);
     assert_eq!(first.expect("message").await.data["version"], 2);
-    let session = client.session().await;
     let report = json!({"session": session, "version": 2, "status": "applied"}).to_string();
     client
         .put(&format!("{SET}/clients/web-1"), &report)
         .await
-        .expect(201);
-    pass_step(client, &session, 1).await;
+        .expect(200);
+    pass_stage(client, &session, "canary").await;
     assert_eq!(release(&mut second).await["version"], 2);
     client
         .post(&format!("{SET}/rollout/abort"), "")
@@ -173,8 +170,8 @@ async fn the_clients_of_a_rollout_learn_that_their_release_is_live() {
     let member = RestMember::start().await;
     let client = member.client;
     publish(client, json!({"a": "1"})).await;
-    let request =
-        json!({"changes": {"a": "2"}, "rollout": {"steps": [{"percent": 100, "min_acks": 1}]}});
+    client.connect_fleet(SET, &["web-1"]).await;
+    let request = json!({"changes": {"a": "2"}, "rollout": {}});
     client
         .post(&format!("{SET}/releases"), &request.to_string())
         .await

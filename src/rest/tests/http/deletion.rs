@@ -27,11 +27,10 @@ async fn publish(client: Client, set: &str, changes: Value) {
 async fn deleted_resources_leave_no_key() {
     let member = RestMember::start().await;
     let client = member.client;
-    let session = client.session().await;
     let items: Map<_, _> = (0..1100).map(|n| (format!("k{n}"), json!(n))).collect();
     publish(client, SET, items.into()).await;
-    let baking =
-        r#"{"changes":{"a":1},"rollout":{"steps":[{"percent":100,"min_acks":1,"bake":"1h"}]}}"#;
+    let session = client.connect_fleet(SET, &["a"]).await;
+    let baking = r#"{"changes":{"a":1},"rollout":{"bake":"1h"}}"#;
     let report = json!({"session": session, "version": 2, "status": "applied"}).to_string();
     for (method, path, body) in [
         (Method::PUT, "counters/a", r#"{"value":1}"#),
@@ -123,8 +122,8 @@ async fn the_list_goes_on_without_a_deleted_release() {
     for version in 1..=2 {
         publish(client, SET, json!({"a": version})).await;
     }
-    let plan = json!({"steps": [{"percent": 100, "min_acks": 1}]});
-    let rollout = json!({"changes": {"a": 3}, "rollout": plan, "abort_rollout": true});
+    client.connect_fleet(SET, &["web-1"]).await;
+    let rollout = json!({"changes": {"a": 3}, "rollout": {}, "abort_rollout": true});
     for _ in 3..=4 {
         client
             .post(&format!("{SET}/releases"), &rollout.to_string())

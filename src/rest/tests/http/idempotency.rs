@@ -115,7 +115,13 @@ async fn no_client_touches_the_lease_that_keeps_the_responses() {
 async fn a_repeated_request_has_one_effect_and_one_response() {
     let member = RestMember::start().await;
     let client = member.client;
-    let plan = r#"{"changes":{"a":1},"rollout":{"steps":[{"percent":10,"min_acks":1}]}}"#;
+    let set = "/v1/configs/shop/prod";
+    client
+        .post(&format!("{set}/releases"), r#"{"changes":{}}"#)
+        .await
+        .expect(201);
+    client.connect_fleet(set, &["web-1"]).await;
+    let plan = r#"{"changes":{"a":1},"rollout":{}}"#;
     let requests = [
         ("/v1/sessions", r#"{"name":"worker"}"#),
         ("/v1/counters/stock/increments", r#"{"by":5}"#),

@@ -253,25 +253,26 @@ async fn failed_and_outdated_clients_of_configurations_are_counted() {
     let member = RestMember::start().await;
     let client = member.client;
     let set = "/v1/configs/shop/prod";
-    let canaries = json!({"steps": [{"selector": {"zone": "a"}, "min_acks": 1}]});
-    for rollout in [None, None, Some(canaries)] {
-        let release = json!({"changes": {}, "rollout": rollout});
-        let path = format!("{set}/releases");
-        client.post(&path, &release.to_string()).await.expect(201);
+    let releases = format!("{set}/releases");
+    for _ in 1..=2 {
+        client
+            .post(&releases, r#"{"changes":{}}"#)
+            .await
+            .expect(201);
     }
     let session = client.session().await;
-    for (name, zone, version, status) in [
-        ("current", "b", 2, "applied"),
-        ("old", "b", 1, "applied"),
-        ("old-canary", "a", 2, "applied"),
-        ("broken", "b", 2, "failed"),
+    for (name, version, status) in [
+        ("current", 2, "applied"),
+        ("old", 1, "applied"),
+        ("old-canary", 2, "applied"),
+        ("broken", 2, "failed"),
     ] {
-        let labels = json!({"zone": zone});
-        let body =
-            json!({"session": session, "version": version, "status": status, "labels": labels});
+        let body = json!({"session": session, "version": version, "status": status});
         let path = format!("{set}/clients/{name}");
         client.put(&path, &body.to_string()).await.expect(201);
     }
+    let rollout = r#"{"changes":{},"rollout":{"canaries":["old-canary"]}}"#;
+    client.post(&releases, rollout).await.expect(201);
     for (state, expected) in [("failed", 1.0), ("outdated", 2.0)] {
         let labels = format!(r#"namespace="default",state="{state}""#);
         let series = format!("quorate_config_clients_behind{{{labels}}}");

@@ -531,17 +531,18 @@ async fn a_canary_whose_token_is_revoked_rolls_back_and_shows_in_the_metrics() {
     let (member, admin) = start().await;
     let request = json!({"name": "web", "namespace": "default"});
     let canary = admin.create(request).await;
-    let step = json!({"percent": 100, "min_acks": 1, "bake": "0s"});
-    let release = json!({"changes": {}, "rollout": {"steps": [step]}});
-    admin
-        .succeeds(&format!("POST configs/a/b/releases {release}"))
-        .await;
     let session = canary.send(r#"POST sessions {"ttl":"5s"}"#).await;
     let id = text_of(&session.expect(201)["id"]);
-    let report = json!({"session": id, "version": 1, "status": "applied"});
-    canary
-        .succeeds(&format!("PUT configs/a/b/clients/web {report}"))
-        .await;
+    for (version, rollout) in [(1, None), (2, Some(json!({"bake": "0s"})))] {
+        let release = json!({"changes": {}, "rollout": rollout});
+        admin
+            .succeeds(&format!("POST configs/a/b/releases {release}"))
+            .await;
+        let report = json!({"session": id, "version": version, "status": "applied"});
+        canary
+            .succeeds(&format!("PUT configs/a/b/clients/web {report}"))
+            .await;
+    }
     admin
         .succeeds(&format!("DELETE tokens/{}", canary.id))
         .await;

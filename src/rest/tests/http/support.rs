@@ -314,6 +314,21 @@ impl Client {
         opened["id"].as_str().expect("a text").to_owned()
     }
 
+    /// Connects configuration clients that run the live release of `set`, a path such as
+    /// `/v1/configs/shop/prod`. Returns the session they share.
+    pub(crate) async fn connect_fleet(self, set: &str, names: &[&str]) -> String {
+        let session = self.session().await;
+        let version = self.get(set).await.expect(200)["version"].take();
+        let report =
+            serde_json::json!({"session": session, "version": version, "status": "applied"});
+        for name in names {
+            self.put(&format!("{set}/clients/{name}"), &report.to_string())
+                .await
+                .expect(201);
+        }
+        session
+    }
+
     /// Returns when this many claims wait for the lock.
     pub(crate) async fn until_waiting(self, lock: &str, waiting: i64) {
         let poller = Poller::start();

@@ -43,13 +43,13 @@ fn put_failure(harness: &mut Harness, name: &str, lease: i64) {
 
 /// Forges a rollout whose timer deletes the failures `a` and `b`, and ends its wait.
 fn roll_back(harness: &mut Harness) -> Result<(), Rejection> {
-    let rollout = r#"{"version":2,"base":1,"state":"running","step":0,"tally":{},
-        "steps":[{"percent":50,"bake_ms":7,"timeout_ms":7,"max_failures":{"count":0}}]}"#;
+    let rollout = r#"{"version":2,"base":1,"state":"running","stage":"all","tally":{},
+        "canaries":[],"bake_ms":7,"timeout_ms":7,"max_failures":{"count":0}}"#;
     for (key, value) in [
         (format!("{SET}rollout"), rollout),
         (
             format!("/_timers{SET}timeout"),
-            r#"{"version":2,"step":0,"for_ms":21}"#,
+            r#"{"version":2,"stage":"all","for_ms":21}"#,
         ),
     ] {
         as_cluster(harness, put(&key, value)).unwrap();
@@ -67,8 +67,8 @@ fn roll_back(harness: &mut Harness) -> Result<(), Rejection> {
 
 #[test]
 fn a_lease_ends_although_it_has_a_key_that_its_rollout_would_write() {
-    let rollout = r#"{"version":2,"state":"running","step":0,"tally":{},
-        "steps":[{"percent":100,"bake_ms":7,"timeout_ms":7,"max_failures":{"count":0}}]}"#;
+    let rollout = r#"{"version":2,"state":"running","stage":"all","tally":{},
+        "canaries":[],"bake_ms":7,"timeout_ms":7,"max_failures":{"count":0}}"#;
     let id = LeaseId::new(1);
     let leased = |key: &str, value: &str| {
         Command::Put(PutRequest {

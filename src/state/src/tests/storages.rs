@@ -426,7 +426,7 @@ fn a_store_of_another_program_or_cluster_version_is_refused() {
     ));
     assert!(matches!(
         open(marked(b"quorate\0", newer)),
-        Err(Fault::UnknownFormat { found: 0, known: 5 })
+        Err(Fault::UnknownFormat { found: 0, known: 6 })
     ));
     assert!(matches!(
         open(marked(b"QUORATE", newer)),

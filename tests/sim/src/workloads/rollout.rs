@@ -1,12 +1,12 @@
-//! A publisher rolls out good and bad releases, first to the canaries. Meanwhile the fleet scales,
-//! drains, is redeployed and crashes. The bakes are shorter than the TTL of the sessions.
+//! A publisher rolls out good and bad releases, with and without canaries, while the fleet scales,
+//! drains, redeploys, and crashes. The bakes are shorter than the sessions' TTL.
 //!
-//! - A bad release kills each instance that gets it. It must never pass the first step.
+//! - A bad release kills each instance that gets it. It must never pass its first stage.
 //! - A good release must complete. The only excuse is an instance that took this very release, and
 //!   then crashed or lost its session.
 //!
-//! The one item of a release is its own number, so each instance can check what it gets. A bad
-//! release has a negative number.
+//! Each release contains its own number (negated if it's bad) and whether it has canaries, so that
+//! instances can check whether they should have received it.
 
 mod fleet;
 
@@ -29,17 +29,27 @@ pub(super) async fn run(context: &Context) {
             fleet.crash_one();
         }
         let number = if is_bad { -version } else { version };
-        let release = json!({"changes": {"number": number}, "rollout": plan(&publisher)});
+        let has_canaries = !publisher.rng().once_in(3);
+        let release = json!({
+            "changes": {"number": number, "has_canaries": has_canaries},
+            "rollout": plan(&publisher, has_canaries),
+        });
         publish(&publisher, &release).await;
         let (rollout, ()) = tokio::join!(
             outcome(&publisher),
             disturb(context, &publisher, &mut fleet)
         );
         let is_completed = rollout["state"] == "completed";
+        context.reach(if has_canaries {
+            "rollouts with canaries"
+        } else {
+            "rollouts without canaries"
+        });
         if is_bad {
+            let first_stage = if has_canaries { "canary" } else { "all" };
             ensure!(
                 context,
-                rollout["step"] == 1,
+                !is_completed && rollout["stage"] == first_stage,
                 "a bad release passes: {rollout}"
             );
         }
@@ -66,21 +76,18 @@ pub(super) async fn run(context: &Context) {
     }
 }
 
-fn plan(client: &Client) -> Value {
+fn plan(client: &Client, has_canaries: bool) -> Value {
     let mut rng = client.rng();
     let bake = rng.pick(&["0s", "300ms", "1s", "2s"]);
-    let steps = json!([
-        {"selector": {"role": CANARY}, "bake": bake},
-        {"percent": 100, "bake": bake},
-    ]);
-    json!({"steps": steps, "allow_restarts": rng.once_in(4)})
+    let canaries = has_canaries.then(|| [format!("{CANARY}-*")]);
+    json!({"canaries": canaries, "bake": bake, "allow_restarts": rng.once_in(4)})
 }
 
 async fn publish(client: &Client, release: &Value) {
     let request = Request::post(&format!("{CONFIG}/releases"))
         .idempotency_key(client.unique())
         .json(release);
-    // A rollout is refused while no instance has a session.
+    // A rollout is rejected until its first stage has an instance with a session.
     while client.send(&request, &[201, 409]).await.status == 409 {
         client.sleep_ms(300, 900).await;
     }

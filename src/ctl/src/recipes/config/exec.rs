@@ -61,7 +61,6 @@ async fn follow(quorate: &Quorate, flags: &Exec) -> Result<(), Exit> {
     let first_release = quorate
         .config::<Value>(&flags.set)
         .secrets(flags.secrets)
-        .client_labels(flags.label.clone())
         .apply_timeout(flags.apply_timeout)
         .spread(flags.spread)
         .health(move || check(wanted.borrow().clone(), running.clone(), health.clone()))

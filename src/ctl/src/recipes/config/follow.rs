@@ -127,7 +127,6 @@ async fn apply_each(quorate: &Quorate, flags: &Follow) -> Result<(), Exit> {
     let mut follow = quorate
         .config::<Value>(&flags.set)
         .secrets(flags.secrets)
-        .client_labels(flags.label.clone())
         .apply_timeout(flags.apply_timeout)
         .apply_release(move |release| apply(&own_flags, folder.as_ref(), release));
     if flags.once {

@@ -108,7 +108,7 @@ async fn live_before(context: &Context, set: &str) -> Result<Value, Exit> {
         let namespace = effective_namespace(context).await?;
         let namespace = namespace.name();
         let state = match rollout["state"].as_str() {
-            Some("running" | "ready") => format!(
+            Some("running") => format!(
                 "is being rolled out; withdraw it with \"quorate config rollout {set} abort --ns \
                  {namespace}\""
             ),

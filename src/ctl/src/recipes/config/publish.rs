@@ -30,9 +30,7 @@ impl<'a> Publication<'a> {
     ) -> Self {
         body["message"] = json!(flags.message);
         body["abort_rollout"] = json!(flags.abort_rollout);
-        if !flags.steps.is_empty() {
-            body["rollout"] = plan(flags);
-        }
+        body["rollout"] = json!(plan(flags));
         Self {
             context,
             set,
@@ -75,7 +73,7 @@ impl<'a> Publication<'a> {
             eprintln!("warning: {}", printable::line(warning));
         }
         let version = released["version"].clone();
-        if !self.flags.steps.is_empty() && !self.flags.wait {
+        if self.body["rollout"].is_object() && !self.flags.wait {
             released["rollout"] = rollout::read(self.context, self.set).await?;
         }
         self.context.out.show(&Exact(Document {
@@ -141,21 +139,17 @@ fn warn_of_secrets(released: &Value) {
     }
 }
 
-/// Returns the plan of a rollout. The member has the defaults.
-fn plan(flags: &Release) -> Value {
-    let settings = [
-        ("bake", json!(flags.bake)),
-        ("timeout", json!(flags.step_timeout)),
-        ("min_acks", json!(flags.min_acks)),
-        ("max_failures", json!(flags.max_failures)),
-    ];
-    let mut steps = flags.steps.clone();
-    for step in &mut steps {
-        for (name, value) in settings.iter().filter(|(_, value)| !value.is_null()) {
-            step[*name] = value.clone();
-        }
-    }
-    json!({ "steps": steps, "allow_restarts": flags.allow_restarts })
+/// The rollout that the flags ask for, if any. The server fills in defaults for null fields.
+fn plan(flags: &Release) -> Option<Value> {
+    (!flags.canary.is_empty() || flags.bake.is_some()).then(|| {
+        json!({
+            "canaries": flags.canary,
+            "bake": flags.bake,
+            "timeout": flags.stage_timeout,
+            "max_failures": flags.max_failures,
+            "allow_restarts": flags.allow_restarts,
+        })
+    })
 }
 
 fn lines(released: &Value) -> String {

@@ -84,7 +84,7 @@ fn obstacle(set: &Value) -> Option<&'static str> {
 }
 
 fn is_rolling_out(set: &Value) -> bool {
-    matches!(set["rollout"]["state"].as_str(), Some("running" | "ready"))
+    set["rollout"]["state"] == "running"
 }
 
 fn name(set: &Value) -> String {

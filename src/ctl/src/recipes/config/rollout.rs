@@ -52,8 +52,8 @@ pub(crate) async fn read(context: &Context, set: &str) -> Result<Value, Exit> {
     .await
 }
 
-/// Prints the rollout of a release now and after each change, until it ends or waits for a
-/// promotion. Fails if it was rolled back or aborted.
+/// Prints the rollout of a release now and after each change, until it finishes.
+/// Fails if it was rolled back or aborted.
 pub(crate) async fn follow(context: &Context, set: &str, version: &Value) -> Result<(), Exit> {
     let mut shown = Value::Null;
     loop {
@@ -69,7 +69,7 @@ pub(crate) async fn follow(context: &Context, set: &str, version: &Value) -> Res
         }
         match plain(&rollout["state"]).as_str() {
             "running" => sleep(READ_INTERVAL).await,
-            "completed" | "ready" => return Ok(()),
+            "completed" => return Ok(()),
             state => {
                 return Err(Exit::failed(format!(
                     "the rollout of version {version} is {state}"
@@ -82,12 +82,11 @@ pub(crate) async fn follow(context: &Context, set: &str, version: &Value) -> Res
 
 /// Formats a rollout: its numbers, the member's explanation, and the clients that failed.
 pub(crate) fn lines(rollout: &Value) -> String {
-    let [version, state, step, applied, failed, detail] =
-        ["version", "state", "step", "applied", "failed", "detail"]
+    let [version, state, stage, applied, failed, detail] =
+        ["version", "state", "stage", "applied", "failed", "detail"]
             .map(|field| plain(&rollout[field]));
-    let steps = rollout["steps"].as_array().map_or(0, Vec::len);
     format!(
-        "version {version}, {state}, step {step} of {steps}, {applied} applied, {failed} failed\n\
+        "version {version}, {state}, stage {stage}, {applied} applied, {failed} failed\n\
          {detail}\n{}",
         failed_clients(rollout)
     )

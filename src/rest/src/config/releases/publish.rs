@@ -61,7 +61,7 @@ pub(crate) struct ReleaseCheck {
 /// Publish a release. A release is an immutable, numbered snapshot of items. Send `changes` to
 /// change some items, or `rollback_to` to return to an earlier release.
 ///
-/// The items must satisfy the schema. All clients get the release in one step, unless it has a
+/// The items must satisfy the schema. All clients get the release immediately, unless it has a
 /// rollout.
 #[utoipa::path(
     post,
@@ -145,7 +145,7 @@ pub(crate) async fn publish(
             status = 404,
             description = "`config-not-found`: the release in `rollback_to` does not exist"
         ),
-        (status = 409, description = "`secret-unreadable` or `config-too-large`"),
+        (status = 409, description = "`no-clients`, `secret-unreadable` or `config-too-large`"),
         (status = 412, description = "`version-conflict`"),
         (status = 422, description = "`schema-violation` or `invalid-flag`, with `errors`"),
     )
@@ -158,6 +158,12 @@ pub(crate) async fn check(
     let request = request.parse(set, None)?;
     let settings = &rest.config_settings;
     let preview = config::preview(&rest.coordinator, &caller, settings, &request).await?;
+    // A pipeline skips an unchanged release, so it shouldn't fail just because no client is running.
+    if let Some(plan) = &request.rollout
+        && !preview.is_unchanged()
+    {
+        config::rollout::check_clients(&rest.coordinator, &caller, &request.set, plan).await?;
+    }
     let before = &preview.base_content.items;
     let after = &preview.content.items;
     let response = || {

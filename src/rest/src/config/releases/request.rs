@@ -52,7 +52,7 @@ pub(crate) struct ReleaseRequest {
     base: Option<u64>,
     /// Aborts an active rollout. The new release does not have the changes of that rollout.
     abort_rollout: Option<bool>,
-    /// Gives the release to clients in steps, as they report that they have applied it.
+    /// Sends the release to canaries first, and rolls it back automatically if clients fail.
     rollout: Option<PlanRequest>,
 }
 
@@ -120,7 +120,7 @@ impl ReleaseRequest {
         // After a failed rollout, the live release would have a secret whose next value is clear.
         if !edits.not_secret.is_empty() && self.rollout.is_some() {
             return Err(Problem::invalid(
-                r#""not_secret" excludes a rollout; publish it without steps"#,
+                r#""not_secret" can't be combined with a rollout; publish it directly"#,
             ));
         }
         Ok(())

@@ -1,18 +1,16 @@
-//! Rollouts: a release reaches clients step by step. Operators can promote and abort it.
+//! Rollouts: their settings, their progress, and the operations that promote or abort them.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
-use configuration::rollout::check_labels;
 use configuration::set::ConfigSet;
 use coordination::config::rollout;
 use recipes::config::{
-    BAKE_MS_MAX, ControlOutcome, Failure, MaxFailures, Plan, Rollout, RolloutAction, RolloutState,
-    STEPS_MAX, Scope, Step, StopCause, TIMEOUT_MS_MAX,
+    BAKE_MS_MAX, CANARIES_MAX, CANARY_BYTES_MAX, ControlOutcome, Failure, MaxFailures, Plan,
+    Rollout, RolloutAction, RolloutState, Stage, StopCause, TIMEOUT_MS_MAX, base_name,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -28,69 +26,42 @@ use crate::request::query::{Positive, Query};
 use crate::request::reply::reply;
 use crate::state::Rest;
 
-/// Default `bake` of a step.
 const DEFAULT_BAKE_MS: u32 = 60_000;
-
-/// Default `timeout` of a step.
 const DEFAULT_TIMEOUT_MS: u32 = 600_000;
 
-/// The steps by which a release reaches clients.
+/// Settings for a rollout, which sends a release to the canaries and then to every client. They
+/// apply to both stages.
 #[derive(Clone, Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(example = json!({
-    "steps": [{"selector": {"zone": "a"}, "min_acks": 2, "bake": "10m"},
-        {"percent": 100, "min_acks": 10, "max_failures": "1"}]
-}))]
+#[schema(example = json!({"canaries": ["shop-canary-*", "web-1"], "bake": "5m"}))]
 pub(crate) struct PlanRequest {
-    /// The steps in order, 1 to 64. Each adds its clients to those of the steps before. Without a
-    /// step of 100 percent, the rollout is `ready` after the last step. The other clients get the
-    /// release when an operator promotes it.
-    pub(crate) steps: Vec<StepRequest>,
-    /// Lets a bake continue although its clients restart, for workers that live shorter than the
-    /// bake. One client, or `min_acks`, must run the release at its end. A release that makes a
-    /// liveness probe restart its clients can then pass.
-    pub(crate) allow_restarts: Option<bool>,
-}
-
-/// A step: a percentage of all clients, or the clients with certain labels.
-#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct StepRequest {
-    /// Percentage of clients, chosen by a hash of their names: 1 to 100. Without `min_acks`, it is
-    /// raised until it selects at least one client.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) percent: Option<u32>,
-    /// Clients that have all these labels.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) selector: Option<BTreeMap<String, String>>,
-    /// Number of clients that must run the release for the whole bake, over all steps. By default,
-    /// a bake begins when nine in ten of the selected clients have applied the release, and begins
-    /// again unless these remain a majority.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) min_acks: Option<u32>,
-    /// Time for which the clients must run the release: up to `720h`, by default `60s`. Afterwards,
-    /// the step waits for a keepalive from each client that took the release.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) bake: Option<ApiDuration>,
-    /// Time that the step may spend waiting for clients: up to `168h`, by default `10m`. The
-    /// release is rolled back if the step lasts longer than `timeout` plus twice the `bake`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) timeout: Option<ApiDuration>,
-    /// The most clients that may fail or be lost, over all steps: a number such as `"2"`, or a
-    /// whole percentage such as `"5%"` of the most clients that were selected at one time. The
-    /// default is `"0"`.
+    /// Up to 64 clients that get the release first. Each entry is a client name, or a prefix
+    /// followed by `*`, and must match a connected client. Without canaries, every client gets the
+    /// release immediately, and it's still rolled back if they fail.
+    canaries: Option<Vec<String>>,
+    /// How long clients must run the release in each stage. The default is `60s` and the maximum
+    /// is `720h`. The stage then waits for a keepalive from each client that took the release.
+    bake: Option<ApiDuration>,
+    /// How long each stage may wait for clients. The default is `10m` and the maximum is `168h`.
+    /// The release is rolled back if a stage lasts longer than `timeout` plus twice the `bake`.
+    timeout: Option<ApiDuration>,
+    /// How many clients may fail or be lost across both stages. Give a number such as `"2"`, or a
+    /// whole percentage of the clients reached so far, such as `"5%"`. The default is `"0"`.
     #[schema(value_type = Option<String>)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) max_failures: Option<FailureLimit>,
+    max_failures: Option<FailureLimit>,
+    /// Keeps a bake going when clients restart, as long as one is running the release at the end.
+    /// Use this only for workers that don't live as long as the bake, since it can also pass a
+    /// release that makes a liveness probe restart them.
+    allow_restarts: Option<bool>,
 }
 
-/// The failures that a step tolerates. Responses always have text, so that the field has one type.
-#[derive(Clone, Debug, Deserialize, Serialize)]
+/// The forms of `max_failures` that a request may use.
+#[derive(Clone, Debug, Deserialize)]
 #[serde(
     untagged,
     expecting = "a number of clients, or a percentage such as \"5%\""
 )]
-pub(crate) enum FailureLimit {
+enum FailureLimit {
     /// A number of clients.
     Count(u32),
     /// A number of clients, or a percentage.
@@ -108,15 +79,15 @@ pub(crate) struct RolloutDocument {
     pub(crate) base: Option<u64>,
     /// Its state.
     pub(crate) state: RolloutStatus,
-    /// For humans: what the step waits for, or why the rollout has ended. It names clients only in
+    /// For humans: what the stage waits for, or why the rollout has ended. It names clients only in
     /// the response of `GET`.
     pub(crate) detail: String,
     /// Why it was rolled back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cause: Option<RolloutCause>,
-    /// The current step, counted from 1.
-    pub(crate) step: usize,
-    /// Whether enough clients have applied the release, and the step waits for its `bake` or for
+    /// The current stage, or the one in which the rollout ended.
+    pub(crate) stage: RolloutStage,
+    /// Whether enough clients have applied the release, and the stage waits for its `bake` or for
     /// the keepalives after it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) baking: bool,
@@ -124,9 +95,6 @@ pub(crate) struct RolloutDocument {
     /// it is active.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) selected: Option<u32>,
-    /// Number of clients with which a bake begins. Only while the rollout is active.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) min_acks: Option<u32>,
     /// Number of clients with open sessions that run the release. It stays as it is when the
     /// rollout ends.
     pub(crate) applied: u32,
@@ -141,13 +109,20 @@ pub(crate) struct RolloutDocument {
     /// The others of those 100, also if their sessions have ended. Only in the response of `GET`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) failures: Vec<ReportedFailure>,
-    /// Up to 100 clients for which the step waits, or waited at its deadline: they have reported no
+    /// Up to 100 clients for which the stage waits, or waited at its deadline: they have reported no
     /// result, have missed a keepalive, or have sent none since the bake. Only in the response of
     /// `GET`, and only from the first 20,000 clients by name.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) silent_clients: Vec<String>,
-    /// Its steps.
-    pub(crate) steps: Vec<StepRequest>,
+    /// The canary names and prefixes. Empty if the rollout has no canary stage.
+    pub(crate) canaries: Vec<String>,
+    /// How long clients must run the release in each stage.
+    pub(crate) bake: ApiDuration,
+    /// How long each stage may take on top of twice its bake.
+    pub(crate) timeout: ApiDuration,
+    /// How many clients may fail, as a number or a percentage.
+    #[schema(examples("0", "5%"))]
+    pub(crate) max_failures: String,
     /// Whether a bake continues although its clients restart.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) allow_restarts: bool,
@@ -169,24 +144,31 @@ pub(crate) struct ReportedFailure {
 pub(crate) enum RolloutStatus {
     /// The rollout proceeds as clients report.
     Running,
-    /// All steps have succeeded, but none reaches all clients. Promote the release to give it to
-    /// the others.
-    Ready,
     /// The release is live.
     Completed,
-    /// A failed step rolled it back.
+    /// A failed stage rolled it back.
     RolledBack,
     /// An operator aborted it.
     Aborted,
 }
 
-/// The reason why a step failed.
+/// Which clients a rollout has reached.
+#[derive(Clone, Copy, Debug, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum RolloutStage {
+    /// Only the canaries have the release.
+    Canary,
+    /// Every client has the release.
+    All,
+}
+
+/// The reason why a stage failed.
 #[derive(Clone, Copy, Debug, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum RolloutCause {
     /// More than `max_failures` clients failed or were lost.
     Failures,
-    /// The step did not pass within its `timeout` plus twice its `bake`.
+    /// The stage did not pass within its `timeout` plus twice its `bake`.
     Timeout,
 }
 
@@ -202,69 +184,19 @@ pub(crate) struct ControlParams {
 impl PlanRequest {
     /// Checks the request, and converts it to a plan.
     pub(crate) fn plan(&self) -> Result<Plan, Problem> {
-        if !(1..=STEPS_MAX).contains(&self.steps.len()) {
-            return Err(Problem::invalid(format!(
-                "a rollout has 1 to {STEPS_MAX} steps"
-            )));
-        }
-        let steps = self
-            .steps
-            .iter()
-            .map(StepRequest::step)
-            .collect::<Result<_, _>>()?;
-        Ok(Plan {
-            steps,
-            allow_restarts: self.allow_restarts.unwrap_or(false),
-        })
-    }
-}
-
-impl StepRequest {
-    fn step(&self) -> Result<Step, Problem> {
-        let scope = match (self.percent, &self.selector) {
-            (Some(percent), None) if (1..=100).contains(&percent) => Scope::Percent(percent),
-            (None, Some(labels)) if !labels.is_empty() => {
-                check_labels(labels)?;
-                Scope::Selector(labels.clone())
-            }
-            (_, _) => {
-                return Err(Problem::invalid(
-                    "a step has a percent of 1 to 100, or a selector of labels",
-                ));
-            }
-        };
-        if self.min_acks == Some(0) {
-            return Err(Problem::invalid("min_acks is at least 1"));
-        }
+        let canaries = self.canaries.clone().unwrap_or_default();
+        check_canaries(&canaries).map_err(Problem::invalid)?;
         let bake = self.bake.map(|bake| millis(bake, "bake", 0, BAKE_MS_MAX));
         let timeout = self
             .timeout
             .map(|timeout| millis(timeout, "timeout", 1, TIMEOUT_MS_MAX));
-        Ok(Step {
-            scope,
-            min_acks: self.min_acks,
+        Ok(Plan {
+            canaries,
             bake_ms: bake.transpose()?.unwrap_or(DEFAULT_BAKE_MS),
             timeout_ms: timeout.transpose()?.unwrap_or(DEFAULT_TIMEOUT_MS),
             max_failures: self.max_failures()?,
+            allow_restarts: self.allow_restarts.unwrap_or(false),
         })
-    }
-
-    fn new(step: &Step) -> Self {
-        let (percent, selector) = match &step.scope {
-            Scope::Percent(percent) => (Some(*percent), None),
-            Scope::Selector(labels) => (None, Some(labels.clone())),
-        };
-        Self {
-            percent,
-            selector,
-            min_acks: step.min_acks,
-            bake: Some(Duration::from_millis(step.bake_ms.into()).into()),
-            timeout: Some(Duration::from_millis(step.timeout_ms.into()).into()),
-            max_failures: Some(match step.max_failures {
-                MaxFailures::Count(count) => FailureLimit::Text(count.to_string()),
-                MaxFailures::Percent(percent) => FailureLimit::Text(format!("{percent}%")),
-            }),
-        }
     }
 
     fn max_failures(&self) -> Result<MaxFailures, Problem> {
@@ -282,6 +214,38 @@ impl StepRequest {
     }
 }
 
+fn check_canaries(patterns: &[String]) -> Result<(), String> {
+    if patterns.len() > CANARIES_MAX {
+        return Err(format!(
+            "a rollout can list at most {CANARIES_MAX} canaries; use a prefix such as \"canary-*\""
+        ));
+    }
+    for pattern in patterns {
+        if !(1..=CANARY_BYTES_MAX).contains(&pattern.len()) || pattern.contains(char::is_control) {
+            return Err(format!(
+                "invalid canary {:?}: expected a client name or a prefix followed by *, up to \
+                 {CANARY_BYTES_MAX} bytes long",
+                format!("{pattern:.100}")
+            ));
+        }
+        if pattern == "*" {
+            return Err(
+                "the canary \"*\" would match every client; use a prefix such as \"canary-*\", or \
+                 leave out the canaries to send the release to everyone"
+                    .to_owned(),
+            );
+        }
+        let base = &pattern[..base_name(pattern.as_bytes()).len()];
+        if base != pattern {
+            return Err(format!(
+                "{pattern:?} can't be a canary on its own, because clients that share a name get \
+                 a release together; use {base:?}, or give each process its own name"
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// Converts the field `name`, which must lie between `min_ms` and `max_ms`.
 fn millis(duration: ApiDuration, name: &str, min_ms: u32, max_ms: u32) -> Result<u32, Problem> {
     let [min, max] = [min_ms, max_ms].map(|ms| Duration::from_millis(ms.into()));
@@ -292,7 +256,6 @@ fn millis(duration: ApiDuration, name: &str, min_ms: u32, max_ms: u32) -> Result
 impl From<&Rollout> for RolloutDocument {
     fn from(rollout: &Rollout) -> Self {
         let state = match rollout.state {
-            RolloutState::Running if rollout.is_ready => RolloutStatus::Ready,
             RolloutState::Running => RolloutStatus::Running,
             RolloutState::Completed => RolloutStatus::Completed,
             RolloutState::RolledBack => RolloutStatus::RolledBack,
@@ -303,21 +266,29 @@ impl From<&Rollout> for RolloutDocument {
             base: rollout.base,
             state,
             detail: detail(rollout, &[], &[]),
-            step: rollout.step + 1,
+            stage: match rollout.stage {
+                Stage::Canary => RolloutStage::Canary,
+                Stage::All => RolloutStage::All,
+            },
             cause: rollout.cause.map(|cause| match cause {
                 StopCause::Failures => RolloutCause::Failures,
                 StopCause::Timeout => RolloutCause::Timeout,
             }),
             baking: rollout.tally.bake.is_some(),
             selected: rollout.state.is_active().then(|| rollout.selected()),
-            min_acks: rollout.state.is_active().then(|| rollout.min_acks()),
             applied: rollout.tally.applied,
             failed: rollout.tally.failed,
             lost: rollout.tally.lost,
             lost_clients: Vec::new(),
             failures: Vec::new(),
             silent_clients: Vec::new(),
-            steps: rollout.plan.steps.iter().map(StepRequest::new).collect(),
+            canaries: rollout.plan.canaries.clone(),
+            bake: Duration::from_millis(rollout.plan.bake_ms.into()).into(),
+            timeout: Duration::from_millis(rollout.plan.timeout_ms.into()).into(),
+            max_failures: match rollout.plan.max_failures {
+                MaxFailures::Count(count) => count.to_string(),
+                MaxFailures::Percent(percent) => format!("{percent}%"),
+            },
             allow_restarts: rollout.plan.allow_restarts,
         }
     }
@@ -405,8 +376,8 @@ macro_rules! control {
 }
 
 control! {
-    /// Promote a rollout. All clients get the release now, and the rollout ends. Its remaining
-    /// steps are skipped.
+    /// Promote a rollout. The release goes live for every client immediately, skipping any
+    /// remaining bake time.
     promote, "/configs/{app}/{env}/rollout/promote", "promoteConfigRollout", Promote
 }
 

@@ -3,77 +3,83 @@
 
 use std::time::Duration;
 
-use recipes::config::{Rollout, RolloutState, Scope, Step, StopCause};
+use recipes::config::{Rollout, RolloutState, Stage, StopCause};
 
 use crate::request::duration::ApiDuration;
 
 /// Most clients that the sentence names.
 const NAMES_MAX: usize = 5;
 
-/// What the step waits for, or why the rollout has ended. The lists of names may be empty.
+/// What the stage waits for, or why the rollout has ended. The lists of names may be empty.
 pub(super) fn detail(rollout: &Rollout, silent: &[String], failed: &[String]) -> String {
-    let number = rollout.step + 1;
-    let step = rollout.present_step();
-    let time = |ms: Option<u64>| ApiDuration::from(Duration::from_millis(ms.unwrap_or_default()));
-    let silent = names("not heard from: ", silent);
+    let stage = match rollout.stage {
+        Stage::Canary => "The canary stage",
+        Stage::All => "The rollout to all clients",
+    };
+    let time = |ms| ApiDuration::from(Duration::from_millis(ms));
+    let silent = names("pending: ", silent);
     match (rollout.state, rollout.cause) {
         (RolloutState::Completed, _) => "The release is live.".to_owned(),
         (RolloutState::Aborted, _) => "An operator has withdrawn the release.".to_owned(),
-        (RolloutState::Running, _) if rollout.is_ready => {
-            "All steps have passed; to give the release to all clients, promote it.".to_owned()
-        }
         (RolloutState::Running, _) if rollout.tally.bake.is_some() => format!(
-            "Step {number} needs a keepalive from each client that took the release, sent after \
-             the bake of {}{silent}.",
-            time(step.map(|step| step.bake_ms.into()))
+            "{stage} is baking for {}, and then needs a keepalive from each client that took the \
+             release{silent}.",
+            time(rollout.plan.bake_ms.into())
         ),
-        (RolloutState::Running, _) => format!(
-            "Step {number} waits, because {}{silent}.",
-            obstacle(rollout)
-        ),
-        (RolloutState::RolledBack, Some(StopCause::Timeout)) => {
-            // Recycled workers can cause each of the obstacles, depending on the moment.
-            let remedy = if rollout.was_interrupted && !rollout.plan.allow_restarts {
-                "; if healthy clients restart faster than the bake, set allow_restarts"
-            } else if rollout.tally.applied >= rollout.min_acks() {
-                "; the timeout must cover a third of their TTL, and 11s more with health checks"
-            } else {
-                ""
-            };
-            format!(
-                "Step {number} did not pass within {}, because {}{silent}{remedy}.",
-                time(step.map(Step::deadline_ms)),
-                obstacle(rollout)
-            )
+        (RolloutState::Running, _) => {
+            format!("{stage} is waiting because {}{silent}.", obstacle(rollout))
         }
+        (RolloutState::RolledBack, Some(StopCause::Timeout)) => format!(
+            "{stage} timed out after {} because {}{silent}.{}",
+            time(rollout.plan.deadline_ms()),
+            obstacle(rollout),
+            timeout_advice(rollout)
+        ),
         (RolloutState::RolledBack, Some(StopCause::Failures) | None) => format!(
-            "In step {number}, more clients failed than max_failures allows{}.",
+            "{stage} stopped because more clients failed than max_failures allows{}.",
             names("", failed)
         ),
     }
 }
 
-/// The reason why the present step has not passed.
+/// Why the current stage hasn't passed.
 fn obstacle(rollout: &Rollout) -> String {
-    let (selected, needed) = (rollout.selected(), rollout.min_acks());
-    let applied = rollout.tally.applied;
-    if selected == 0
-        && let Some(Scope::Selector(labels)) = rollout.present_step().map(|step| &step.scope)
-    {
-        let labels: Vec<_> = labels
-            .iter()
-            .map(|(name, value)| format!("{name}={value}"))
-            .collect();
-        format!("no connected client matches {}", labels.join(","))
-    } else if selected < needed {
-        format!("it selects {selected} of the connected clients, and needs {needed}")
+    let (applied, needed) = (rollout.tally.applied, rollout.bake_threshold());
+    if rollout.selected() == 0 {
+        match rollout.stage {
+            Stage::Canary => format!(
+                "no connected client matches {}",
+                rollout.plan.canaries.join(" or ")
+            ),
+            Stage::All => "no client is connected".to_owned(),
+        }
     } else if applied < needed {
-        format!("{applied} of its clients applied the release, and it needs {needed}")
+        format!("too few clients have applied the release: {applied} of the {needed} needed")
     } else if rollout.was_interrupted {
         "too few of its clients ran the release for a whole bake".to_owned()
     } else {
-        "its clients did not all send a result and a keepalive after the bake".to_owned()
+        "some clients didn't send a result and a keepalive after the bake".to_owned()
     }
+}
+
+/// Suggestions for the next attempt, each starting with a space.
+fn timeout_advice(rollout: &Rollout) -> String {
+    let mut advice = String::new();
+    // Tolerated failures explain the timeout better, and allowing restarts would only hide them.
+    if rollout.tally.failed > 0 {
+        return advice;
+    }
+    if rollout.stage == Stage::Canary && rollout.selected() == 0 {
+        advice +=
+            " If a deployment renamed the canaries, select them by a prefix that survives it.";
+    }
+    // Recycled workers can cause any of the obstacles, depending on when the deadline hits.
+    if rollout.was_interrupted && !rollout.plan.allow_restarts {
+        advice += " If healthy clients restart more often than the bake, set allow_restarts.";
+    } else if rollout.tally.applied >= rollout.bake_threshold() {
+        advice += " The timeout must cover a third of their TTL, plus 11s with health checks.";
+    }
+    advice
 }
 
 /// The first names in parentheses, after a space; nothing if there are none.

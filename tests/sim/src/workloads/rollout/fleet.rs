@@ -1,5 +1,5 @@
 //! The instances of a service that follows a configuration, and reports as the SDKs do. The name of
-//! an instance is the id of its session.
+//! an instance is its role followed by its session ID.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -143,9 +143,9 @@ impl Instance {
     }
 
     /// Follows the configuration. `taken` is the newest release that it got.
-    async fn serve(&self, name: &str, taken: &mut i64) -> Stop {
+    async fn serve(&self, session: &str, taken: &mut i64) -> Stop {
         let Self { context, role, .. } = self;
-        let query = format!("client={name}&client_labels=role:{role}");
+        let query = format!("client={}", self.name(session));
         let mut events = Events::new(&self.client, CONFIG).with_query(&query);
         let mut running = None;
         loop {
@@ -165,7 +165,7 @@ impl Instance {
             ensure!(context, value.abs() == version, "{role} gets {data}");
             ensure!(
                 context,
-                value > 0 || *role == CANARY,
+                value > 0 || *role == CANARY || data["values"]["has_canaries"] == false,
                 "the bad release {version} has passed its canary"
             );
             // A new connection repeats the release, and so does the end of its rollout.
@@ -174,19 +174,20 @@ impl Instance {
             }
             *taken = version.max(*taken);
             if data["in_rollout"] == true {
-                self.report(name, version, "applying").await;
+                self.report(session, version, "applying").await;
             }
             if value < 0 {
                 return Stop::Killed;
             }
             self.client.sleep_ms(0, 300).await;
-            self.report(name, version, "applied").await;
+            self.report(session, version, "applied").await;
         }
     }
 
     /// Ends the session. `stop` is `None` if its deadline has passed.
     async fn end(&self, session: Session, stop: Option<Stop>, taken: i64) {
-        let name = session.id.clone();
+        let id = session.id.clone();
+        let name = self.name(&id);
         self.casualties.lock().insert(name.clone(), taken);
         match stop {
             None => session.close().await,
@@ -206,20 +207,24 @@ impl Instance {
                 let is_quiet = !session.has_unconfirmed_keepalive();
                 drop(session);
                 if is_quiet {
-                    self.report(&name, taken, "applied").await;
+                    self.report(&id, taken, "applied").await;
                     self.context.reach("dead canaries that look healthy");
                 }
             }
         }
     }
 
-    async fn report(&self, name: &str, version: i64, status: &str) {
+    fn name(&self, session: &str) -> String {
+        format!("{}-{session}", self.role)
+    }
+
+    async fn report(&self, session: &str, version: i64, status: &str) {
+        let name = self.name(session);
         let request = || {
             Request::put(&format!("{CONFIG}/clients/{name}")).json(&json!({
-                "session": name,
+                "session": session,
                 "version": version,
                 "status": status,
-                "labels": {"role": self.role},
             }))
         };
         self.client.send_late(3, request());
