@@ -414,16 +414,22 @@ fn a_program_gets_only_the_chosen_variables() {
     exec.arg("echo $DB_HOST $DB_PORT $LD_PRELOAD")
         .env("DB_PORT", "own")
         .env_remove("LD_PRELOAD");
-    assert_eq!(exec.succeeds(), "a own\n");
+    assert_eq!(exec.succeeds(), "a 1\n");
     assert_eq!(
         site.config("exec --prefix S_ --only LD_* printenv S_LD_PRELOAD")
             .succeeds(),
         "x\n"
     );
     site.config("exec true").fails_with("--only");
-    for line in ["exec --only * true", "exec --only DB_*,*_* true"] {
+    for line in [
+        "exec --only * true",
+        "exec --only DB_*,*_* true",
+        "exec --prefix LD_ true",
+    ] {
         site.config(line).fails_with("would pass LD_PRELOAD");
     }
+    site.config("exec --only P* true")
+        .fails_with("would pass PATH");
     site.config("exec --prefix= true").fails_with("letters");
     site.config("exec --prefix S_ true")
         .fails_with("x-y and x.y are both the variable X_Y");
@@ -556,6 +562,65 @@ fn canary_flag_starts_a_rollout_that_a_rollback_can_replace() {
         site.config("rollback 1 --abort-rollout").succeeds(),
         "version 3 in namespace default\n"
     );
+}
+
+#[test]
+fn one_shot_reads_get_the_live_release_in_both_stages() {
+    let site = Site::start();
+    site.config("set a=1").succeeds();
+    // This canary has the default name, which the one-shot commands would use too.
+    let _canary = Background::start(&mut site.config("follow true"));
+    site.wait_for_report("version 1 applied");
+    let clients = site.config("clients").succeeds();
+    let (name, _) = clients.split_once(',').expect("a client");
+    for canary in [Some(format!("--canary={name}")), None] {
+        site.config("set a=2 --bake 10m --abort-rollout")
+            .args(canary)
+            .succeeds();
+        site.config("follow --to out --once").succeeds();
+        assert_eq!(site.read("out/a"), "1");
+        for line in ["get a", "exec --only A printenv A"] {
+            assert_eq!(site.config(line).succeeds(), "1\n");
+        }
+    }
+    site.config("follow --to out --once --client web")
+        .fails_with("cannot be used with");
+}
+
+#[test]
+fn release_that_hides_a_key_in_use_is_rejected() {
+    let site = Site::start();
+    site.config("set db/password=old a=1").succeeds();
+    let _exec = Background::start(
+        site.config("exec --prefix S_ --restart --spread 0s --client exec -- sh -c")
+            .arg("echo $S_DB_PASSWORD >> starts; exec sleep 600")
+            .env("S_DB_PASSWORD", "inherited"),
+    );
+    let _others = [
+        "follow --to out --client files",
+        "exec --only A --restart --spread 0s --client unrelated sleep 600",
+    ]
+    .map(|line| Background::start(&mut site.config(line)));
+    let expect_reports = |version: u64, statuses: [&str; 3]| {
+        for (name, status) in ["exec", "files", "unrelated"].into_iter().zip(statuses) {
+            site.wait_for_report(&format!("{name}, version {version} {status}"));
+        }
+    };
+    expect_reports(1, ["applied"; 3]);
+    site.write("pin", "1234");
+    site.config("set --secret pin=@pin").succeeds();
+    expect_reports(2, ["applied"; 3]);
+
+    site.publish_secret();
+    expect_reports(3, ["failed", "failed", "applied"]);
+    site.wait_for_report("db/password is now a secret");
+    site.config("set a=2").succeeds();
+    expect_reports(4, ["failed", "failed", "applied"]);
+    wait_until("the only start", || site.read("starts") == "old\n");
+    assert_eq!(site.read("out/db/password"), "old");
+
+    site.config("set db/password=null").succeeds();
+    expect_reports(5, ["applied"; 3]);
 }
 
 #[test]

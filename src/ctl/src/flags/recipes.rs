@@ -252,13 +252,13 @@ pub(crate) struct Apply {
 pub(crate) struct Exec {
     #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
     pub(crate) set: String,
-    /// Program and its arguments. The item db.host is its variable DB_HOST, unless that is set
-    /// already. A key that is a valid name, such as http_proxy, keeps its case, unless there is a
-    /// --prefix, or --only matches it in upper case alone
+    /// Program and its arguments. The item db.host becomes the variable DB_HOST, overriding any
+    /// inherited value. A key that's already a valid name, such as http_proxy, keeps its case unless
+    /// you use --prefix or --only matches just its uppercase form
     #[arg(required = true, trailing_var_arg = true, value_name = "COMMAND")]
     pub(crate) exec: Vec<OsString>,
-    /// Passes only the variables with these names, without the prefix. A star matches any text. A
-    /// star that matches LD_PRELOAD needs --prefix. HTTP_* passes the key http_proxy as HTTP_PROXY
+    /// Passes only the variables with these names, without the prefix. A * matches any text, but
+    /// must not match PATH or LD_PRELOAD. HTTP_* passes the key http_proxy as HTTP_PROXY
     #[arg(
         long,
         group = "names",
@@ -348,14 +348,20 @@ pub(crate) struct Follow {
     /// File with the token, which is read again when a member refuses the last one
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
-    /// Ends after the first release. In an outage, it succeeds if DIR has earlier files
+    /// Applies the live release and exits, without taking part in rollouts. During an outage, this
+    /// succeeds if DIR already has files
     #[arg(long, requires = "receiver")]
     pub(crate) once: bool,
     /// Also reads the secrets, which needs the right to reveal them
     #[arg(long)]
     pub(crate) secrets: bool,
     /// Name of this service in rollouts, different for each process [default: the host name]
-    #[arg(long, requires = "receiver", value_name = "NAME")]
+    #[arg(
+        long,
+        requires = "receiver",
+        conflicts_with = "once",
+        value_name = "NAME"
+    )]
     pub(crate) client: Option<String>,
 }
 

@@ -3,7 +3,6 @@
 //! With `--restart`, this process is a client of rollouts. A program that fails by itself is
 //! reported as failed. One that an operator stops only leaves the count.
 
-use std::env::var_os;
 use std::future::pending;
 use std::io::stdin;
 use std::pin::pin;
@@ -28,6 +27,9 @@ use crate::watchdog_link::Program;
 /// Time that a program has to end for a restart. Then it gets SIGKILL.
 const RESTART_GRACE: Duration = Duration::from_secs(10);
 
+/// Variables that would let a publisher choose which code the program runs.
+const SENSITIVE_VARIABLES: [&str; 4] = ["LD_PRELOAD", "LD_AUDIT", "LD_LIBRARY_PATH", "PATH"];
+
 /// The end of the program, with its result.
 enum End {
     /// It ended by itself, or did not start.
@@ -40,7 +42,7 @@ pub(crate) async fn run(context: &Context, flags: &Exec) -> Result<(), Exit> {
     check_patterns(flags)?;
     if !flags.restart {
         let release = live::read(context, &flags.set, flags.secrets).await?;
-        let variables = variables(flags, &release).map_err(Exit::invalid_input)?;
+        let variables = variables(flags, &release, None).map_err(Exit::invalid_input)?;
         let mut program = prepare()?;
         program.start(command(flags, variables)).await;
         return program.wait().await;
@@ -87,7 +89,7 @@ fn update(
     release: &Release,
     sender: &watch::Sender<Option<Variables>>,
 ) -> Result<(), BoxError> {
-    let next = Some(variables(flags, release)?);
+    let next = Some(variables(flags, release, sender.borrow().as_ref())?);
     if *sender.borrow() != next {
         sender.send_replace(next);
     }
@@ -157,30 +159,41 @@ async fn stop_signal(interrupts: &mut Interrupts) {
     while interrupts.next().await == Signal::HUP {}
 }
 
-/// Refuses a star that would let a publisher load code into the program.
+/// Rejects flags that would pass one of the [`SENSITIVE_VARIABLES`] without naming it exactly.
 fn check_patterns(flags: &Exec) -> Result<(), Exit> {
-    let wildcards = flags.only.iter().filter(|only| only.as_str().contains('*'));
-    for pattern in wildcards {
-        let names = ["LD_PRELOAD", "LD_AUDIT", "LD_LIBRARY_PATH"];
-        if let Some(name) = names.into_iter().find(|name| pattern.is_match(name))
-            && flags.prefix.is_none()
-        {
+    let prefix = flags.prefix.as_deref().unwrap_or_default();
+    let is_swept_in = |name: &str| {
+        let mut wildcards = flags.only.iter().filter(|only| only.as_str().contains('*'));
+        flags.only.is_empty() || wildcards.any(|pattern| pattern.is_match(name))
+    };
+    for name in SENSITIVE_VARIABLES {
+        if name.strip_prefix(prefix).is_some_and(is_swept_in) {
             return Err(Exit::bad_args(format!(
-                "--only would pass {name}; add --prefix, or use narrower patterns such as 'DB_*'"
+                "these flags would pass {name} to the program if someone published it; use a \
+                 narrower pattern such as --only 'DB_*', or a prefix such as --prefix SHOP_"
             )));
         }
     }
     Ok(())
 }
 
-/// Returns the variables that the program gets from a release. The caller's own variables win.
-fn variables(flags: &Exec, release: &Release) -> Result<Variables, String> {
-    live::name_hidden(release);
+/// The variables that a release gives the program, which is running with `current` if it has started.
+fn variables(
+    flags: &Exec,
+    release: &Release,
+    current: Option<&Variables>,
+) -> Result<Variables, String> {
     let is_selected = |name: &str| {
         flags.only.is_empty() || flags.only.iter().any(|pattern| pattern.is_match(name))
     };
     let prefix = flags.prefix.as_deref().unwrap_or_default();
     let variables = env::variables(&release.values, flags.prefix.is_some(), is_selected)?;
+    live::check_hidden(release, |key| {
+        env::variable_name(key, &release.values, flags.prefix.is_some(), is_selected)
+            .filter(|name| !variables.contains_key(name))
+            .zip(current)
+            .is_some_and(|(name, current)| current.contains_key(&format!("{prefix}{name}")))
+    })?;
     for pattern in &flags.only {
         if !variables.keys().any(|name| pattern.is_match(name)) {
             let written = pattern.as_str().replace(['^', '.', '$'], "");
@@ -190,7 +203,6 @@ fn variables(flags: &Exec, release: &Release) -> Result<Variables, String> {
     Ok(variables
         .into_iter()
         .map(|(name, value)| (format!("{prefix}{name}"), value))
-        .filter(|(name, _)| var_os(name).is_none())
         .collect())
 }
 

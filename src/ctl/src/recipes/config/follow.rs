@@ -1,5 +1,6 @@
 //! Command `config follow`: prints each release, writes it to files, or runs a command with it.
 
+use std::collections::BTreeSet;
 use std::future::pending;
 use std::path::Path;
 use std::sync::Arc;
@@ -124,13 +125,20 @@ async fn apply_each(quorate: &Quorate, flags: &Follow) -> Result<(), Exit> {
         }
     }
     let own_flags = flags.clone();
+    let mut keys_in_use = BTreeSet::new();
     let mut follow = quorate
         .config::<Value>(&flags.set)
         .secrets(flags.secrets)
         .apply_timeout(flags.apply_timeout)
-        .apply_release(move |release| apply(&own_flags, folder.as_ref(), release));
+        .apply_release(move |release| {
+            live::check_hidden(release, |key| keys_in_use.contains(key))?;
+            apply(&own_flags, folder.as_ref(), release)?;
+            keys_in_use = release.values.keys().cloned().collect();
+            Ok(())
+        });
     if flags.once {
-        return follow.await.map(drop).map_err(Exit::from);
+        // We won't be around to undo a rollout's release, so we stick to the live one.
+        return follow.reports(false).await.map(drop).map_err(Exit::from);
     }
     if let Some(health) = flags.health.clone() {
         follow = follow.health(move || script::check_health(health.clone(), Variables::new()));
@@ -146,7 +154,6 @@ async fn probe(quorate: &Quorate, set: &str) -> Option<Error> {
 }
 
 fn apply(flags: &Follow, folder: Option<&Folder>, release: &Release) -> Result<(), BoxError> {
-    live::name_hidden(release);
     let deadline = Instant::now() + flags.apply_timeout;
     let Some(folder) = folder else {
         return run_command(release, &flags.exec, None, deadline);

@@ -57,6 +57,22 @@ pub(crate) fn name_hidden(release: &Release) {
     }
 }
 
+/// Rejects a release that hides a key for which `is_in_use` is true. Other secrets only get a note,
+/// so that adding one can't break a service that never needed it.
+pub(crate) fn check_hidden(
+    release: &Release,
+    is_in_use: impl Fn(&str) -> bool,
+) -> Result<(), String> {
+    if let Some(key) = release.secrets.iter().find(|key| is_in_use(key)) {
+        return Err(format!(
+            "{} is now a secret, so the program would lose it; restart this client with --secrets",
+            printable::line(key)
+        ));
+    }
+    name_hidden(release);
+    Ok(())
+}
+
 /// Formats the values, one item per line.
 pub(crate) fn items(values: &Value) -> String {
     let items = values.as_object().into_iter().flatten();

@@ -36,10 +36,6 @@ pub(crate) type Variables = BTreeMap<String, String>;
 
 /// Converts the items whose variables `is_selected` accepts. Fails if two of them get the same name,
 /// or if a value has a NUL.
-///
-/// `db.host` becomes `DB_HOST`. A key that is a name already stays, because programs read
-/// `http_proxy` as it is written. It gets upper case if that alone is selected, or if the name will
-/// have a prefix, unless another key has that spelling.
 pub(crate) fn variables(
     values: &Map<String, Value>,
     has_prefix: bool,
@@ -48,16 +44,9 @@ pub(crate) fn variables(
     let mut keys = BTreeMap::new();
     let mut variables = Variables::new();
     for (key, value) in values {
-        let mut name = key.replace(|character: char| !character.is_ascii_alphanumeric(), "_");
-        let upper = name.to_ascii_uppercase();
-        let stays =
-            name == *key && (!has_prefix && is_selected(key) || values.contains_key(&upper));
-        if !stays {
-            name = upper;
-        }
-        if !is_selected(&name) {
+        let Some(name) = variable_name(key, values, has_prefix, &is_selected) else {
             continue;
-        }
+        };
         if let Some(other) = keys.insert(name.clone(), key) {
             return Err(format!("{other} and {key} are both the variable {name}"));
         }
@@ -68,6 +57,23 @@ pub(crate) fn variables(
         variables.insert(name, text);
     }
     Ok(variables)
+}
+
+/// The variable for `key`, or `None` if it isn't selected.
+///
+/// `db.host` becomes `DB_HOST`. A key that's already a valid name keeps its case, because programs
+/// read `http_proxy` as written. We still uppercase it if only that spelling is selected or the name
+/// will get a prefix, unless another key in `values` is spelled that way.
+pub(crate) fn variable_name(
+    key: &str,
+    values: &Map<String, Value>,
+    has_prefix: bool,
+    is_selected: impl Fn(&str) -> bool,
+) -> Option<String> {
+    let name = key.replace(|character: char| !character.is_ascii_alphanumeric(), "_");
+    let upper = name.to_ascii_uppercase();
+    let stays = name == key && (!has_prefix && is_selected(key) || values.contains_key(&upper));
+    Some(if stays { name } else { upper }).filter(|name| is_selected(name))
 }
 
 /// Reads the values before their expansion, so `\$` stands for a dollar sign.
