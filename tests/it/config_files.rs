@@ -690,6 +690,22 @@ fn a_rollback_does_not_guess_its_version_after_a_rollout() {
 }
 
 #[test]
+fn set_changes_a_type_only_when_asked() {
+    let site = Site::start();
+    site.config("set checkout=true pool=5").succeeds();
+    site.config("set pool=6 checkout=False")
+        .fails_with("expected true or false");
+    site.config("set pool=5O")
+        .fails_with("expected a JSON number");
+    assert_eq!(site.values(), json!({"checkout": true, "pool": 5}));
+    site.config("set pool=auto --string").succeeds();
+    site.write("changes", r#"{"checkout": 1}"#);
+    let changes = File::open(site.path("changes")).expect("a file");
+    site.config("set").stdin(changes).succeeds();
+    assert_eq!(site.values(), json!({"checkout": 1, "pool": "auto"}));
+}
+
+#[test]
 fn an_ambiguous_edit_is_refused() {
     let site = Site::start();
     site.config("set").arg("port = 3").fails_with("space");

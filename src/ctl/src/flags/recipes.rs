@@ -171,9 +171,9 @@ pub(crate) enum Config {
 pub(crate) struct ConfigSet {
     #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
     pub(crate) set: String,
-    /// The value is JSON, or else text; null deletes the item. An item that is a string stays a
-    /// string. A number that JSON would change, such as 1.10, becomes text. Without arguments and
-    /// secrets, stdin has the changes as a JSON object
+    /// An existing item keeps its type, and null deletes it. A new item's value is parsed as JSON
+    /// if possible, except that a number like 1.10 stays text. To choose the types yourself, omit
+    /// the arguments and pass a JSON object on stdin
     #[arg(value_name = "KEY=VALUE")]
     pub(crate) edits: Vec<String>,
     /// Takes all values as text, also null

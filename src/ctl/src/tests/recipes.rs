@@ -332,7 +332,7 @@ fn the_command_line_keeps_the_types_of_values() {
         ("\"6432\"", Some(&text), json!("6432")),
         ("null", Some(&text), Value::Null),
         ("1.10", Some(&number), json!(1.1)),
-        ("true", Some(&number), json!(true)),
+        ("null", Some(&number), Value::Null),
         ("1234", Some(&secret), json!("1234")),
         ("1234", Some(&secret_json), json!(1234)),
         ("6432", None, json!(6432)),
@@ -346,8 +346,30 @@ fn the_command_line_keeps_the_types_of_values() {
         ("[1]", None, json!([1])),
         ("red", None, json!("red")),
     ] {
-        assert_eq!(value_of(given, item), expected, "{given} for {item:?}");
+        assert_eq!(value_of(given, item), Ok(expected), "{given} for {item:?}");
     }
+}
+
+#[test]
+fn set_rejects_a_value_of_another_type() {
+    for (current, valid, typos) in [
+        (json!(true), "false", ["False", "0", "\"false\""]),
+        (json!(5), "0.5", ["5O", "true", ""]),
+        (json!([1]), "[]", ["[1,", "1", "{}"]),
+        (json!({"a": 1}), "{}", ["{a:2}", "false", "[]"]),
+    ] {
+        let item = json!({"value": current});
+        assert_eq!(value_of(valid, Some(&item)).unwrap().to_string(), valid);
+        for typo in typos {
+            assert!(value_of(typo, Some(&item)).is_err(), "{typo} for {current}");
+        }
+    }
+    let secret = json!({"secret": true, "content_type": "application/json"});
+    assert!(
+        !value_of("12E4x", Some(&secret))
+            .unwrap_err()
+            .contains("12E4x")
+    );
 }
 
 #[test]

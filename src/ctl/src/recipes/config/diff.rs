@@ -59,7 +59,7 @@ fn shown(value: Option<&Value>) -> String {
 }
 
 /// Returns the name of a value's type. None: the value is a secret.
-const fn type_of(value: &Value) -> Option<&'static str> {
+pub(super) const fn type_of(value: &Value) -> Option<&'static str> {
     match value {
         Value::Null => None,
         Value::Bool(_) => Some("boolean"),

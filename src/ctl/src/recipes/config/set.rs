@@ -8,6 +8,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::ConfigSet;
 use crate::recipes::config::current::Current;
+use crate::recipes::config::diff::type_of;
 use crate::recipes::config::formats::Values;
 use crate::recipes::config::publish::Publication;
 use crate::recipes::config::secrets;
@@ -46,26 +47,46 @@ fn changes(flags: &ConfigSet, current: &Current) -> Result<Values, Exit> {
         let value = if flags.string {
             text.into()
         } else {
-            value_of(text, current.items.get(key).or(secret))
+            value_of(text, current.items.get(key).or(secret)).map_err(|mismatch| {
+                Exit::invalid_input(format!(
+                    "invalid value for {key}: {mismatch}; to change the item's type, use --string \
+                     or pass a JSON object on stdin"
+                ))
+            })?
         };
         changes.insert(key.to_owned(), value);
     }
     Ok(changes)
 }
 
-/// Converts the text of an edit to the new value of an item: JSON, or else text. A string stays a
-/// string, and a number that JSON would change becomes one, unless the item is a number.
-pub(crate) fn value_of(text: &str, item: Option<&Value>) -> Value {
-    let json = serde_json::from_str(text).unwrap_or_else(|_| text.into());
-    let stays_text = match &json {
-        Value::Null | Value::String(_) => false,
-        _ if item.is_some_and(is_text) => true,
-        Value::Number(number) => {
-            number.to_string() != text && !item.is_some_and(|item| item["value"].is_number())
-        }
-        Value::Bool(_) | Value::Array(_) | Value::Object(_) => false,
+/// Parses the value in `KEY=VALUE` as the type that `item` already has, or guesses the type of a new
+/// key. `null` always deletes. The error describes the mismatch without quoting a secret.
+pub(crate) fn value_of(text: &str, item: Option<&Value>) -> Result<Value, String> {
+    let json: Value = serde_json::from_str(text).unwrap_or_else(|_| text.into());
+    if json.is_null() {
+        return Ok(json);
+    }
+    let Some(item) = item else {
+        // A version like 1.10 or a long ID wouldn't survive as a number.
+        let is_lossy = json
+            .as_number()
+            .is_some_and(|number| number.to_string() != text);
+        return Ok(if is_lossy { text.into() } else { json });
     };
-    if stays_text { text.into() } else { json }
+    if is_text(item) {
+        return Ok(if json.is_string() { json } else { text.into() });
+    }
+    match type_of(&item["value"]) {
+        // All we can tell about an encrypted JSON value is that it isn't a string.
+        None if json.is_string() => Err("expected a JSON value other than a string".to_owned()),
+        Some("boolean") if !json.is_boolean() => {
+            Err(format!("expected true or false, got {text:?}"))
+        }
+        Some(expected) if type_of(&json) != Some(expected) => {
+            Err(format!("expected a JSON {expected}, got {text:?}"))
+        }
+        _ => Ok(json),
+    }
 }
 
 /// Whether the value of an item is a string. The type of a secret is known by its media type.
