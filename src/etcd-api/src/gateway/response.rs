@@ -81,7 +81,12 @@ where
                     line.unwrap_or_else(|status| json_errors::last_line(&status)),
                 )
             });
-            Ok((METADATA, Body::from_stream(lines)).into_response())
+            // Keeps proxies from buffering events, whether to compress them or (nginx) by default.
+            let unbuffered = [
+                ("cache-control", "no-store, no-transform"),
+                ("x-accel-buffering", "no"),
+            ];
+            Ok((METADATA, unbuffered, Body::from_stream(lines)).into_response())
         }
     }
 }

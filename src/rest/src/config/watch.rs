@@ -10,8 +10,6 @@
 //! - A large text waits for the client's memory for responses, because a whole fleet sends it at
 //!   once, and a full account would end its streams. Heartbeats continue during that wait.
 
-use std::time::Duration;
-
 use axum::Extension;
 use axum::extract::State;
 use axum::http::HeaderMap;
@@ -40,10 +38,6 @@ use crate::request::caller::Caller;
 use crate::request::query::Query;
 use crate::request::request_id::RequestId;
 use crate::state::Rest;
-
-/// Longest time between two frames. Plain HTTP clients follow this stream, and some of them, such
-/// as httpx, give up after 5 s without a byte.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Largest text in bytes that a stream copies. For a small event, a second frame costs more.
 const COPIED_BYTES_MAX: usize = 4 * 1024;
@@ -173,8 +167,7 @@ impl ConfigStream {
             Follower::start(&rest.coordinator, caller, selection, &options.variant()).await?;
         let followed = followed_range(&selection.set.prefix());
         let heartbeat = rest.heartbeat(caller.expires_at());
-        let mut heartbeat = heartbeat.while_readable(rest.handle(), caller, followed);
-        heartbeat.limit_heartbeat_interval(HEARTBEAT_INTERVAL);
+        let heartbeat = heartbeat.while_readable(rest.handle(), caller, followed);
         let mut stream = Self {
             rest,
             options,

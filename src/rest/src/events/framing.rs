@@ -48,8 +48,12 @@ pub(crate) const EVENT_STREAM: &str = "text/event-stream";
 /// The media type of lines of JSON.
 const NDJSON: &str = "application/x-ndjson";
 
-/// Longest time between two frames. Proxies close a silent stream after 30 s or more.
-const BEAT_INTERVAL: Duration = Duration::from_secs(10);
+/// Longest time between two frames. Some HTTP clients, such as httpx, give up after 5 seconds of
+/// silence by default.
+const BEAT_INTERVAL: Duration = Duration::from_secs(4);
+
+/// Without `no-transform`, a compressing proxy holds events back until its buffer fills.
+const STREAM_CACHE_CONTROL: HeaderValue = HeaderValue::from_static("no-store, no-transform");
 
 /// Most SSE heartbeats in a row; the next one is a [`StreamIdle`]. Go's libraries buffer all
 /// lines up to the next event, and fail at 64 KiB, which a quiet stream would reach within days.
@@ -295,7 +299,7 @@ pub(crate) fn respond(framing: Framing, source: impl Source) -> Response {
             CONTENT_TYPE,
             HeaderValue::from_static(framing.content_type()),
         ),
-        (CACHE_CONTROL, HeaderValue::from_static("no-store")),
+        (CACHE_CONTROL, STREAM_CACHE_CONTROL),
         (VARY, HeaderValue::from_static("accept")),
         // Turns off the buffering of nginx.
         (
@@ -345,7 +349,7 @@ pub(crate) fn refuse_with_goaway(response: &mut Response) {
     headers.remove(CONTENT_LENGTH);
     let content_type = Framing::EventStream.content_type();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    headers.insert(CACHE_CONTROL, STREAM_CACHE_CONTROL);
     headers.insert(RETRY_AFTER, delay.as_secs().max(1).into());
 }
 
@@ -660,10 +664,12 @@ mod tests {
     async fn a_quiet_stream_sends_heartbeats() {
         let (_stop, stopping) = tokio::sync::watch::channel(false);
         let mut heartbeat = Heartbeat::new(Draining::new(stopping), never_stale(), None);
+        let start = Instant::now();
         assert!(matches!(
             heartbeat.wait_for(std::future::pending::<()>()).await,
             Awaited::Idle
         ));
+        assert_eq!(start.elapsed(), Duration::from_secs(4));
     }
 
     #[tokio::test(start_paused = true)]

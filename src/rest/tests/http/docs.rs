@@ -224,6 +224,7 @@ impl Tour {
                 .client
                 .events(request.method, &request.url, &headers)
                 .await;
+            assert_eq!(events.headers["cache-control"], "no-store, no-transform");
             let event = events.block("\n\n").await.expect("an event");
             // A slow member sends heartbeats first.
             return (200, event.replace("\n:", "") + "\n\n");

@@ -62,7 +62,7 @@ async fn a_stream_has_the_list_and_then_its_changes() {
         events.headers["content-type"],
         "text/event-stream; charset=utf-8"
     );
-    assert_eq!(events.headers["cache-control"], "no-store");
+    assert_eq!(events.headers["cache-control"], "no-store, no-transform");
     assert_eq!(events.headers["x-accel-buffering"], "no");
     assert_eq!(events.line().await, "retry: 2000");
     let snapshot = events.expect("snapshot").await;
