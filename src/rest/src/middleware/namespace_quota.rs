@@ -1,16 +1,21 @@
 //! Counts requests towards the quotas of their namespace: writes per second, streams and waiters.
 //!
-//! Keepalives and releases never count. While authentication is on, only callers with a right in
-//! the namespace count. A refused write counts only for its subject.
+//! Keepalives, lock releases, and an administrator's configuration changes never count. With
+//! authentication enabled, neither do callers that have no permissions in the namespace. A rejected
+//! write counts only against its subject.
 
 use axum::extract::Request;
-use axum::http::StatusCode;
+use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
+use configuration::set::ConfigSet;
 use model::{Identity, KeyRange, Right};
+use recipes::config::part;
+use recipes::names::Namespace;
+use server::audit::Category;
 use server::{Allowance, Effect, Holds, NamespaceQuotas};
 
 use crate::events::framing::keep_with_stream;
-use crate::operation::{Facts, Operation};
+use crate::operation::{Facts, Operation, Target};
 use crate::problem::{Kind, Problem};
 use crate::request::{caller, wait};
 use crate::state::Rest;
@@ -64,7 +69,9 @@ where
         return next(request).await;
     };
     let mut facts = operation.facts_for(request.uri());
-    if !may_use(rest, &subject, &namespace, facts) {
+    if !may_use(rest, &subject, &namespace, facts)
+        || is_admin_config_change(rest, &subject, &namespace, operation, request.uri())
+    {
         return next(request).await;
     }
     let is_write = facts.effect == Effect::Write;
@@ -135,6 +142,33 @@ fn may_use(rest: &Rest, subject: &Identity, namespace: &str, facts: Facts) -> bo
             .permit_some(subject, *right, &keys)
             .is_ok()
     })
+}
+
+/// Whether root, or a token with `config:admin`, is changing a configuration. Everyone counts as
+/// root while authentication is off. A bad setting can make services use up the write rate, and
+/// that's exactly when the rollback has to get through.
+fn is_admin_config_change(
+    rest: &Rest,
+    subject: &Identity,
+    namespace: &str,
+    operation: &Operation,
+    uri: &Uri,
+) -> bool {
+    let facts = operation.facts;
+    if facts.target != Target::Config || facts.audit != Category::Change {
+        return false;
+    }
+    let auth = rest.handle().auth();
+    if subject.grant.is_none() {
+        return auth.permit_root(subject).is_ok();
+    }
+    let [app, env] = ["{app}", "{env}"].map(|name| operation.segment(name, uri));
+    let Ok(Ok(set)) = Namespace::parse(namespace).map(|ns| ConfigSet::parse(ns, &app, &env)) else {
+        return false;
+    };
+    // `config:admin` is the only configuration scope that may write the keys directly.
+    let key = KeyRange::Single(set.key(part::LATEST));
+    auth.permit_some(subject, Right::Write, &key).is_ok()
 }
 
 /// The detail does not say when to retry, because [`Problem::by_limit`] adds that.

@@ -1,10 +1,11 @@
 //! Quotas of namespaces: limits, the problems at a limit, and requests that are never refused.
 
 use http::Method;
-use model::{Identity, Quota, SetQuota};
+use model::{AuthCommand, Identity, Quota, ROOT, SetQuota};
 use serde_json::{Value, json};
 use testkit::Poller;
 
+use crate::service_tokens::external;
 use crate::support::{Client, Issuer, RestMember, secured};
 use crate::tenants::User;
 
@@ -391,5 +392,90 @@ async fn stored_responses_use_no_quota() {
         Value::Null,
         "no client sees their leases"
     );
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn admin_config_changes_skip_the_write_rate() {
+    const SET: &str = "/v1/configs/shop/prod";
+    const RELEASE: &str = r#"{"changes":{"a":1}}"#;
+    let member = RestMember::start().await;
+    let client = member.client;
+    let releases = format!("{SET}/releases");
+    client.post(&releases, RELEASE).await.expect(201);
+    let session = client.connect_fleet(SET, &["web"]).await;
+    let exhausted = json!({"writes_per_second": 0, "writes_per_second_per_subject": 0});
+    set(client, "default", &exhausted).await;
+    for action in ["abort", "promote"] {
+        let rollout = r#"{"changes":{"a":2},"rollout":{}}"#;
+        client.post(&releases, rollout).await.expect(201);
+        client
+            .post(&format!("{SET}/rollout/{action}"), "")
+            .await
+            .expect(200);
+    }
+    let report = json!({"session": session, "version": 3, "status": "applied"}).to_string();
+    client
+        .put(&format!("{SET}/clients/web"), &report)
+        .await
+        .expect(429);
+
+    let mut services = Vec::new();
+    for (scope, prefix, status) in [
+        ("config:admin", "shop/", 201),
+        ("config:admin", "other/", 429),
+        ("config:publish", "shop/", 429),
+    ] {
+        let request =
+            json!({"name": "ci", "namespace": "default", "scopes": [scope], "prefix": prefix});
+        services.push((
+            external(&member, String::new()).create(request).await,
+            status,
+        ));
+    }
+    member.handle().auth().ensure_root("password").await;
+    for (service, status) in services {
+        service
+            .send(r#"POST configs/shop/prod/releases {"rollback_to":1}"#)
+            .await
+            .expect(status);
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn only_root_skips_the_write_rate_among_password_users() {
+    let member = secured(None).await;
+    let promotion = AuthCommand::UserGrantRole {
+        user: "nobody".to_owned(),
+        role: ROOT.to_owned(),
+    };
+    member
+        .handle()
+        .auth()
+        .change(Identity::cluster(), promotion)
+        .await
+        .expect("allowed");
+    let root = User::create(&member, "nobody").await;
+    let alice = User::create(&member, "alice").await;
+    root.call(
+        Method::PUT,
+        "/v1/namespaces/alice/quota",
+        r#"{"writes_per_second":0}"#,
+    )
+    .await
+    .expect(200);
+    for (user, status) in [(&root, 201), (&alice, 429)] {
+        user.call(
+            Method::POST,
+            "/v1/ns/alice/configs/a/b/releases",
+            r#"{"changes":{}}"#,
+        )
+        .await
+        .expect(status);
+    }
+    root.call(Method::PUT, "/v1/ns/alice/counters/a", r#"{"value":1}"#)
+        .await
+        .expect(429);
     member.stop().await;
 }
