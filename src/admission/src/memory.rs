@@ -32,6 +32,8 @@ pub enum Purpose {
     Keepalives,
     /// Responses and events, until the connection has sent them.
     Responses,
+    /// The reserve for ordinary responses and events, for when large ones fill `Responses`.
+    SmallResponses,
     /// Open streams, watchers, followed keys, and requests that wait for memory.
     Streams,
     /// Events that were read from the history, until their streams take them.
@@ -93,10 +95,11 @@ type NumberedWaiter = (usize, Weak<dyn MemoryWaiter>);
 
 impl Purpose {
     /// All purposes.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::Requests,
         Self::Keepalives,
         Self::Responses,
+        Self::SmallResponses,
         Self::Streams,
         Self::History,
     ];
@@ -108,19 +111,21 @@ impl Purpose {
             Self::Requests => "requests",
             Self::Keepalives => "keepalives",
             Self::Responses => "responses",
+            Self::SmallResponses => "small_responses",
             Self::Streams => "streams",
             Self::History => "history",
         }
     }
 
-    /// Its part of an account.
-    #[must_use]
-    pub const fn sixteenths(self) -> usize {
-        match self {
-            Self::Keepalives | Self::History => 1,
-            Self::Requests | Self::Responses => 4,
-            Self::Streams => 6,
-        }
+    /// Its part of an account that has `total` bytes.
+    const fn part_of(self, total: usize) -> usize {
+        let shares = match self {
+            Self::SmallResponses | Self::History => 1,
+            Self::Keepalives => 2,
+            Self::Requests | Self::Responses => 8,
+            Self::Streams => 12,
+        };
+        total / 32 * shares
     }
 }
 
@@ -135,7 +140,7 @@ impl MemoryAccount {
     /// The root of a tree, for `bytes_max` bytes in total.
     #[must_use]
     pub fn new_root(bytes_max: usize) -> Self {
-        let part = |purpose: Purpose| bytes_max / 16 * purpose.sixteenths();
+        let part = |purpose: Purpose| purpose.part_of(bytes_max);
         Self(Node::new(None, Limit::ClientMemory, part))
     }
 

@@ -754,7 +754,8 @@ mod tests {
             assert_eq!(length, Some(body.len() as u64));
             status
         };
-        let [first, _second] = [2 << 20; 2].map(response);
+        // These fill the part for responses, its reserve, and the part for requests.
+        let [first, _second, _third] = [2 << 20; 3].map(response);
         assert_eq!(
             read(response(20_000)).await,
             StatusCode::SERVICE_UNAVAILABLE

@@ -162,7 +162,7 @@ async fn a_large_read_waits_for_memory_while_small_requests_pass() {
     kv.put(put_of(1, 1_100_000)).await.expect("a put");
     let memory = member.handle().memory().clone();
     let fill = |purpose| memory.count(purpose, memory.bytes_max(purpose) + 1);
-    let full = fill(Purpose::Responses);
+    let full = [Purpose::Responses, Purpose::SmallResponses].map(fill);
     let reading = tokio::spawn(async move { kv.range(get("b", "")).await });
     let poller = Poller::start();
     while !memory.is_contended() {

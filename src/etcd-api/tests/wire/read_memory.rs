@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use admission::Purpose::{Requests, Responses};
+use admission::Purpose::{Requests, Responses, SmallResponses};
 use futures::future::try_join_all;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -126,7 +126,8 @@ async fn assert_waits<T, E: Debug>(
 ) {
     let handle = member.handle();
     let (memory, revision) = (handle.memory(), handle.revision());
-    let full = memory.count(Responses, memory.bytes_max(Responses) + 1);
+    let full =
+        [Responses, SmallResponses].map(|part| memory.count(part, memory.bytes_max(part) + 1));
     let release = async {
         let poller = Poller::start();
         while !memory.is_contended() {
@@ -204,7 +205,8 @@ async fn a_nested_branch_that_is_not_taken_refuses_nothing() {
 async fn a_dropped_response_says_that_the_write_took_effect() {
     let (member, mut kv, revision) = filled("k").await;
     let memory = member.handle().memory().clone();
-    let full = [Requests, Responses].map(|part| memory.count(part, memory.bytes_max(part) + 1));
+    let full = [Requests, Responses, SmallResponses]
+        .map(|part| memory.count(part, memory.bytes_max(part) + 1));
     let response = kv.txn(writing(get("k00", ""))).await;
     let refusal = response.map(drop).expect_err("no memory");
     let text = refusal.message();

@@ -97,7 +97,8 @@ async fn followers_that_start_at_different_revisions_hold_one_text() {
     publish(client, "prod", json!({"large": "x".repeat(BYTES)})).await;
     let memory = member.handle().memory().clone();
     let followed = memory.followed_keys(b"default");
-    let full = memory.count(Purpose::Responses, memory.bytes_max(Purpose::Responses) + 1);
+    let full = [Purpose::Responses, Purpose::SmallResponses]
+        .map(|part| memory.count(part, memory.bytes_max(part) + 1));
     let path = format!("{SET}/events");
     let mut followers = Vec::new();
     for number in 0..FOLLOWERS {

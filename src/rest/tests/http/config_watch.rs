@@ -246,7 +246,8 @@ async fn a_large_release_waits_for_memory_and_then_only_the_newest_follows() {
     let client = member.client;
     publish(client, json!({"large": "x".repeat(20_000)})).await;
     let memory = member.handle().memory().clone();
-    let full = memory.count(Purpose::Responses, memory.bytes_max(Purpose::Responses) + 1);
+    let full = [Purpose::Responses, Purpose::SmallResponses]
+        .map(|part| memory.count(part, memory.bytes_max(part) + 1));
     let mut slow = watch(client, "", &[]).await;
     publish(client, json!({"large": null})).await;
     // The streams of a set share one feed, so this one shows that a release has reached both.
@@ -269,7 +270,8 @@ async fn a_stream_that_waits_for_memory_sends_heartbeats() {
     let client = member.client;
     publish(client, json!({"large": "x".repeat(20_000)})).await;
     let memory = member.handle().memory().clone();
-    let full = memory.count(Purpose::Responses, memory.bytes_max(Purpose::Responses) + 1);
+    let full = [Purpose::Responses, Purpose::SmallResponses]
+        .map(|part| memory.count(part, memory.bytes_max(part) + 1));
     let mut lines = watch(client, "", &[("accept", "application/x-ndjson")]).await;
     assert_eq!(lines.line().await, "");
     drop(full);
@@ -279,5 +281,23 @@ async fn a_stream_that_waits_for_memory_sends_heartbeats() {
     }
     let line: Value = serde_json::from_str(&line).expect("JSON");
     assert_eq!(line["data"]["version"], 1);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn configurations_and_watch_events_arrive_during_a_large_download() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let memory = member.handle().memory().clone();
+    let _download = memory.count(Purpose::Responses, memory.bytes_max(Purpose::Responses) + 1);
+    let value = "x".repeat(1 << 20);
+    publish(client, json!({"large": value})).await;
+    let mut events = watch(client, "", &[]).await;
+    assert_eq!(release(&mut events).await["version"], 1);
+    assert_eq!(client.get(SET).await.expect(200)["version"], 1);
+    let mut changes = client.watch("key=k", &[]).await;
+    changes.expect("snapshot").await;
+    client.put("/v1/kv/k", &value).await.expect(201);
+    changes.expect("change").await;
     member.stop().await;
 }

@@ -1,25 +1,28 @@
 //! The memory of responses, from before they are built until the connection has sent them.
 //!
-//! Large reads and large events wait for their memory. Other responses take it when they are ready,
-//! and a full account refuses them unless they are small.
+//! One slow download can fill the memory for responses all by itself, so ordinary messages also
+//! have a reserve that large ones can't use (see [`parts_for`]). Reads and events wait until one of
+//! their parts has room. The response to a write can't wait, so it falls back on its request's part,
+//! and is dropped if that's full too, unless it's tiny.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
-use admission::{Limit, MemoryReservation, Purpose};
+use admission::{Limit, MemoryAccount, MemoryReservation, Purpose};
 use bytes::{Buf, Bytes};
+use futures::future::select_all;
 use model::{Identity, RangeRequest, RangeResponse};
-use node::{Handle, ReadMemory, UNRESERVED_BYTES_MAX, in_own_task, keys_bytes};
+use node::{Handle, ReadMemory, in_own_task, keys_bytes};
 use tokio::time::timeout;
 
 use crate::connection::account::{Account, INCLUDED_BYTES};
 
 /// Unsent bytes that a request may have although its account is full. They never wait.
-const SMALL_BYTES_MAX: usize = 16 * 1024;
+const TINY_BYTES_MAX: usize = 16 * 1024;
 
-/// Percentage of a request's own part up to which short reads may borrow from it. The rest stays
-/// free for requests, and for the responses of writes, which cannot wait.
-const BORROWED_PERCENT_MAX: usize = 50;
+/// Largest reservation that may use the reserve. It covers a 1 MiB result that's
+/// [encoded twice](Encoded::Twice), and a batch of events from the watch history.
+const SMALL_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Longest wait of a read whose client has no deadline. etcd does not time reads out, so this is
 /// far above the request timeout.
@@ -99,13 +102,11 @@ pub async fn read_with_memory<T, F: Future<Output = Result<T, node::Error>>>(
         let result = read().await;
         let mut permit = ResponsePermit(Account::current().0.unsent.permit.lock().take());
         let bytes = result.as_ref().map_or(0, bytes_of);
-        if bytes <= SMALL_BYTES_MAX {
+        if bytes <= TINY_BYTES_MAX {
             return result;
         }
         let wanted = bytes * encoded.copies();
-        if permit.resize(wanted)
-            || (bytes <= UNRESERVED_BYTES_MAX && permit.borrow_own_part(wanted))
-        {
+        if permit.resize(wanted) {
             permit.attach();
             return result;
         }
@@ -121,10 +122,29 @@ async fn reserve_for_read(bytes: usize) -> Result<(), Limit> {
     Ok(())
 }
 
+/// The parts of an account that a reservation of this size may use, in order of preference.
+const fn parts_for(bytes: usize) -> &'static [Purpose] {
+    if bytes <= SMALL_BYTES_MAX {
+        &[Purpose::Responses, Purpose::SmallResponses]
+    } else {
+        &[Purpose::Responses]
+    }
+}
+
+/// Reserves memory for a response if that's possible without waiting.
+fn try_reserve(memory: &MemoryAccount, bytes: usize) -> Option<MemoryReservation> {
+    // Asking a full part marks it as contended, which can get a slow reader disconnected. We look
+    // first, since that reader isn't in anyone's way while the other part has room.
+    parts_for(bytes)
+        .iter()
+        .filter(|part| memory.is_below(**part, 100))
+        .find_map(|part| memory.try_wait(*part, bytes))
+}
+
 impl ResponsePermit {
     /// Waits until the client of the current request has memory for about `bytes` bytes.
     pub async fn wait(bytes: usize) -> Self {
-        if bytes <= SMALL_BYTES_MAX {
+        if bytes <= TINY_BYTES_MAX {
             return Self(None);
         }
         let account = Account::current();
@@ -140,13 +160,18 @@ impl ResponsePermit {
             account.memory()
         };
         if bytes <= UNQUEUED_BYTES_MAX
-            && let Some(reserved) = memory.try_wait(Purpose::Responses, bytes)
+            && let Some(reserved) = try_reserve(&memory, bytes)
         {
             return Self(Some(reserved));
         }
         // The wait runs in a separate task. A stream is not polled while its client does not read,
         // so it would keep its place at the front of the queue, and block all behind it.
-        let waiting = async move { memory.wait(Purpose::Responses, bytes).await };
+        let waiting = async move {
+            let waits = parts_for(bytes)
+                .iter()
+                .map(|part| Box::pin(memory.wait(*part, bytes)));
+            select_all(waits).await.0
+        };
         Self(Some(Box::pin(in_own_task(waiting)).await))
     }
 
@@ -157,25 +182,13 @@ impl ResponsePermit {
         }
     }
 
-    /// Takes `bytes` from the request's own part, so that a short read does not queue behind large
-    /// ones. Returns whether the permit now covers them.
-    fn borrow_own_part(&mut self, bytes: usize) -> bool {
-        let account = Account::current();
-        let (memory, purpose) = (account.memory(), account.0.purpose);
-        let has_room = memory.is_below(purpose, BORROWED_PERCENT_MAX);
-        self.0 = has_room.then(|| memory.count(purpose, bytes));
-        has_room
-    }
-
     /// Corrects the estimate without a wait. Returns whether the permit now covers `bytes`.
     fn resize(&mut self, bytes: usize) -> bool {
         match &mut self.0 {
             Some(memory) if bytes <= 2 * memory.bytes() => memory.set(bytes),
             Some(memory) => return memory.grow(bytes - memory.bytes()).is_ok(),
             None => {
-                self.0 = Account::current()
-                    .memory()
-                    .try_wait(Purpose::Responses, bytes);
+                self.0 = try_reserve(&Account::current().memory(), bytes);
                 return self.0.is_some();
             }
         }
@@ -192,7 +205,7 @@ impl Account {
             permit.set(bytes.len());
         } else if unsent > INCLUDED_BYTES {
             memory = self.reserve_response(bytes.len());
-            if memory.is_none() && unsent > SMALL_BYTES_MAX {
+            if memory.is_none() && unsent > TINY_BYTES_MAX {
                 return None;
             }
         }
@@ -209,12 +222,12 @@ impl Account {
     }
 
     fn reserve_response(&self, bytes: usize) -> Option<MemoryReservation> {
-        // A burst of large reads can keep the part for responses full. So fall back to the
-        // request's own part, or that burst would cause all other responses to be refused.
         let account = self.memory();
-        [Purpose::Responses, self.0.purpose]
-            .into_iter()
-            .find_map(|purpose| account.reserve(purpose, bytes).ok())
+        try_reserve(&account, bytes).or_else(|| {
+            // This response can't wait, so it may skip the queues.
+            let mut parts = parts_for(bytes).iter().chain([&self.0.purpose]);
+            parts.find_map(|part| account.reserve(*part, bytes).ok())
+        })
     }
 }
 
@@ -268,23 +281,46 @@ mod tests {
     use super::*;
     use crate::connection::account::tests::{request, server};
 
+    /// Runs `work` as part of a request. Returns `None` if it's still waiting after a long time.
+    async fn run<T>(account: &Account, work: impl Future<Output = T>) -> Option<T> {
+        let mut work = pin!(work);
+        let scoped = poll_fn(|cx| account.scope(|| work.as_mut().poll(cx)));
+        timeout(READ_WAIT_MAX / 2, scoped).await.ok()
+    }
+
     #[tokio::test(start_paused = true)]
-    async fn short_reads_pass_large_ones_but_leave_memory_for_requests() {
+    async fn reads_and_events_of_one_mib_pass_a_large_read_without_endangering_it() {
         let server = server();
-        let accounts = [(); 3].map(|()| request(&server, Purpose::Requests));
-        let _full = accounts[0].memory().count(Purpose::Responses, 2 << 20);
-        for (account, passes) in accounts.iter().zip([true, true, false]) {
-            let read = || ready(Ok(()));
-            let mut reading = pin!(read_with_memory(Encoded::Once, read, |_| 150_000));
-            let reading = poll_fn(|cx| account.scope(|| reading.as_mut().poll(cx)));
-            assert_eq!(timeout(READ_WAIT_MAX / 2, reading).await.is_ok(), passes);
+        let _download = server.member.count(Purpose::Responses, 60 << 20);
+        let read = read_with_memory(Encoded::Twice, || ready(Ok(())), |()| 1 << 20);
+        let result = run(&request(&server, Purpose::Requests), read).await;
+        assert_eq!(result, Some(Ok(())));
+        let stream = request(&server, Purpose::Streams);
+        assert!(run(&stream, ResponsePermit::wait(1 << 20)).await.is_some());
+        assert!(!server.member.is_contended());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn events_that_overflow_the_reserve_wait_for_whichever_part_frees_up() {
+        for frees_reserve in [true, false] {
+            let server = server();
+            let mut download = Some(server.member.count(Purpose::Responses, 60 << 20));
+            let [first, second] = [(); 2].map(|()| request(&server, Purpose::Streams));
+            let mut sending = run(&first, ResponsePermit::wait(1 << 20)).await;
+            let mut waiting = pin!(ResponsePermit::wait(1 << 20));
+            assert!(run(&second, &mut waiting).await.is_none());
+            if frees_reserve {
+                drop(sending.take());
+            } else {
+                drop(download.take());
+            }
+            assert!(run(&second, waiting).await.is_some());
         }
-        assert!(accounts[0].memory().is_below(Purpose::Requests, 100));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_large_read_holds_no_result_while_it_waits() {
-        const BYTES: usize = 2 << 20;
+        const BYTES: usize = 3 << 20;
         let account = request(&server(), Purpose::Requests);
         let full = account.memory().count(Purpose::Responses, BYTES);
         let reads = AtomicUsize::new(0);
