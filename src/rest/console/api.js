@@ -152,10 +152,11 @@ let frame = 0;
 export function polled(path, intervalMs = POLL_MS, itemsMax) {
   let source = sources.get(path);
   if (!source) {
-    sources.set(path, (source = { path, items: [], itemsMax }));
+    sources.set(path, (source = { path, items: [] }));
     if (sources.size > SOURCES_MAX) forget(sources.keys().next().value);
   }
   source.intervalMs = intervalMs;
+  source.itemsMax = itemsMax;
   source.frame = frame;
   if (!source.polling && !document.hidden) poll(source);
   return source;

@@ -87,7 +87,7 @@ export const enc = encodeURIComponent;
 /** @param {string} rest */
 export const apiPath = (rest) => `v1/ns/${enc(page.ns)}/${rest}`;
 
-const LIST_ITEMS_MAX = 10000;
+export const LIST_ITEMS_MAX = 10000;
 
 /**
  * The locks, elections or sessions of the namespace. It reads beyond the first
@@ -213,20 +213,27 @@ export const ifMatch = (tag) => ({ "if-match": `"${tag}"` });
 
 /**
  * Sends a change and waits for its confirmation. Returns the response, or
- * nothing if the server refused.
+ * nothing if the request failed. Errors appear in a toast unless `onError`
+ * returns true to say it has handled them.
  * @param {string} method
  * @param {string} path
  * @param {Json} body
- * @param {{ done?: string, headers?: Strings }} options
+ * @param {{ done?: string, headers?: Strings, onError?: (error: Problem) => boolean }} options
  */
-export async function mutate(method, path, body, { done, headers } = {}) {
+export async function mutate(
+  method,
+  path,
+  body,
+  { done, headers, onError } = {},
+) {
   try {
     const response = await callApi(method, path, { body, headers });
     if (done) showToast(done);
     showWarning(response);
     return response || true;
   } catch (error) {
-    showToast(errorText(error), { isBad: true, link: error.type });
+    if (!onError?.(error))
+      showToast(errorText(error), { isBad: true, link: error.type });
     // A failed precondition means that the screen shows old data.
     if (error.status === 412) refresh();
   }

@@ -73,7 +73,6 @@ export function attention({
     if (lastRollback(set)) add("warn", `${rollout} rolled back`, detail, url);
     if (state === "running" && failed > 0)
       add("warn", `${rollout} has failures`, detail, url);
-    if (state === "ready") add("warn", `${rollout} is ready`, detail, url);
   }
   for (const { name, leader } of elections)
     if (!leader)

@@ -1,15 +1,26 @@
-// The clients of a configuration: the release and the last error of each.
-import { hrefWith, memo, polled } from "../app.js";
+// A configuration's connected clients: the Clients tab and the canary picker.
+import {
+  bindInput,
+  draw,
+  errorAlert,
+  hrefWith,
+  LIST_ITEMS_MAX,
+  memo,
+  PAGE_SIZE,
+  POLL_MS,
+  polled,
+} from "../app.js";
 import {
   ago,
   clientName,
   emptyState,
+  field,
   filtered,
   filterInput,
   formatCount,
-  formatPairs,
   h,
   nameColumn,
+  plural,
   quiet,
   sortedBy,
   tableOf,
@@ -30,12 +41,6 @@ const columns = [
       h("span", { class: isFailure(row.status) && "bad" }, row.version),
   },
   { head: "Result", width: 2, minTableWidth: 640, cell: outcome },
-  {
-    head: "Labels",
-    width: 1,
-    minTableWidth: 900,
-    cell: (row) => quiet(formatPairs(row.labels)),
-  },
   {
     head: "Since",
     width: "8rem",
@@ -67,7 +72,6 @@ export function clients({ app, env }) {
     row.name,
     row.status,
     row.error,
-    formatPairs(row.labels),
     String(row.version),
     row.expected && "behind",
   ]);
@@ -88,7 +92,7 @@ export function clients({ app, env }) {
   return h(
     "div",
     shares.length > 0 && h("div.shares", shares),
-    h("div.tools", filterInput("Name, label, failed, behind")),
+    h("div.tools", filterInput("Name, failed, behind")),
     tableOf(source, empty, { id: `Clients of ${app}/${env}`, rows, columns }),
   );
 }
@@ -110,5 +114,178 @@ function share(version, status, number) {
     },
     h("b", formatCount(number)),
     isApplied ? `on release ${version}` : `${status} on release ${version}`,
+  );
+}
+
+// ---- Picking canaries
+
+const CHOICES_MAX = 8;
+
+/**
+ * @param {Form} form
+ * @returns {string[]}
+ */
+export const canariesOf = ({ canaries = "" }) =>
+  canaries
+    .trim()
+    .split(/\s*,\s*/)
+    .filter(Boolean);
+
+/**
+ * @param {string} pattern
+ * @param {string} name
+ */
+const matches = (pattern, name) =>
+  /.\*$/.test(pattern)
+    ? name.startsWith(pattern.slice(0, -1))
+    : name === pattern;
+
+/**
+ * Like the server, we count `web-1~2` as `web-1`.
+ * @param {Api["ClientDocument"][]} clients
+ */
+function countByName(clients) {
+  /** @type {Map<string, number>} */
+  const counts = new Map();
+  for (const client of clients) {
+    const name = client.name.replace(/(~\d+)+$/, "");
+    counts.set(name, (counts.get(name) ?? 0) + 1);
+  }
+  return sortedBy([...counts], ([name]) => name);
+}
+
+/**
+ * The checkboxes only edit the text field, so it always shows exactly what
+ * we'll send, including canaries that are filtered out or have disconnected.
+ * @param {Form} form
+ * @param {Tab} tab
+ */
+export function canaryPicker(form, { app, env, set }) {
+  const path = configPath(app, env, `/clients?limit=${PAGE_SIZE}`);
+  /** @type {Source<Api["ClientList"]>} */
+  const source = polled(path, POLL_MS, LIST_ITEMS_MAX);
+  const names = memo("client names", [source.items], () =>
+    countByName(source.items),
+  );
+  const query = form.filter?.trim().toLowerCase() ?? "";
+  const found = names.filter(([name]) => name.toLowerCase().includes(query));
+  const isPartial = Boolean(source.value?.next_page_token);
+  const total = isPartial ? set?.clients : source.items.length;
+  return h(
+    "div.canaries",
+    field(
+      ["Canaries ", quiet("(names or prefixes, separated by commas)")],
+      "input",
+      bindInput(form, "canaries", {
+        autocapitalize: "off",
+        spellcheck: "false",
+      }),
+    ),
+    quiet(
+      "Pod names change with every deployment, so use a prefix like ",
+      h("code", "shop-canary-*"),
+      " for pods.",
+    ),
+    names.length > 0 &&
+      h(
+        "fieldset",
+        { key: "clients" },
+        h("legend", "Connected clients"),
+        (names.length > CHOICES_MAX || query) &&
+          h(
+            "input",
+            bindInput(form, "filter", {
+              type: "search",
+              placeholder: "Filter clients",
+              "aria-label": "Filter clients",
+            }),
+          ),
+        found.slice(0, CHOICES_MAX).map((entry) => choice(form, entry)),
+        !found.length && h("p.quiet", "Nothing matches the filter."),
+        found.length > CHOICES_MAX &&
+          h(
+            "p.quiet",
+            `Use the filter to find ${formatCount(found.length - CHOICES_MAX)} more.`,
+          ),
+        isPartial &&
+          h(
+            "p.quiet",
+            `Only the first ${plural(source.items.length, "client")} are listed, but you can type any name as a canary.`,
+          ),
+      ),
+    errorAlert(source.error, "list the clients"),
+    h(
+      "p",
+      { role: "status" },
+      !source.value && !source.error && quiet("Loading…"),
+      source.value &&
+        memo("audience", [names, form.canaries, total], () =>
+          audience(canariesOf(form), names, total, isPartial),
+        ),
+    ),
+  );
+}
+
+/**
+ * @param {Form} form
+ * @param {[string, number]} entry
+ */
+function choice(form, [name, count]) {
+  const canaries = canariesOf(form);
+  const others = canaries.filter((pattern) => pattern !== name);
+  const prefix = others.find((pattern) => matches(pattern, name));
+  const checked = Boolean(prefix) || canaries.includes(name);
+  const onchange = () => {
+    form.canaries = (checked ? others : [...others, name]).join(", ");
+    draw();
+  };
+  return h(
+    "label.choice",
+    { key: name },
+    h("input", { type: "checkbox", checked, disabled: !!prefix, onchange }),
+    h(
+      "span",
+      name,
+      quiet(
+        count > 1 && ` · ${plural(count, "client")}`,
+        prefix && ` · matches ${prefix}`,
+      ),
+    ),
+  );
+}
+
+/**
+ * Previews who gets the release first. It never blocks publishing, since our
+ * client list may be stale or incomplete.
+ * @param {string[]} canaries
+ * @param {[string, number][]} names
+ * @param {number} total
+ * @param {boolean} isPartial
+ */
+function audience(canaries, names, total, isPartial) {
+  /** @param {string[]} patterns */
+  const countMatches = (patterns) =>
+    names
+      .filter(([name]) => patterns.some((pattern) => matches(pattern, name)))
+      .reduce((sum, [, count]) => sum + count, 0);
+  if (!total)
+    return h("b.warn", "No clients are connected, so a rollout can’t start.");
+  const unmatched = canaries.filter((pattern) => !countMatches([pattern]));
+  if (unmatched.length)
+    return h(
+      "b.warn",
+      `No ${isPartial ? "listed" : "connected"} client matches ${unmatched.join(" or ")}.`,
+    );
+  const count = countMatches(canaries);
+  if (!count || count === total)
+    return h(
+      "b.warn",
+      count ? "Every client is a canary" : "No canaries are selected",
+      `, so the whole fleet (${plural(total, "client")}) will get this release immediately.`,
+    );
+  return h(
+    "b",
+    isPartial && "At least ",
+    `${formatCount(count)} of ${plural(total, "client")} will get this release first. The rest will follow after the bake.`,
   );
 }

@@ -37,7 +37,7 @@ import {
   tag,
 } from "../components.js";
 import { textEditor } from "../editor.js";
-import { parseExact } from "../json.js";
+import { isObject, parseExact } from "../json.js";
 import { clients } from "./clients.js";
 import {
   allEdits,
@@ -59,7 +59,6 @@ import {
   keyOf,
   lastRollback,
   readRelease,
-  rolloutLabels,
   schemaOf,
 } from "./items.js";
 import { publish } from "./publishing.js";
@@ -112,15 +111,14 @@ const setColumns = [
 
 /** @param {ConfigSet} set */
 function statusCell(set) {
-  const { state, version, step, steps = [] } = set.rollout ?? {};
+  const { state, version, stage, applied, selected } = set.rollout ?? {};
   const { length } = editsOf(set.app, set.env);
   if (length) return h("span.warn", plural(length, "unpublished change"));
   if (lastRollback(set)) return h("span.bad", `Release ${version} rolled back`);
-  if (state === "ready") return h("span.warn", `Release ${version} is ready`);
   if (state === "running")
     return [
-      bar((step - 1) / steps.length),
-      `Release ${version}, step ${step} of ${steps.length}`,
+      bar(applied / (selected || 1)),
+      `Release ${version} going to ${stage === "canary" ? "canaries" : "all clients"}`,
     ];
   return quiet("up to date");
 }
@@ -263,7 +261,7 @@ function details(source, app, env, tab, selected) {
  */
 function contentOf(app, env, set) {
   const live = set?.live?.version ?? 0;
-  const { version, state } = activeRollout(set);
+  const { version } = activeRollout(set);
   const source = readRelease(app, env, live);
   const next = version ? readRelease(app, env, version) : source;
   const patch =
@@ -278,15 +276,9 @@ function contentOf(app, env, set) {
       changes: [],
       source: missing ?? { path: "", items: [] },
     };
-  const inputs = [
-    configPath(app, env),
-    source.value,
-    next.value,
-    state,
-    allEdits,
-  ];
+  const inputs = [configPath(app, env), source.value, next.value, allEdits];
   const all = memo("edits", inputs, () => {
-    const note = `release ${version}, ${rolloutLabels[state]}`;
+    const note = `release ${version}, rolling out`;
     // The changes of a rollout are published already, so they only get a note.
     const rows = compare(source.items, next.items, patch?.value ?? []).map(
       (row) => (row.change ? { ...row, change: false, note } : row),
@@ -443,6 +435,32 @@ const itemOf = (value, secret) =>
     ? { value, secret, encoding: "utf8", content_type: "text/plain" }
     : { value, secret, encoding: "json", content_type: "application/json" };
 
+/** @param {Json} value */
+function typeName(value) {
+  if (Array.isArray(value)) return "an array";
+  if (isObject(value)) return "an object";
+  // `parseExact` wraps numbers like 1.0 in opaque objects.
+  return typeof value === "object" ? "a number" : `a ${typeof value}`;
+}
+
+/**
+ * Describes how `value` would change an item's type, if at all. For a secret,
+ * we only know whether it's JSON or a string.
+ * @param {Item} item
+ * @param {Json} value
+ */
+function typeChange(item, value) {
+  const isJson = item.content_type === "application/json";
+  const from = !isJson
+    ? "a string"
+    : item.secret
+      ? "JSON"
+      : typeName(item.value);
+  const to = typeName(value);
+  const isSame = from === "JSON" ? typeof value !== "string" : from === to;
+  return !isSame && `from ${from} to ${to}`;
+}
+
 /**
  * @param {Tab} tab
  * @param {(row: DiffRow) => Child} lastChange
@@ -473,6 +491,13 @@ function editor({ app, env, live, rows, source, selected: name }, lastChange) {
     item.content_type === "application/json" && input.isEdited
       ? tryParse(input.text)
       : { value: input.text };
+  const change =
+    input.isEdited && !error && value !== null && typeChange(item, value);
+  const problem = error
+    ? `Not valid JSON: ${error.message}`
+    : value === null
+      ? "A value can’t be null. To remove it, use Delete."
+      : change && `This would change the type ${change}.`;
   /** @param {Json} value As in the API, `null` deletes the item. */
   const keep = (value) => () => {
     const edited = isFile(item)
@@ -499,14 +524,15 @@ function editor({ app, env, live, rows, source, selected: name }, lastChange) {
       quiet("A secret: its value is not shown. Type a new one to replace it."),
     isBinary &&
       quiet("Binary data, in base64. It can be replaced over the API."),
-    error && h("p.bad", { role: "status" }, `Not valid JSON: ${error.message}`),
+    problem && h("p.bad", { role: "status" }, problem),
     h(
       "div.actions",
       button("Add to changes", keep(value), {
         class: "primary",
-        disabled: !input.isEdited || error,
+        disabled: !input.isEdited || problem,
       }),
       input.discard,
+      change && button("Change type", keep(value)),
       edit && button("Revert", () => discard([edit])),
       was && now && button("Delete", keep(null), risky),
     ),
@@ -527,7 +553,21 @@ const add = ({ app, env, live, rows }) =>
   confirm({
     title: `Add a value to ${app}/${env}`,
     form: { key: "", value: "" },
-    fields: itemFields,
+    fields: (form) => {
+      // The key may still be live if its deletion hasn't been published yet.
+      const { was, now } = rows.find(({ name }) => name === form.key) ?? {};
+      const change = was && !now && typeChange(was, guessItem(form).value);
+      return [
+        itemFields(form),
+        change &&
+          h(
+            "label.choice.warn",
+            { key: change },
+            h("input", { type: "checkbox", required: true }),
+            `Change the type ${change}`,
+          ),
+      ];
+    },
     action: "Add to changes",
     run: async (form) => {
       if (rows.some(({ name, now }) => name === form.key && now))

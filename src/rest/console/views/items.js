@@ -15,18 +15,12 @@ const CONTEXT_LINES = 3;
 export const configPath = (app, env, rest = "") =>
   apiPath(`configs/${enc(app)}/${enc(env)}${rest}`);
 
-/** @type {Strings} */
-export const rolloutLabels = {
-  running: "rolling out",
-  ready: "ready for all clients",
-};
-
 /**
  * @param {Partial<ConfigSet>} configSet
  * @returns {Rollout}
  */
 export const activeRollout = ({ rollout } = {}) =>
-  rollout?.state in rolloutLabels && rollout;
+  rollout?.state === "running" && rollout;
 
 /**
  * The rollout of the newest release, if it was rolled back.

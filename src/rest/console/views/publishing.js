@@ -17,12 +17,14 @@ import {
 import {
   button,
   field,
+  find,
   h,
   listPlaceholder,
   plural,
   quiet,
 } from "../components.js";
 import { parseExact } from "../json.js";
+import { canariesOf, canaryPicker } from "./clients.js";
 import { discard, dropEdits, hasConflict } from "./edits.js";
 import {
   activeRollout,
@@ -33,51 +35,75 @@ import {
 } from "./items.js";
 import { abortFirst } from "./rollout.js";
 
-/** @type {Form} */
-const plan = { steps: "10, 50, 100", failures: 0 };
+/**
+ * One form per configuration, so canaries don't carry over to another fleet.
+ * @type {Record<string, Form>}
+ */
+const plans = {};
 
 /** @param {Tab} tab */
-export function publish({ app, env, set, live, changes, source }) {
+export function publish(tab) {
+  const { app, env, set, live, changes, source } = tab;
   if (!source.value) return listPlaceholder(source);
   if (!changes.length)
     return h("div.empty", "This page has no changes to publish.");
   const id = configPath(app, env);
+  const plan = (plans[id] ??= { bake: "60s", failures: 0 });
   const content = releaseContent(changes, live);
   const check = JSON.stringify({ ...content, abort_rollout: true });
   const { error } = fetchedOnce(`POST ${id}/release-checks ${check}`);
   const errors = error?.errors ?? [];
   const conflicts = changes.filter((row) => hasConflict(row, live));
   const isClear = changes.every((row) => hasConflict(row, live) === false);
-  const clients = set?.clients ?? 0;
   const rollout = activeRollout(set);
   // The consent to abort one rollout does not extend to another.
-  const rolloutId = `${id} ${rollout.version}`;
-  if (plan.rolloutId !== rolloutId)
-    Object.assign(plan, { rolloutId, abort: false });
-  /** @type {"steps" | "once"} */
-  const strategy = plan.strategy ?? (clients ? "steps" : "once");
-  const body = { ...content, ...releaseOptions(strategy) };
+  if (plan.abortVersion !== rollout.version)
+    Object.assign(plan, { abortVersion: rollout.version, abort: false });
+  // Once we've offered a rollout, it stays selected even if the clients leave.
+  if (set?.clients) plan.hasRollout ??= true;
+  const body = { ...content, ...releaseOptions(plan) };
+  const request = JSON.stringify(body);
+  /** @param {Problem} error */
+  const onError = (error) => {
+    if (error.status !== 400 && error.code !== "no-clients") return false;
+    plan.rejected = { request, error };
+    draw();
+    return true;
+  };
+  if (plan.rejected?.request !== request) plan.rejected = undefined;
   /** @param {Event} event */
   const submit = async (event) => {
     event.preventDefault();
     const headers = set?.newest && ifMatch(set.newest.version);
-    const done = {
-      steps: "Published. The first clients get it now.",
-      once: "Published.",
-    }[strategy];
+    const done = body.rollout ? "Started the rollout." : "Published.";
+    plan.rejected = undefined;
     const release = await mutate("POST", `${id}/releases`, body, {
       headers,
       done,
+      onError,
     });
     if (!release) return;
     dropEdits(changes.map(({ edit }) => edit));
     plan.message = "";
     navigate(href("configuration", [app, env]));
+    find("main").scrollTop = 0;
     if (release.shown_in?.length)
       showToast(
         `Warning: these releases still show an earlier value of a secret: ${release.shown_in.join(", ")}.`,
         { isWarning: true },
       );
+  };
+  /**
+   * Enter in a field shouldn't start a rollout before its canaries are chosen.
+   * @param {EventOf<KeyboardEvent>} event
+   */
+  const onkeydown = (event) => {
+    if (
+      plan.hasRollout &&
+      event.key === "Enter" &&
+      event.target.matches("input")
+    )
+      event.preventDefault();
   };
   // A schema can also refuse a value that has not changed, or that is missing.
   const otherErrors = errors.filter(
@@ -92,7 +118,7 @@ export function publish({ app, env, set, live, changes, source }) {
   ];
   return h(
     "form.publish",
-    { onsubmit: submit },
+    { onsubmit: submit, onkeydown },
     h("h2", `Publish ${plural(changes.length, "change")} to ${app}/${env}`),
     quiet("Your changes exist only in this page until you publish them."),
     changeList(changes, problems),
@@ -110,29 +136,32 @@ export function publish({ app, env, set, live, changes, source }) {
     ),
     h(
       "fieldset",
+      { key: "rollout" },
       h("legend", "Rollout"),
-      strategies(clients).map(([id, label, ...fields]) => [
-        h(
-          "label.choice",
-          h("input", {
-            type: "radio",
-            name: "strategy",
-            checked: strategy === id,
-            onchange: () => {
-              plan.strategy = id;
-              draw();
-            },
-          }),
-          label,
+      strategy(plan, true, "Roll out, and roll back if clients fail"),
+      plan.hasRollout && rolloutFields(plan, tab),
+      strategy(plan, false, "Publish to everyone, with no automatic rollback"),
+      !plan.hasRollout &&
+        !set?.clients &&
+        quiet(
+          "No clients are connected. They’ll get this release when they connect.",
         ),
-        strategy === id && fields.length > 0 && h("div.steps", fields),
-      ]),
     ),
     abortFirst(plan, rollout),
     // The command would show the secrets.
     !body.secret && curlExample("POST", `${id}/releases`, body),
+    plan.rejected &&
+      h(
+        "div",
+        {
+          key: "rejected",
+          ready: (node) => node.scrollIntoView({ block: "center" }),
+        },
+        errorAlert(plan.rejected.error),
+      ),
     h(
       "footer",
+      { key: "footer" },
       h("a.button", { href: hrefWith({}, [app, env]) }, "Back to values"),
       h(
         "button.primary",
@@ -164,15 +193,40 @@ const conflict = (edit, live) =>
     button("Keep theirs", () => discard([edit])),
   );
 
-/** @param {number} clients */
-const strategies = (clients) => [
-  [
-    "steps",
-    "In steps",
+/**
+ * @param {Form} plan
+ * @param {boolean} hasRollout
+ * @param {string} label
+ */
+const strategy = (plan, hasRollout, label) =>
+  h(
+    "label.choice",
+    { key: label },
+    h("input", {
+      type: "radio",
+      name: "strategy",
+      checked: Boolean(plan.hasRollout) === hasRollout,
+      onchange: () => {
+        plan.hasRollout = hasRollout;
+        draw();
+      },
+    }),
+    label,
+  );
+
+/**
+ * @param {Form} plan
+ * @param {Tab} tab
+ */
+const rolloutFields = (plan, tab) =>
+  h(
+    "div.plan",
+    { key: "plan" },
+    canaryPicker(plan, tab),
     field(
-      `Percent of ${plural(clients, "client")}`,
+      ["Bake ", quiet("(how long to watch each stage)")],
       "input",
-      bindInput(plan, "steps", { inputmode: "numeric", pattern: "[\\d\\s,]+" }),
+      bindInput(plan, "bake", { required: true }),
     ),
     field(
       "Failures allowed before a rollback",
@@ -182,11 +236,9 @@ const strategies = (clients) => [
     h(
       "label.choice",
       h("input", bindCheckbox(plan, "allowRestarts")),
-      "Allow restarts: clients are recycled faster than a step bakes",
+      "Allow restarts during the bake (for short-lived workers)",
     ),
-  ],
-  ["once", "All clients at once"],
-];
+  );
 
 /**
  * With `base`, the member refuses the release if the diff on the screen is out
@@ -220,22 +272,16 @@ function toBase64(text) {
   return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
 }
 
-/** @param {string} strategy */
-function releaseOptions(strategy) {
-  /** @param {number} percent */
-  const step = (percent) => ({ percent, max_failures: Number(plan.failures) });
-  return {
-    message: plan.message,
-    ...(strategy === "steps" && {
-      rollout: {
-        allow_restarts: plan.allowRestarts,
-        steps: plan.steps
-          .split(/[\s,]+/)
-          .map(Number)
-          .filter(Boolean)
-          .map(step),
-      },
-    }),
-    ...(plan.abort && { abort_rollout: true }),
-  };
-}
+/** @param {Form} plan */
+const releaseOptions = (plan) => ({
+  message: plan.message,
+  ...(plan.hasRollout && {
+    rollout: {
+      canaries: canariesOf(plan),
+      bake: plan.bake,
+      max_failures: String(Number(plan.failures)),
+      allow_restarts: plan.allowRestarts,
+    },
+  }),
+  ...(plan.abort && { abort_rollout: true }),
+});

@@ -4,25 +4,24 @@ import {
   bar,
   button,
   formatCount,
-  formatPairs,
   h,
   plural,
   quiet,
   risky,
 } from "../components.js";
-import { configPath, lastRollback, rolloutLabels } from "./items.js";
+import { configPath, lastRollback } from "./items.js";
 
 /**
  * Another release can be published only after the rollout has been aborted.
  * @param {Form} form
  * @param {Rollout} rollout
  */
-export const abortFirst = (form, { version, state }) =>
+export const abortFirst = (form, { version }) =>
   version &&
   h(
     "label.choice.warn",
     h("input", { ...bindCheckbox(form, "abort"), required: true }),
-    `Abort release ${version}, which is ${rolloutLabels[state]}`,
+    `Abort release ${version}, which is rolling out`,
   );
 
 /**
@@ -54,7 +53,7 @@ export function controls(app, env, { version, applied }) {
     "promote",
     `Release ${version} to all clients?`,
     "Release to all",
-    "The remaining steps are skipped.",
+    "The release will go live immediately and will no longer roll back automatically.",
     "All clients get it now.",
   );
   const abort = confirmAction(
@@ -81,14 +80,14 @@ export function controls(app, env, { version, applied }) {
  * @param {Rollout} rollout
  */
 export function rolloutBanner(app, env, rollout) {
-  const { version, state, steps, failed, lost } = rollout;
+  const { version, canaries, failed, lost } = rollout;
   return h(
     "section.rollout",
     { key: "rollout" },
     h(
       "p",
       h("b", `Release ${version} `),
-      `is ${rolloutLabels[state]}`,
+      "is rolling out",
       failed > 0 && [
         " · ",
         h(
@@ -105,7 +104,9 @@ export function rolloutBanner(app, env, rollout) {
     ),
     h(
       "ol",
-      steps.map((_, index) => stepProgress(rollout, index)),
+      canaries.length > 0 &&
+        stageProgress(rollout, "canary", `Canaries: ${canaries.join(", ")}`),
+      stageProgress(rollout, "all", "All clients"),
     ),
     controls(app, env, rollout),
   );
@@ -147,22 +148,22 @@ function detailOf(app, env, { version, state, detail }) {
 
 /**
  * @param {Rollout} rollout
- * @param {number} index
+ * @param {Rollout["stage"]} stage
+ * @param {string} label
  */
-function stepProgress(
-  { step, steps, applied, baking, min_acks: needed },
-  index,
-) {
-  const { selector, percent, bake } = steps[index];
-  const isDone = index + 1 < step;
-  const isCurrent = index + 1 === step;
-  const progress = baking
-    ? `${formatCount(applied)} applied; bakes for ${bake}`
-    : `${formatCount(applied)} of ${formatCount(needed)}`;
+function stageProgress(rollout, stage, label) {
+  const { applied, selected, baking, bake } = rollout;
+  const isCurrent = stage === rollout.stage;
+  const isDone = !isCurrent && stage === "canary";
+  const progress = [
+    `${formatCount(applied)} of ${formatCount(selected)} applied`,
+    baking && `, baking for ${bake}`,
+  ];
   return h(
     "li",
-    bar(isCurrent ? applied / (needed || 1) : +isDone),
-    h("span", selector ? formatPairs(selector) : `${percent} %`),
-    quiet(isCurrent ? progress : isDone ? "done" : "later"),
+    { "aria-current": isCurrent && "step" },
+    bar(isCurrent ? applied / (selected || 1) : +isDone),
+    h("span", label),
+    quiet(isCurrent ? progress : isDone ? "Passed" : "Up next"),
   );
 }

@@ -1,7 +1,7 @@
 // Tests of configurations and flags in the console, from an edit to a rollback.
 import assert from "node:assert/strict";
 import { audit, picture } from "./browser.mjs";
-import { member } from "./members.mjs";
+import { member, until } from "./members.mjs";
 
 const details = (page) => page.getByRole("complementary", { name: "Details" });
 const dialog = (page) => page.getByRole("dialog");
@@ -31,6 +31,21 @@ async function client(space, name) {
   await report({ version: 1, status: "applied" });
   return report;
 }
+
+// Connects the named clients and opens the publish form with one pending edit.
+// Returns each client's report function.
+async function planRollout(page, space, names) {
+  await release(space, { color: "red" });
+  const reports = await Promise.all(names.map((name) => client(space, name)));
+  await edit(page, space, "color", "blue");
+  await open(page, space, "publish");
+  return reports;
+}
+
+const canaries = (page) => page.getByRole("textbox", { name: "Canaries" });
+const choices = (page) =>
+  page.getByRole("group", { name: "Connected clients" }).locator("label");
+const stage = (page, hasText) => page.locator(".rollout li", { hasText });
 
 // Whether the page would ask before it is closed or reloaded.
 const warnsOfLoss = (page) =>
@@ -260,13 +275,12 @@ export const checks = {
     assert.match(await changedLines(dialog(page)), /^\+ +"minProperties": 1$/m);
   },
 
-  "a step that times out names its silent clients": async (page, space) => {
+  "a stage that times out names its silent clients": async (page, space) => {
     await release(space, { size: 1 });
     await client(space, "web-1");
-    const steps = [{ percent: 100, bake: "0s", timeout: "5ms" }];
     await space.send("POST", "/configs/shop/prod/releases", {
       changes: { size: 2 },
-      rollout: { steps },
+      rollout: { bake: "0s", timeout: "5ms" },
     });
     await open(page, space);
     await page.getByText(/Release 2 was rolled back.*web-1/).waitFor();
@@ -363,46 +377,176 @@ export const checks = {
     );
   },
 
-  "a release goes out in steps, says for whom it waits, and is aborted": async (
-    page,
-    space,
-  ) => {
-    await release(space, { colour: "red" });
-    for (const at of [1, 2, 3, 4]) await client(space, `web-${at}`);
-    await edit(page, space, "colour", "blue");
+  "an item keeps its type unless the user changes it": async (page, space) => {
+    await release(
+      space,
+      { debug: true, pin: 1, pool: 5, rate: 2, zip: "a" },
+      { secret: ["pin"] },
+    );
+    for (const [key, text, problem] of [
+      ["debug", "False", "Not valid JSON"],
+      ["debug", '"false"', "from a boolean to a string"],
+      ["debug", "0", "from a boolean to a number"],
+      ["pin", '"2"', "from JSON to a string"],
+      ["pool", "5O", "Not valid JSON"],
+      ["pool", "null", "can’t be null"],
+      ["pool", '"auto"', "from a number to a string"],
+    ]) {
+      await open(page, space, "values", key);
+      await details(page).getByLabel(`Value of ${key}`).fill(text);
+      await details(page).getByText(problem).waitFor();
+      assert.ok(await details(page).getByText("Add to changes").isDisabled());
+    }
+    await picture(page, "type-change");
+    await press(details(page), "Change type");
+    await edit(page, space, "pin", "2");
+    await edit(page, space, "rate", "1.0");
+    await edit(page, space, "zip", "10001");
+
+    // Deleting an item and adding it back doesn't get around the check.
+    await open(page, space, "values", "debug");
+    await press(details(page), "Delete");
+    await open(page, space);
+    await press(page, "Add a value…");
+    await dialog(page).getByLabel("Key").fill("debug");
+    await dialog(page).getByLabel("Value").fill("False");
+    await press(dialog(page), "Add to changes");
+    await dialog(page).getByLabel("from a boolean to a string").waitFor();
+    await dialog(page).getByLabel("Value").fill("false");
+    await press(dialog(page), "Add to changes");
     await open(page, space, "publish");
-    await page.getByText("Percent of 4 clients").waitFor();
-    await page.getByLabel("Message").fill("blue, slowly");
-    await page.getByLabel("Allow restarts").check();
-    await picture(page, "plan");
-    const request = page.waitForRequest("**/releases");
-    await page.getByRole("button", { name: "Publish release 2" }).click();
-    await page.getByText("is rolling out").waitFor();
-    assert.ok((await request).postDataJSON().rollout.allow_restarts);
-    await page
-      .locator(".rollout")
-      .getByText(/web-\d/)
-      .waitFor();
-    await picture(page, "rollout");
-    await page.getByRole("button", { name: "Abort…" }).click();
-    await dialog(page)
-      .getByRole("button", { name: "Abort the rollout" })
-      .click();
-    await page.locator(".rollout").waitFor({ state: "detached" });
-    assert.deepEqual(await live(space), { colour: "red" });
+    await publish(page, 2);
+    assert.deepEqual(await live(space), {
+      debug: false,
+      pool: "auto",
+      rate: 1,
+      zip: "10001",
+    });
   },
+
+  "a good release reaches the canaries, then everyone": async (page, space) => {
+    const [canary, ...others] = await planRollout(page, space, [
+      "web-1",
+      "web-2",
+      "web-3",
+    ]);
+    await page.getByLabel("web-1").check();
+    await page.getByRole("textbox", { name: "Bake" }).fill("0s");
+    await publish(page, 2);
+    await stage(page, "Canaries: web-1").getByText("0 of 1 applied").waitFor();
+    await stage(page, "All clients").getByText("Up next").waitFor();
+    // A stage needs a keepalive from its clients before it can pass.
+    const applyUntil = async (reports, field, value) => {
+      const clients = await Promise.all(
+        reports.map((report) => report({ version: 2, status: "applied" })),
+      );
+      await until(`the rollout's ${field} is ${value}`, async () => {
+        for (const { session } of clients)
+          await space.send("POST", `/sessions/${session}/keepalive`);
+        return (
+          (await space.send("GET", "/configs/shop/prod/rollout"))[field] ===
+          value
+        );
+      });
+      // Reloading is faster than waiting for the next poll.
+      await page.reload();
+    };
+    await applyUntil([canary], "stage", "all");
+    await stage(page, "Canaries").getByText("Passed").waitFor();
+    await stage(page, "All clients").getByText("1 of 3 applied").waitFor();
+    await picture(page, "second-stage");
+    await applyUntil([canary, ...others], "state", "completed");
+    await page.locator(".row", { hasText: "blue" }).waitFor();
+    assert.equal(await stage(page).count(), 0);
+    assert.deepEqual(await live(space), { color: "blue" });
+  },
+
+  "a bad release rolls back when its canary fails": async (page, space) => {
+    const [canary] = await planRollout(page, space, [
+      "web-1",
+      "web-2",
+      "web-3",
+    ]);
+    await page.getByLabel("web-1").check();
+    await publish(page, 2);
+    await canary({ version: 2, status: "failed", error: "too blue" });
+    await page.reload();
+    await page
+      .getByText(/Release 2 was rolled back.*web-1: too blue/)
+      .waitFor();
+    await picture(page, "canary-failed");
+    assert.equal(
+      (await space.send("GET", "/configs/shop/prod/rollout")).stage,
+      "canary",
+    );
+    assert.deepEqual(await live(space), { color: "red" });
+  },
+
+  "canaries are picked by name or prefix, and the rollout can be aborted":
+    async (page, space) => {
+      const web = Array.from({ length: 10 }, (_, at) => `web-${at + 1}`);
+      await planRollout(page, space, [
+        ...web,
+        "web-1~2",
+        "shop-canary-7d9f8-x2k4q",
+      ]);
+      await page.getByText(/No canaries are selected.*12 clients/).waitFor();
+      assert.equal(await choices(page).count(), 8);
+      await page.getByLabel("Message").fill("blue, slowly");
+      await page.keyboard.press("Enter");
+      await canaries(page).fill("shop-*, web-*");
+      await page.getByText("Every client is a canary").waitFor();
+      await canaries(page).fill("shop-canary-*");
+      await page.keyboard.press("Enter");
+      assert.ok(await page.getByLabel("x2k4q").isChecked());
+      await page.keyboard.press("Tab");
+      await page.keyboard.type("web-1");
+      assert.deepEqual(await choices(page).allTextContents(), [
+        "web-1 · 2 clients",
+        "web-10",
+      ]);
+      for (const key of ["Enter", "Tab", "Space", "Tab", "Space"])
+        await page.keyboard.press(key);
+      await page
+        .getByText("4 of 12 clients will get this release first")
+        .waitFor();
+      await page.keyboard.press("Space");
+      await page
+        .getByText("3 of 12 clients will get this release first")
+        .waitFor();
+      await page.getByLabel("Filter clients").clear();
+      await page.getByLabel("Allow restarts").check();
+      await picture(page, "plan");
+      const request = page.waitForRequest("**/releases");
+      await press(page, "Publish release 2");
+      assert.deepEqual((await request).postDataJSON().rollout, {
+        canaries: ["shop-canary-*", "web-1"],
+        bake: "60s",
+        max_failures: "0",
+        allow_restarts: true,
+      });
+      await stage(page, "Canaries").getByText("0 of 3 applied").waitFor();
+      await page.locator(".rollout").getByText("x2k4q").waitFor();
+      await picture(page, "rollout");
+      await page.getByRole("button", { name: "Abort…" }).click();
+      await dialog(page)
+        .getByRole("button", { name: "Abort the rollout" })
+        .click();
+      await page.locator(".rollout").waitFor({ state: "detached" });
+      assert.deepEqual(await live(space), { color: "red" });
+    },
 
   "a release in a rollout is not shown as live, and its rollback says why":
     async (page, space) => {
       await release(space, { attempts: 5 });
       const report = await client(space, "web-1");
-      const rollout = { steps: [{ percent: 100 }] };
-      await release(space, { attempts: 2 }, { rollout });
+      await release(space, { attempts: 2 }, { rollout: {} });
       await open(page, space);
       const value = page.locator(".difference:visible", {
         hasText: "release 2, rolling out",
       });
       await value.waitFor();
+      assert.match(await stage(page).textContent(), /^All clients/);
       assert.deepEqual(await value.locator("code").allTextContents(), [
         "5",
         "2",
@@ -494,5 +638,58 @@ export const checks = {
     await dialog(page).getByRole("button", { name: "Turn off" }).click();
     await details(page).getByText("off for everyone.").waitFor();
     assert.deepEqual(await live(space), { dark: false });
+  },
+};
+
+export const rejectedRolloutChecks = {
+  "a misspelled canary shows the server's error and keeps the edits": async (
+    page,
+    space,
+  ) => {
+    await planRollout(page, space, ["shop-canary-1", "web-1", "web-2"]);
+    await page.getByLabel("Message").fill("blue, slowly");
+    for (const [pattern, status] of [
+      ["web-1~2", 400],
+      ["shop-canry-*", 409],
+    ]) {
+      await canaries(page).fill(`web-1, ${pattern}`);
+      await page.getByRole("status").getByText(pattern).waitFor();
+      const [response] = await Promise.all([
+        page.waitForResponse("**/releases"),
+        press(page, "Publish release 2"),
+      ]);
+      assert.equal(response.status(), status);
+      const { detail } = await response.json();
+      await page
+        .locator(".publish")
+        .getByRole("alert")
+        .getByText(detail)
+        .waitFor();
+      assert.equal(await canaries(page).inputValue(), `web-1, ${pattern}`);
+    }
+    await picture(page, "misspelled");
+    await canaries(page).fill("shop-canary-*");
+    assert.equal(await page.getByRole("alert").count(), 0);
+    await press(page, "Publish release 2");
+    await stage(page, "Canaries: shop-canary-*").waitFor();
+    const { message, values } = await space.send(
+      "GET",
+      "/configs/shop/prod/releases/2",
+    );
+    assert.deepEqual([message, values], ["blue, slowly", { color: "blue" }]);
+  },
+
+  "a rollout can't start without clients": async (page, space) => {
+    await planRollout(page, space, []);
+    await page.getByText("No clients are connected.").waitFor();
+    await page.getByRole("radio", { name: "Roll out" }).check();
+    await page.getByText("a rollout can’t start").waitFor();
+    await page.getByLabel("Message").fill("blue, slowly");
+    await press(page, "Publish release 2");
+    await page.locator(".publish").getByRole("alert").waitFor();
+    await picture(page, "no-clients");
+    await page.getByLabel("Publish to everyone").check();
+    await publish(page, 2);
+    assert.deepEqual(await live(space), { color: "blue" });
   },
 };

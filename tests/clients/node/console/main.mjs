@@ -10,7 +10,10 @@ import {
   turnOn,
 } from "./access.mjs";
 import { browse, start } from "./browser.mjs";
-import { checks as configuration } from "./configuration.mjs";
+import {
+  checks as configuration,
+  rejectedRolloutChecks,
+} from "./configuration.mjs";
 import { checks as docs } from "./docs.mjs";
 import { checks as failures } from "./failures.mjs";
 import { checks as keys } from "./keys.mjs";
@@ -67,6 +70,7 @@ async function run(checks, provokes = provoked) {
 try {
   for (const checks of [locks, configuration, keys, queues, views, docs])
     await run(checks);
+  await run(rejectedRolloutChecks, [...provoked, refused(400), refused(409)]);
   await run(polling, [...provoked, ...lost]);
   await run({ ...failureChecks, ...failures }, [...provoked, ...lost]);
   if (chosen({ ...access, ...limitedChecks, ...outageChecks }).length)
