@@ -24,7 +24,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("wal", &["disk"]),
     ("transport", &["model", "proto", "tls", "net"]),
     ("bolt", &["proto"]),
-    ("jwt", &["tls", "net"]),
+    ("jwt", &["model", "tls", "net"]),
     ("recipes", &["model"]),
     ("configuration", &["model", "recipes"]),
     ("state", &["model", "recipes", "disk"]),

@@ -127,8 +127,10 @@ async fn the_member_follows_the_file_of_issuers_and_survives_a_bad_one() {
     write("mistyped: true");
     server.logged("the file of issuers is invalid").await;
     server.logged("mistyped").await;
-    write("subjects: {ops: {scopes: ['cluster:admin']}}");
-    server.logged("ignoring cluster:admin").await;
+    let rules = "rules: [{match: {sub: ops}, scopes: ['cluster:admin']}]";
+    write(rules);
+    server.logged("requires cluster_admin: true").await;
+    write(&format!("cluster_admin: true, {rules}"));
     server.logged("applied the changed file of issuers").await;
 }
 

@@ -36,7 +36,10 @@ impl Namespace {
             .value_parser(Self::parse)
             .global(true)
             .hide_default_value(true)
-            .help("Namespace of the resource [default: that of the token, or \"default\"]")
+            .help(
+                "Namespace of the resource (required with an OIDC token) [default: the service \
+                 token's, or \"default\"]",
+            )
     }
 
     /// Returns the value of the flag, if the command has the flag.

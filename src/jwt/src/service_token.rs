@@ -7,6 +7,7 @@
 use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use model::TokenPermissions;
 use serde_json::json;
 
 /// The cluster's name as an issuer and as an audience.
@@ -20,12 +21,8 @@ const HEADER: &str = "eyJhbGciOiJIUzI1NiIsInR5cCI6ImF0K2p3dCIsImtpZCI6InF1b3JhdG
 pub struct Claims<'a> {
     /// Name of the service.
     pub subject: &'a str,
-    /// Its scopes.
-    pub scopes: &'a [String],
-    /// The only entry of `coord`.
-    pub namespace: Option<&'a str>,
-    /// The `prefix` of that entry.
-    pub prefix: Option<&'a str>,
+    /// Written to `scope` and `coord` for people who inspect the token. Members use their own record.
+    pub permissions: &'a TokenPermissions,
     /// Its expiry in seconds since 1970.
     pub expires_at: Option<u64>,
 }
@@ -33,17 +30,27 @@ pub struct Claims<'a> {
 /// Returns a token with these claims. `key` must be random, and never be used again.
 #[must_use]
 pub fn issue(claims: Claims<'_>, key: &[u8; 32]) -> String {
+    let permissions = claims.permissions;
     let mut payload = json!({
         "iss": ISSUER,
         "aud": ISSUER,
         "sub": claims.subject,
-        "scope": claims.scopes.join(" "),
+        "scope": permissions.scopes.as_deref().unwrap_or_default().join(" "),
     });
-    if let Some(namespace) = claims.namespace {
-        payload["coord"] = json!([{ "ns": namespace }]);
-        if let Some(prefix) = claims.prefix {
-            payload["coord"][0]["prefix"] = json!(prefix);
-        }
+    if !permissions.is_cluster_wide() {
+        let namespace = permissions
+            .namespace
+            .iter()
+            .map(|ns| match &permissions.prefix {
+                Some(prefix) => json!({"ns": ns, "prefix": prefix}),
+                None => json!({"ns": ns}),
+            });
+        let keys = permissions
+            .keys
+            .iter()
+            .flatten()
+            .map(|keys| json!({"keys": keys}));
+        payload["coord"] = namespace.chain(keys).collect();
     }
     if let Some(expires_at) = claims.expires_at {
         payload["exp"] = json!(expires_at);
@@ -70,9 +77,12 @@ mod tests {
     fn a_service_token_is_a_standard_access_token() {
         let claims = Claims {
             subject: "billing",
-            scopes: &["kv:read".to_owned(), "locks:acquire".to_owned()],
-            namespace: Some("payments"),
-            prefix: Some("shop/"),
+            permissions: &TokenPermissions {
+                scopes: Some(vec!["kv:read".to_owned(), "locks:acquire".to_owned()]),
+                prefix: Some("shop/".to_owned()),
+                keys: Some(vec!["services/".to_owned()]),
+                ..TokenPermissions::for_namespace("payments")
+            },
             expires_at: Some(10_000_000_000),
         };
         let token = issue(claims, &[1; 32]);
@@ -87,7 +97,7 @@ mod tests {
         assert_eq!(decoded.claims["scope"], "kv:read locks:acquire");
         assert_eq!(
             decoded.claims["coord"],
-            json!([{"ns": "payments", "prefix": "shop/"}])
+            json!([{"ns": "payments", "prefix": "shop/"}, {"keys": "services/"}])
         );
     }
 }

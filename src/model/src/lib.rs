@@ -60,5 +60,5 @@ pub use response::{DeleteResponse, OpResponse, PutResponse, RangeResponse, TxnRe
 pub use rights::{Right, RightSet, Rights};
 #[cfg(feature = "seeded-bugs")]
 pub use seeded_bug::seeded_bug;
-pub use service_token::{ServiceToken, ServiceTokenId};
+pub use service_token::{ServiceToken, ServiceTokenId, TokenPermissions};
 pub use wire::{CodecError, Wire, put_bytes};

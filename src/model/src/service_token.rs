@@ -16,6 +16,46 @@ const WARNING_MS: u64 = 14 * DAY_MS;
 /// Shortest lifetime of a long-lived token. A shorter one would cause a warning on its first day.
 const LONG_LIFETIME_MS: u64 = WARNING_MS + DAY_MS;
 
+/// The permissions that an operator gives a service token, or grants through an issuer's rule.
+///
+/// The scopes apply in `namespace` and to `keys`. With neither, they apply to the whole cluster,
+/// which is only valid for `cluster:admin`. The `server` crate validates and interprets them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TokenPermissions {
+    /// The namespace in which the scopes apply.
+    pub namespace: Option<String>,
+    /// Limits the scopes to names in that namespace that start with this text.
+    pub prefix: Option<String>,
+    /// Raw key prefixes to which the scopes apply.
+    pub keys: Option<Vec<String>>,
+    /// Scopes such as `locks:acquire`. `None` means the default scopes for a service.
+    pub scopes: Option<Vec<String>>,
+}
+
+wire!(TokenPermissions {
+    namespace,
+    prefix,
+    keys,
+    scopes
+});
+
+impl TokenPermissions {
+    /// The default scopes in one namespace.
+    #[must_use]
+    pub fn for_namespace(namespace: &str) -> Self {
+        Self {
+            namespace: Some(namespace.to_owned()),
+            ..Self::default()
+        }
+    }
+
+    /// Whether nothing limits where the scopes apply. An empty list of keys is still a limit.
+    #[must_use]
+    pub const fn is_cluster_wide(&self) -> bool {
+        self.namespace.is_none() && self.prefix.is_none() && self.keys.is_none()
+    }
+}
+
 /// The record of a service token. The token is valid only while its record exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceToken {
@@ -23,12 +63,8 @@ pub struct ServiceToken {
     pub digest: TokenDigest,
     /// Name of the service. All tokens of one name are one subject.
     pub name: String,
-    /// The namespace of its scopes. `None` for an administrator of the whole cluster.
-    pub namespace: Option<String>,
-    /// The start of the names that it may use in its namespace. `None`: all names.
-    pub prefix: Option<String>,
-    /// Its scopes, such as `locks:acquire`.
-    pub scopes: Vec<String>,
+    /// What the token may do.
+    pub permissions: TokenPermissions,
     /// The user or subject that created it. `None` for an anonymous client.
     pub created_by: Option<String>,
     /// Its creation, in milliseconds since 1970.
@@ -40,9 +76,7 @@ pub struct ServiceToken {
 wire!(ServiceToken {
     digest,
     name,
-    namespace,
-    prefix,
-    scopes,
+    permissions,
     created_by,
     created_at_ms,
     expires_at_ms

@@ -48,10 +48,14 @@ pub(crate) struct MeDocument {
     /// Scopes of the access token.
     #[serde(skip_serializing_if = "Option::is_none")]
     scopes: Option<Vec<String>>,
-    /// Namespace of the access token, which applies to paths without a namespace. Absent if it is
-    /// ambiguous: each path must then name its namespace.
+    /// The namespace for a service token's requests that don't name one. OIDC tokens have no
+    /// default, so their requests must always name a namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
     namespace: Option<String>,
+    /// The namespaces in which the access token was granted permissions, sorted by name. A cluster
+    /// administrator can also use namespaces that aren't listed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    namespaces: Option<Vec<String>>,
     /// Time at which the access token expires; absent if it never does.
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<Timestamp>,
@@ -90,6 +94,7 @@ pub(crate) async fn show(
     let document = match token_grant {
         Some(Extension(token_grant)) => {
             let expires_at_ms = caller.grant.as_deref().and_then(Grant::expires_at_ms);
+            let namespaces = token_grant.namespaces.iter();
             MeDocument {
                 authentication,
                 subject: Some(caller.user.clone()),
@@ -98,6 +103,7 @@ pub(crate) async fn show(
                     .home
                     .as_ref()
                     .map(|home| home.as_str().to_owned()),
+                namespaces: Some(namespaces.map(|name| name.as_str().to_owned()).collect()),
                 expires_at: expires_at_ms.and_then(Timestamp::from_ms),
                 ..MeDocument::default()
             }

@@ -233,7 +233,7 @@ impl Operation {
 }
 
 /// The namespace of paths without one: that of the caller's access token, or else the default one.
-/// `None` if the token's namespace is ambiguous.
+/// `None` for an OIDC token, which has no default.
 pub(crate) fn home_of(token_grant: Option<&Arc<TokenGrant>>) -> Option<Namespace> {
     match token_grant {
         Some(token_grant) => token_grant.home.clone(),

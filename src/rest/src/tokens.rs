@@ -7,11 +7,11 @@ use axum::http::StatusCode;
 use axum::http::header::CACHE_CONTROL;
 use axum::http::request::Parts;
 use axum::response::Response;
-use model::{ServiceToken, ServiceTokenId, go_duration};
+use model::{ServiceToken, ServiceTokenId, TokenPermissions, go_duration};
 use node::NewServiceToken;
-use recipes::names::{Namespace, escape};
+use recipes::names::DEFAULT_NAMESPACE;
 use serde::{Deserialize, Serialize};
-use server::{allows_everything, service_scopes};
+use server::{allows_everything, check_permissions};
 use utoipa::ToSchema;
 
 use crate::middleware::audit::CreatedToken;
@@ -38,8 +38,6 @@ pub(crate) fn table() -> Vec<Route> {
 }
 
 const NAME_BYTES_MAX: usize = 128;
-/// Each log entry of a token has its escaped prefix for each kind of resource.
-const PREFIX_BYTES_MAX: usize = 200;
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const DEFAULT_LIFETIME: &str = "90d";
 const LIFETIME_DAYS_MAX: u32 = 3650;
@@ -52,13 +50,17 @@ pub(crate) struct ServiceTokenRequest {
     /// Name of the service: 1 to 128 letters, digits, `.`, `_` or `-`. All tokens of one name are
     /// one subject, and share their sessions and claims.
     name: String,
-    /// The namespace of its scopes. Without it, the token is for `default`, or for the whole
-    /// cluster if it has the scope `cluster:admin` and no `prefix`.
+    /// The namespace in which the scopes apply. If you give neither this nor `keys`, the token is
+    /// for `default`, or for the whole cluster if it has `cluster:admin` and no `prefix`.
     namespace: Option<String>,
     /// Limits it to the names in its namespace that begin with this text. A configuration has the
     /// name `app/env/`, so `shop/staging/` covers exactly one.
     #[schema(examples("shop/staging/"))]
     prefix: Option<String>,
+    /// Up to 32 raw key prefixes to which the scopes apply, for applications that keep their keys
+    /// outside any namespace. Without `namespace`, the token covers only these keys.
+    #[schema(examples("services/"))]
+    keys: Option<Vec<String>>,
     /// Its scopes. The default is `config:read`, `elections:acquire`, `kv:write`, `locks:acquire`
     /// and `sync:acquire`. The word `default` stands for these.
     #[schema(examples("default"))]
@@ -78,7 +80,8 @@ pub(crate) struct ServiceTokenDocument {
     /// Name of the service.
     #[schema(examples("billing"))]
     name: String,
-    /// The namespace of its scopes; absent for an administrator of the whole cluster.
+    /// The namespace in which the scopes apply. Absent if the token only covers `keys`, or is for
+    /// the whole cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(examples("payments"))]
     namespace: Option<String>,
@@ -86,6 +89,10 @@ pub(crate) struct ServiceTokenDocument {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(examples("shop/staging/"))]
     prefix: Option<String>,
+    /// The raw key prefixes that the token covers, if any.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(examples("services/"))]
+    keys: Vec<String>,
     /// Its scopes.
     #[schema(examples("config:read"))]
     scopes: Vec<String>,
@@ -237,26 +244,22 @@ impl ServiceTokenRequest {
                 "a name has 1 to {NAME_BYTES_MAX} letters, digits, '.', '_' or '-'"
             )));
         }
-        if let Some(prefix) = &self.prefix
-            && (!(1..=PREFIX_BYTES_MAX).contains(&escape(prefix).len())
-                || prefix.contains(char::is_control))
-        {
-            return Err(Problem::invalid(format!(
-                "a prefix has 1 to {PREFIX_BYTES_MAX} bytes and no control characters; each '/' \
-                 and '%' counts as 3 bytes"
-            )));
-        }
-        let scopes = service_scopes(self.scopes.as_deref()).map_err(Problem::invalid)?;
-        let namespace = match self.namespace {
-            Some(name) => Some(Namespace::parse(&name)?),
-            None if allows_everything(&scopes) && self.prefix.is_none() => None,
-            None => Some(Namespace::default()),
+        let mut permissions = TokenPermissions {
+            namespace: self.namespace,
+            prefix: self.prefix,
+            keys: self.keys,
+            scopes: self.scopes,
         };
+        let is_root = permissions.is_cluster_wide()
+            && permissions.scopes.as_deref().is_some_and(allows_everything);
+        if permissions.keys.is_none() && !is_root {
+            permissions
+                .namespace
+                .get_or_insert_with(|| DEFAULT_NAMESPACE.to_owned());
+        }
         Ok(NewServiceToken {
             name: self.name,
-            namespace: namespace.map(|namespace| namespace.as_str().to_owned()),
-            prefix: self.prefix,
-            scopes,
+            permissions: check_permissions(&permissions).map_err(Problem::invalid)?,
             lifetime: lifetime(self.expires_in.as_deref().unwrap_or(DEFAULT_LIFETIME))?,
         })
     }
@@ -282,12 +285,14 @@ fn lifetime(text: &str) -> Result<Option<Duration>, Problem> {
 
 impl ServiceTokenDocument {
     fn new(rest: &Rest, record: &ServiceToken) -> Self {
+        let permissions = record.permissions.clone();
         Self {
             id: record.id().to_string(),
             name: record.name.clone(),
-            namespace: record.namespace.clone(),
-            prefix: record.prefix.clone(),
-            scopes: record.scopes.clone(),
+            namespace: permissions.namespace,
+            prefix: permissions.prefix,
+            keys: permissions.keys.unwrap_or_default(),
+            scopes: permissions.scopes.unwrap_or_default(),
             created_by: record.created_by.clone(),
             created_at: Timestamp::from_ms(record.created_at_ms),
             expires_at: record.expires_at_ms.and_then(Timestamp::from_ms),

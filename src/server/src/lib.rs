@@ -69,7 +69,7 @@ pub use apis::{ApiContext, EtcdApi, GrpcFuture, GrpcHandler, RestApi};
 pub use audit::{Audit, AuditScope, AuditTarget};
 pub use auth::{
     AccessTokens, ClientCertificate, Credentials, Login, LoginFrom, Logins, PasswordRate,
-    ScopeKind, Secured, TokenGrant, allows_everything, service_scopes,
+    ScopeKind, Secured, TokenGrant, allows_everything, check_permissions,
 };
 pub use connection::account::{Account, report_refusal};
 pub use connection::admission::{AddressRate, admit_call};

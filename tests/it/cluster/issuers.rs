@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use tonic::Code;
 
 const ISSUERS: &str = "[{issuer: login, audiences: [quorate], jwks_file: keys, plain_jwt: true, \
-                       subjects: {billing: {namespace: pay}}}]";
+                       rules: [{match: {sub: billing}, namespace: pay}]}]";
 
 fn key() -> EncodingKey {
     EncodingKey::from_rsa_pem(RSA_KEY.as_bytes()).expect("an RSA key")
@@ -133,7 +133,7 @@ async fn clients_leave_a_member_that_restarts_during_an_outage_of_their_issuer()
     assert_eq!(end_of_watch(&cluster, 0).await, Some(Code::Unavailable));
     // A write over gRPC, and one through the SDK.
     run(&cluster, folder, "put /pay/kv/a 1");
-    run(&cluster, folder, "lock --ttl=120 job true");
+    run(&cluster, folder, "lock --ns pay --ttl=120 job true");
     wait_for_status(&cluster, folder, "m0 has no keys of the issuer login").await;
 
     publish_keys(folder);

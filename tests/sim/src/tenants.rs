@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use jwt::service_token::{Claims, issue};
-use model::{Grant, Identity, Right, RightSet, ServiceToken, TokenDigest};
+use model::{Grant, Identity, Right, RightSet, ServiceToken, TokenDigest, TokenPermissions};
 use sha2::{Digest, Sha256};
 use testkit::Rng;
 
@@ -71,9 +71,7 @@ impl Service {
     pub(crate) fn token(self) -> String {
         let claims = Claims {
             subject: self.name,
-            scopes: &self.scopes(),
-            namespace: Some(NAMESPACE),
-            prefix: None,
+            permissions: &self.permissions(),
             expires_at: None,
         };
         issue(claims, &[0; 32])
@@ -83,16 +81,17 @@ impl Service {
         ServiceToken {
             digest: TokenDigest(Sha256::digest(self.token()).into()),
             name: self.name.to_owned(),
-            namespace: Some(NAMESPACE.to_owned()),
-            scopes: self.scopes(),
-            prefix: None,
+            permissions: self.permissions(),
             created_by: None,
             created_at_ms: 0,
             expires_at_ms: None,
         }
     }
 
-    fn scopes(self) -> Vec<String> {
-        self.scopes.split(' ').map(str::to_owned).collect()
+    fn permissions(self) -> TokenPermissions {
+        TokenPermissions {
+            scopes: Some(self.scopes.split(' ').map(str::to_owned).collect()),
+            ..TokenPermissions::for_namespace(NAMESPACE)
+        }
     }
 }

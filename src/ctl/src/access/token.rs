@@ -1,5 +1,7 @@
 //! Command `token`: creates, lists and revokes service tokens through the REST API.
 
+use std::env;
+
 use client::Method;
 use serde_json::{Value, json};
 
@@ -30,10 +32,14 @@ pub(crate) async fn run(context: &Context, task: &Token) -> Result<(), Exit> {
 
 /// Prints only the token on stdout, so that a script can capture it.
 async fn create(context: &Context, flags: &TokenCreate) -> Result<(), Exit> {
+    // The operator's own namespace mustn't slip into a token that's only meant for some keys.
+    let inherited = env::var_os("QUORATE_NAMESPACE").filter(|_| flags.keys.is_none());
+    let inherited = inherited.as_ref().map(|name| name.to_string_lossy());
+    let namespace = flags.namespace.as_deref().or(inherited.as_deref());
     let is_open = call(context, Method::GET, "me", None).await?["authentication"] == false;
     if !flags.yes {
-        let mut warning = namespace_change_warning(context, flags).await?;
-        if warning.is_none() && is_open && could_move_a_service(context, flags).await? {
+        let mut warning = namespace_change_warning(context, &flags.name, namespace).await?;
+        if warning.is_none() && is_open && could_move_a_service(context, namespace).await? {
             warning = Some(MOVES_A_SERVICE.to_owned());
         }
         if let Some(warning) = warning {
@@ -46,7 +52,8 @@ async fn create(context: &Context, flags: &TokenCreate) -> Result<(), Exit> {
     }
     let body = json!({
         "name": flags.name,
-        "namespace": flags.namespace,
+        "namespace": namespace,
+        "keys": flags.keys,
         "prefix": flags.prefix,
         "scopes": flags.scope,
         "expires_in": flags.expires,
@@ -66,10 +73,10 @@ async fn create(context: &Context, flags: &TokenCreate) -> Result<(), Exit> {
 /// A token for the whole cluster counts as one for `default`, because it takes its locks there.
 async fn namespace_change_warning(
     context: &Context,
-    flags: &TokenCreate,
+    name: &str,
+    namespace: Option<&str>,
 ) -> Result<Option<String>, Exit> {
-    let name = flags.name.as_str();
-    let wanted = flags.namespace.as_deref().unwrap_or("default");
+    let wanted = namespace.unwrap_or("default");
     let tokens = call(context, Method::GET, "tokens", None).await?;
     let namespaces: Vec<&str> = tokens["items"]
         .as_array()
@@ -93,8 +100,8 @@ async fn namespace_change_warning(
 
 /// Whether the token is for another namespace than `default`, where clients without a token work.
 /// No member can know whether it is meant for one of them.
-async fn could_move_a_service(context: &Context, flags: &TokenCreate) -> Result<bool, Exit> {
-    if matches!(flags.namespace.as_deref(), None | Some("default")) {
+async fn could_move_a_service(context: &Context, namespace: Option<&str>) -> Result<bool, Exit> {
+    if matches!(namespace, None | Some("default")) {
         return Ok(false);
     }
     let path = "/v1/ns/default/sessions?limit=1";
@@ -108,7 +115,14 @@ fn lines(tokens: &Value) -> String {
 
 fn line(token: &Value) -> String {
     let [id, name] = ["id", "name"].map(|field| plain(&token[field]));
-    let namespace = token["namespace"].as_str().unwrap_or("all namespaces");
+    let words =
+        |field: &str| Some(Vec::from_iter(token[field].as_array()?.iter().map(plain)).join(" "));
+    let keys = words("keys").map(|keys| format!(", keys {keys}"));
+    let namespace = match token["namespace"].as_str() {
+        Some(namespace) => namespace,
+        None if keys.is_some() => "no namespace",
+        None => "all namespaces",
+    };
     let verb = if token["expired"] == true {
         "expired"
     } else if token["needs_rotation"] == true {
@@ -117,13 +131,12 @@ fn line(token: &Value) -> String {
         "expires"
     };
     let end = token["expires_at"].as_str().unwrap_or("never");
-    let scopes = token["scopes"].as_array().into_iter().flatten();
-    let scopes = scopes.map(plain).collect::<Vec<_>>().join(" ");
+    let [scopes, keys] = [words("scopes"), keys].map(Option::unwrap_or_default);
     let optional = |label: &str, field: &str| {
         let text = token[field].as_str();
         text.map_or_else(String::new, |text| format!(", {label} {text}"))
     };
     let prefix = optional("prefix", "prefix");
     let creator = optional("created by", "created_by");
-    format!("{id}, {name}, {namespace}, {verb} {end}, {scopes}{prefix}{creator}\n")
+    format!("{id}, {name}, {namespace}, {verb} {end}, {scopes}{prefix}{keys}{creator}\n")
 }

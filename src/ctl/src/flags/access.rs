@@ -108,7 +108,7 @@ pub(crate) struct Permission {
 pub(crate) enum Token {
     /// Creates a token for a service, and prints it once
     Create(TokenCreate),
-    /// Lists the tokens: id, name, namespace, expiry, scopes, prefix and creator
+    /// Lists the tokens: id, name, namespace, expiry, scopes, prefix, keys, and creator
     List,
     /// Revokes a token at all members, and ends its streams
     Revoke {
@@ -122,12 +122,17 @@ pub(crate) enum Token {
 pub(crate) struct TokenCreate {
     /// Name of the service. Tokens of one name share their sessions and locks
     pub(crate) name: String,
-    /// Namespace in which the token works [default: "default"; with cluster:admin, all]
-    #[arg(long, visible_alias = "ns", env = "QUORATE_NAMESPACE")]
+    /// Namespace in which the token works. With --keys, the default is none. Otherwise it's
+    /// $QUORATE_NAMESPACE, then "default" (or the whole cluster for cluster:admin)
+    #[arg(long, visible_alias = "ns")]
     pub(crate) namespace: Option<String>,
     /// Limits the token to names that begin with this text, such as the configuration shop/staging/
     #[arg(long)]
     pub(crate) prefix: Option<String>,
+    /// Raw key prefixes that the token covers, such as services/. Use this for an etcd application
+    /// that keeps its keys outside any namespace
+    #[arg(long, value_name = "PREFIX,...", value_delimiter = ',')]
+    pub(crate) keys: Option<Vec<String>>,
     /// Scopes, such as locks:acquire,kv:read or default,config:secrets [default: use all recipes
     /// and keys, and read configurations without their secrets]
     #[arg(long, value_delimiter = ',')]

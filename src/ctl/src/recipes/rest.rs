@@ -17,7 +17,7 @@ use crate::show::{Show, Style, Table};
 /// Fields that a table of a list has, in this order, if an item has them.
 const COLUMNS: &str = "kind name owner state id ttl messages in_flight delayed cron time_zone \
     queue next_at version status expected error released_at author live labels message namespace \
-    scopes prefix created_by expires_at";
+    scopes prefix keys created_by expires_at";
 
 /// A JSON document from the REST API, with a function that formats it for people. That function
 /// gets each string with its control characters escaped, so no other client can forge a line.
@@ -218,6 +218,11 @@ pub(crate) async fn effective_namespace(context: &Context) -> Result<Namespace, 
     if name.is_none() && context.config.token.is_some() {
         me = call(context, Method::GET, "me", None).await?;
         name = me["namespace"].as_str();
+        if name.is_none() && me["subject"].is_string() {
+            return Err(Exit::failed(
+                "an OIDC token has no default namespace; pass --ns or set QUORATE_NAMESPACE",
+            ));
+        }
     }
     Namespace::parse(name.unwrap_or("default")).map_err(Exit::failed)
 }

@@ -97,31 +97,64 @@ async fn changes_of_users_and_roles_are_refused_in_etcds_words() {
 }
 
 #[test]
-fn a_file_of_issuers_is_refused_if_the_rights_of_a_subject_would_grant_nothing() {
+fn issuers_file_rejects_rules_that_are_unclear_or_exceed_their_issuer() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("issuers.yaml");
-    let read = |rights: &str| {
-        let issuer = "issuer: k8s, audiences: [quorate], jwks_file: keys, namespaces: [pay]";
-        let text = format!("[{{{issuer}, subjects: {{billing: {{{rights}}}}}}}]");
+    let read = |limits: &str, permissions: &str| {
+        let issuer = "issuer: k8s, audiences: [quorate], jwks_file: keys";
+        let rule = format!("{{match: {{sub: billing}}, {permissions}}}");
+        let text = format!("[{{{issuer}, rules: [{rule}], {limits}}}]");
         std::fs::write(&path, text).expect("written");
         AccessTokens::from_file(&path)
     };
-    assert!(
-        read("namespace: pay")
-            .expect("issuers")
-            .has_external_issuers()
-    );
-    for (rights, reason) in [
-        ("namespace: shop", "the issuer does not list its namespace"),
-        ("namespace: a/b", "a namespace has 1 to"),
-        ("namespace: pay, scopes: []", "list at least one scope"),
-        ("namespace: pay, scopes: ['kv:acquire']", "unknown scope"),
-        ("scopes: ['kv:read']", "it needs a namespace"),
-        ("scopes: ['cluster:admin']", "it needs a namespace"),
+    let open = "raw_keys: true, cluster_admin: true";
+    let bounded = "raw_keys: true, cluster_admin: true, namespaces: [pay]";
+    for permissions in ["namespace: pay", "keys: [a/]", "namespace: pay, keys: null"] {
+        assert!(read(bounded, permissions).unwrap().has_external_issuers());
+    }
+    for (limits, permissions, reason) in [
+        (bounded, "namespace: shop", "isn't one of the issuer's"),
+        (bounded, "scopes: ['cluster:admin']", "specify a namespace"),
+        ("", "scopes: ['cluster:admin']", "cluster_admin: true"),
+        (
+            "",
+            "namespace: a, scopes: ['cluster:admin']",
+            "cluster_admin: true",
+        ),
+        ("", "keys: [a/]", "raw_keys: true"),
+        (open, "", "specify a namespace"),
+        (open, "namespace: a/b", "a namespace has 1 to"),
+        (open, "namespace: a, scopes: null", "at least one scope"),
+        (
+            open,
+            "namespace: a, scopes: ['kv:acquire']",
+            "unknown scope",
+        ),
+        (open, "namespace: a, prefix: null", "prefix must be"),
+        (open, "namespace: a, prefix: 'a/*'", "leave out the *"),
+        (
+            open,
+            "scopes: ['cluster:admin'], namespace: null",
+            "a namespace has",
+        ),
+        (
+            open,
+            "scopes: ['cluster:admin'], keys: null",
+            "at least one prefix",
+        ),
+        (
+            open,
+            "scopes: ['cluster:admin'], prefix: a",
+            "needs a namespace",
+        ),
+        (open, "keys: ['']", "can't be empty"),
+        (open, "keys: [a/], scopes: ['config:read']", "don't apply"),
     ] {
-        let error = read(rights).expect_err(rights).to_string();
-        let expected = format!("issuer \"k8s\": sub \"billing\": {reason}");
-        assert!(error.starts_with(&expected), "{error}");
+        let error = read(limits, permissions)
+            .expect_err(permissions)
+            .to_string();
+        assert!(error.starts_with("issuer \"k8s\": rule 1: "), "{error}");
+        assert!(error.contains(reason), "{permissions}: {error}");
     }
 }
 

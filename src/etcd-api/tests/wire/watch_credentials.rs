@@ -8,7 +8,7 @@ use model::{Identity, ServiceTokenId};
 use node::NewServiceToken;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::watch_request::RequestUnion;
-use server::{Options, service_scopes};
+use server::Options;
 use testkit_member::Member;
 use tonic::Code;
 
@@ -24,9 +24,7 @@ const KEY: &str = "/pay/kv/a";
 async fn service_token(member: &Member, lifetime: Option<Duration>) -> (ServiceTokenId, String) {
     let request = NewServiceToken {
         name: "billing".to_owned(),
-        namespace: Some("pay".to_owned()),
-        prefix: None,
-        scopes: service_scopes(None).expect("the default scopes"),
+        permissions: model::TokenPermissions::for_namespace("pay"),
         lifetime,
     };
     let handle = member.handle();

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::issuers::key_set::KeySet;
 use crate::issuers::key_source::KeySource;
-use crate::issuers::token::Refusal;
+use crate::issuers::refusal::Refusal;
 
 /// Deadline for a read of the keys.
 const READ_MAX: Duration = Duration::from_secs(5);

@@ -8,8 +8,11 @@
 //!
 //! The meaning of scopes and key scopes belongs to the crate `server`.
 
+mod rule;
 mod settings;
 
+mod claims;
+mod refusal;
 mod token;
 mod verifier;
 
@@ -22,6 +25,8 @@ mod key_source;
 #[cfg(test)]
 mod tests;
 
-pub use settings::{MappedRights, Settings, SettingsError};
-pub use token::{AccessToken, KeyScope, Refusal, Withdrawal};
+pub use refusal::Refusal;
+pub use rule::Rule;
+pub use settings::{Settings, SettingsError};
+pub use token::{AccessToken, KeyScope, Withdrawal};
 pub use verifier::{Issuers, name_of_issuer};

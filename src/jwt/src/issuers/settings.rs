@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::{Algorithm, AlgorithmFamily};
-use serde::de::Error as _;
+use serde::de::{Error as _, IgnoredAny};
 use serde::{Deserialize, Deserializer};
 use thiserror::Error;
 
 use crate::issuers::fetch::Url;
+use crate::issuers::rule::{Rule, null_as_empty};
 use crate::service_token;
 
 /// Longest name of an issuer in bytes. It is a part of the names of its subjects.
@@ -32,7 +33,7 @@ const ALGORITHMS: [Algorithm; 4] = [
 pub struct Settings {
     /// Name of the issuer, exactly as in the claim `iss` of its tokens.
     pub issuer: String,
-    /// Accepted values of `aud`: at least one.
+    /// Accepted values of `aud`, or of `client_id` if a token has no `aud`. Must not be empty.
     pub audiences: Vec<String>,
     /// Accepted algorithms of its signatures.
     #[serde(default = "default_algorithms")]
@@ -52,56 +53,33 @@ pub struct Settings {
     /// without a namespace has its rights in the first one.
     #[serde(default, deserialize_with = "not_empty")]
     pub namespaces: Vec<String>,
-    /// Whether its tokens may name raw key prefixes in `coord`. Such a prefix can include any
-    /// namespace, also one that `namespaces` does not list.
+    /// Whether its rules and its tokens' `coord` may grant raw key prefixes. These can reach into
+    /// any namespace, even one that `namespaces` doesn't list.
     #[serde(default)]
     pub raw_keys: bool,
     /// Whether the scope `cluster:admin` has an effect in its tokens.
     #[serde(default)]
     pub cluster_admin: bool,
-    /// Rights by the value of `sub`. With this field or `claims`, only tokens with a listed value
-    /// are accepted, and the listed rights replace those in `scope` and `coord`.
+    /// If present, only tokens that match a rule are accepted, and their own `scope` and `coord`
+    /// grant nothing. An empty list admits nobody.
     #[serde(default, deserialize_with = "null_as_empty")]
-    pub subjects: Option<RightsByValue>,
-    /// Rights by the name of a claim and one of its values. Dots separate nested names.
-    #[serde(default, deserialize_with = "claims")]
-    pub claims: Option<BTreeMap<String, RightsByValue>>,
+    pub rules: Option<Vec<Rule>>,
 }
 
-type RightsByValue = BTreeMap<String, MappedRights>;
-
-/// The rights of tokens with a certain subject, role or group.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct MappedRights {
-    /// The namespace of the scopes. `None` only for an administrator of the whole cluster.
-    #[serde(default, deserialize_with = "null_as_empty")]
-    pub namespace: Option<String>,
-    /// The scopes. `None` for the default scopes of a service.
-    #[serde(default, deserialize_with = "null_as_empty")]
-    pub scopes: Option<Vec<String>>,
-}
-
-/// Reads a field without a value as empty, because an absent field grants more. YAML has such a
-/// field after the deletion of its last entry.
-fn null_as_empty<'de, D, T>(field: D) -> Result<Option<T>, D::Error>
-where
-    D: Deserializer<'de>,
-    T: Deserialize<'de> + Default,
-{
-    Ok(Some(Option::deserialize(field)?.unwrap_or_default()))
-}
-
-/// Also reads a claim without values as empty. An error would keep its deleted entry in force.
-fn claims<'de, D: Deserializer<'de>>(
-    field: D,
-) -> Result<Option<BTreeMap<String, RightsByValue>>, D::Error> {
-    let claims: Option<BTreeMap<String, Option<RightsByValue>>> = Option::deserialize(field)?;
-    let claims = claims
-        .into_iter()
-        .flatten()
-        .map(|(name, values)| (name, values.unwrap_or_default()));
-    Ok(Some(claims.collect()))
+/// Shows how to write rules if a file that failed to parse uses `subjects` or `claims`.
+fn advice_for_old_keys(text: &str) -> Option<String> {
+    let issuers: Vec<BTreeMap<String, IgnoredAny>> = serde_saphyr::from_str(text).ok()?;
+    let mut keys = issuers.iter().flat_map(BTreeMap::keys);
+    let key = keys.find(|key| matches!(key.as_str(), "subjects" | "claims"))?;
+    Some(format!(
+        "`{key}` has been replaced by `rules`, where all the claims in a rule must match:
+  rules:
+    - match: {{sub: billing}}
+      namespace: payments
+    - match: {{repository: example/shop, ref: refs/heads/main}}
+      namespace: shop
+      scopes: [\"config:publish\"]"
+    ))
 }
 
 /// Reads the list of namespaces. It refuses an empty list, because its author can mean none or all.
@@ -127,7 +105,7 @@ pub enum SettingsError {
         source: std::io::Error,
     },
     /// The file is not a list of issuers.
-    #[error("{path} is no list of issuers: {reason}", path = path.display())]
+    #[error("{path} is not a valid issuers file: {reason}", path = path.display())]
     Form {
         /// The file.
         path: PathBuf,
@@ -159,8 +137,9 @@ impl Settings {
             path: path.to_owned(),
             reason,
         };
-        let mut issuers: Vec<Self> =
-            serde_saphyr::from_str(&text).map_err(|error| form(error.to_string()))?;
+        let mut issuers: Vec<Self> = serde_saphyr::from_str(&text).map_err(|error| {
+            form(advice_for_old_keys(&text).unwrap_or_else(|| error.to_string()))
+        })?;
         if issuers.is_empty() || issuers.len() > ISSUERS_MAX {
             return Err(form(format!("it has to name 1 to {ISSUERS_MAX}")));
         }
@@ -177,6 +156,7 @@ impl Settings {
                 issuer: issuer.issuer.clone(),
                 reason,
             })?;
+            issuer.check_rules(Rule::check_patterns)?;
         }
         let folder = path.parent().unwrap_or(path);
         for issuer in &mut issuers {
@@ -187,36 +167,42 @@ impl Settings {
         Ok(issuers)
     }
 
-    /// All entries of `subjects` and `claims`: the name of the claim, its value, and the rights.
-    pub fn mappings(&self) -> impl Iterator<Item = (&str, &str, &MappedRights)> {
-        let subjects = self.subjects.iter().map(|values| ("sub", values));
-        let claims = self.claims.iter().flatten();
-        subjects
-            .chain(claims.map(|(claim, values)| (claim.as_str(), values)))
-            .flat_map(|(claim, values)| {
-                values
-                    .iter()
-                    .map(move |(value, rights)| (claim, value.as_str(), rights))
-            })
+    /// Runs `check` on each rule.
+    ///
+    /// # Errors
+    ///
+    /// The first failure, with the issuer's name and the rule's position (counted from 1).
+    pub fn check_rules(
+        &self,
+        check: impl Fn(&Rule) -> Result<(), String>,
+    ) -> Result<(), SettingsError> {
+        for (number, rule) in (1..).zip(self.rules.iter().flatten()) {
+            check(rule).map_err(|reason| SettingsError::Issuer {
+                issuer: self.issuer.clone(),
+                reason: format!("rule {number}: {reason}"),
+            })?;
+        }
+        Ok(())
     }
 
-    /// Whether the mappings decide the rights of its tokens.
-    pub(crate) const fn maps_rights(&self) -> bool {
-        self.subjects.is_some() || self.claims.is_some()
-    }
-
-    /// Whether these settings differ from `former` at most by further mappings.
+    /// Whether every token accepted under `former` keeps all its permissions, so that its streams
+    /// can stay open. Onboarding a team can take a new audience or namespace as well as a rule.
     pub(crate) fn extends(&self, former: &Self) -> bool {
-        let with_former_mappings = Self {
-            subjects: former.subjects.clone(),
-            claims: former.claims.clone(),
-            ..self.clone()
+        let keeps_permissions = match (&self.rules, &former.rules) {
+            // The issuer's limits only decide which rules are valid, not what they grant.
+            (Some(new), Some(old)) => includes(new, old),
+            (None, None) => {
+                self.namespaces.first() == former.namespaces.first()
+                    && includes(&self.namespaces, &former.namespaces)
+                    && (self.raw_keys, self.cluster_admin)
+                        == (former.raw_keys, former.cluster_admin)
+            }
+            (Some(_), None) | (None, Some(_)) => false,
         };
-        with_former_mappings == *former
-            && self.maps_rights() == former.maps_rights()
-            && former
-                .mappings()
-                .all(|old| self.mappings().any(|new| new == old))
+        keeps_permissions
+            && includes(&self.audiences, &former.audiences)
+            && (&self.algorithms, self.plain_jwt) == (&former.algorithms, former.plain_jwt)
+            && self.has_key_source_of(former)
     }
 
     /// Whether both read the issuer's keys from the same place.
@@ -266,6 +252,10 @@ impl Settings {
             }),
         }
     }
+}
+
+fn includes<T: PartialEq>(all: &[T], some: &[T]) -> bool {
+    some.iter().all(|item| all.contains(item))
 }
 
 fn default_algorithms() -> Vec<Algorithm> {

@@ -17,13 +17,13 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
+use crate::issuers::claims::Claims;
 use crate::issuers::key_cache::KeyCache;
 use crate::issuers::key_set::KeySet;
 use crate::issuers::key_source::KeySource;
+use crate::issuers::refusal::{Refusal, TOKEN_BYTES_MAX};
 use crate::issuers::settings::{Settings, SettingsError};
-use crate::issuers::token::{
-    AccessToken, Claims, LEEWAY_S, Refusal, TOKEN_BYTES_MAX, accept, check_head, refusal_of,
-};
+use crate::issuers::token::{AccessToken, LEEWAY_S, accept, check_head, refusal_of};
 
 /// Maximum number of cached tokens.
 const CACHED_TOKENS_MAX: usize = 10_000;
@@ -269,7 +269,7 @@ impl Issuer {
         Ok((
             AccessToken {
                 withdrawal: key.withdrawal.clone(),
-                ..accept(verified.claims, &self.settings)?
+                ..accept(&verified.claims, &self.settings)?
             },
             keys,
         ))
@@ -282,7 +282,7 @@ fn validation(settings: &Settings, algorithm: Algorithm) -> Validation {
     validation.validate_nbf = true;
     validation.set_issuer(&[&settings.issuer]);
     validation.set_audience(&settings.audiences);
-    validation.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
+    validation.set_required_spec_claims(&["exp", "iss", "sub"]);
     validation
 }
 

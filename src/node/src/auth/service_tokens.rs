@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jwt::service_token::{Claims, issue};
-use model::{AuthCommand, Identity, ServiceToken, ServiceTokenId};
+use model::{AuthCommand, Identity, ServiceToken, ServiceTokenId, TokenPermissions};
 use state::Auth;
 
 use crate::auth::simple_tokens::digest;
@@ -15,12 +15,8 @@ use crate::sub_handles::AccessControl;
 pub struct NewServiceToken {
     /// Name of the service.
     pub name: String,
-    /// The namespace of its scopes.
-    pub namespace: Option<String>,
-    /// The start of the names that it may use.
-    pub prefix: Option<String>,
-    /// Its scopes.
-    pub scopes: Vec<String>,
+    /// What the token may do.
+    pub permissions: TokenPermissions,
     /// Time until it expires. `None`: it never expires.
     pub lifetime: Option<Duration>,
 }
@@ -46,18 +42,14 @@ impl AccessControl<'_> {
         });
         let claims = Claims {
             subject: &new.name,
-            scopes: &new.scopes,
-            namespace: new.namespace.as_deref(),
-            prefix: new.prefix.as_deref(),
+            permissions: &new.permissions,
             expires_at,
         };
         let token = issue(claims, &rand::random());
         let record = ServiceToken {
             digest: digest(&token),
             name: new.name,
-            namespace: new.namespace,
-            prefix: new.prefix,
-            scopes: new.scopes,
+            permissions: new.permissions,
             created_by: (!identity.user.is_empty()).then(|| identity.user.clone()),
             created_at_ms,
             expires_at_ms: expires_at.map(|seconds| seconds.saturating_mul(1000)),
@@ -110,7 +102,11 @@ pub fn restored_tokens_notice(auth: &Auth, now_ms: u64) -> Option<String> {
         .service_tokens()
         .filter(|token| !token.has_expired(now_ms))
         .map(|token| {
-            let namespace = token.namespace.as_deref().unwrap_or("all namespaces");
+            let namespace = match &token.permissions.namespace {
+                Some(namespace) => namespace,
+                None if token.permissions.is_cluster_wide() => "all namespaces",
+                None => "raw keys only",
+            };
             format!("  {}  {} ({namespace})\n", token.id(), token.name)
         })
         .collect();

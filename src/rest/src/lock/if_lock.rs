@@ -216,8 +216,7 @@ fn condition<'a>(
     }
     let namespace = namespace.ok_or_else(|| {
         Problem::invalid(
-            "If-Lock names no namespace, and tokens of this issuer can be for several: add \
-             ;ns=\"NAMESPACE\"",
+            "with an OIDC token, If-Lock must name the lock's namespace: add ;ns=\"NAMESPACE\"",
         )
     })?;
     let resource = Resource::new(namespace, kind, &name)?;

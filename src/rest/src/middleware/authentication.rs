@@ -42,7 +42,7 @@ where
         .token_grant(rest.handle(), &rest.access_tokens)
         .await
     {
-        Some(Err(refusal)) => return refused(refusal),
+        Some(Err(refusal)) => return refused(&refusal),
         Some(Ok(token_grant)) => Some(token_grant),
         None => None,
     };
@@ -63,7 +63,7 @@ where
         && token_grant.is_none()
         && credentials.names_issuer()
     {
-        return refused(Refusal::Issuer);
+        return refused(&Refusal::Issuer);
     }
     let problem = response.extensions_mut().get_mut::<Problem>();
     let Some(problem) = problem.filter(|problem| problem.lacks_permission()) else {
@@ -145,16 +145,18 @@ fn lacks_only_ownership(
 
 /// The response to an invalid token, with its reason (RFC 6750). A token that only this member
 /// cannot check gets 503, because clients stay at a member after a 401.
-fn refused(refusal: Refusal) -> Response {
-    if refusal == Refusal::Unconfirmed {
+fn refused(refusal: &Refusal) -> Response {
+    if *refusal == Refusal::Unconfirmed {
         return Problem::from_read_error(Unavailable::NoLeader).into_response();
     }
-    if refusal == Refusal::KeysUnavailable {
+    if *refusal == Refusal::KeysUnavailable {
         let detail = format!("the access token cannot be checked: {refusal}");
         return Problem::new(Kind::NotReady, detail).into_response();
     }
     let detail = format!("the access token is not accepted: {refusal}");
-    let header = format!("Bearer error=\"invalid_token\", error_description=\"{detail}\"");
+    // A claim's name can contain characters that RFC 6750 doesn't allow in this header.
+    let description = detail.replace(|c| !matches!(c, ' ' | '!' | '#'..='[' | ']'..='~'), "?");
+    let header = format!("Bearer error=\"invalid_token\", error_description=\"{description}\"");
     let mut response = Problem::new(Kind::Unauthenticated, detail).into_response();
     response.headers_mut().insert(
         WWW_AUTHENTICATE,

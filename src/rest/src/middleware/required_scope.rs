@@ -34,7 +34,7 @@ impl RequiredScope {
         home: Option<Namespace>,
     ) -> Option<Self> {
         let facts = operation.facts_for(uri);
-        // Keys belong to no namespace, so their scope is known even if `home` is ambiguous.
+        // Keys belong to no namespace, so their scope is known even without a `home`.
         let is_for_keys = facts.target == Target::Keys;
         let namespace = namespace_in(uri, home).or_else(|| is_for_keys.then(Namespace::default))?;
         let sessions = String::from_utf8_lossy(&namespace.session_records()).into_owned();

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use server::service_scopes;
+use model::TokenPermissions;
+use server::check_permissions;
 
 use super::*;
 use crate::openapi::render;
@@ -113,7 +114,11 @@ fn each_row_fits_its_description() {
         }
         assert!(!changes || facts.audit != Category::Read, "{operation:?}");
         if let Some(scope) = facts.target.scope(facts.scope_verb.unwrap_or_default()) {
-            assert!(service_scopes(Some(&[scope])).is_ok(), "{operation:?}");
+            let permissions = TokenPermissions {
+                scopes: Some(vec![scope]),
+                ..TokenPermissions::for_namespace("a")
+            };
+            assert!(check_permissions(&permissions).is_ok(), "{operation:?}");
         }
         if let Target::Resource(kind) = facts.target {
             assert_eq!(operation.path.split('/').nth(1), Some(kind.folder()));

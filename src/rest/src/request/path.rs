@@ -56,7 +56,7 @@ pub(crate) struct KeyPath(pub(crate) Bytes);
 /// The named parts of a path.
 pub(crate) struct Params {
     parts: RawPathParams,
-    /// The namespace of a path without one. `None` if it is ambiguous.
+    /// The namespace of a path without one. `None` for an OIDC token.
     home: Option<Namespace>,
     /// Kind of the resource `{name}`.
     kind: Option<ResourceKind>,
@@ -89,19 +89,19 @@ impl Params {
             .map_or("", |(_, value)| value)
     }
 
-    /// The namespace of the path. It refuses a path whose namespace is ambiguous, because a guess
+    /// The namespace of the path. An OIDC client has to name it, because a guess
     /// could give two clients different locks of the same name.
     pub(crate) fn namespace(&self) -> Result<Namespace, Problem> {
         self.known_namespace()?.ok_or_else(|| {
             Problem::invalid(
-                "the path names no namespace, and tokens of this issuer can be for several: use \
-                 /v1/ns/{namespace}/… or the header Quorate-Namespace, or set \
-                 QUORATE_NAMESPACE for an SDK or a command",
+                "requests with an OIDC token must name their namespace: set QUORATE_NAMESPACE for \
+                 an SDK or the CLI, send the Quorate-Namespace header, or use \
+                 /v1/ns/{namespace}/… (GET /v1/me lists the token's namespaces)",
             )
         })
     }
 
-    /// The namespace of the path; `None` if it is ambiguous.
+    /// The namespace of the path; `None` if an OIDC client didn't name one.
     pub(crate) fn known_namespace(&self) -> Result<Option<Namespace>, Problem> {
         match self.parts.iter().find(|(name, _)| *name == "ns") {
             None => Ok(self.home.clone()),

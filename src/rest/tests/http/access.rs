@@ -76,7 +76,7 @@ async fn a_token_is_limited_to_its_scopes_and_prefixes() {
     let member = secured(issuer.access_tokens()).await;
     let client = member.client;
     let anonymous = client
-        .get("/v1/locks/orders")
+        .get("/v1/ns/pay/locks/orders")
         .await
         .problem(401, "unauthenticated");
     assert_eq!(anonymous["missing"], Value::Null);
@@ -91,7 +91,7 @@ async fn a_token_is_limited_to_its_scopes_and_prefixes() {
         client,
         &token,
         Method::POST,
-        "/v1/locks/orders/claims",
+        "/v1/ns/pay/locks/orders/claims",
         r#"{"ttl":"5m"}"#,
     )
     .await
@@ -116,11 +116,16 @@ async fn a_token_is_limited_to_its_scopes_and_prefixes() {
         ),
         (
             Method::GET,
-            "/v1/counters/a",
+            "/v1/ns/pay/counters/a",
             "sync:read",
             "/pay/counters/a",
         ),
-        (Method::GET, "/v1/configs", "config:read", "/pay/config/"),
+        (
+            Method::GET,
+            "/v1/ns/pay/configs",
+            "config:read",
+            "/pay/config/",
+        ),
         (Method::DELETE, "/v1/kv/a", "kv:write", "a"),
     ] {
         let refused = call(client, &token, method, path, "").await;
@@ -168,16 +173,16 @@ async fn a_session_is_its_subjects_alone() {
         client,
         &own,
         Method::POST,
-        "/v1/locks/l/claims",
+        "/v1/ns/pay/locks/l/claims",
         r#"{"ttl":"5m"}"#,
     )
     .await
     .expect(201);
     let session = claimed["session"].as_str().expect("a session").to_owned();
-    let claim = format!("/v1/locks/l/claims/{session}");
-    let keepalive = format!("/v1/sessions/{session}/keepalive");
-    let close = format!("/v1/sessions/{session}");
-    let stream = format!("/v1/sessions/{session}/events");
+    let claim = format!("/v1/ns/pay/locks/l/claims/{session}");
+    let keepalive = format!("/v1/ns/pay/sessions/{session}/keepalive");
+    let close = format!("/v1/ns/pay/sessions/{session}");
+    let stream = format!("/v1/ns/pay/sessions/{session}/events");
     for (method, path, document) in [
         (Method::DELETE, &claim, ""),
         (Method::PUT, &format!("{claim}.{SUFFIX}"), "{}"),
@@ -215,7 +220,7 @@ async fn claims_outlive_the_token() {
         client,
         &token,
         Method::POST,
-        "/v1/locks/l/claims",
+        "/v1/ns/pay/locks/l/claims",
         r#"{"ttl":"5m"}"#,
     )
     .await
@@ -225,7 +230,7 @@ async fn claims_outlive_the_token() {
     // seconds.
     let ending = issuer.token_for("a", "locks:acquire kv:read config:read", -24);
     let waits = [
-        "/v1/configs/shop/prod?wait=5m",
+        "/v1/ns/pay/configs/shop/prod?wait=5m",
         "/v1/kv/%2Fpay%2Fkv%2Fa?wait=5m",
     ]
     .map(|path| {
@@ -239,7 +244,7 @@ async fn claims_outlive_the_token() {
     let mut stream = client
         .events(
             Method::GET,
-            &format!("/v1/sessions/{session}/events"),
+            &format!("/v1/ns/pay/sessions/{session}/events"),
             &headers,
         )
         .await;
@@ -252,7 +257,7 @@ async fn claims_outlive_the_token() {
     for wait in waits {
         joined(wait).await.problem(401, "unauthenticated");
     }
-    let expired = call(client, &ending, Method::GET, "/v1/locks/l", "").await;
+    let expired = call(client, &ending, Method::GET, "/v1/ns/pay/locks/l", "").await;
     assert!(
         expired.header("www-authenticate").contains("has expired"),
         "{expired:?}"
@@ -262,14 +267,14 @@ async fn claims_outlive_the_token() {
         client,
         &token,
         Method::GET,
-        &format!("/v1/sessions/{session}"),
+        &format!("/v1/ns/pay/sessions/{session}"),
         "",
     )
     .await
     .expect(200);
     assert!(seconds(&left["expires_in"]) > 60.0, "{left}");
     assert_eq!(
-        call(client, &token, Method::GET, "/v1/locks/l", "")
+        call(client, &token, Method::GET, "/v1/ns/pay/locks/l", "")
             .await
             .expect(200)["state"],
         "held"
@@ -362,7 +367,7 @@ async fn a_token_that_only_takes_part_unlocks_and_proclaims_with_the_services_of
         .await
         .expect(200);
     assert_eq!(
-        call(member.client, &own, Method::GET, "/v1/locks/l", "")
+        call(member.client, &own, Method::GET, "/v1/ns/pay/locks/l", "")
             .await
             .expect(200)["state"],
         "free"
@@ -443,12 +448,12 @@ async fn an_admin_breaks_a_read_write_lock_without_its_record() {
         client,
         &holder,
         Method::POST,
-        "/v1/sessions",
+        "/v1/ns/pay/sessions",
         r#"{"ttl":"5m"}"#,
     )
     .await
     .expect(201);
-    let claims = "/v1/rw-locks/a/claims";
+    let claims = "/v1/ns/pay/rw-locks/a/claims";
     let id = format!("{}.{SUFFIX}", opened["id"].as_str().unwrap());
     call(
         client,

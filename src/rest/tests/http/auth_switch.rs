@@ -55,7 +55,7 @@ async fn a_holder_its_waiter_and_its_stream_continue_across_a_switch() {
         for oidc in [None, Some(issuer.token("billing", "locks:acquire"))] {
             let (member, anonymous) = start(&issuer).await;
             let service = match oidc {
-                Some(bearer) => external(&member, bearer),
+                Some(bearer) => external(&member, bearer).in_namespace("pay"),
                 None => anonymous.create(billing()).await,
             };
             switch(&member, before.clone()).await;

@@ -9,7 +9,8 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::Method;
 use http_body_util::BodyExt;
-use model::{AuthCommand, Identity, ROOT};
+use model::{AuthCommand, Identity, ROOT, TokenPermissions};
+use node::NewServiceToken;
 use serde_json::{Value, json};
 use server::{Callers, methods};
 use testkit::TIMEOUT;
@@ -40,16 +41,19 @@ enum CallerKind {
     Revoked,
     /// The subject of an access token with [`SCOPES`].
     Subject,
+    /// A service token with every scope, but only for raw keys outside the namespace.
+    KeysToken,
     /// A client without a token.
     Outsider,
 }
 
 impl CallerKind {
     /// All kinds but the owner. Callers with more rights come later.
-    const OTHERS: [Self; 5] = [
+    const OTHERS: [Self; 6] = [
         Self::Outsider,
         Self::OtherTenant,
         Self::Revoked,
+        Self::KeysToken,
         Self::Reader,
         Self::Subject,
     ];
@@ -59,7 +63,7 @@ impl CallerKind {
             Self::Owner => callers != Callers::Admins,
             Self::Subject => callers == Callers::Participants || Self::Reader.is_among(callers),
             Self::Reader => callers == Callers::Readers || Self::Revoked.is_among(callers),
-            Self::OtherTenant | Self::Revoked => {
+            Self::OtherTenant | Self::Revoked | Self::KeysToken => {
                 matches!(callers, Callers::Users | Callers::Everybody)
             }
             Self::Outsider => callers == Callers::Everybody,
@@ -233,6 +237,9 @@ impl Trial {
         if who != CallerKind::Outsider {
             headers.push(("authorization", token));
         }
+        if who == CallerKind::Subject {
+            headers.push(("quorate-namespace", "default"));
+        }
         let before = self.member.handle().revision();
         let mut connections = JoinSet::new();
         let response = self
@@ -294,6 +301,23 @@ async fn revoked(member: &RestMember) -> String {
     let token = log_in(member, &user).await;
     change(AuthCommand::UserRevokeRole { user, role }).await;
     token
+}
+
+async fn keys_token(member: &RestMember) -> String {
+    let request = NewServiceToken {
+        name: "registry".to_owned(),
+        permissions: TokenPermissions {
+            keys: Some(vec!["services/".to_owned()]),
+            scopes: Some(vec!["cluster:admin".to_owned()]),
+            ..TokenPermissions::default()
+        },
+        lifetime: None,
+    };
+    let handle = member.handle();
+    let created = handle
+        .auth()
+        .create_service_token(Identity::cluster(), request);
+    format!("Bearer {}", created.await.expect("a token").1)
 }
 
 /// Adds commands to the log that none of the callers may send.
@@ -370,6 +394,7 @@ async fn every_operation_is_for_the_callers_that_it_names() {
             CallerKind::OtherTenant => log_in(&trial.member, "alice").await,
             CallerKind::Revoked => revoked.clone(),
             CallerKind::Reader => log_in(&trial.member, "reader").await,
+            CallerKind::KeysToken => keys_token(&trial.member).await,
             CallerKind::Subject => issuer.token("other", SCOPES),
         };
         for attempt in all(&trial, who) {
@@ -383,4 +408,54 @@ async fn every_operation_is_for_the_callers_that_it_names() {
     create_and_revoke_a_token(&trial.member).await;
     let data = trial.member.stop().await;
     cluster_version_logs::keep(&data.path().join("member/wal"));
+}
+
+#[tokio::test]
+async fn every_namespaced_operation_rejects_an_oidc_client_that_names_no_namespace() {
+    let issuer = Issuer::limited_to("default");
+    let token = issuer.token("other", SCOPES);
+    let member = secured(issuer.access_tokens()).await;
+    let (client, handle) = (member.client, member.handle());
+    let mut operations = operations::all(client).await;
+    operations.retain(|operation| {
+        operation.spec["parameters"]
+            .to_string()
+            .contains("Quorate-Namespace")
+    });
+    assert!(operations.len() > 50, "{}", operations.len());
+    let [session, lease, term] = ["1"; 3].map(str::to_owned);
+    let trial = Trial {
+        member,
+        session,
+        lease,
+        term,
+        operations,
+    };
+    for switch in [AuthCommand::Disable, AuthCommand::Enable] {
+        handle
+            .auth()
+            .change(Identity::cluster(), switch)
+            .await
+            .expect("allowed");
+        for attempt in trial.rest_attempts(CallerKind::Subject) {
+            let mut headers = vec![("authorization", token.as_str())];
+            headers.extend(
+                attempt
+                    .headers
+                    .iter()
+                    .map(|(name, value)| (*name, &**value)),
+            );
+            let response = client
+                .send_request(attempt.method, &attempt.path, &headers, attempt.body)
+                .await;
+            let text = String::from_utf8_lossy(&response.body);
+            assert!(
+                response.status == 400 && text.contains("QUORATE_NAMESPACE"),
+                "{}: {text}",
+                attempt.operation
+            );
+        }
+    }
+    drop(handle);
+    trial.member.stop().await;
 }

@@ -113,10 +113,10 @@ async fn callers_can_read_their_identity() {
         "{subject}"
     );
     assert_eq!(
-        (&subject["namespace"], subject.get("user")),
-        (&json!("pay"), None)
+        (&subject["namespaces"], subject.get("user")),
+        (&json!(["pay"]), None)
     );
-    assert_eq!(subject["scopes"], json!(["locks:read", "kv:read"]));
+    assert_eq!(subject["scopes"], json!(["kv:read", "locks:read"]));
     for path in ["/v1/me", "/v1/cluster", "/v1/cluster/traffic"] {
         client.get(path).await.problem(401, "unauthenticated");
     }

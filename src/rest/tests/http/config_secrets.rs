@@ -249,6 +249,7 @@ async fn a_rollback_names_the_secrets_that_it_changes() {
 
 #[tokio::test]
 async fn a_report_quotes_no_secret_and_confirms_no_guess() {
+    const SET: &str = "/v1/ns/default/configs/shop/prod";
     let issuer = Issuer::limited_to("default");
     let member = secured(issuer.access_tokens()).await;
     let user = |name: &str, scope: &str| User::with(&member, issuer.token(name, scope));
@@ -264,7 +265,9 @@ async fn a_report_quotes_no_secret_and_confirms_no_guess() {
         ("guesser", "config:read", "bad pin 4711"),
     ] {
         let client = user(name, scope);
-        let session = client.call(Method::POST, "/v1/sessions", "{}").await;
+        let session = client
+            .call(Method::POST, "/v1/ns/default/sessions", "{}")
+            .await;
         let report = json!({
             "session": session.expect(201)["id"],
             "version": 1,

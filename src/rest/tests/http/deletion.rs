@@ -79,6 +79,7 @@ async fn deleted_resources_leave_no_key() {
 
 #[tokio::test]
 async fn each_deletion_needs_its_scope() {
+    const SET: &str = "/v1/ns/default/configs/shop/prod";
     let issuer = Issuer::new("default");
     let member = secured(issuer.access_tokens()).await;
     let user = |scope| User::with(&member, issuer.token("a", scope));
@@ -91,14 +92,14 @@ async fn each_deletion_needs_its_scope() {
     }
     let schedule = r#"{"cron":"@yearly"}"#;
     user("sync:acquire")
-        .call(Method::PUT, "/v1/schedules/a", schedule)
+        .call(Method::PUT, "/v1/ns/default/schedules/a", schedule)
         .await
         .expect(201);
     for (path, too_little, needed) in [
-        ("/v1/counters/a", "sync:read", "sync:acquire"),
-        ("/v1/semaphores/a", "sync:read", "sync:acquire"),
-        ("/v1/schedules/a", "sync:read", "sync:acquire"),
-        ("/v1/queues/a", "sync:acquire", "sync:admin"),
+        ("/v1/ns/default/counters/a", "sync:read", "sync:acquire"),
+        ("/v1/ns/default/semaphores/a", "sync:read", "sync:acquire"),
+        ("/v1/ns/default/schedules/a", "sync:read", "sync:acquire"),
+        ("/v1/ns/default/queues/a", "sync:acquire", "sync:admin"),
         (&format!("{releases}/1"), "config:schema", "config:publish"),
         (SET, "config:schema config:publish", "config:admin"),
     ] {

@@ -13,15 +13,15 @@ async fn hold(user: &User, name: &str) -> (String, String) {
     let opened = user
         .call(
             Method::POST,
-            "/v1/sessions",
+            "/v1/ns/default/sessions",
             r#"{"name":"worker","ttl":"5m"}"#,
         )
         .await
         .expect(201);
     let id = opened["id"].as_str().expect("an id");
-    let claim = format!("/v1/locks/{name}/claims/{id}.{SUFFIX}");
+    let claim = format!("/v1/ns/default/locks/{name}/claims/{id}.{SUFFIX}");
     user.call(Method::PUT, &claim, "").await.expect(201);
-    (format!("/v1/sessions/{id}"), claim)
+    (format!("/v1/ns/default/sessions/{id}"), claim)
 }
 
 async fn delete(user: &User, path: &str) {

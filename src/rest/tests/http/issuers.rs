@@ -6,6 +6,7 @@ use testkit::Poller;
 
 use crate::access::call;
 use crate::rate_limits::set_rate;
+use crate::service_tokens::external;
 use crate::support::{ISSUER, Issuer, RestMember, secured};
 
 fn provider() -> Issuer {
@@ -18,6 +19,14 @@ fn token(issuer: &Issuer, mut claims: Value) -> String {
     claims["sub"] = "billing".into();
     claims["exp"] = (jwt::get_current_timestamp() + 3600).into();
     issuer.plain_token(&claims)
+}
+
+/// Rules that give each role the default scopes in a namespace.
+fn role_rules(roles: &[(&str, &str)]) -> Value {
+    roles
+        .iter()
+        .map(|(role, namespace)| json!({"match": {"roles": role}, "namespace": namespace}))
+        .collect()
 }
 
 async fn status(member: &RestMember, token: &str, path: &str) -> u16 {
@@ -40,7 +49,7 @@ async fn scopes_are_a_text_or_an_array() {
     ] {
         let token = token(&issuer, claims.clone());
         assert_eq!(
-            status(&member, &token, "/v1/locks/a").await,
+            status(&member, &token, "/v1/ns/default/locks/a").await,
             expected,
             "{claims}"
         );
@@ -50,12 +59,15 @@ async fn scopes_are_a_text_or_an_array() {
 
 #[tokio::test]
 async fn values_of_claims_map_to_rights() {
-    let pay = json!({"pay": {"namespace": "pay"}});
-    let mappings = json!({
-        "realm_access.roles": pay, "groups": pay, "scp": pay,
-        "https://example.com/roles": pay, "kubernetes.io.namespace": pay,
-    });
-    let issuer = provider().with("claims", mappings);
+    let rules = [
+        "realm_access.roles",
+        "groups",
+        "scp",
+        "https://example.com/roles",
+        "kubernetes.io.namespace",
+    ]
+    .map(|claim| json!({"match": {claim: "pay"}, "namespace": "pay"}));
+    let issuer = provider().with("rules", json!(rules));
     let member = secured(issuer.access_tokens()).await;
     for (claims, expected) in [
         (json!({"realm_access": {"roles": ["other", "pay"]}}), 200),
@@ -71,28 +83,37 @@ async fn values_of_claims_map_to_rights() {
         ),
     ] {
         let token = token(&issuer, claims.clone());
-        for path in ["/v1/locks/a", "/v1/ns/pay/locks/a"] {
-            assert_eq!(status(&member, &token, path).await, expected, "{claims}");
-        }
+        let path = "/v1/ns/pay/locks/a";
+        assert_eq!(status(&member, &token, path).await, expected, "{claims}");
     }
     member.stop().await;
 }
 
 #[tokio::test]
-async fn the_scopes_of_a_role_stay_in_its_namespace() {
-    let roles = json!({
-        "pay": {"namespace": "pay", "scopes": ["locks:read"]},
-        "shop": {"namespace": "shop", "scopes": ["elections:read"]},
-    });
-    let issuer = provider().with("claims", json!({"roles": roles}));
+async fn token_gets_the_union_of_its_rules_without_mixing_them() {
+    let rules = json!([
+        {"match": {"roles": "pay"}, "namespace": "pay", "scopes": ["locks:read"]},
+        {"match": {"roles": "pay"}, "namespace": "pay", "prefix": "own-"},
+        {"match": {"roles": "pay"}, "keys": ["services/"], "scopes": ["kv:read"]},
+        {"match": {"roles": "shop"}, "namespace": "shop", "scopes": ["elections:read"]},
+        {"match": {"roles": "bank"}, "namespace": "bank"},
+    ]);
+    let issuer = provider()
+        .with("raw_keys", json!(true))
+        .with("rules", rules);
     let member = secured(issuer.access_tokens()).await;
     let token = token(&issuer, json!({"roles": ["pay", "shop"]}));
+    let me = call(member.client, &token, Method::GET, "/v1/me", "").await;
+    assert_eq!(me.expect(200)["namespaces"], json!(["pay", "shop"]));
     for (path, expected) in [
         ("/v1/ns/pay/locks/a", 200),
         ("/v1/ns/shop/elections/a", 200),
         ("/v1/ns/pay/elections/a", 403),
         ("/v1/ns/shop/locks/a", 403),
-        ("/v1/locks/a", 400),
+        ("/v1/ns/pay/elections/own-a", 200),
+        ("/v1/kv?prefix=services/", 200),
+        ("/v1/kv?prefix=/pay/kv/", 403),
+        ("/v1/ns/bank/locks/a", 403),
     ] {
         assert_eq!(status(&member, &token, path).await, expected, "{path}");
     }
@@ -102,22 +123,27 @@ async fn the_scopes_of_a_role_stay_in_its_namespace() {
 #[tokio::test]
 async fn only_an_issuer_with_the_opt_in_makes_administrators() {
     let trusted = || provider().with("cluster_admin", json!(true));
-    let by_group = json!({"groups": {"ops": {"scopes": ["cluster:admin"]}}});
-    let in_namespace = json!({"billing": {"namespace": "pay", "scopes": ["cluster:admin"]}});
+    let by_group = json!([{"match": {"groups": "ops"}, "scopes": ["cluster:admin"]}]);
+    let mut on_keys = by_group.clone();
+    on_keys[0]["keys"] = json!(["services/"]);
     for (issuer, expected) in [
         (provider(), 403),
-        (provider().with("claims", by_group.clone()), 403),
-        (provider().with("subjects", in_namespace), 403),
-        (trusted().with("claims", Value::Null), 401),
+        (
+            trusted()
+                .with("raw_keys", json!(true))
+                .with("rules", on_keys),
+            403,
+        ),
+        (trusted().with("rules", Value::Null), 401),
         (trusted(), 200),
-        (trusted().with("claims", by_group), 200),
+        (trusted().with("rules", by_group), 200),
     ] {
         let member = secured(issuer.access_tokens()).await;
         let token = token(
             &issuer,
             json!({"scope": "cluster:admin", "groups": ["ops"]}),
         );
-        for path in ["/v1/tokens", "/v1/locks/a"] {
+        for path in ["/v1/tokens", "/v1/ns/pay/locks/a"] {
             assert_eq!(status(&member, &token, path).await, expected, "{path}");
         }
         member.stop().await;
@@ -126,8 +152,7 @@ async fn only_an_issuer_with_the_opt_in_makes_administrators() {
 
 #[tokio::test]
 async fn a_new_role_keeps_open_streams_and_a_removed_one_ends_them() {
-    let pay = json!({"namespace": "pay"});
-    let issuer = provider().with("claims", json!({"roles": {"old": pay}}));
+    let issuer = provider().with("rules", role_rules(&[("old", "pay")]));
     let tokens = issuer.access_tokens().expect("issuers");
     let member = secured(Some(tokens.clone())).await;
     let following = tokio::spawn(tokens.follow_issuers(member.handle()));
@@ -138,16 +163,19 @@ async fn a_new_role_keeps_open_streams_and_a_removed_one_ends_them() {
     events.expect("snapshot").await;
     let put = |path| call(client, &new, Method::PUT, path, "1");
 
-    let issuer = issuer.with("claims", json!({"roles": {"old": pay, "new": pay}}));
+    let issuer = issuer.with(
+        "rules",
+        role_rules(&[("shop", "shop"), ("new", "pay"), ("old", "pay")]),
+    );
     let poller = Poller::start();
-    while status(&member, &new, "/v1/locks/a").await != 200 {
+    while status(&member, &new, "/v1/ns/pay/locks/a").await != 200 {
         poller.wait("the new role has no rights").await;
     }
     put("/v1/kv/%2Fpay/kv/a").await.expect(201);
     events.expect("change").await;
 
-    let _files = issuer.with("claims", json!({"roles": {"new": pay}}));
-    while status(&member, &old, "/v1/locks/a").await != 401 {
+    let _files = issuer.with("rules", role_rules(&[("new", "pay")]));
+    while status(&member, &old, "/v1/ns/pay/locks/a").await != 401 {
         poller.wait("the removed role has rights").await;
     }
     put("/v1/kv/%2Fpay/kv/b").await.expect(201);
@@ -156,31 +184,9 @@ async fn a_new_role_keeps_open_streams_and_a_removed_one_ends_them() {
     member.stop().await;
 }
 
-#[tokio::test]
-async fn an_administrators_group_does_not_change_the_namespace() {
-    let groups = json!({"pay": {"namespace": "pay"}, "ops": {"scopes": ["cluster:admin"]}});
-    let issuer = provider()
-        .with("cluster_admin", json!(true))
-        .with("claims", json!({"groups": groups}));
-    let member = secured(issuer.access_tokens()).await;
-    for (groups, expected) in [
-        (json!(["pay"]), 201),
-        (json!(["pay", "ops"]), 409),
-        (json!(["ops"]), 409),
-    ] {
-        let token = token(&issuer, json!({"groups": groups}));
-        let path = "/v1/locks/a/claims";
-        call(member.client, &token, Method::POST, path, r#"{"ttl": 600}"#)
-            .await
-            .expect(expected);
-    }
-    member.stop().await;
-}
-
 /// An issuer with a role for each of two namespaces.
 fn provider_of_two_teams() -> Issuer {
-    let roles = json!({"pay": {"namespace": "pay"}, "shop": {"namespace": "shop"}});
-    provider().with("claims", json!({"roles": roles}))
+    provider().with("rules", role_rules(&[("pay", "pay"), ("shop", "shop")]))
 }
 
 /// The statuses of claims at one path, by tokens with an old, a further and a replaced role.
@@ -201,7 +207,7 @@ async fn claims_after_changes_of_roles(issuer: &Issuer, path: &str) -> Vec<u16> 
 }
 
 #[tokio::test]
-async fn a_path_without_a_namespace_is_refused_if_roles_can_lead_to_several() {
+async fn changing_roles_never_moves_a_service_to_another_lock() {
     let listed = provider_of_two_teams().with("namespaces", json!(["shop", "pay"]));
     for issuer in [provider_of_two_teams(), listed] {
         let short = claims_after_changes_of_roles(&issuer, "/v1/locks/job/claims").await;
@@ -212,15 +218,7 @@ async fn a_path_without_a_namespace_is_refused_if_roles_can_lead_to_several() {
 }
 
 #[tokio::test]
-async fn a_listed_subject_keeps_its_namespace_with_any_role() {
-    let subjects = json!({"billing": {"namespace": "pay"}, "web": {"namespace": "shop"}});
-    let issuer = provider_of_two_teams().with("subjects", subjects);
-    let statuses = claims_after_changes_of_roles(&issuer, "/v1/locks/job/claims").await;
-    assert_eq!(statuses, [201, 409, 409]);
-}
-
-#[tokio::test]
-async fn a_token_with_an_ambiguous_namespace_fences_writes_by_locks_that_name_theirs() {
+async fn oidc_token_must_name_the_namespace_in_if_lock() {
     let issuer = provider_of_two_teams();
     let member = secured(issuer.access_tokens()).await;
     let client = member.client;
@@ -251,7 +249,10 @@ async fn a_token_may_have_200_group_ids_and_the_refusal_of_a_larger_one_names_th
         let groups: Vec<_> = (0..count).map(|id| format!("{id:036}")).collect();
         token(&issuer, json!({"scope": "locks:read", "groups": groups}))
     };
-    assert_eq!(status(&member, &with_groups(200), "/v1/locks/a").await, 200);
+    assert_eq!(
+        status(&member, &with_groups(200), "/v1/ns/default/locks/a").await,
+        200
+    );
     let refused = call(member.client, &with_groups(280), Method::GET, "/v1/me", "").await;
     let problem = refused.problem(401, "unauthenticated").to_string();
     assert!(problem.contains("more than 14 KiB"), "{problem}");
@@ -260,13 +261,13 @@ async fn a_token_may_have_200_group_ids_and_the_refusal_of_a_larger_one_names_th
 
 #[tokio::test]
 async fn a_lease_counts_for_each_namespace_of_its_token() {
-    let groups = json!({"groups": {"art": {"namespace": "art"}, "pay": {"namespace": "pay"}}});
+    let rules = role_rules(&[("art", "art"), ("pay", "pay")]);
     let claims = json!({
-        "groups": ["art", "pay"],
+        "roles": ["art", "pay"],
         "scope": "locks:acquire",
         "coord": [{"ns": "art"}, {"ns": "pay"}],
     });
-    for issuer in [provider(), provider().with("claims", groups)] {
+    for issuer in [provider(), provider().with("rules", rules)] {
         let member = secured(issuer.access_tokens()).await;
         set_rate(&member, 0).await;
         let token = token(&issuer, claims.clone());
@@ -276,4 +277,116 @@ async fn a_lease_counts_for_each_namespace_of_its_token() {
             .expect(429);
         member.stop().await;
     }
+}
+
+/// Checks that a rule with these `patterns` admits a token with these `claims`, and that it rejects
+/// each near miss for the given reason. A near miss overrides some claims, and `null` removes one.
+async fn check_provider(patterns: Value, claims: Value, near_misses: &[(Value, &str)]) {
+    let rules = json!([
+        {"match": patterns, "namespace": "shop", "scopes": ["config:publish"], "prefix": "shop/prod/"},
+        {"match": {"sub": "rival", "rival_id": "1"}, "namespace": "rival"},
+        {"match": {"iss": ISSUER, "resource_access.rival.roles": "a"}, "namespace": "rival"},
+    ]);
+    let issuer = provider().with("rules", rules);
+    let member = secured(issuer.access_tokens()).await;
+    let client_with = |overrides: &Value| {
+        let standard = json!({"iss": ISSUER, "exp": jwt::get_current_timestamp() + 3600});
+        let mut all = serde_json::Map::new();
+        for part in [&standard, &claims, overrides] {
+            all.extend(part.as_object().expect("claims").clone());
+        }
+        all.retain(|_, value| !value.is_null());
+        external(&member, issuer.plain_token(&all.into()))
+    };
+    let publish = |env| format!(r#"POST ns/shop/configs/shop/{env}/releases {{"changes":{{}}}}"#);
+    let admitted = client_with(&json!({}));
+    admitted.send(&publish("prod")).await.expect(201);
+    admitted.send(&publish("staging")).await.expect(403);
+    for (overrides, reason) in near_misses {
+        let denied = client_with(overrides).send(&publish("prod")).await;
+        let detail = denied.problem(401, "unauthenticated")["detail"].to_string();
+        assert!(detail.contains(reason), "{overrides}: {detail}");
+        assert!(
+            !detail.contains("rival") && !detail.contains("shop"),
+            "{detail}"
+        );
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn github_actions_rule_needs_both_the_repository_and_the_branch() {
+    let patterns = json!({"repository": "example/shop", "ref": "refs/heads/main"});
+    let claims = json!({
+        "aud": "quorate",
+        "sub": "repo:example/shop:ref:refs/heads/main",
+        "repository": "example/shop",
+        "ref": "refs/heads/main",
+    });
+    let near_misses = [
+        (json!({"repository": "stranger/shop"}), "ref, repository"),
+        (json!({"repository": "example/shop2"}), "ref, repository"),
+        (json!({"ref": "refs/heads/main-fix"}), "ref, repository"),
+        (json!({"ref": "refs/heads/*"}), "ref, repository"),
+        (json!({"ref": null}), "missing claims: ref;"),
+    ];
+    check_provider(patterns, claims, &near_misses).await;
+}
+
+#[tokio::test]
+async fn kubernetes_rule_matches_nested_claims_and_prefixes() {
+    let patterns = json!({
+        "sub": "system:serviceaccount:prod:*",
+        "kubernetes.io.serviceaccount.name": "deploy",
+    });
+    let account = |name| json!({"namespace": "prod", "serviceaccount": {"name": name}});
+    let claims = json!({
+        "aud": ["quorate"],
+        "sub": "system:serviceaccount:prod:deploy",
+        "kubernetes.io": account("deploy"),
+    });
+    let near_misses = [
+        (json!({"sub": "system:serviceaccount:prod2:deploy"}), "sub"),
+        (json!({"kubernetes.io": account("web")}), "serviceaccount"),
+        (json!({"aud": ["kubernetes"]}), "aud claim"),
+    ];
+    check_provider(patterns, claims, &near_misses).await;
+}
+
+#[tokio::test]
+async fn cognito_client_id_stands_in_for_a_missing_audience() {
+    let patterns = json!({"token_use": "access", "scope": "api/publish", "version": 2});
+    let claims = json!({
+        "sub": "4f1c",
+        "client_id": "quorate",
+        "token_use": "access",
+        "scope": "api/read api/publish",
+        "version": 2,
+    });
+    let near_misses = [
+        (json!({"client_id": "other"}), "client_id claim"),
+        (json!({"client_id": null}), "aud claim is missing"),
+        (json!({"aud": "other"}), "aud claim"),
+        (json!({"aud": []}), "aud claim"),
+        (json!({"scope": "api/publisher"}), "scope"),
+        (json!({"token_use": "id"}), "token_use"),
+    ];
+    check_provider(patterns, claims, &near_misses).await;
+}
+
+#[tokio::test]
+async fn keycloak_rule_matches_any_element_of_an_array() {
+    let patterns = json!({"realm_access.roles": "deploy", "geprüft": true});
+    let claims = json!({
+        "aud": ["account", "quorate"],
+        "sub": "9b2e",
+        "realm_access": {"roles": ["offline_access", "deploy"]},
+        "geprüft": true,
+    });
+    let near_misses = [
+        (json!({"realm_access": {"roles": ["deployer"]}}), "roles"),
+        (json!({"realm_access": {"roles": []}}), "roles"),
+        (json!({"geprüft": false}), "geprüft"),
+    ];
+    check_provider(patterns, claims, &near_misses).await;
 }

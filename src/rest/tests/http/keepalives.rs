@@ -163,7 +163,7 @@ async fn a_claim_from_post_has_no_session_once_it_is_broken_with_few_rights() {
     let client = member.client;
     let worker = issuer.token("worker", "locks:acquire kv:write");
     let operator = issuer.token("operator", "locks:admin");
-    let claims = "/v1/locks/job/claims";
+    let claims = "/v1/ns/pay/locks/job/claims";
     let made = call(client, &worker, Method::POST, claims, r#"{"ttl":"5m"}"#).await;
     let claim = made.expect(201);
     let session = claim["session"].as_str().expect("a session");
@@ -171,7 +171,7 @@ async fn a_claim_from_post_has_no_session_once_it_is_broken_with_few_rights() {
     call(client, &worker, Method::PUT, &note, "1")
         .await
         .expect(201);
-    let keepalive = format!("/v1/sessions/{session}/keepalive");
+    let keepalive = format!("/v1/ns/pay/sessions/{session}/keepalive");
     call(client, &worker, Method::POST, &keepalive, "")
         .await
         .expect(200);

@@ -151,7 +151,7 @@ async fn a_request_counts_only_for_a_namespace_in_which_its_caller_has_a_right()
     let pay = issuer.token("billing", "locks:read");
     let alice = log_in(&member, "alice").await;
     for (token, path, status) in [
-        (&pay, "/v1/locks/a", 200),
+        (&pay, "/v1/ns/pay/locks/a", 200),
         (&alice, "/v1/ns/alice/locks/a", 200),
         (&alice, "/v1/ns/pay/locks/a", 403),
         (&pay, "/v1/ns/zebra/locks/a", 403),

@@ -29,7 +29,7 @@ async fn each_kind_of_claim_and_its_session_name_the_owner() {
         &member,
         &svc,
         Method::PUT,
-        "/v1/semaphores/a",
+        "/v1/ns/default/semaphores/a",
         r#"{"limit":1}"#,
     )
     .await;
@@ -48,11 +48,11 @@ async fn each_kind_of_claim_and_its_session_name_the_owner() {
         ("groups", "members", TTL, "/members/0", "/members/1"),
     ] {
         for (bearer, pointer, owner) in [(&billing, first, &*subject), (&svc, second, "svc")] {
-            let path = format!("/v1/{kind}/a/{collection}");
+            let path = format!("/v1/ns/default/{kind}/a/{collection}");
             let made = send(&member, bearer, Method::POST, &path, body).await;
             let shown = read(&format!("/v1/{kind}/a")).await;
             assert_eq!(shown.pointer(pointer).expect(kind)["owner"], owner);
-            let session = format!("/v1/sessions/{}", text_of(&made["session"]));
+            let session = format!("/v1/ns/default/sessions/{}", text_of(&made["session"]));
             assert_eq!(read(&session).await["owner"], owner);
         }
     }
@@ -118,7 +118,14 @@ async fn a_refusal_names_the_foreign_session_or_the_wrong_namespace() {
     let issuer = Issuer::limited_to("pay");
     let member = secured(issuer.access_tokens()).await;
     let [owner, other] = ["a", "b"].map(|name| issuer.token(name, "locks:acquire"));
-    let made = send(&member, &owner, Method::POST, "/v1/locks/a/claims", TTL).await;
+    let made = send(
+        &member,
+        &owner,
+        Method::POST,
+        "/v1/ns/pay/locks/a/claims",
+        TTL,
+    )
+    .await;
     let id = text_of(&made["session"]);
     let refusal = async |bearer: &str, method: Method, path: &str, hint: &str| {
         let response = call(member.client, bearer, method, path, "").await;
@@ -127,12 +134,12 @@ async fn a_refusal_names_the_foreign_session_or_the_wrong_namespace() {
         problem
     };
     for (method, path) in [
-        (Method::DELETE, format!("/v1/locks/a/claims/{id}")),
-        (Method::DELETE, format!("/v1/sessions/{id}")),
-        (Method::POST, format!("/v1/sessions/{id}/keepalive")),
+        (Method::DELETE, format!("/v1/ns/pay/locks/a/claims/{id}")),
+        (Method::DELETE, format!("/v1/ns/pay/sessions/{id}")),
+        (Method::POST, format!("/v1/ns/pay/sessions/{id}/keepalive")),
         (
             Method::PUT,
-            format!("/v1/locks/b/claims/{id}.0123456789abcdef"),
+            format!("/v1/ns/pay/locks/b/claims/{id}.0123456789abcdef"),
         ),
     ] {
         let problem = refusal(&other, method, &path, "belongs to another client").await;

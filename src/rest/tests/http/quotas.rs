@@ -341,15 +341,17 @@ async fn refused_writes_and_waiting_reads_leave_a_quota_to_others() {
     let count = r#"{"value":1}"#;
     for _ in 0..3 {
         follower
-            .call(Method::PUT, "/v1/counters/a", count)
+            .call(Method::PUT, "/v1/ns/pay/counters/a", count)
             .await
             .problem(403, "permission-denied");
     }
     owner
-        .call(Method::PUT, "/v1/counters/a", count)
+        .call(Method::PUT, "/v1/ns/pay/counters/a", count)
         .await
         .expect(200);
-    let read = owner.call(Method::GET, "/v1/barriers/a?wait=0s", "").await;
+    let read = owner
+        .call(Method::GET, "/v1/ns/pay/barriers/a?wait=0s", "")
+        .await;
     assert_eq!(
         read.header("ratelimit-policy"),
         r#""waiters";q=3;qu="concurrent-requests""#

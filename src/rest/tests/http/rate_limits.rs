@@ -11,7 +11,7 @@ use http::Method;
 use model::{Identity, Quota, SetQuota};
 use node::NewServiceToken;
 use serde_json::{Value, json};
-use server::{Options, service_scopes};
+use server::Options;
 
 use crate::operations::text_of;
 use crate::support::{RestMember, TestResponse, secured};
@@ -22,9 +22,7 @@ async fn start() -> (RestMember, User) {
     let member = secured(None).await;
     let request = NewServiceToken {
         name: "billing".to_owned(),
-        namespace: Some("pay".to_owned()),
-        prefix: None,
-        scopes: service_scopes(None).expect("the default scopes"),
+        permissions: model::TokenPermissions::for_namespace("pay"),
         lifetime: None,
     };
     let (_, token) = member

@@ -1,7 +1,9 @@
 //! Tokens that the cluster issues, and subjects whose rights are in the settings of their issuer.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use http::Method;
-use model::{AuthCommand, Identity, ServiceToken, TokenDigest};
+use model::{AuthCommand, Identity, ServiceToken, TokenDigest, TokenPermissions};
 use serde_json::{Value, json};
 use testkit::{Poller, TIMEOUT};
 use tokio::time::timeout;
@@ -16,14 +18,24 @@ pub(crate) struct Service {
     client: Client,
     pub(crate) id: String,
     pub(crate) bearer: String,
+    /// What comes before the path of each request.
+    base: String,
 }
 
 impl Service {
+    /// Names this namespace in every request.
+    pub(crate) fn in_namespace(self, namespace: &str) -> Self {
+        Self {
+            base: format!("/v1/ns/{namespace}"),
+            ..self
+        }
+    }
+
     /// Sends a request such as `PUT locks/a {…}`, whose path is below `/v1/`.
     pub(crate) async fn send(&self, request: &str) -> TestResponse {
         let mut parts = request.splitn(3, ' ');
         let method = parts.next().expect("a method").parse().expect("a method");
-        let path = format!("/v1/{}", parts.next().expect("a path"));
+        let path = format!("{}/{}", self.base, parts.next().expect("a path"));
         call(
             self.client,
             &self.bearer,
@@ -48,6 +60,7 @@ impl Service {
             client: self.client,
             id: text_of(&created["id"]),
             bearer: format!("Bearer {}", text_of(&created["token"])),
+            base: "/v1".to_owned(),
         }
     }
 
@@ -65,6 +78,7 @@ pub(crate) fn external(member: &RestMember, bearer: String) -> Service {
         client: member.client,
         id: String::new(),
         bearer,
+        base: "/v1".to_owned(),
     }
 }
 
@@ -354,9 +368,10 @@ async fn an_invalid_request_creates_no_token() {
 #[tokio::test]
 async fn a_service_account_of_kubernetes_has_the_rights_of_its_subject() {
     const BILLING: &str = "system:serviceaccount:prod:billing";
-    let issuer = Issuer::new("shop")
-        .with("plain_jwt", json!(true))
-        .with("subjects", json!({BILLING: {"namespace": "pay"}}));
+    let issuer = Issuer::new("shop").with("plain_jwt", json!(true)).with(
+        "rules",
+        json!([{"match": {"sub": BILLING}, "namespace": "pay"}]),
+    );
     let member = secured(issuer.access_tokens()).await;
     let account = |changes: Value| {
         let mut claims = json!({
@@ -377,7 +392,10 @@ async fn a_service_account_of_kubernetes_has_the_rights_of_its_subject() {
     let boastful = account(json!({"scope": "cluster:admin", "coord": [{"ns": "shop"}]}));
     assert_eq!(boastful.send("GET ns/shop/locks/l").await.status, 403);
     for (changes, reason) in [
-        (json!({"sub": "system:serviceaccount:prod:web"}), "subject"),
+        (
+            json!({"sub": "system:serviceaccount:prod:web"}),
+            "checked claims: sub",
+        ),
         (json!({"aud": "kubernetes"}), "audience"),
         (json!({"iss": "another"}), "issuer is not trusted"),
         (json!({"exp": 10_000_000_000_u64}), "lifetime is too long"),
@@ -468,9 +486,7 @@ async fn administrators_get_a_warning_before_a_long_lived_token_expires() {
         let token = ServiceToken {
             digest: TokenDigest([1; 32]),
             name: "billing".to_owned(),
-            namespace: None,
-            prefix: None,
-            scopes: Vec::new(),
+            permissions: TokenPermissions::default(),
             created_by: None,
             created_at_ms: end_ms - 90 * DAY_MS,
             expires_at_ms: Some(end_ms),
@@ -557,5 +573,85 @@ async fn a_canary_whose_token_is_revoked_rolls_back_and_shows_in_the_metrics() {
         poller.wait(&format!("a rollback, but: {rollout}")).await;
     }
     assert!(metrics(&member).await.contains(r#"code="401""#));
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn keys_token_covers_its_keys_and_their_leases_but_no_namespace() {
+    let (member, admin) = start().await;
+    for scopes in [json!(null), json!(["cluster:admin"])] {
+        let request = json!({"name": "billing", "keys": ["services/"], "scopes": scopes});
+        let service = admin.create(request).await;
+        assert_eq!(
+            service.send("GET me").await.expect(200)["namespaces"],
+            json!([])
+        );
+        let headers = [("authorization", service.bearer.as_str())];
+        let mut events = member.client.watch("prefix=services/", &headers).await;
+        events.expect("snapshot").await;
+        let etcd = async |path: &str, body: Value| {
+            let path = format!("/v3/{path}");
+            call(
+                member.client,
+                &service.bearer,
+                Method::POST,
+                &path,
+                &body.to_string(),
+            )
+            .await
+        };
+        etcd("lease/grant", json!({"ID": 0xa1, "TTL": 600}))
+            .await
+            .expect(200);
+        let lock = |name: &str| {
+            etcd(
+                "lock/lock",
+                json!({"name": STANDARD.encode(name), "lease": 0xa1}),
+            )
+        };
+        lock("services/lock").await.expect(200);
+        lock("services2/lock").await.expect(403);
+        events.expect("change").await;
+        for request in [
+            "PUT kv/services/a?session=a1 1",
+            "PUT kv/services/b?ttl=10m 1",
+            "PUT kv/services/b?ttl=10m 2",
+            "GET kv?prefix=services/",
+            "DELETE kv/services/b",
+        ] {
+            service.succeeds(request).await;
+        }
+        let renewed = etcd("lease/keepalive", json!({"ID": 0xa1})).await;
+        assert_eq!(renewed.expect(200)["result"]["TTL"], "600");
+        etcd("lease/revoke", json!({"ID": 0xa1})).await.expect(200);
+        for request in [
+            "GET kv?prefix=services",
+            "PUT kv/%2Fdefault/kv/a 1",
+            "GET locks/a",
+            "GET sessions",
+            "GET tokens",
+        ] {
+            assert_eq!(service.send(request).await.status, 403, "{request}");
+        }
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn unusable_keys_never_fall_back_to_a_wider_token() {
+    let (member, admin) = start().await;
+    for (keys, prefix) in [
+        (vec![], None),
+        (vec![""], None),
+        (vec!["a/"], Some("a")),
+        (vec!["a/"; 33], None),
+    ] {
+        let request =
+            json!({"name": "a", "scopes": ["cluster:admin"], "keys": keys, "prefix": prefix});
+        admin
+            .send(&format!("POST tokens {request}"))
+            .await
+            .problem(400, "invalid-request");
+    }
     member.stop().await;
 }

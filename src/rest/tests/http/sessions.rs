@@ -452,19 +452,19 @@ async fn a_session_shows_only_the_claims_and_deliveries_that_the_caller_may_read
             .await
             .expect(201)
     };
-    let opened = post("/v1/sessions", r#"{"ttl":"5m"}"#).await;
+    let opened = post("/v1/ns/pay/sessions", r#"{"ttl":"5m"}"#).await;
     let id = opened["id"].as_str().expect("an id");
-    let claim = format!("/v1/locks/orders/claims/{id}.{SUFFIX}");
+    let claim = format!("/v1/ns/pay/locks/orders/claims/{id}.{SUFFIX}");
     call(client, &worker, Method::PUT, &claim, "")
         .await
         .expect(201);
-    post("/v1/queues/jobs/messages", "1").await;
+    post("/v1/ns/pay/queues/jobs/messages", "1").await;
     post(
-        "/v1/queues/jobs/claims",
+        "/v1/ns/pay/queues/jobs/claims",
         &json!({"session": id}).to_string(),
     )
     .await;
-    let path = format!("/v1/sessions/{id}");
+    let path = format!("/v1/ns/pay/sessions/{id}");
     for (scope, claims, deliveries) in [("locks:acquire", 1, 0), ("sync:acquire", 0, 1)] {
         let token = issuer.token("worker", scope);
         let session = call(client, &token, Method::GET, &path, "")

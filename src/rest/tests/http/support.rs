@@ -576,7 +576,7 @@ impl Issuer {
         }
     }
 
-    /// An issuer whose settings list only this namespace, so paths without one mean it.
+    /// An issuer whose settings list only this namespace.
     pub(crate) fn limited_to(namespace: &'static str) -> Self {
         Self::new(namespace).with("namespaces", json!([namespace]))
     }

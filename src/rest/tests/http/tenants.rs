@@ -90,11 +90,11 @@ async fn an_admin_renews_another_clients_session_but_does_not_change_its_ttl() {
     let svc = User::create(&member, "svc").await;
     let admin = User::with(&member, issuer.token("admin", "locks:admin"));
     let session = svc
-        .call(Method::POST, "/v1/sessions", r#"{"ttl":"600s"}"#)
+        .call(Method::POST, "/v1/ns/default/sessions", r#"{"ttl":"600s"}"#)
         .await
         .expect(201);
     let path = format!(
-        "/v1/sessions/{}/keepalive",
+        "/v1/ns/default/sessions/{}/keepalive",
         session["id"].as_str().expect("an id")
     );
     let shorten = path.replace("/keepalive", "?after=2s");
@@ -125,7 +125,7 @@ async fn a_keepalive_charges_another_clients_session_to_its_sender() {
     let svc = User::create(&member, "svc").await;
     let owner = User::with(&member, issuer.token("owner", "locks:acquire"));
     let session = owner
-        .call(Method::POST, "/v1/sessions", r#"{"ttl":"600s"}"#)
+        .call(Method::POST, "/v1/ns/default/sessions", r#"{"ttl":"600s"}"#)
         .await
         .expect(201);
     let id = session["id"].as_str().expect("an id");
@@ -137,9 +137,13 @@ async fn a_keepalive_charges_another_clients_session_to_its_sender() {
         .await
         .expect("a user");
     assert!(handle.leases().needs_charge(&identity, lease));
-    svc.call(Method::POST, &format!("/v1/sessions/{id}/keepalive"), "")
-        .await
-        .expect(200);
+    svc.call(
+        Method::POST,
+        &format!("/v1/ns/default/sessions/{id}/keepalive"),
+        "",
+    )
+    .await
+    .expect(200);
     assert!(!handle.leases().needs_charge(&identity, lease));
     drop(handle);
     member.stop().await;
@@ -230,15 +234,20 @@ async fn a_session_stays_ended_when_another_client_takes_its_id() {
         ];
         member
             .client
-            .send_request(Method::POST, "/v1/locks/pay/claims", &headers, ttl)
+            .send_request(
+                Method::POST,
+                "/v1/ns/default/locks/pay/claims",
+                &headers,
+                ttl,
+            )
             .await
     };
     let id = claim_once().await.expect(201)["session"]
         .as_str()
         .expect("a session")
         .to_owned();
-    let session = format!("/v1/sessions/{id}");
-    let claim = format!("/v1/locks/pay/claims/{id}.{SUFFIX}");
+    let session = format!("/v1/ns/default/sessions/{id}");
+    let claim = format!("/v1/ns/default/locks/pay/claims/{id}.{SUFFIX}");
     svc.call(Method::DELETE, &session, "").await.expect(204);
     other.call(Method::PUT, &session, ttl).await.expect(201);
     other.call(Method::PUT, &claim, "{}").await.expect(201);
@@ -256,7 +265,11 @@ async fn a_session_stays_ended_when_another_client_takes_its_id() {
         ),
         (Method::GET, format!("{session}/events"), ""),
         (Method::PUT, claim.clone(), "{}"),
-        (Method::PUT, format!("/v1/groups/g/members/{id}"), "{}"),
+        (
+            Method::PUT,
+            format!("/v1/ns/default/groups/g/members/{id}"),
+            "{}",
+        ),
         (
             Method::PUT,
             format!("/v1/kv/%2Fdefault%2Fk?session={id}"),
@@ -303,14 +316,18 @@ async fn a_client_does_not_mistake_the_claim_of_a_session_with_its_former_id_for
         issuer.token("other", "locks:acquire elections:acquire"),
     );
     other
-        .call(Method::PUT, "/v1/sessions/1f", r#"{"ttl":"10m"}"#)
+        .call(
+            Method::PUT,
+            "/v1/ns/default/sessions/1f",
+            r#"{"ttl":"10m"}"#,
+        )
         .await
         .expect(201);
-    let claim = "/v1/rw-locks/pay/claims/1f.0123456789abcdef";
+    let claim = "/v1/ns/default/rw-locks/pay/claims/1f.0123456789abcdef";
     for (path, document) in [
         (claim, r#"{"mode":"shared"}"#),
         (
-            "/v1/elections/e/candidates/1f.0123456789abcdef",
+            "/v1/ns/default/elections/e/candidates/1f.0123456789abcdef",
             r#"{"value":"a"}"#,
         ),
     ] {
@@ -416,7 +433,7 @@ async fn if_lock_on_an_election_needs_the_right_to_read_the_election() {
         let token = issuer.token("a", scope);
         let headers = [
             ("authorization", token.as_str()),
-            ("if-lock", r#""e";kind="election";token=1"#),
+            ("if-lock", r#""e";kind="election";ns="alice";token=1"#),
         ];
         member
             .client
@@ -660,12 +677,12 @@ async fn a_token_gets_only_the_notices_of_sessions_that_it_may_use() {
     let [holder, other] = [("holder", "locks:acquire"), ("other", "sync:admin")]
         .map(|(subject, scope)| User::with(&member, issuer.token(subject, scope)));
     let opened = holder
-        .call(Method::POST, "/v1/sessions", r#"{"ttl":"10m"}"#)
+        .call(Method::POST, "/v1/ns/default/sessions", r#"{"ttl":"10m"}"#)
         .await
         .expect(201);
     let id = opened["id"].as_str().expect("a session");
-    let stream = format!("/v1/sessions/{id}/events");
-    let claim = format!("/v1/locks/pay/claims/{id}.{SUFFIX}");
+    let stream = format!("/v1/ns/default/sessions/{id}/events");
+    let claim = format!("/v1/ns/default/locks/pay/claims/{id}.{SUFFIX}");
     // The session has no claim yet, so both may follow it.
     let mut own = member
         .client
@@ -704,7 +721,7 @@ async fn a_token_gets_only_the_notices_of_sessions_that_it_may_use() {
         .await
         .problem(403, "permission-denied");
     holder
-        .call(Method::DELETE, &format!("/v1/sessions/{id}"), "")
+        .call(Method::DELETE, &format!("/v1/ns/default/sessions/{id}"), "")
         .await
         .expect(204);
     others.expect("ended").await;
@@ -779,15 +796,27 @@ async fn an_admin_of_a_prefix_removes_a_contender_whose_session_has_other_keys()
     let with = |scope| User::with(&member, issuer.token_in(&prefix, "other", scope, 600));
     let admin = with("elections:admin sync:admin");
     let participant = with("elections:acquire sync:acquire");
-    svc.call(Method::PUT, "/v1/sessions/1f", r#"{"ttl":"10m"}"#)
-        .await
-        .expect(201);
-    svc.call(Method::PUT, "/v1/locks/job/claims/1f.0123456789abcdef", "")
-        .await
-        .expect(201);
+    svc.call(
+        Method::PUT,
+        "/v1/ns/default/sessions/1f",
+        r#"{"ttl":"10m"}"#,
+    )
+    .await
+    .expect(201);
+    svc.call(
+        Method::PUT,
+        "/v1/ns/default/locks/job/claims/1f.0123456789abcdef",
+        "",
+    )
+    .await
+    .expect(201);
     for (path, document, status) in [
-        ("/v1/elections/zz/candidates/1f.0123456789abcdef", "", 201),
-        ("/v1/groups/zz/members/1f", "", 201),
+        (
+            "/v1/ns/default/elections/zz/candidates/1f.0123456789abcdef",
+            "",
+            201,
+        ),
+        ("/v1/ns/default/groups/zz/members/1f", "", 201),
     ] {
         svc.call(Method::PUT, path, document).await.expect(status);
         participant

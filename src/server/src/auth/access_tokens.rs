@@ -9,9 +9,8 @@ use jwt::issuers::{Issuers, Refusal, Settings, SettingsError};
 use jwt::service_token::is_service_token;
 use node::{Handle, IssuerHealth};
 use parking_lot::RwLock;
-use recipes::names::Namespace;
 
-use super::scope::{allows_everything, service_scopes};
+use super::permissions::check_rule;
 use super::service_tokens::ServiceTokens;
 use super::token_grant::TokenGrant;
 
@@ -58,13 +57,12 @@ impl AccessTokens {
             return std::future::pending().await;
         };
         let mut logged = None;
-        let mut is_first = true;
         loop {
             // In each round, because a reload may have added an issuer.
             file.issuers.read().fetch_keys();
             tokio::time::sleep(RELOAD_INTERVAL).await;
             let reloading = Arc::clone(&file);
-            let reload = tokio::task::spawn_blocking(move || reloading.reload(is_first));
+            let reload = tokio::task::spawn_blocking(move || reloading.reload());
             let failure = match reload.await {
                 Ok(reloaded) => reloaded.err().map(|error| error.to_string()),
                 Err(error) => Some(error.to_string()),
@@ -80,7 +78,6 @@ impl AccessTokens {
                 is_file_invalid: failure.is_some(),
             });
             logged = failure;
-            is_first = false;
         }
     }
 
@@ -124,14 +121,9 @@ impl AccessTokens {
 }
 
 impl IssuersFile {
-    /// The first reload also warns of an unchanged file, which was read before the log started.
-    fn reload(&self, is_first: bool) -> Result<(), SettingsError> {
+    fn reload(&self) -> Result<(), SettingsError> {
         let settings = read_checked(&self.path)?;
-        let is_changed = !self.issuers.read().has_settings(&settings);
-        if is_first || is_changed {
-            warn_of_ignored_scopes(&settings);
-        }
-        if is_changed {
+        if !self.issuers.read().has_settings(&settings) {
             // Under the lock, so that a withdrawn token is next verified with the new settings.
             let mut issuers = self.issuers.write();
             *issuers = issuers.replace(settings)?;
@@ -143,46 +135,8 @@ impl IssuersFile {
 
 fn read_checked(path: &Path) -> Result<Vec<Settings>, SettingsError> {
     let issuers = Settings::read(path)?;
-    issuers.iter().try_for_each(check_mappings)?;
+    for issuer in &issuers {
+        issuer.check_rules(|rule| check_rule(&rule.permissions, issuer))?;
+    }
     Ok(issuers)
-}
-
-/// Such a file is valid, because `cluster_admin: false` must revoke the scope at once.
-fn warn_of_ignored_scopes(issuers: &[Settings]) {
-    for issuer in issuers.iter().filter(|issuer| !issuer.cluster_admin) {
-        for (claim, value, rights) in issuer.mappings() {
-            if rights.scopes.as_deref().is_some_and(allows_everything) {
-                tracing::warn!(
-                    issuer = issuer.issuer,
-                    claim,
-                    value,
-                    "ignoring cluster:admin in the file of issuers"
-                );
-            }
-        }
-    }
-}
-
-/// Refuses mappings that would silently grant other rights than they name.
-fn check_mappings(issuer: &Settings) -> Result<(), SettingsError> {
-    for (claim, value, rights) in issuer.mappings() {
-        let invalid = |reason: &str| SettingsError::Issuer {
-            issuer: issuer.issuer.clone(),
-            reason: format!("{claim} {value:?}: {reason}"),
-        };
-        let scopes = service_scopes(rights.scopes.as_deref()).map_err(|error| invalid(&error))?;
-        let is_admin = allows_everything(&scopes);
-        let is_bounded = !issuer.namespaces.is_empty();
-        let Some(namespace) = &rights.namespace else {
-            if is_admin && !is_bounded {
-                continue;
-            }
-            return Err(invalid("it needs a namespace"));
-        };
-        Namespace::parse(namespace).map_err(|error| invalid(&error.to_string()))?;
-        if is_bounded && !issuer.namespaces.contains(namespace) {
-            return Err(invalid("the issuer does not list its namespace"));
-        }
-    }
-    Ok(())
 }

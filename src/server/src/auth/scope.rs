@@ -80,7 +80,7 @@ pub fn allows_everything(scopes: &[String]) -> bool {
 /// # Errors
 ///
 /// The list is empty, or has an unknown scope. Show the text to the administrator.
-pub fn service_scopes(given: Option<&[String]>) -> Result<Vec<String>, String> {
+pub(super) fn service_scopes(given: Option<&[String]>) -> Result<Vec<String>, String> {
     let Some(given) = given else {
         return Ok(OF_A_SERVICE.map(str::to_owned).into());
     };

@@ -15,10 +15,11 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
-use jwt::issuers::{AccessToken, KeyScope, MappedRights, Refusal, Settings};
-use model::{Grant, Identity, Right, RightSet, ServiceToken};
+use jwt::issuers::{AccessToken, KeyScope, Refusal, Settings, Withdrawal};
+use jwt::service_token;
+use model::{Grant, Identity, Right, RightSet, ServiceToken, TokenPermissions};
 use node::Handle;
-use recipes::names::Namespace;
+use recipes::names::{DEFAULT_NAMESPACE, Namespace};
 use tokio::time::Instant;
 
 use super::scope::{EVERY_RIGHT, EVERYTHING, ScopeKind, allows_everything, service_scopes};
@@ -28,9 +29,10 @@ use super::scope::{EVERY_RIGHT, EVERYTHING, ScopeKind, allows_everything, servic
 pub struct TokenGrant {
     /// The subject and its rights.
     pub identity: Identity,
-    /// The namespace for paths that do not name one. `None` if that is ambiguous.
+    /// The namespace for requests that don't name one. Only service tokens have it: an OIDC token's
+    /// claims and rules can change while its service runs, which would move it to different locks.
     pub home: Option<Namespace>,
-    /// The namespaces that the token is for; `default` if it names none. It may lack rights there.
+    /// The namespaces in which the token was granted permissions, sorted by name.
     pub namespaces: Vec<Namespace>,
     /// The scopes in the token.
     pub scopes: Vec<String>,
@@ -43,74 +45,41 @@ impl TokenGrant {
     ///
     /// # Errors
     ///
-    /// [`Refusal::Claims`]: the token has an invalid namespace, or so many key scopes that they
-    /// would slow down every command.
-    pub(crate) fn new(mut token: AccessToken, settings: &Settings) -> Result<Self, Refusal> {
-        let issuer = Issuer {
-            name: &token.issuer,
-            namespaces: &settings.namespaces,
-            raw_keys: settings.raw_keys,
-        };
-        let grant = if token.mapped.is_empty() {
-            token
-                .scopes
-                .retain(|scope| settings.cluster_admin || scope != EVERYTHING);
-            compile(issuer, &token.scopes, token.key_scopes.as_deref())?
-        } else {
-            let mut by_namespace = scopes_by_namespace(&token.mapped)?;
-            if !settings.cluster_admin {
-                by_namespace.remove(&None);
-                for scopes in by_namespace.values_mut() {
-                    scopes.retain(|scope| scope != EVERYTHING);
-                }
-            }
-            let scopes: BTreeSet<_> = by_namespace.values().flatten().cloned().collect();
-            token.scopes = scopes.into_iter().collect();
-            compile_mapped(issuer, &by_namespace)?
-        };
-        let named = named_namespaces(&token, settings);
-        let home = home_of(&token.subject, settings, &named)?;
-        let namespaces = parse_or_default(&named)?;
+    /// [`Refusal::Claim`] if `coord` has an invalid namespace, or [`Refusal::TooManyPermissions`].
+    pub(crate) fn new(token: AccessToken, settings: &Settings) -> Result<Self, Refusal> {
+        let mut builder = GrantBuilder::default();
+        match &token.from_rules {
+            Some(granted) => granted
+                .iter()
+                .try_for_each(|permissions| builder.add_permissions(permissions))?,
+            None => builder.add_own_claims(&token, settings)?,
+        }
         let since_epoch = token
             .expires_at
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
         let expires_at_ms = u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX);
-        let grant = grant.until(expires_at_ms, token.withdrawal.flag());
-        Ok(Self {
-            identity: issuer.identity(&token.subject, grant),
-            namespaces,
-            home,
-            scopes: token.scopes,
-            expires_at_ms: Some(expires_at_ms),
-        })
+        builder.build(
+            &token.issuer,
+            &token.subject,
+            Some(expires_at_ms),
+            token.withdrawal,
+        )
     }
 
     /// Converts the record of a service token that was created at `auth_revision`.
     pub(crate) fn from_service(auth_revision: u64, record: &ServiceToken) -> Result<Self, Refusal> {
-        let key_scopes = record.namespace.clone().map(|ns| {
-            vec![KeyScope::Namespace {
-                ns,
-                prefix: record.prefix.clone().unwrap_or_default(),
-                kinds: None,
-                verbs: None,
-            }]
-        });
-        let mut grant = compile(CLUSTER, &record.scopes, key_scopes.as_deref())?;
-        let namespaces = parse_or_default(&record.namespace.as_deref().into_iter().collect())?;
-        if let Some(end) = record.expires_at_ms {
-            grant = grant.until(end, Arc::default());
-        }
-        Ok(Self {
-            identity: Identity {
-                auth_revision,
-                ..CLUSTER.identity(&record.name, grant)
-            },
-            home: namespaces.first().cloned(),
-            namespaces,
-            scopes: record.scopes.clone(),
-            expires_at_ms: record.expires_at_ms,
-        })
+        let mut builder = GrantBuilder::default();
+        builder.add_permissions(&record.permissions)?;
+        let mut grant = builder.build(
+            service_token::ISSUER,
+            &record.name,
+            record.expires_at_ms,
+            Withdrawal::default(),
+        )?;
+        grant.identity.auth_revision = auth_revision;
+        grant.home = Some(grant.namespaces.first().cloned().unwrap_or_default());
+        Ok(grant)
     }
 
     /// The time at which the token expires, by the wall clock of the member. `None`: never.
@@ -121,182 +90,132 @@ impl TokenGrant {
     }
 }
 
-/// The namespace of a subject's paths without one. `None` if several are possible.
-///
-/// The settings decide, and not the roles in the token. Instances of a service get their tokens at
-/// different times. If a role could change the namespace, an old and a new token would take
-/// different locks by the same path. If a role could make the path ambiguous, a holder would lose
-/// its lock with its next token. So what any role could make ambiguous is ambiguous from the start.
-///
-/// If the settings name no namespace at all, such a path can only mean `default`. A token whose
-/// `named` namespaces are others probably intends one of them, so its path is ambiguous too.
-fn home_of(
-    subject: &str,
-    settings: &Settings,
-    named: &BTreeSet<&str>,
-) -> Result<Option<Namespace>, Refusal> {
-    let mut of_subject = BTreeSet::new();
-    let mut of_roles = BTreeSet::new();
-    for (claim, value, rights) in settings.mappings() {
-        if claim != "sub" {
-            of_roles.extend(rights.namespace.as_deref());
-        } else if value == subject {
-            of_subject.extend(rights.namespace.as_deref());
-        }
-    }
-    let of_issuer: BTreeSet<_> = settings.namespaces.iter().map(String::as_str).collect();
-    let candidates = [&of_subject, &of_roles, &of_issuer]
-        .into_iter()
-        .find(|names| !names.is_empty());
-    let Some(candidates) = candidates else {
-        let default = Namespace::default();
-        let is_for_default = named.is_empty() || named.contains(default.as_str());
-        return Ok(is_for_default.then_some(default));
-    };
-    let mut candidates = parse_or_default(candidates)?;
-    Ok(candidates.pop().filter(|_| candidates.is_empty()))
+/// Collects the union of everything that a token is granted.
+#[derive(Default)]
+struct GrantBuilder {
+    is_root: bool,
+    /// Permissions by key prefix.
+    parts: BTreeMap<Bytes, RightSet>,
+    scopes: BTreeSet<String>,
+    /// The namespaces and raw prefixes with any permissions. Together they identify the tenant.
+    namespaces: BTreeMap<String, Namespace>,
+    raw_prefixes: BTreeSet<String>,
 }
 
-/// The namespaces that the mappings of a token name, or else its key scopes.
-fn named_namespaces<'a>(token: &'a AccessToken, settings: &'a Settings) -> BTreeSet<&'a str> {
-    let listed = &settings.namespaces;
-    if !token.mapped.is_empty() {
-        let mapped = token.mapped.iter();
-        return mapped
-            .filter_map(|rights| rights.namespace.as_deref())
-            .collect();
+impl GrantBuilder {
+    /// Adds what an operator granted, which has already been validated against the issuer's limits.
+    fn add_permissions(&mut self, permissions: &TokenPermissions) -> Result<(), Refusal> {
+        let scopes = service_scopes(permissions.scopes.as_deref())
+            .map_err(|_| Refusal::Claim("scope".to_owned()))?;
+        self.is_root |= permissions.is_cluster_wide() && allows_everything(&scopes);
+        if let Some(namespace) = &permissions.namespace {
+            let prefix = permissions.prefix.as_deref().unwrap_or_default();
+            self.add(&names_in(namespace, prefix), &scopes)?;
+        }
+        for keys in permissions.keys.iter().flatten().cloned() {
+            self.add(
+                &KeyScope::Keys {
+                    keys,
+                    kinds: None,
+                    verbs: None,
+                },
+                &scopes,
+            )?;
+        }
+        self.scopes.extend(scopes);
+        Ok(())
     }
-    let Some(key_scopes) = &token.key_scopes else {
-        return listed.iter().take(1).map(String::as_str).collect();
-    };
-    key_scopes
-        .iter()
-        .filter_map(|key_scope| match key_scope {
-            KeyScope::Namespace { ns, .. } => {
-                (listed.is_empty() || listed.contains(ns)).then_some(ns.as_str())
+
+    /// Adds the token's own `scope` and `coord`, skipping whatever exceeds its issuer's limits.
+    fn add_own_claims(&mut self, token: &AccessToken, issuer: &Settings) -> Result<(), Refusal> {
+        let mut scopes = token.scopes.clone();
+        scopes.retain(|scope| issuer.cluster_admin || scope != EVERYTHING);
+        let allowed = &issuer.namespaces;
+        self.is_root =
+            allowed.is_empty() && token.key_scopes.is_none() && allows_everything(&scopes);
+        let first = allowed.first().map_or(DEFAULT_NAMESPACE, String::as_str);
+        for key_scope in token
+            .key_scopes
+            .as_deref()
+            .unwrap_or(&[names_in(first, "")])
+        {
+            let is_allowed = match key_scope {
+                KeyScope::Namespace { ns, .. } => allowed.is_empty() || allowed.contains(ns),
+                KeyScope::Keys { .. } => issuer.raw_keys,
+            };
+            if is_allowed {
+                self.add(key_scope, &scopes)?;
             }
-            KeyScope::Keys { .. } => None,
-        })
-        .collect()
-}
-
-/// The namespaces with these names; `default` if there are none.
-fn parse_or_default(names: &BTreeSet<&str>) -> Result<Vec<Namespace>, Refusal> {
-    if names.is_empty() {
-        return Ok(vec![Namespace::default()]);
-    }
-    names
-        .iter()
-        .map(|name| Namespace::parse(name).map_err(|_| Refusal::Claims))
-        .collect()
-}
-
-/// An issuer, and the limits of its tokens as in [`Settings`].
-#[derive(Clone, Copy)]
-struct Issuer<'a> {
-    name: &'a str,
-    namespaces: &'a [String],
-    raw_keys: bool,
-}
-
-/// The issuer of service tokens.
-const CLUSTER: Issuer<'static> = Issuer {
-    name: jwt::service_token::ISSUER,
-    namespaces: &[],
-    raw_keys: false,
-};
-
-impl Issuer<'_> {
-    /// The namespace for the rights of a token that names none.
-    fn default_namespace(self) -> Result<Namespace, Refusal> {
-        match self.namespaces.first() {
-            Some(first) => Namespace::parse(first).map_err(|_| Refusal::Claims),
-            None => Ok(Namespace::default()),
         }
+        self.scopes.extend(scopes);
+        Ok(())
     }
 
-    fn identity(self, subject: &str, grant: Grant) -> Identity {
-        Identity::from_subject(format!("{}#{subject}", self.name), Arc::new(grant))
-    }
-}
-
-/// Compiles the claims `scope` and `coord`.
-fn compile(
-    issuer: Issuer<'_>,
-    scopes: &[String],
-    key_scopes: Option<&[KeyScope]>,
-) -> Result<Grant, Refusal> {
-    // An issuer that is limited to some namespaces cannot grant access to others. A token with
-    // key scopes is limited to those.
-    if issuer.namespaces.is_empty() && key_scopes.is_none() && allows_everything(scopes) {
-        return Ok(Grant::everything().with_tenant(issuer.name, ""));
-    }
-    let default = [all_of(issuer.default_namespace()?.as_str())];
-    let key_scopes = key_scopes.unwrap_or(&default).iter();
-    compile_entries(issuer, key_scopes.map(|key_scope| (key_scope, scopes)))
-}
-
-/// The scopes of a token in each namespace. `None` stands for the whole cluster.
-type ScopesByNamespace<'a> = BTreeMap<Option<&'a str>, Vec<String>>;
-
-fn scopes_by_namespace(mapped: &[MappedRights]) -> Result<ScopesByNamespace<'_>, Refusal> {
-    let mut all = ScopesByNamespace::new();
-    for rights in mapped {
-        let scopes = service_scopes(rights.scopes.as_deref()).map_err(|_| Refusal::Claims)?;
-        all.entry(rights.namespace.as_deref())
-            .or_default()
-            .extend(scopes);
-    }
-    Ok(all)
-}
-
-/// Compiles the rights that the file of issuers gives a token.
-fn compile_mapped(issuer: Issuer<'_>, scopes: &ScopesByNamespace<'_>) -> Result<Grant, Refusal> {
-    if let Some(scopes) = scopes.get(&None) {
-        return compile(issuer, scopes, None);
-    }
-    let key_scopes: Vec<_> = scopes.keys().flatten().copied().map(all_of).collect();
-    let entries = key_scopes.iter().zip(scopes.values().map(Vec::as_slice));
-    compile_entries(issuer, entries)
-}
-
-/// Compiles key scopes, each with its scopes.
-fn compile_entries<'a>(
-    issuer: Issuer<'_>,
-    entries: impl Iterator<Item = (&'a KeyScope, &'a [String])>,
-) -> Result<Grant, Refusal> {
-    let is_bounded = !issuer.namespaces.is_empty();
-    let mut parts = Vec::new();
-    // The namespaces and raw prefixes with rights. Together they identify the tenant.
-    let mut reached = BTreeSet::new();
-    for (key_scope, scopes) in entries {
-        let (target, granted) = match key_scope {
+    fn add(&mut self, key_scope: &KeyScope, scopes: &[String]) -> Result<(), Refusal> {
+        let parts = match key_scope {
             KeyScope::Namespace { ns, prefix, .. } => {
-                let namespace = Namespace::parse(ns).map_err(|_| Refusal::Claims)?;
-                if is_bounded && !issuer.namespaces.contains(ns) {
-                    continue;
+                let namespace =
+                    Namespace::parse(ns).map_err(|_| Refusal::Claim("coord".to_owned()))?;
+                let parts = in_namespace(scopes, key_scope, &namespace, prefix);
+                if !parts.is_empty() {
+                    self.namespaces.insert(ns.clone(), namespace);
                 }
-                let granted = in_namespace(scopes, key_scope, &namespace, prefix);
-                (("ns", ns), granted)
+                parts
             }
-            // An empty prefix would allow all keys.
-            KeyScope::Keys { keys, .. } if !issuer.raw_keys || keys.is_empty() => continue,
-            KeyScope::Keys { keys, .. } => (("keys", keys), on_keys(scopes, key_scope, keys)),
+            // An empty prefix would cover every key.
+            KeyScope::Keys { keys, .. } if keys.is_empty() => Vec::new(),
+            KeyScope::Keys { keys, .. } => {
+                let parts = on_keys(scopes, key_scope, keys);
+                if !parts.is_empty() {
+                    self.raw_prefixes.insert(keys.clone());
+                }
+                parts
+            }
         };
-        if !granted.is_empty() {
-            reached.insert(target);
+        for (rights, prefix) in parts {
+            let union = self.parts.entry(prefix).or_default();
+            *union = union.and(rights);
         }
-        parts.extend(granted);
+        Ok(())
     }
-    let grant = Grant::new(parts).ok_or(Refusal::Claims)?;
-    Ok(grant.with_tenant(issuer.name, &format!("{reached:?}")))
+
+    fn build(
+        self,
+        issuer: &str,
+        subject: &str,
+        expires_at_ms: Option<u64>,
+        withdrawal: Withdrawal,
+    ) -> Result<TokenGrant, Refusal> {
+        let mut grant = if self.is_root {
+            Grant::everything().with_tenant(issuer, "")
+        } else {
+            let tenant = format!("{:?}{:?}", self.namespaces.keys(), self.raw_prefixes);
+            let parts = self
+                .parts
+                .into_iter()
+                .map(|(prefix, rights)| (rights, prefix));
+            Grant::new(parts.collect())
+                .ok_or(Refusal::TooManyPermissions)?
+                .with_tenant(issuer, &tenant)
+        };
+        if let Some(end) = expires_at_ms {
+            grant = grant.until(end, withdrawal.flag());
+        }
+        Ok(TokenGrant {
+            identity: Identity::from_subject(format!("{issuer}#{subject}"), Arc::new(grant)),
+            home: None,
+            namespaces: self.namespaces.into_values().collect(),
+            scopes: self.scopes.into_iter().collect(),
+            expires_at_ms,
+        })
+    }
 }
 
-/// The key scope for a whole namespace.
-fn all_of(namespace: &str) -> KeyScope {
+/// The key scope for the names in a namespace that start with `prefix`.
+fn names_in(namespace: &str, prefix: &str) -> KeyScope {
     KeyScope::Namespace {
         ns: namespace.to_owned(),
-        prefix: String::new(),
+        prefix: prefix.to_owned(),
         kinds: None,
         verbs: None,
     }

@@ -22,9 +22,7 @@ fn add_token(harness: &mut Harness, number: u8) -> (ServiceToken, Identity) {
     let token = ServiceToken {
         digest: TokenDigest([number; 32]),
         name: "billing".to_owned(),
-        namespace: Some("payments".to_owned()),
-        scopes: vec!["kv:write".to_owned()],
-        prefix: None,
+        permissions: model::TokenPermissions::for_namespace("payments"),
         created_by: None,
         created_at_ms: 1,
         expires_at_ms: Some(2),
@@ -82,7 +80,7 @@ fn a_token_with_the_id_of_another_does_not_replace_it() {
     let (token, identity) = add_token(&mut harness, 1);
     let mut other = token.clone();
     other.digest.0[31] = 2;
-    other.namespace = None;
+    other.permissions.namespace = None;
     assert_eq!(
         change(&mut harness, AuthCommand::ServiceTokenAdd(other.into())),
         Err(Rejection::InvalidAuthManagement)

@@ -123,7 +123,7 @@ async fn signatures_are_those_of_the_issuers_keys() {
     ] {
         let refusal = verify(&issuers, &forged).await.unwrap_err();
         assert!(
-            matches!(refusal, Refusal::Signature | Refusal::Claims),
+            matches!(refusal, Refusal::Signature | Refusal::Malformed),
             "{forged}: {refusal}"
         );
     }
@@ -256,7 +256,7 @@ async fn claims_are_for_this_service_and_for_now() {
     for name in ["exp", "aud", "sub"] {
         assert_eq!(
             verify(&issuers, &key.sign(&without(name))).await,
-            Err(Refusal::Claims),
+            Err(Refusal::Claim(name.to_owned())),
             "without {name}"
         );
     }
@@ -284,9 +284,10 @@ async fn claims_are_for_this_service_and_for_now() {
         json!({"coord": {"ns": "pay"}}),
         json!({"coord": [{"ns": "pay", "unless": "tuesday"}]}),
     ] {
+        let name = other.as_object().unwrap().keys().next().unwrap();
         assert_eq!(
             verify(&issuers, &key.sign(&claims_with(&other))).await,
-            Err(Refusal::Claims),
+            Err(Refusal::Claim(name.to_owned())),
             "{other}"
         );
     }
@@ -297,12 +298,12 @@ async fn claims_are_for_this_service_and_for_now() {
         (json!({"exp": u64::MAX}), Refusal::Lifetime),
         (json!({"nbf": now() + 600}), Refusal::NotYetValid),
         (json!({"iat": now() + 600}), Refusal::NotYetValid),
-        (json!({"aud": "another"}), Refusal::Audience),
+        (json!({"aud": "another"}), Refusal::Audience("aud")),
         (
             json!({"aud": ["another", "quorate.example"]}),
-            Refusal::Audience,
+            Refusal::Audience("aud"),
         ),
-        (json!({"aud": []}), Refusal::Audience),
+        (json!({"aud": []}), Refusal::Audience("aud")),
     ] {
         let token = key.sign(&claims_with(&other));
         assert_eq!(verify(&issuers, &token).await, Err(refusal), "{other}");

@@ -154,8 +154,7 @@ pub(super) fn settings(jwks_file: PathBuf) -> Settings {
         namespaces: Vec::new(),
         raw_keys: false,
         cluster_admin: false,
-        subjects: None,
-        claims: None,
+        rules: None,
     }
 }
 

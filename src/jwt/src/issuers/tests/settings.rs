@@ -44,7 +44,7 @@ fn the_error_names_the_defect() {
     let one = |rest: &str| format!("[{{issuer: \"https://a\", audiences: [b], {rest}}}]");
     for (text, reason) in [
         ("[]".to_owned(), "1 to 64"),
-        ("issuer: a".to_owned(), "no list of issuers"),
+        ("issuer: a".to_owned(), "not a valid issuers file"),
         ("[{issuer: a}]".to_owned(), "audiences"),
         (one("namespaces: []"), "omit the field"),
         (
@@ -117,25 +117,72 @@ fn no_issuer_has_the_name_of_the_clusters_own_tokens() {
 }
 
 #[test]
-fn a_field_without_a_value_grants_nothing() {
-    let with = |field: &str| {
+fn rules_without_a_value_admit_nobody() {
+    for field in ["rules:", "rules: null", "rules: []", "rules:\n  # - match:"] {
         let text = format!("- issuer: https://a\n  audiences: [b]\n  {field}\n");
-        read(&text).unwrap().remove(0)
-    };
-    for field in [
-        "claims:",
-        "subjects:",
-        "claims: null",
-        "claims:\n    groups:",
-    ] {
-        let issuer = with(field);
-        assert!(issuer.maps_rights(), "{field}");
-        assert_eq!(issuer.mappings().count(), 0, "{field}");
+        assert_eq!(read(&text).unwrap()[0].rules, Some(Vec::new()), "{field}");
     }
-    let issuer = with("subjects: {a: {namespace: null, scopes: null}}");
-    let (_, _, rights) = issuer.mappings().next().unwrap();
-    assert_eq!(rights.namespace.as_deref(), Some(""));
-    assert_eq!(rights.scopes, Some(Vec::new()));
+}
+
+fn with(fields: &str) -> Result<Settings, String> {
+    let text = format!("[{{issuer: 'https://a', audiences: [b], {fields}}}]");
+    Ok(read(&text)?.remove(0))
+}
+
+#[test]
+fn rules_that_could_match_by_accident_are_rejected() {
+    for (rule, reason) in [
+        ("", "at least one claim"),
+        ("match: null", "at least one claim"),
+        ("match: {}", "at least one claim"),
+        ("match: {sub: a, ref: '*'}", "invalid pattern"),
+        ("match: {sub: '**'}", "invalid pattern"),
+        ("match: {sub: 'repo:*:main'}", "invalid pattern"),
+        ("match: {sub: ''}", "invalid pattern"),
+        ("match: {sub: null}", "invalid pattern"),
+        ("match: {sub: a, sub: b}", "duplicate"),
+        ("match: {sub: a}, prefx: b", "prefx"),
+    ] {
+        let error = with(&format!("rules: [{{namespace: a, {rule}}}]")).expect_err(rule);
+        assert!(error.contains(reason), "{rule}: {error}");
+    }
+}
+
+#[test]
+fn old_keys_show_how_to_write_rules() {
+    for field in ["subjects: {a: {namespace: b}}", "claims: null"] {
+        let error = with(field).unwrap_err();
+        assert!(error.contains("rules:\n    - match: {sub:"), "{error}");
+    }
+}
+
+#[test]
+fn only_additions_keep_existing_tokens_valid() {
+    let one = "{match: {sub: a}, namespace: a}";
+    let two = "{match: {sub: b}, namespace: b, keys: [b/]}";
+    let before = with(&format!("namespaces: [a], rules: [{one}]")).unwrap();
+    let mut after = with(&format!(
+        "namespaces: [b, a], raw_keys: true, rules: [{two}, {one}]"
+    ))
+    .unwrap();
+    assert!(!before.extends(&after));
+    after.audiences.push("second-client".to_owned());
+    assert!(after.extends(&before));
+
+    let without_rules = with("namespaces: [a, b], raw_keys: true").unwrap();
+    for (fields, extends) in [
+        ("namespaces: [a, b, c], raw_keys: true", true),
+        ("namespaces: [b, a], raw_keys: true", false),
+        ("namespaces: [a], raw_keys: true", false),
+        ("namespaces: [a, b]", false),
+        ("namespaces: [a, b], raw_keys: true, rules: []", false),
+    ] {
+        assert_eq!(
+            with(fields).unwrap().extends(&without_rules),
+            extends,
+            "{fields}"
+        );
+    }
 }
 
 #[test]

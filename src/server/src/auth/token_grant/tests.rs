@@ -2,7 +2,6 @@
 
 use std::time::SystemTime;
 
-use jwt::issuers::Withdrawal;
 use model::Rejection;
 
 use super::*;
@@ -18,8 +17,7 @@ fn issuer(namespaces: &[&str]) -> Settings {
         plain_jwt: false,
         raw_keys: true,
         cluster_admin: true,
-        subjects: None,
-        claims: None,
+        rules: None,
         namespaces: namespaces.iter().map(ToString::to_string).collect(),
     }
 }
@@ -30,7 +28,7 @@ fn token(scope: &str, coord: Option<&str>) -> AccessToken {
         subject: "billing".to_owned(),
         scopes: scope.split(' ').map(str::to_owned).collect(),
         key_scopes: coord.map(|coord| serde_json::from_str(coord).expect("key scopes")),
-        mapped: Vec::new(),
+        from_rules: None,
         expires_at: SystemTime::now() + Duration::from_secs(60),
         withdrawal: Withdrawal::default(),
     }
@@ -38,10 +36,6 @@ fn token(scope: &str, coord: Option<&str>) -> AccessToken {
 
 fn token_grant(scope: &str, coord: &str) -> TokenGrant {
     TokenGrant::new(token(scope, Some(coord)), &issuer(&[])).expect("a grant")
-}
-
-fn home(token_grant: &TokenGrant) -> Option<&str> {
-    token_grant.home.as_ref().map(Namespace::as_str)
 }
 
 fn may(token_grant: &TokenGrant, right: Right, key: &str) -> bool {
@@ -224,7 +218,7 @@ fn an_issuer_grants_rights_only_in_its_own_namespaces() {
     };
     let plain = of("locks:acquire", None, &[]);
     assert!(
-        plain.home == Some(Namespace::default())
+        plain.namespaces == [Namespace::default()]
             && may(&plain, Right::Participate, "/default/locks/a/1f")
     );
     let bounded = of("locks:acquire cluster:admin", None, &["pay", "shop"]);
@@ -244,19 +238,14 @@ fn an_issuer_grants_rights_only_in_its_own_namespaces() {
 }
 
 #[test]
-fn coord_never_chooses_the_namespace_of_a_path() {
+fn oidc_token_never_has_a_default_namespace() {
     let pay = Some(r#"[{"ns": "pay"}, {"ns": "pay", "prefix": "a"}]"#);
     let shop = Some(r#"[{"ns": "shop"}]"#);
     let both = Some(r#"[{"ns": "shop"}, {"ns": "pay"}]"#);
-    let homes = [
-        (&[][..], [Some("default"), None, None, None]),
-        (&["pay"], [Some("pay"); 4]),
-        (&["pay", "shop"], [None; 4]),
-    ];
-    for (listed, expected) in homes {
-        for (coord, expected) in [None, pay, shop, both].into_iter().zip(expected) {
+    for listed in [&[][..], &["pay"], &["pay", "shop"]] {
+        for coord in [None, pay, shop, both] {
             let grant = TokenGrant::new(token("kv:read", coord), &issuer(listed)).expect("a grant");
-            assert_eq!(home(&grant), expected, "{listed:?} {coord:?}");
+            assert_eq!(grant.home, None, "{listed:?} {coord:?}");
         }
     }
 }
@@ -290,7 +279,6 @@ fn a_raw_prefix_counts_only_if_the_issuer_has_raw_keys() {
             let grant = TokenGrant::new(token, &issuer).expect("a grant");
             assert_eq!(may(&grant, Right::Write, "/shop/kv/a"), raw_keys);
             assert!(!may(&grant, Right::Read, "/bank/kv/a"));
-            assert_eq!(home(&grant), namespaces.first().copied());
         }
     }
 }
@@ -318,7 +306,7 @@ fn a_dash_is_no_namespace() {
     let token = token("kv:read", Some(r#"[{"ns": "-", "prefix": "a"}]"#));
     assert_eq!(
         TokenGrant::new(token, &issuer(&[])).err(),
-        Some(Refusal::Claims)
+        Some(Refusal::Claim("coord".to_owned()))
     );
 }
 

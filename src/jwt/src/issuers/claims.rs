@@ -1,0 +1,96 @@
+//! Reads a verified token's claims one at a time, so that an error can name the claim at fault.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use serde::de::{Error as _, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+use serde_json::{Map, Value};
+
+use crate::issuers::refusal::Refusal;
+
+/// The claims that list scopes: `scope` from RFC 9068, and `scp` from Entra ID and Okta.
+pub(crate) const SCOPE_CLAIMS: [&str; 2] = ["scope", "scp"];
+
+/// A token's payload. Parsing fails if a claim appears twice (RFC 7519, section 4).
+#[derive(Debug)]
+pub(crate) struct Claims(Value);
+
+impl Claims {
+    pub(crate) fn required<'a, T: Deserialize<'a>>(&'a self, name: &str) -> Result<T, Refusal> {
+        self.optional(name)?
+            .ok_or_else(|| Refusal::Claim(name.to_owned()))
+    }
+
+    /// Treats `null` as invalid rather than absent, because leaving out `coord` allows more than an
+    /// empty list does.
+    pub(crate) fn optional<'a, T: Deserialize<'a>>(
+        &'a self,
+        name: &str,
+    ) -> Result<Option<T>, Refusal> {
+        let parsed = self.0.get(name).map(T::deserialize).transpose();
+        parsed.map_err(|_| Refusal::Claim(name.to_owned()))
+    }
+
+    /// Looks up a claim by name or by dotted path.
+    pub(crate) fn get(&self, path: &str) -> Option<&Value> {
+        nested(&self.0, path)
+    }
+
+    /// A claim's value, or each element of an array, as text. Only scopes are split at spaces, since
+    /// a group name can contain one.
+    pub(crate) fn values(&self, path: &str) -> Vec<Cow<'_, str>> {
+        match self.get(path) {
+            Some(Value::String(text)) if SCOPE_CLAIMS.contains(&path) => text
+                .split(' ')
+                .filter(|scope| !scope.is_empty())
+                .map(Cow::from)
+                .collect(),
+            Some(Value::Array(values)) => values.iter().filter_map(as_text).collect(),
+            value => value.and_then(as_text).into_iter().collect(),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Claims {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(ClaimsVisitor)
+    }
+}
+
+struct ClaimsVisitor;
+
+impl<'de> Visitor<'de> for ClaimsVisitor {
+    type Value = Claims;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a JSON object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Claims, A::Error> {
+        let mut claims = Map::new();
+        while let Some((name, value)) = entries.next_entry()? {
+            if claims.insert(name, value).is_some() {
+                return Err(A::Error::custom("duplicate claim"));
+            }
+        }
+        Ok(Claims(claims.into()))
+    }
+}
+
+/// Issuers disagree on whether to quote booleans and IDs, so a rule matches either form.
+fn as_text(value: &Value) -> Option<Cow<'_, str>> {
+    match value {
+        Value::String(text) => Some(text.into()),
+        Value::Bool(_) | Value::Number(_) => Some(value.to_string().into()),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
+    }
+}
+
+/// Tries each dot as a separator, because a name like `kubernetes.io` contains one itself.
+fn nested<'a>(claims: &'a Value, path: &str) -> Option<&'a Value> {
+    claims.get(path).or_else(|| {
+        path.match_indices('.')
+            .find_map(|(dot, _)| nested(claims.get(&path[..dot])?, &path[dot + 1..]))
+    })
+}

@@ -1,0 +1,159 @@
+//! Rules that grant permissions to tokens with certain claims.
+//!
+//! Some issuers, such as GitHub Actions, sign tokens for anyone and with any audience, so a rule may
+//! be the only thing that keeps strangers out. That's why every claim in a rule has to match, and
+//! why we reject anything that looks like a rule for everyone.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::TokenPermissions;
+use serde::{Deserialize, Deserializer};
+
+use crate::issuers::claims::Claims;
+use crate::issuers::refusal::Refusal;
+
+/// Maximum number of claim names in each part of a denial.
+const NAMED_CLAIMS_MAX: usize = 8;
+
+/// One entry in an issuer's `rules`.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(from = "RuleFields")]
+pub struct Rule {
+    /// Patterns by claim name. A pattern is an exact value, or a prefix followed by `*`.
+    patterns: BTreeMap<String, String>,
+    /// What a matching token may do.
+    pub permissions: TokenPermissions,
+}
+
+/// A rule as it's written in the file. Serde can't reject unknown fields in a flattened struct, and
+/// a misspelled `prefix` mustn't go unnoticed.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RuleFields {
+    r#match: Option<BTreeMap<String, Option<String>>>,
+    #[serde(default, deserialize_with = "null_as_empty")]
+    namespace: Option<String>,
+    #[serde(default, deserialize_with = "null_as_empty")]
+    scopes: Option<Vec<String>>,
+    #[serde(default, deserialize_with = "null_as_empty")]
+    prefix: Option<String>,
+    #[serde(default, deserialize_with = "null_as_empty")]
+    keys: Option<Vec<String>>,
+}
+
+impl From<RuleFields> for Rule {
+    fn from(fields: RuleFields) -> Self {
+        let patterns = fields.r#match.into_iter().flatten();
+        Self {
+            patterns: patterns
+                .map(|(name, pattern)| (name, pattern.unwrap_or_default()))
+                .collect(),
+            permissions: TokenPermissions {
+                namespace: fields.namespace,
+                prefix: fields.prefix,
+                keys: fields.keys,
+                scopes: fields.scopes,
+            },
+        }
+    }
+}
+
+impl Rule {
+    pub(crate) fn check_patterns(&self) -> Result<(), String> {
+        if self.patterns.is_empty() {
+            return Err(
+                "match must list at least one claim, as in match: {sub: billing}".to_owned(),
+            );
+        }
+        for (name, pattern) in &self.patterns {
+            let literal = pattern.strip_suffix('*').unwrap_or(pattern);
+            if literal.is_empty() || literal.contains('*') {
+                return Err(format!(
+                    "invalid pattern {pattern:?} for the claim {name}: use an exact value, or a \
+                     non-empty prefix followed by a single *"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// The names of the claims that keep this rule from applying.
+    fn unmatched<'a>(&'a self, claims: &'a Claims) -> impl Iterator<Item = &'a str> {
+        self.patterns
+            .iter()
+            .filter(|(name, pattern)| {
+                !claims
+                    .values(name)
+                    .iter()
+                    .any(|value| matches(pattern, value))
+            })
+            .map(|(name, _)| name.as_str())
+    }
+}
+
+/// The permissions from every rule that applies to a token. Fails if no rule does.
+pub(crate) fn apply(rules: &[Rule], claims: &Claims) -> Result<Vec<TokenPermissions>, Refusal> {
+    let granted: Vec<_> = rules
+        .iter()
+        .filter(|rule| rule.unmatched(claims).next().is_none())
+        .map(|rule| rule.permissions.clone())
+        .collect();
+    if granted.is_empty() {
+        return Err(Refusal::NoRule(explain_mismatch(rules, claims)));
+    }
+    Ok(granted)
+}
+
+fn matches(pattern: &str, value: &str) -> bool {
+    match pattern.strip_suffix('*') {
+        Some(prefix) => value.starts_with(prefix),
+        None => value == pattern,
+    }
+}
+
+/// Names the claims that kept a token out, without describing other tenants' rules.
+///
+/// We never quote a pattern, or say which of the token's values came close. A missing claim is named
+/// only if every rule needs it, or a rule matches the token in all other respects. Even then we skip
+/// paths like `resource_access.CLIENT.roles`, which can contain a tenant's name.
+fn explain_mismatch(rules: &[Rule], claims: &Claims) -> String {
+    let is_missing = |name: &str| claims.get(name).is_none();
+    let (mut checked, mut missing) = (BTreeSet::new(), BTreeSet::new());
+    for rule in rules {
+        let names = || rule.patterns.keys().map(String::as_str);
+        let is_near_miss = rule.unmatched(claims).all(is_missing) && !names().all(is_missing);
+        for name in names() {
+            let is_always_needed = || rules.iter().all(|rule| rule.patterns.contains_key(name));
+            if !is_missing(name) {
+                checked.insert(name);
+            } else if !name.contains('.')
+                && !missing.contains(name)
+                && (is_near_miss || is_always_needed())
+            {
+                missing.insert(name);
+            }
+        }
+    }
+    let list =
+        |names: BTreeSet<&str>| Vec::from_iter(names.into_iter().take(NAMED_CLAIMS_MAX)).join(", ");
+    match (missing.is_empty(), checked.is_empty()) {
+        (true, true) => "it has none of the claims that the rules check".to_owned(),
+        (true, false) => format!("checked claims: {}", list(checked)),
+        (false, true) => format!("missing claims: {}", list(missing)),
+        (false, false) => format!(
+            "missing claims: {}; checked claims: {}",
+            list(missing),
+            list(checked)
+        ),
+    }
+}
+
+/// Reads a field without a value as empty, because an absent field grants more. YAML has such a
+/// field after the deletion of its last entry.
+pub(super) fn null_as_empty<'de, D, T>(field: D) -> Result<Option<T>, D::Error>
+where
+    D: Deserializer<'de>,
+    T: Deserialize<'de> + Default,
+{
+    Ok(Some(Option::deserialize(field)?.unwrap_or_default()))
+}

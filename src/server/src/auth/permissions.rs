@@ -1,0 +1,103 @@
+//! Validates the permissions that an operator writes, whether for a service token or an issuer's
+//! rule. Anything that would grant more or less than it appears to is an error.
+
+use jwt::issuers::Settings;
+use model::TokenPermissions;
+use recipes::names::{Namespace, escape};
+
+use super::scope::{allows_everything, service_scopes};
+
+/// Every log entry proposed with a token repeats its escaped prefix for each kind of resource.
+const PREFIX_BYTES_MAX: usize = 200;
+
+/// Limits on raw key prefixes, which end up in log entries and in a service token's HTTP header.
+const KEYS_MAX: usize = 32;
+const KEYS_BYTES_MAX: usize = 1024;
+
+/// Validates `permissions`, and returns them with the scopes spelled out and sorted.
+///
+/// # Errors
+///
+/// Says which field is wrong and how to fix it. Show the text to the operator.
+pub fn check_permissions(permissions: &TokenPermissions) -> Result<TokenPermissions, String> {
+    let scopes = service_scopes(permissions.scopes.as_deref())?;
+    let keys = permissions.keys.as_deref().unwrap_or_default();
+    check_keys(keys, &scopes)?;
+    permissions.prefix.as_deref().map_or(Ok(()), check_prefix)?;
+    let is_root = permissions.is_cluster_wide() && allows_everything(&scopes);
+    if let Some(namespace) = &permissions.namespace {
+        Namespace::parse(namespace).map_err(|error| error.to_string())?;
+    } else if permissions.prefix.is_some() {
+        return Err("prefix limits the names in a namespace, so it needs a namespace".to_owned());
+    } else if keys.is_empty() && !is_root {
+        return Err("specify a namespace, or at least one prefix in keys".to_owned());
+    }
+    Ok(TokenPermissions {
+        scopes: Some(scopes),
+        ..permissions.clone()
+    })
+}
+
+/// Validates a rule's permissions, which must also stay within its issuer's limits.
+pub(super) fn check_rule(permissions: &TokenPermissions, issuer: &Settings) -> Result<(), String> {
+    let checked = check_permissions(permissions)?;
+    if checked.scopes.as_deref().is_some_and(allows_everything) && !issuer.cluster_admin {
+        return Err(
+            "the scope cluster:admin requires cluster_admin: true on the issuer".to_owned(),
+        );
+    }
+    if checked.keys.is_some_and(|keys| !keys.is_empty()) && !issuer.raw_keys {
+        return Err("keys requires raw_keys: true on the issuer".to_owned());
+    }
+    if issuer.namespaces.is_empty() {
+        return Ok(());
+    }
+    match &permissions.namespace {
+        Some(name) if !issuer.namespaces.contains(name) => {
+            Err(format!("{name:?} isn't one of the issuer's namespaces"))
+        }
+        None if permissions.is_cluster_wide() => {
+            Err("specify a namespace, since the issuer is limited to its namespaces".to_owned())
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+fn check_prefix(prefix: &str) -> Result<(), String> {
+    if !(1..=PREFIX_BYTES_MAX).contains(&escape(prefix).len()) || prefix.contains(char::is_control)
+    {
+        return Err(format!(
+            "prefix must be 1 to {PREFIX_BYTES_MAX} bytes with no control characters (each '/' and \
+             '%' counts as 3 bytes)"
+        ));
+    }
+    check_no_wildcard(prefix)
+}
+
+fn check_keys(keys: &[String], scopes: &[String]) -> Result<(), String> {
+    if keys.len() > KEYS_MAX || keys.iter().map(String::len).sum::<usize>() > KEYS_BYTES_MAX {
+        return Err(format!(
+            "keys can list at most {KEYS_MAX} prefixes, with {KEYS_BYTES_MAX} bytes in total"
+        ));
+    }
+    if keys
+        .iter()
+        .any(|prefix| prefix.is_empty() || prefix.contains(char::is_control))
+    {
+        return Err("a prefix in keys can't be empty or contain control characters".to_owned());
+    }
+    if !keys.is_empty() && scopes.iter().all(|scope| scope.starts_with("config:")) {
+        return Err("config scopes don't apply to keys; add kv:read or kv:write".to_owned());
+    }
+    keys.iter().try_for_each(|prefix| check_no_wildcard(prefix))
+}
+
+/// A rule's `match` uses a trailing `*`, so people will write one here too.
+fn check_no_wildcard(prefix: &str) -> Result<(), String> {
+    if prefix.ends_with('*') {
+        return Err(format!(
+            "{prefix:?} is already treated as a prefix, so leave out the *"
+        ));
+    }
+    Ok(())
+}
