@@ -363,6 +363,21 @@ impl AccessControl<'_> {
         self.permit_renewal_by(&self.current(), identity, lease)
     }
 
+    /// If `identity` owns a lease, returns the first attached key that its permissions don't cover.
+    /// An access token is judged by its own permissions even while authentication is off.
+    #[must_use]
+    pub fn key_out_of_reach(self, identity: &Identity, lease: LeaseId) -> Option<Bytes> {
+        let auth = self.current();
+        let rights = match &identity.grant {
+            Some(grant) => grant.rights(),
+            None => auth.present_rights(identity).ok()?,
+        };
+        self.handle
+            .context()
+            .reader
+            .key_out_of_reach(lease, identity, rights)
+    }
+
     /// Whether a client could end a lease by its claim, with the users and roles that
     /// [`Self::current`] returned earlier. Unless the claim `is_new`, the client must own the
     /// lease: the owner can attach keys later that other clients may not delete. A client without a

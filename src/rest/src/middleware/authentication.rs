@@ -11,6 +11,7 @@ use jwt::issuers::Refusal;
 use model::Identity;
 use node::Unavailable;
 use recipes::names::SessionId;
+use serde::Deserialize;
 use server::{Callers, Credentials};
 
 use crate::operation::{Operation, Target, home_of, namespace_in};
@@ -18,11 +19,20 @@ use crate::problem::documents::RequiredScope;
 use crate::problem::{Kind, Problem};
 use crate::request::body::until_expiry;
 use crate::request::caller::is_anonymous;
+use crate::request::query;
 use crate::state::Rest;
 
 const FOREIGN_SESSION: &str = "the session belongs to another client; use the credentials that \
     opened it, or open a session of your own. A token with another name is another client. An \
     operator can break a claim with DELETE and ?force=true";
+
+const ANONYMOUS_SESSION: &str = "the session was opened without credentials, so it has no owner; \
+    open a new one with your credentials";
+
+#[derive(Deserialize)]
+struct SessionParam {
+    session: String,
+}
 
 /// Verifies the access token of a request, if it has one, and adds the result to the request.
 /// Completes responses of kind [`Kind::PermissionDenied`] with the missing permission.
@@ -91,8 +101,10 @@ where
             // On the heap, so that the future of each request stays small.
             None => Box::pin(credentials.identify(rest.handle())).await.ok(),
         };
-        if caller.is_some_and(|caller| lacks_only_ownership(rest, &caller, &required, session)) {
-            return Problem::denied_because(FOREIGN_SESSION).into_response();
+        if let Some(reason) =
+            caller.and_then(|caller| session_obstacle(rest, &caller, &required, session))
+        {
+            return Problem::denied_because(reason).into_response();
         }
     }
     let Some(token_grant) = token_grant else {
@@ -107,15 +119,23 @@ where
         );
         return Problem::new(Kind::PermissionDenied, detail).into_response();
     };
+    if target.is_some_and(Target::is_in_namespace)
+        && let Some(namespace) = namespace_in(&uri, token_grant.home.clone())
+        && !token_grant.namespaces.contains(&namespace)
+    {
+        return required.namespace_refusal(&namespace, &token_grant.namespaces);
+    }
     match (&token_grant.identity.grant, target) {
-        (Some(grant), Some(Target::Resource(_))) => required.resource_refusal(grant.rights()),
         (Some(grant), Some(Target::Keys)) => required.key_refusal(grant.rights(), callers),
         _ => required.into_response(),
     }
 }
 
-/// The session in the path, if the request uses it as its own. The id of a claim begins with it.
+/// The session in the URL, if the request uses it as its own. The id of a claim begins with it.
 fn used_session(operation: &Operation, uri: &Uri) -> Option<SessionId> {
+    if operation.facts.target == Target::Keys {
+        return SessionId::parse(&query::peek::<SessionParam>(uri)?.session).ok();
+    }
     if operation.facts_for(uri).scope_verb != Some("acquire") {
         return None;
     }
@@ -125,22 +145,31 @@ fn used_session(operation: &Operation, uri: &Uri) -> Option<SessionId> {
     })
 }
 
-/// Whether the caller has the `required` rights, but the session is another client's. A caller
-/// without these rights must not learn that the session exists.
-fn lacks_only_ownership(
+/// Explains a denial that's caused by the session, when the caller has the `required` permissions.
+/// A caller without them mustn't learn that the session exists.
+fn session_obstacle(
     rest: &Rest,
     caller: &Identity,
     required: &RequiredScope,
     session: SessionId,
-) -> bool {
-    let lease = rest.handle().leases().info(session.lease());
-    lease.is_some_and(|lease| !caller.owns(&lease.owner))
-        && rest
-            .handle()
-            .auth()
-            .current()
-            .present_rights(caller)
-            .is_ok_and(|rights| required.allows_own_session(rights))
+) -> Option<String> {
+    let auth = rest.handle().auth();
+    if !required.allows_own_session(auth.current().present_rights(caller).ok()?) {
+        return None;
+    }
+    let owner = rest.handle().leases().info(session.lease())?.owner;
+    if owner.is_empty() {
+        return Some(ANONYMOUS_SESSION.to_owned());
+    }
+    if !caller.owns(&owner) {
+        return Some(FOREIGN_SESSION.to_owned());
+    }
+    let key = auth.key_out_of_reach(caller, session.lease())?;
+    Some(format!(
+        "the key {:?} is attached to the session, but these credentials can't write it; use \
+         credentials that cover it (for a service token, see \"quorate token create --keys\")",
+        String::from_utf8_lossy(&key)
+    ))
 }
 
 /// The response to an invalid token, with its reason (RFC 6750). A token that only this member

@@ -1,8 +1,6 @@
 //! The missing permission in a refusal: the scope that the access token lacks, or the keys that a
 //! role of the user has to grant. Other code decides whether a request is allowed.
 
-use std::collections::BTreeSet;
-
 use axum::http::header::WWW_AUTHENTICATE;
 use axum::http::{HeaderValue, Uri};
 use axum::response::{IntoResponse, Response};
@@ -115,32 +113,27 @@ impl RequiredScope {
             && rights.may_participate(sessions.as_bytes()).is_ok()
     }
 
-    /// The refusal of a resource for an access token, which may have the scope in other namespaces.
-    pub(crate) fn resource_refusal(self, rights: &Rights) -> Response {
-        let right = match self.scope.rsplit(':').next() {
-            Some("read") => Right::Read,
-            Some("acquire") => Right::Participate,
-            _ => Right::Write,
-        };
-        let path = self.keys.splitn(3, '/').nth(2).unwrap_or_default();
-        let covers = |keys: &str| {
-            rights
-                .may_with_key(right, format!("{keys}/").as_bytes())
-                .is_ok()
-        };
-        let namespaces: BTreeSet<String> = rights
-            .granted(right)
-            .filter_map(namespace_of_range)
-            .filter(|name| covers(&format!("/{name}/{path}")))
+    /// The denial for an access token that has no permissions in the `requested` namespace. It
+    /// usually does have the scope, so naming only that would mislead.
+    pub(crate) fn namespace_refusal(
+        self,
+        requested: &Namespace,
+        granted: &[Namespace],
+    ) -> Response {
+        let names: Vec<_> = granted
+            .iter()
+            .take(PREFIXES_MAX)
+            .map(Namespace::as_str)
             .collect();
-        if namespaces.is_empty() || covers(&self.keys) {
-            return self.into_response();
-        }
-        let listed: Vec<_> = namespaces.into_iter().take(PREFIXES_MAX).collect();
+        let elsewhere = if names.is_empty() {
+            "or any other".to_owned()
+        } else {
+            format!("only in {}", names.join(", "))
+        };
         let detail = format!(
-            "{}; it has that scope only for the namespace {}",
+            "{}; it has no permissions in the namespace {}, {elsewhere}",
             self.needed(),
-            listed.join(" or ")
+            requested.as_str()
         );
         self.refusal(detail)
     }
@@ -212,11 +205,6 @@ impl RequiredScope {
         }
         response
     }
-}
-
-fn namespace_of_range(range: KeyRange) -> Option<String> {
-    let (KeyRange::Single(start) | KeyRange::From(start) | KeyRange::Span { start, .. }) = range;
-    Some(String::from_utf8_lossy(namespace_of(&start)?.0).into_owned())
 }
 
 /// The prefix of a range that a token's scope grants, unless recipes keep their records there.

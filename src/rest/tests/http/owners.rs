@@ -145,13 +145,7 @@ async fn a_refusal_names_the_foreign_session_or_the_wrong_namespace() {
         let problem = refusal(&other, method, &path, "belongs to another client").await;
         assert_eq!(problem["missing"], Value::Null);
     }
-    refusal(
-        &other,
-        Method::GET,
-        "/v1/ns/shop/locks/a",
-        "only for the namespace pay",
-    )
-    .await;
+    refusal(&other, Method::GET, "/v1/ns/shop/locks/a", "only in pay").await;
     let alice = log_in(&member, "alice").await;
     refusal(&alice, Method::GET, "/v1/locks/a", "went to \"default\"").await;
     member.stop().await;

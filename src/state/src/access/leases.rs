@@ -76,6 +76,29 @@ impl Caller<'_> {
         // without rights how large another client's lease is.
         meter.check()
     }
+
+    /// The first key that keeps the caller from renewing a lease that it owns.
+    pub(crate) fn key_out_of_reach(self, id: LeaseId, lease: &Lease) -> Option<Bytes> {
+        let Self { identity, rights } = self;
+        // The same subject can have tokens for other tenants, whose keys this one mustn't learn.
+        let may_know = *identity.lease_owner() == *lease.owner
+            || (identity.owns(&lease.owner)
+                && rights.may_with_any(Right::Read, &lease.keys).is_ok());
+        if !may_know {
+            return None;
+        }
+        let check = Check {
+            caller: self,
+            id,
+            lease,
+            meter: &Meter::unlimited(),
+        };
+        let beyond = rights.beyond(&OWN_KEYS, &lease.keys, |_| {});
+        beyond
+            .take(EXEMPT_KEYS_MAX + 1)
+            .find(|key| !check.is_notice(key))
+            .cloned()
+    }
 }
 
 impl Check<'_> {

@@ -435,6 +435,20 @@ impl Reader {
         Caller { identity, rights }.may(LeaseAction::Manage, id, leases, &Meter::unlimited())
     }
 
+    /// If `identity` owns a lease, returns the first attached key that `rights` don't cover. Such a
+    /// key makes [`Self::permit_renewal`] fail.
+    #[must_use]
+    pub fn key_out_of_reach(
+        &self,
+        id: LeaseId,
+        identity: &Identity,
+        rights: &Rights,
+    ) -> Option<Bytes> {
+        let shared = self.shared.load();
+        let leases = shared.leases.read();
+        Caller { identity, rights }.key_out_of_reach(id, leases.get(id)?)
+    }
+
     /// Whether another client owns a lease and chose its id. `identity` may mean an ended lease
     /// with this id, so it can neither renew nor use this one, whatever its rights. No lease is
     /// foreign to the cluster, or to an anonymous client.
