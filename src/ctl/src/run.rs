@@ -227,6 +227,7 @@ pub(crate) async fn dispatch(context: Context, command: Command) -> Result<(), E
         }) => snapshot::save(context, &file, consistency == "s", overwrite).await,
         Command::MoveLeader(words) => maintenance::move_leader(context, &words).await,
         Command::Downgrade(task) => maintenance::downgrade(context, &task).await,
+        Command::Auth(Auth::Check) => auth::check(context).await,
         Command::Auth(Auth::Enable) => auth::enable(context).await,
         Command::Auth(Auth::Disable) => auth::disable(context).await,
         Command::Auth(Auth::Status) => auth::status(context).await,

@@ -10,6 +10,7 @@
 //! Other crates do the rest: `recipes` and `state` execute commands, `coordination` waits and
 //! cancels, `server` owns the connections.
 
+mod auth_check;
 mod cluster;
 mod me;
 mod namespaces;
@@ -71,6 +72,7 @@ static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         kv::routes::table(),
         middleware::stream_ticket::table(),
         cluster::table(),
+        auth_check::table(),
         me::table(),
         namespaces::table(),
         tokens::table(),

@@ -171,3 +171,42 @@ async fn status_and_a_metric_show_an_invalid_file_of_issuers_until_it_is_correct
     )
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn auth_check_asks_the_member_that_knows_an_oidc_token() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let cluster = start(folder.path()).await;
+    let cli = |line: &str| {
+        let mut command = quorate(folder.path(), line);
+        command.env("QUORATE", &cluster.members[0].client_url);
+        command
+    };
+    block_in_place(|| cli("auth disable --user root:secret").succeeds());
+    let headers = format!(
+        "Authorization: Bearer {}\r\nContent-Type: application/json\r\n",
+        token()
+    );
+    let put = async |path: &str, body: &str| {
+        let url = &cluster.members[2].client_url;
+        let response = exchange(url, "PUT", path, &headers, body)
+            .await
+            .expect("a response");
+        assert!(response.contains("201 Created"), "{response}");
+    };
+    put("/v1/ns/pay/sessions/a1", r#"{"ttl":"10m"}"#).await;
+    block_in_place(|| cli("auth check").succeeds());
+
+    put("/v1/kv/services/a?session=a1", "1").await;
+    let output = block_in_place(|| cli("auth check").output()).expect("the CLI runs");
+    assert_eq!(output.status.code(), Some(1));
+    let expected = "a1: the token for login#billing doesn't cover services/a\n";
+    assert_eq!(String::from_utf8_lossy(&output.stdout), expected);
+
+    for line in ["lock job true", "elect job --listen", "config get a/b"] {
+        block_in_place(|| {
+            cli(line)
+                .env("QUORATE_TOKEN", token())
+                .fails_with("QUORATE_NAMESPACE")
+        });
+    }
+}

@@ -1,10 +1,18 @@
-//! Command `auth`: turns authentication on and off, and prints its status.
+//! Command `auth`: enables and disables authentication, and checks whether it's safe to enable.
 
+use std::collections::HashMap;
+
+use client::Method;
 use etcd_client::Error;
+use etcd_client::pb::MemberListRequest;
+use serde_json::Value;
 
 use crate::context::Context;
 use crate::exit::Exit;
+use crate::recipes::rest::{Document, call, get_from, plain};
 use crate::stdout::write;
+
+const CHECK_PATH: &str = "cluster/auth-check";
 
 pub(crate) async fn status(context: &Context) -> Result<(), Exit> {
     context
@@ -36,4 +44,82 @@ pub(crate) async fn enable(context: &Context) -> Result<(), Exit> {
 pub(crate) async fn disable(context: &Context) -> Result<(), Exit> {
     context.client.auth_disable().await?;
     write(b"Authentication Disabled\n")
+}
+
+/// Prints the sessions that enabling authentication would break, and fails if there are any.
+pub(crate) async fn check(context: &Context) -> Result<(), Exit> {
+    let mut json = call(context, Method::GET, CHECK_PATH, None).await?;
+    // Only the members that a client talks to know its OIDC token.
+    if sessions(&json).any(is_unchecked) {
+        let request = MemberListRequest { linearizable: true };
+        let members = context.client.member_list(request).await?.members;
+        for member in members.iter().filter(|member| !member.is_learner) {
+            match get_from(context, member, CHECK_PATH).await {
+                Ok(other) => json["sessions"] = merge(&json, &other),
+                Err(exit) => eprintln!(
+                    "warning: couldn't ask member {}: {}",
+                    member.name,
+                    exit.text.unwrap_or_default()
+                ),
+            }
+        }
+    }
+    let is_safe = sessions(&json).next().is_none();
+    context.out.show(&Document { json, lines })?;
+    is_safe.then_some(()).ok_or_else(|| Exit::failed(
+        "restart these clients with tokens that cover their keys before you enable authentication",
+    ))
+}
+
+fn sessions(check: &Value) -> impl Iterator<Item = &Value> {
+    check["sessions"].as_array().into_iter().flatten()
+}
+
+fn is_unchecked(session: &Value) -> bool {
+    session["key"].is_null()
+}
+
+/// Replaces each session that `check` couldn't judge with the `other` member's verdict.
+fn merge(check: &Value, other: &Value) -> Value {
+    let verdicts: HashMap<_, _> = sessions(other)
+        .map(|session| (&session["id"], session))
+        .collect();
+    let merged = sessions(check).filter_map(|session| {
+        if is_unchecked(session) {
+            verdicts.get(&session["id"]).copied()
+        } else {
+            Some(session)
+        }
+    });
+    merged.cloned().collect()
+}
+
+fn lines(check: &Value) -> String {
+    let line = |session: &Value| {
+        let id = plain(&session["id"]);
+        match (session["owner"].as_str(), session["key"].as_str()) {
+            (Some(owner), Some(key)) => {
+                format!("{id}: the token for {owner} doesn't cover {key}\n")
+            }
+            (Some(owner), None) => format!(
+                "{id}: the token for {owner} has expired, changed, or not been used lately\n"
+            ),
+            (None, key) => format!(
+                "{id}: opened without a token ({})\n",
+                key.unwrap_or_default()
+            ),
+        }
+    };
+    let mut text: String = sessions(check).map(line).collect();
+    if text.is_empty() {
+        text += "Every open session can be renewed with authentication enabled.\n";
+    }
+    if check["anonymous_leases"] != 0 {
+        text += &format!(
+            "etcd leases without a token: {}. Their clients will need credentials that can write \
+             their keys.\n",
+            check["anonymous_leases"]
+        );
+    }
+    text
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::{Quota, QuotaLimit, QuotaSet};
-use crate::recipes::rest::{Document, call, plain, send, summary};
+use crate::recipes::rest::{Document, call, get_from, plain, summary};
 use crate::show::Table;
 
 pub(crate) async fn run(context: &Context, task: &Quota) -> Result<(), Exit> {
@@ -88,30 +88,14 @@ async fn with_all_members(context: &Context, mut namespace: Value) -> Result<Val
         if responder == member.name {
             return json!({"name": member.name, "limits": limits});
         }
-        match limits_at(context, member, &name).await {
-            Ok(limits) => json!({"name": member.name, "limits": limits}),
+        match get_from(context, member, &format!("namespaces/{name}")).await {
+            Ok(usage) => json!({"name": member.name, "limits": usage["limits"]}),
             Err(exit) => json!({"name": member.name, "error": exit.text}),
         }
     };
     let reports = join_all(members.iter().map(report)).await;
     namespace["members"] = reports.into();
     Ok(namespace)
-}
-
-/// Reads the usage of a namespace at the client URL that a member advertises.
-async fn limits_at(context: &Context, member: &Member, namespace: &str) -> Result<Value, Exit> {
-    let is_https = |url: &String| url.starts_with("https://");
-    // Credentials that the user sends over TLS must not go to another member in clear text.
-    let needs_tls = context.config.tls.is_some() || context.config.endpoints.iter().any(is_https);
-    let mut urls = member.client_ur_ls.iter();
-    let Some(url) = urls.find(|url| is_https(url) || !needs_tls) else {
-        return Err(Exit::failed("it advertises no usable client URL"));
-    };
-    let path = format!("namespaces/{namespace}");
-    let response = send(context.sdk_at(url)?.request(Method::GET, &path))
-        .await
-        .map_err(|exit| Exit::failed(format!("{url}: {}", exit.text.unwrap_or_default())))?;
-    Ok(response["limits"].clone())
 }
 
 fn lines(namespace: &Value) -> String {

@@ -11,6 +11,9 @@ use crate::size::byte_size;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Auth {
+    /// Lists the sessions that would be lost if you enabled authentication now, and exits with 1 if
+    /// there are any
+    Check,
     /// Turns authentication on
     Enable,
     /// Turns authentication off

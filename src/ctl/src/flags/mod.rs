@@ -312,7 +312,9 @@ pub(crate) enum Command {
 #[must_use]
 pub fn commands(name: &str) -> clap::Command {
     if name == ETCDCTL {
-        return Ctl::command();
+        return Ctl::command().mut_subcommand("auth", |auth| {
+            auth.mut_subcommand("check", |check| check.hide(true))
+        });
     }
     let own_format = |flag: Arg| {
         flag.visible_short_alias('o')

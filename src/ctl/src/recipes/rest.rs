@@ -5,6 +5,7 @@ use std::slice::from_ref;
 use std::time::Duration;
 
 use client::{Method, RawRequest};
+use etcd_client::pb::Member;
 use percent_encoding::{NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde_json::{Map, Value};
 
@@ -236,6 +237,24 @@ pub(crate) async fn explain_empty(context: &Context) {
             namespace.name()
         );
     }
+}
+
+/// Reads `path` from one particular member, at the client URL that it advertises.
+pub(crate) async fn get_from(
+    context: &Context,
+    member: &Member,
+    path: &str,
+) -> Result<Value, Exit> {
+    let is_https = |url: &String| url.starts_with("https://");
+    // Credentials that the user sends over TLS must not go to another member in clear text.
+    let needs_tls = context.config.tls.is_some() || context.config.endpoints.iter().any(is_https);
+    let mut urls = member.client_ur_ls.iter();
+    let Some(url) = urls.find(|url| is_https(url) || !needs_tls) else {
+        return Err(Exit::failed("it advertises no usable client URL"));
+    };
+    send(context.sdk_at(url)?.request(Method::GET, path))
+        .await
+        .map_err(|exit| Exit::failed(format!("{url}: {}", exit.text.unwrap_or_default())))
 }
 
 /// Makes a request for a path in the namespace.

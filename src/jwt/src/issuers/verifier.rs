@@ -162,6 +162,15 @@ impl<T> Issuers<T> {
         self.0.cached(&Sha256::digest(token).into())
     }
 
+    /// Every token in the cache, including any that have expired since they were verified.
+    #[must_use]
+    pub fn all_cached(&self) -> Vec<Arc<T>> {
+        let all = self.0.cached.lock();
+        all.values()
+            .map(|cached| Arc::clone(&cached.made))
+            .collect()
+    }
+
     /// Returns the converted token. Returns `None` if the token names none of the issuers, so that
     /// another check may apply.
     ///

@@ -8,7 +8,7 @@ use testkit::Poller;
 
 use crate::operations::text_of;
 use crate::service_tokens::{Service, billing, external};
-use crate::support::{Issuer, RestMember, log_in, options, secured, until_written};
+use crate::support::{ISSUER, Issuer, RestMember, log_in, options, secured, until_written};
 
 const CLAIM: &str = "locks/l/claims/a1.0123456789abcdef";
 const RIVAL: &str = r#"POST locks/l/claims {"ttl":"5m"}"#;
@@ -222,7 +222,8 @@ async fn a_session_that_was_opened_without_a_token_stays_ownerless() {
     service.succeeds(KEEPALIVE).await;
 
     switch(&member, AuthCommand::Enable).await;
-    service.send(KEEPALIVE).await.expect(403);
+    let denied = service.send(KEEPALIVE).await.expect(403);
+    assert!(text_of(&denied["detail"]).contains("opened without credentials"));
     let writer = external(&member, log_in(&member, "svc").await);
     writer.succeeds(KEEPALIVE).await;
     assert!(writer.send("GET sessions/a1").await.expect(200)["owner"].is_null());
@@ -236,5 +237,80 @@ async fn another_subject_cannot_renew_a_chosen_id_while_authentication_is_off() 
     let other = json!({"name": "shipping", "namespace": "pay"});
     let other = anonymous.create(other).await;
     other.send("POST sessions/a1/keepalive").await.expect(403);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn check_lists_exactly_the_sessions_that_the_switch_breaks() {
+    let issuer = Issuer::limited_to("pay");
+    let (member, anonymous) = start(&issuer).await;
+    let with_keys = json!({"name": "billing", "namespace": "pay", "keys": ["services/"]});
+    let covered = anonymous.create(with_keys).await;
+    let narrow = anonymous.create(billing()).await;
+    let oidc = external(&member, issuer.token("web", "locks:acquire kv:write"));
+    let revoked = anonymous.create(json!({"name": "gone"})).await;
+    let namesake = anonymous.create(json!({"name": "billing"})).await;
+    let sessions = [
+        ("a1", &covered, "services/a1", 200),
+        ("a2", &oidc, "%2Fpay/kv/a2", 200),
+        ("b1", &narrow, "services/b1", 403),
+        ("b2", &oidc, "services/b2", 403),
+        ("c1", &anonymous, "services/c1", 401),
+        ("c2", &revoked, "services/c2", 401),
+    ];
+    for (id, client, key, _) in sessions {
+        client
+            .succeeds(&format!(r#"PUT ns/pay/sessions/{id} {{"ttl":"5m"}}"#))
+            .await;
+        client
+            .succeeds(&format!("PUT kv/{key}?session={id} 1"))
+            .await;
+    }
+    for client in [&anonymous, &revoked] {
+        client
+            .succeeds(&format!("PUT kv/expiring{}?ttl=5m 1", client.id))
+            .await;
+    }
+    anonymous
+        .succeeds(&format!("DELETE tokens/{}", revoked.id))
+        .await;
+    member
+        .client
+        .send_request(Method::POST, "/v3/lease/grant", &[], r#"{"TTL":300}"#)
+        .await
+        .expect(200);
+
+    let check = anonymous.send("GET cluster/auth-check").await.expect(200);
+    let expected = json!([
+        {"id": "b1", "owner": "quorate#billing", "key": "services/b1"},
+        {"id": "b2", "owner": format!("{ISSUER}#web"), "key": "services/b2"},
+        {"id": "c1", "key": "/pay/_sessions/c1"},
+        {"id": "c2", "owner": "quorate#gone"},
+    ]);
+    assert_eq!(check, json!({"sessions": expected, "anonymous_leases": 1}));
+
+    switch(&member, AuthCommand::Enable).await;
+    for (id, client, key, status) in sessions {
+        let renewed = client
+            .send(&format!("POST ns/pay/sessions/{id}/keepalive"))
+            .await;
+        let detail = text_of(&renewed.expect(status)["detail"]);
+        assert_eq!(detail.contains(key), status == 403, "{id}: {detail}");
+    }
+    let denied = narrow.send("PUT kv/%2Fpay/kv/b?session=b1 1").await;
+    assert!(text_of(&denied.expect(403)["detail"]).contains("services/b1"));
+    for path in ["sessions/b1", "ns/pay/sessions/b1"] {
+        let denied = namesake
+            .send(&format!("POST {path}/keepalive"))
+            .await
+            .json()
+            .to_string();
+        assert!(
+            denied.contains("detail")
+                && !denied.contains("services/")
+                && !denied.contains("_sessions/b1"),
+            "{denied}"
+        );
+    }
     member.stop().await;
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use jwt::issuers::{Issuers, Refusal, Settings, SettingsError};
 use jwt::service_token::is_service_token;
+use model::Identity;
 use node::{Handle, IssuerHealth};
 use parking_lot::RwLock;
 
@@ -85,6 +86,24 @@ impl AccessTokens {
     #[must_use]
     pub const fn has_external_issuers(&self) -> bool {
         self.external.is_some()
+    }
+
+    /// The identities of all unexpired service tokens, and of the unexpired OIDC tokens that this
+    /// member has seen recently. It compiles every service token, so keep it off hot paths.
+    #[must_use]
+    pub fn known_identities(&self, handle: &Handle) -> Vec<Identity> {
+        let auth = handle.auth().current();
+        let own = auth.service_tokens().filter_map(|record| {
+            let (revision, _) = auth.service_token(record.id())?;
+            Some(TokenGrant::from_service(revision, record).ok()?.identity)
+        });
+        let external = self
+            .external
+            .iter()
+            .flat_map(|file| file.issuers.read().all_cached());
+        own.chain(external.map(|grant| grant.identity.clone()))
+            .filter(|identity| !handle.auth().has_expired(identity))
+            .collect()
     }
 
     /// The permissions of a token that this member knows. Verifies no signature, and does not wait.

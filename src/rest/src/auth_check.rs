@@ -1,0 +1,144 @@
+//! Finds the sessions that couldn't be renewed once authentication is enabled.
+//!
+//! A lease records its owner's name and a hash of its token's permissions, which is enough to find
+//! that token again and ask whether it covers the lease's keys.
+
+use std::collections::HashMap;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::Response;
+use model::{Identity, LeaseId};
+use node::Handle;
+use recipes::names::SessionId;
+use recipes::session::is_session_record;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::operation::Target;
+use crate::problem::Problem;
+use crate::request::caller::Caller;
+use crate::request::query::Query;
+use crate::request::reply::reply;
+use crate::routes::{Route, routes};
+use crate::state::Rest;
+
+/// The check visits every token and lease, so we schedule it like a response of this size.
+const COST_BYTES: usize = 16 << 20;
+
+pub(crate) fn table() -> Vec<Route> {
+    routes! {
+        Target::Cluster;
+        check: Admins, Read, Nothing, scope None, audit Read;
+    }
+}
+
+/// What would go wrong if you enabled authentication now.
+#[derive(Debug, Default, Serialize, ToSchema)]
+pub(crate) struct AuthCheck {
+    /// The sessions and etcd leases whose keepalives would fail, or that this member couldn't check.
+    sessions: Vec<SessionAtRisk>,
+    /// How many etcd leases were granted without a token. Their clients will need credentials that
+    /// can write all the attached keys.
+    #[schema(examples(0))]
+    anonymous_leases: usize,
+}
+
+/// A session or etcd lease that could be lost, along with its locks.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct SessionAtRisk {
+    /// The session or lease ID, in hexadecimal.
+    #[schema(examples("694d805f7877a227"))]
+    id: String,
+    /// The subject of the token that opened it. Absent if there was no token.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("quorate#billing"))]
+    owner: Option<String>,
+    /// An attached key that the client couldn't write. Absent if this member doesn't know the token:
+    /// it has expired or been revoked, or it's an OIDC token that only other members have seen.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("services/billing-1"))]
+    key: Option<String>,
+}
+
+/// Check sessions before enabling authentication. Lists the sessions, in all namespaces, that were
+/// opened without a token or have a key attached that their token doesn't cover.
+///
+/// A member only knows the OIDC tokens that were sent to it, so ask the other members about any
+/// session that has no `key`. `quorate auth check` does this for you.
+#[utoipa::path(
+    get,
+    path = "/cluster/auth-check",
+    operation_id = "checkAuthentication",
+    tag = "cluster",
+    responses(
+        (status = 200, description = "The sessions at risk", body = AuthCheck),
+        (status = 403, description = "`permission-denied`"),
+    )
+)]
+pub(crate) async fn check(
+    State(rest): State<Rest>,
+    caller: Caller,
+    _: Query<()>,
+) -> Result<Response, Problem> {
+    let handle = rest.handle();
+    handle
+        .confirm_reads()
+        .await
+        .map_err(Problem::from_read_error)?;
+    handle
+        .auth()
+        .permit_root(&caller)
+        .map_err(Problem::from_read_error)?;
+    let response = || {
+        let identities = rest.access_tokens.known_identities(handle).into_iter();
+        let tokens = identities
+            .map(|token| (token.lease_owner().into_owned(), token))
+            .collect();
+        let mut check = AuthCheck::default();
+        for id in handle.leases().list() {
+            check.add(handle, &tokens, id);
+        }
+        reply(StatusCode::OK, handle.revision(), [], &check)
+    };
+    Ok(rest.coordinator.render(&caller, COST_BYTES, response).await)
+}
+
+impl AuthCheck {
+    /// Checks one lease against `tokens`, which are indexed by the owner they give their leases.
+    fn add(&mut self, handle: &Handle, tokens: &HashMap<String, Identity>, id: LeaseId) {
+        let leases = handle.leases();
+        let Some(lease) = leases.info(id).filter(|_| !id.is_of_the_cluster()) else {
+            return;
+        };
+        let subject = Identity::owner_in(&lease.owner).strip_prefix('\0');
+        let key = if let Some(token) = tokens.get(&lease.owner) {
+            let Some(key) = handle.auth().key_out_of_reach(token, id) else {
+                return;
+            };
+            Some(key)
+        } else {
+            let record = leases
+                .keys(id)
+                .into_iter()
+                .find(|key| is_session_record(key, id));
+            match (subject, record) {
+                // Nobody renews a lease that only exists to expire one key.
+                (_, None) if lease.key.is_some() => return,
+                (Some(_), _) => None,
+                // A user can only own a lease that was granted while permissions were enforced.
+                (None, _) if !lease.owner.is_empty() => return,
+                (None, Some(record)) => Some(record),
+                (None, None) => {
+                    self.anonymous_leases += 1;
+                    return;
+                }
+            }
+        };
+        self.sessions.push(SessionAtRisk {
+            id: SessionId::from_lease(id).to_string(),
+            owner: subject.map(str::to_owned),
+            key: key.map(|key| String::from_utf8_lossy(&key).into_owned()),
+        });
+    }
+}
