@@ -14,6 +14,7 @@ mod binary_data;
 mod cluster;
 mod command_line;
 mod config_files;
+mod credentials;
 mod damaged_files;
 mod diagnostics;
 mod differential;

@@ -85,7 +85,8 @@ impl Builder {
         self
     }
 
-    /// Sets the namespace. Without one, the access token decides.
+    /// Sets the namespace. It's required with an OIDC token, and otherwise defaults to the service
+    /// token's namespace or `default`.
     pub fn namespace(mut self, namespace: &str) -> Self {
         self.0.namespace = Some(namespace.to_owned());
         self
@@ -99,10 +100,7 @@ impl Builder {
 
     /// Logs in as a user of the cluster, instead of with a token.
     pub fn user(mut self, name: &str, password: &str) -> Self {
-        self.0.user = Some(Credentials {
-            name: name.to_owned(),
-            password: password.to_owned(),
-        });
+        self.0.user = Some(Credentials::new(name, password));
         self
     }
 
@@ -165,10 +163,10 @@ impl Builder {
         if options.ttl < Duration::from_secs(1) {
             return Err(Error::invalid("the TTL is at least one second"));
         }
-        if options.token.as_ref().is_some_and(Token::is_empty) {
-            return Err(Error::invalid(
-                "the token is empty: check the option or QUORATE_TOKEN",
-            ));
+        if let Some(Err(reason)) = options.token.as_ref().map(Token::check) {
+            return Err(Error::invalid(format!(
+                "{reason}: check the option or QUORATE_TOKEN"
+            )));
         }
         Ok(Quorate {
             context: Arc::new(Context::new(options)?),

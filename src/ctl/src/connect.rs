@@ -59,12 +59,12 @@ pub(crate) fn refuse_clear_text(config: &Config) -> Result<(), Exit> {
 pub(crate) fn config(global: &Global, command: &Command) -> Result<Config, Exit> {
     let unhurried = matches!(command, Command::Snapshot(_));
     let default = Config::at(global.endpoints.iter().cloned());
-    if global.auth_jwt_token.as_deref() == Some("") {
-        return Err(Exit::bad_args(
-            "the token is empty; check --auth-jwt-token and its variables, such as QUORATE_TOKEN",
-        ));
-    }
     let token = global.auth_jwt_token.clone().map(Token::from);
+    if let Some(Err(reason)) = token.as_ref().map(Token::check) {
+        return Err(Exit::bad_args(format!(
+            "{reason}; check --auth-jwt-token and its variables, such as QUORATE_TOKEN"
+        )));
+    }
     if token.is_some() && global.user.is_some() {
         return Err(Exit::bad_args(
             "--auth-jwt-token and --user exclude each other",
@@ -115,8 +115,9 @@ pub(crate) fn with_token_file(mut config: Config, file: Option<&Path>) -> Result
         return Err(Exit::bad_args("--token-file and --user exclude each other"));
     }
     let read = move || {
+        // We leave out the path, in case someone passed the token itself by mistake.
         read_to_string(&file)
-            .map_err(|error| BoxError::from(format!("{}: {error}", file.display())))
+            .map_err(|error| BoxError::from(format!("can't read --token-file: {error}")))
     };
     config.token = Some(Token::new(move || ready(read())));
     Ok(config)
@@ -164,10 +165,7 @@ fn credentials(user: Option<&str>, password: Option<&str>) -> Result<Option<Cred
     if name.is_empty() {
         return Err(Exit::bad_args("user name is empty"));
     }
-    Ok(Some(Credentials {
-        name: name.to_owned(),
-        password,
-    }))
+    Ok(Some(Credentials::new(name, &password)))
 }
 
 /// Asks for a password on the terminal.

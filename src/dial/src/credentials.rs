@@ -28,6 +28,17 @@ type NewToken = Pin<Box<dyn Future<Output = Result<String, BoxError>> + Send>>;
 /// Error of a function that a client calls.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
+impl Credentials {
+    /// Drops any trailing newline from `password`, since files and Kubernetes Secrets often have one.
+    #[must_use]
+    pub fn new(name: &str, password: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            password: password.trim_end_matches(['\r', '\n']).to_owned(),
+        }
+    }
+}
+
 impl Token {
     /// Makes a source from a function. The client calls it before the first request, and again each
     /// time a member refuses the last token.
@@ -38,27 +49,38 @@ impl Token {
         Self(Source::Function(Arc::new(move || Box::pin(source()))))
     }
 
-    /// Whether the token is a fixed text that is empty or blank.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        matches!(&self.0, Source::Fixed(token) if token.trim().is_empty())
-    }
-
-    /// Gets a token from the source.
+    /// Validates a fixed token. A function's tokens are validated as they're fetched.
     ///
     /// # Errors
     ///
-    /// The source's function failed, or the token is empty. A request without a token could get
-    /// other rights, such as those of the client's certificate.
+    /// The token is empty or can't go in an HTTP header. The message never quotes it.
+    pub fn check(&self) -> Result<(), &'static str> {
+        match &self.0 {
+            Source::Fixed(token) => trimmed(token).map(drop),
+            Source::Function(_) => Ok(()),
+        }
+    }
+
+    /// Gets a token from the source, without the newline that a file or Secret may add.
+    ///
+    /// # Errors
+    ///
+    /// The source's function failed, or the token is empty or malformed. Don't go on without one,
+    /// since the request could then get the permissions of the client's certificate.
     pub async fn fetch(&self) -> Result<String, BoxError> {
         let token = match &self.0 {
             Source::Fixed(token) => token.clone(),
             Source::Function(function) => function().await?,
         };
-        if token.trim().is_empty() {
-            return Err("the token is empty".into());
-        }
-        Ok(token)
+        Ok(trimmed(&token)?.to_owned())
+    }
+}
+
+fn trimmed(token: &str) -> Result<&str, &'static str> {
+    match token.trim() {
+        "" => Err("the token is empty"),
+        token if token.bytes().all(|byte| matches!(byte, b' '..=b'~')) => Ok(token),
+        _ => Err("the token must be a single line of printable ASCII"),
     }
 }
 

@@ -282,7 +282,7 @@ impl Transport {
         headers.clone_from(&request.headers);
         headers.insert(HOST, route.endpoint.name.host.clone());
         if !token.is_empty() {
-            let bearer = HeaderValue::try_from(format!("Bearer {}", token.trim()));
+            let bearer = HeaderValue::try_from(format!("Bearer {token}"));
             headers.insert(AUTHORIZATION, bearer.map_err(Error::invalid)?);
         }
         let again = connection.is_reused.then(|| outgoing.clone());

@@ -72,10 +72,7 @@ fn credentials(user: &str) -> Result<Credentials> {
         Some((name, password)) => (name, password.to_owned()),
         None => (user, rpassword::prompt_password("Password: ")?),
     };
-    Ok(Credentials {
-        name: name.to_owned(),
-        password,
-    })
+    Ok(Credentials::new(name, &password))
 }
 
 /// A cluster whose members have all responded.

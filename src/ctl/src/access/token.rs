@@ -3,6 +3,7 @@
 use std::env;
 
 use client::Method;
+use model::ServiceTokenId;
 use serde_json::{Value, json};
 
 use crate::confirmation::ask_to_continue;
@@ -24,6 +25,10 @@ pub(crate) async fn run(context: &Context, task: &Token) -> Result<(), Exit> {
             context.out.show(&Document { json, lines })
         }
         Token::Revoke { id } => {
+            // Clap would quote the value in its error, and people do pass the token itself.
+            let id: ServiceTokenId = id
+                .parse()
+                .map_err(|_| Exit::bad_args("expected a token ID from `quorate token list`"))?;
             send_with_key(request(context, Method::DELETE, &format!("tokens/{id}"))?).await?;
             Ok(())
         }

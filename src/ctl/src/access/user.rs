@@ -67,7 +67,7 @@ async fn add(context: &Context, flags: &UserAdd) -> Result<Confirmation, Exit> {
     let (name, password) = if flags.no_password {
         (word, String::new())
     } else if !flags.new_user_password.is_empty() {
-        (word, flags.new_user_password.clone())
+        (word, non_empty(&flags.new_user_password)?)
     } else if let Some((name, password)) = word.split_once(':') {
         if name.is_empty() {
             return Err(Exit::bad_args("empty user name is not allowed"));
@@ -111,8 +111,9 @@ fn password(name: &str, interactive: bool) -> Result<String, Exit> {
     }
 }
 
-/// Refuses an empty password, because anybody could log in with it.
+/// Trims a trailing newline, as logging in does, and rejects an empty password.
 fn non_empty(password: &str) -> Result<String, Exit> {
+    let password = password.trim_end_matches(['\r', '\n']);
     if password.is_empty() {
         return Err(Exit::bad_args(
             "empty password: give one, or use `user add --no-password` for a user without one",

@@ -3,7 +3,6 @@
 use std::ffi::OsString;
 
 use clap::{ArgGroup, Args, Subcommand};
-use model::ServiceTokenId;
 
 use super::positional::{Positional, named};
 use crate::namespace::Namespace;
@@ -116,8 +115,7 @@ pub(crate) enum Token {
     /// Revokes a token at all members, and ends its streams
     Revoke {
         /// Id of the token, which "list" prints
-        #[arg(value_parser = token_id)]
-        id: ServiceTokenId,
+        id: String,
     },
 }
 
@@ -213,9 +211,4 @@ fn size_limit(text: &str) -> Result<QuotaLimit, &'static str> {
 
 fn namespace_name(text: &str) -> Result<String, String> {
     Namespace::parse(text).map(|_| text.to_owned())
-}
-
-fn token_id(text: &str) -> Result<ServiceTokenId, &'static str> {
-    text.parse()
-        .map_err(|_| "`quorate token list` prints the ids")
 }

@@ -1,0 +1,61 @@
+//! How the CLI creates, reads, and protects tokens and passwords.
+
+use std::fs;
+
+use testkit_process::{Outcome, Server, fresh, quorate};
+
+#[test]
+fn credentials_may_end_with_a_newline_and_never_appear_in_errors() {
+    let (folder, data) = fresh();
+    let password = folder.path().join("password");
+    fs::write(&password, "hunter2 \n").expect("a file");
+    let flag = format!("--initial-root-password-file={}", password.display());
+    let server = Server::start(&data, &[&flag, "--bcrypt-cost=4"]);
+    let cli = |line: &str, variables: &[(&str, &str)]| {
+        let mut command = quorate(folder.path(), line);
+        command
+            .env("QUORATE", &server.url)
+            .envs(variables.iter().copied());
+        command
+    };
+    let root = [
+        ("QUORATE_USER", "root"),
+        ("QUORATE_PASSWORD", "hunter2 \r\n"),
+    ];
+    let printed = cli("token create web", &root).succeeds();
+    let token = printed.strip_suffix('\n').expect("a line");
+    let corrupt = format!("{token}\nmore");
+    let mut mistakes = vec![
+        cli(&format!("token revoke {token}"), &root),
+        cli(&format!("lock --token-file {token} job true"), &[]),
+    ];
+    // One command uses gRPC and the other REST.
+    for line in ["put /default/kv/a 1", "session list"] {
+        cli(line, &[("QUORATE_USER", "root:hunter2 \n")]).succeeds();
+        cli(line, &[("QUORATE_TOKEN", &printed)]).succeeds();
+        mistakes.push(cli(line, &[("QUORATE_TOKEN", &corrupt)]));
+        mistakes.push(cli(line, &[("QUORATE_USER", "root:hunter2")]));
+    }
+    for mut command in mistakes {
+        let output = command.output().expect("the CLI runs");
+        assert!(!output.status.success(), "{command:?}");
+        let text = format!("{output:?}{}", server.output());
+        assert!(!text.contains(token) && !text.contains("hunter2"), "{text}");
+    }
+}
+
+#[test]
+fn keys_token_does_not_inherit_the_operators_namespace() {
+    let (folder, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let cli = |line: &str| {
+        quorate(folder.path(), line)
+            .env("QUORATE", &server.url)
+            .env("QUORATE_NAMESPACE", "pay")
+            .succeeds()
+    };
+    cli("token create billing --keys services/,/app/ --scope kv:read --expires never");
+    let listed = cli("token list");
+    let expected = "billing, no namespace, expires never, kv:read, keys services/ /app/\n";
+    assert!(listed.ends_with(expected), "{listed}");
+}
