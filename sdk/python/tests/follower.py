@@ -20,8 +20,7 @@ class Shop:
 signal.signal(signal.SIGTERM, lambda *_: sys.exit())
 
 with Quorate(name=os.environ["INSTANCE"]) as q:
-    labels = {"tier": os.environ["TIER"]}
-    settings = q.config("shop/prod", model=Shop, client_labels=labels)
+    settings = q.config("shop/prod", model=Shop)
     while True:
         time.sleep(1)
         jobs = 1000 // settings.current.pool_size

@@ -183,7 +183,6 @@ class AsyncQuorate(BaseClient):
         apply_timeout: float = 60,
         secrets: bool = False,
         cache: str | os.PathLike[str] | None = None,
-        client_labels: Mapping[str, str] | None = None,
     ) -> Settings[T]: ...
 
     @overload
@@ -196,7 +195,6 @@ class AsyncQuorate(BaseClient):
         apply_timeout: float = 60,
         secrets: bool = False,
         cache: str | os.PathLike[str] | None = None,
-        client_labels: Mapping[str, str] | None = None,
     ) -> Settings[Mapping[str, Any]]: ...
 
     async def config(
@@ -209,7 +207,6 @@ class AsyncQuorate(BaseClient):
         apply_timeout: float = 60,
         secrets: bool = False,
         cache: str | os.PathLike[str] | None = None,
-        client_labels: Mapping[str, str] | None = None,
     ) -> Settings[Any]:
         """Reads a configuration, and follows its releases until the client closes.
 
@@ -218,7 +215,7 @@ class AsyncQuorate(BaseClient):
         `Quorate.config` has the arguments and errors.
         """
         subscription = Subscription(
-            name, model, apply, health, apply_timeout, secrets, cache, client_labels
+            name, model, apply, health, apply_timeout, secrets, cache
         )
         return await _Follower(self._context, subscription).load_and_start()
 

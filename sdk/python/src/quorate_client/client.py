@@ -210,7 +210,6 @@ class Quorate(BaseClient):
         apply_timeout: float = 60,
         secrets: bool = False,
         cache: str | os.PathLike[str] | None = None,
-        client_labels: Mapping[str, str] | None = None,
     ) -> Settings[T]: ...
 
     @overload
@@ -223,7 +222,6 @@ class Quorate(BaseClient):
         apply_timeout: float = 60,
         secrets: bool = False,
         cache: str | os.PathLike[str] | None = None,
-        client_labels: Mapping[str, str] | None = None,
     ) -> Settings[Mapping[str, Any]]: ...
 
     def config(
@@ -236,7 +234,6 @@ class Quorate(BaseClient):
         apply_timeout: float = 60,
         secrets: bool = False,
         cache: str | os.PathLike[str] | None = None,
-        client_labels: Mapping[str, str] | None = None,
     ) -> Settings[Any]:
         """Reads a configuration, and follows its releases until the client closes.
 
@@ -268,14 +265,13 @@ class Quorate(BaseClient):
                 uses it if no member has a current or a newer release within 3 s, or
                 if the member's release is refused. With a token, the client needs an
                 explicit namespace.
-            client_labels: What the selectors of a rollout see of this client.
 
         Raises:
             ConfigError: A field is missing, has a wrong type, or is a hidden secret.
             Problem: With `config-not-found`, there is no release yet.
         """
         subscription = Subscription(
-            name, model, apply, health, apply_timeout, secrets, cache, client_labels
+            name, model, apply, health, apply_timeout, secrets, cache
         )
         return self._runtime.run(
             _Follower(self._context, subscription).load_and_start()
@@ -296,7 +292,9 @@ class Quorate(BaseClient):
             changes: New values by key. None deletes an item, and a `timedelta` is
                 stored as text such as `"45s"`.
             message: A description for people.
-            rollout: A plan, such as `{"steps": [{"percent": 10}, {"percent": 100}]}`.
+            rollout: Sends the release to the named canaries first and then to every
+                client, rolling it back if either stage fails. Takes the same fields as
+                the REST API, such as `{"canaries": ["shop-canary-*"], "bake": "5m"}`.
 
         Raises:
             Problem: For example `schema-violation` or `rollout-active`.

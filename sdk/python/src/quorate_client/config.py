@@ -171,16 +171,9 @@ class _Follower(Service):
 
     def _path_with_query(self, suffix: str = "") -> str:
         subscription = self._subscription
-        labels = subscription.client_labels or {}
-        pairs = ",".join(f"{name}:{value}" for name, value in labels.items())
         # Only the full view tells which of the revealed values are secrets.
         view = {"secrets": "reveal", "view": "full"} if subscription.secrets else {}
-        return with_query(
-            self._path + suffix,
-            client=self.channel.options.name,
-            client_labels=pairs or None,
-            **view,
-        )
+        return with_query(self._path + suffix, client=self.channel.options.name, **view)
 
     def _offer(self, release: Release) -> None:
         self._settings._is_stale = release.is_stale

@@ -5,7 +5,7 @@ that exceeds its timeout is reported, but not abandoned.
 """
 
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from copy import deepcopy
 from dataclasses import dataclass, replace
 from types import MappingProxyType
@@ -36,7 +36,6 @@ class Subscription:
     apply_timeout: float
     secrets: bool
     cache: str | os.PathLike[str] | None
-    client_labels: Mapping[str, str] | None
 
     def check(self, runtime: Runtime) -> None:
         for function in (self.apply, self.health):
@@ -66,9 +65,12 @@ class Applier(Service):
         swap: Callable[[Any, Release], None],
     ) -> None:
         super().__init__(context.channel, context.services, path)
-        labels = dict(subscription.client_labels or {})
-        traits = {"labels": labels, "has_health_check": bool(subscription.health)}
-        self.reporter = Reporter(context, path, traits, redacts=subscription.secrets)
+        self.reporter = Reporter(
+            context,
+            path,
+            has_health_check=bool(subscription.health),
+            redacts=subscription.secrets,
+        )
         self._subscription = subscription
         self._swap = swap
         cache = subscription.cache

@@ -1,6 +1,5 @@
 """Tells the server which release a client runs. Rollouts depend on these reports."""
 
-from collections.abc import Mapping
 from math import inf
 from typing import Any
 
@@ -32,7 +31,7 @@ class Reporter(Service):
     stops_last = True
 
     def __init__(
-        self, context: Context, path: str, traits: Mapping[str, Any], *, redacts: bool
+        self, context: Context, path: str, *, has_health_check: bool, redacts: bool
     ) -> None:
         super().__init__(context.channel, context.services, f"the report for {path}")
         self.name = self.channel.options.name
@@ -46,8 +45,7 @@ class Reporter(Service):
         self._is_forked = False
         self._context = context
         self._path = path
-        # The fields that each report has.
-        self._traits = traits
+        self._has_health_check = has_health_check
         self._redacts = redacts
         self._use = Use(context.sessions)
         # The last result that a member has stored or refused in the present session.
@@ -55,7 +53,12 @@ class Reporter(Service):
 
     def for_child(self) -> "Reporter":
         """The child of a fork takes a numbered name at once: its parent is alive."""
-        child = Reporter(self._context, self._path, self._traits, redacts=self._redacts)
+        child = Reporter(
+            self._context,
+            self._path,
+            has_health_check=self._has_health_check,
+            redacts=self._redacts,
+        )
         child.name += "~2"
         child.result = self.result
         child._is_forked = True
@@ -135,7 +138,11 @@ class Reporter(Service):
     async def _put(self, session: Session, name: str) -> bool:
         """Returns false if another session has the name."""
         result = self._unsent_failure or self.result
-        body = {"session": session.lease.id, **self._traits, **result}
+        body = {
+            "session": session.lease.id,
+            "has_health_check": self._has_health_check,
+            **result,
+        }
         request = Request("PUT", f"{self._path}/clients/{segment(name)}", body)
         try:
             await session.lease.send(request, self.channel.deadline())
