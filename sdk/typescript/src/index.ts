@@ -17,6 +17,7 @@ export type {
 export type {
     ConfigOptions,
     PublishOptions,
+    Rollout,
     Settings,
 } from "./recipes/config/config.js";
 export type { Counter } from "./recipes/counter.js";

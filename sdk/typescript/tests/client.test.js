@@ -144,6 +144,33 @@ test.each(["label", "cluster", "layers", "publishAt"])(
   },
 );
 
+test("publish sends every rollout option and rejects unknown ones", async () => {
+  const publish = (rollout) => q.publish("cart/prod", { size: 2 }, { rollout });
+  await q.publish("cart/prod", { size: 1 });
+  await expect(publish({ bake: "5m" })).rejects.toThrow("unknown option bake");
+  await expect(publish({})).rejects.toMatchObject({ code: "no-clients" });
+
+  const session = await q.request("POST", "sessions", { body: { ttl: "5m" } });
+  await q.request("PUT", "configs/cart/prod/clients/web-1", {
+    body: { session: session.json().id, version: 1, status: "applied" },
+  });
+  await publish({
+    canaries: ["web-*"],
+    bakeMs: 300_000,
+    timeoutMs: 90_000,
+    maxFailures: "5%",
+    allowRestarts: true,
+  });
+  const rollout = await q.request("GET", "configs/cart/prod/rollout");
+  expect(rollout.json()).toMatchObject({
+    canaries: ["web-*"],
+    bake: "300s",
+    timeout: "90s",
+    max_failures: "5%",
+    allow_restarts: true,
+  });
+});
+
 test("a group can be observed", async () => {
   const states = q.group("api").observe();
   expect((await states.next()).value).toEqual([]);

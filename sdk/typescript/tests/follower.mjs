@@ -7,7 +7,6 @@ process.once("SIGTERM", () => q.close());
 
 const settings = await q.config("shop/prod", {
   model: { poolSize: "integer" },
-  clientLabels: { tier: process.env.TIER },
 });
 setInterval(() => {
   const jobs = 1000n / BigInt(settings.current.poolSize);

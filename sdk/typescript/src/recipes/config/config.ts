@@ -10,6 +10,7 @@ import { ConfigError, Problem, Unavailable } from "../../base/errors.js";
 import type { CallOptions } from "../../base/options.js";
 import { segment, withQuery } from "../../base/paths.js";
 import { Backoff, SHORTEST_CALL_MS, within } from "../../base/time.js";
+import { formatDuration } from "../../base/values.js";
 import type { Context } from "../../transport/context.js";
 import { AttemptFailed, Request } from "../../transport/request.js";
 import { SILENCE_MS } from "../../transport/stream.js";
@@ -75,16 +76,37 @@ export interface ConfigOptions<M extends Model> extends CallOptions {
      * is refused. With a token, the client needs an explicit namespace.
      */
     cache?: string;
-    /** What the selectors of a rollout see of this client. */
-    clientLabels?: Record<string, string>;
 }
 
 /** Options of a release. */
 export interface PublishOptions extends CallOptions {
     /** A description for people. */
     message?: string;
-    /** A plan as in the REST API, such as `{ steps: [{ percent: 10 }] }`. */
-    rollout?: { steps: object[]; allow_restarts?: boolean };
+    /** Rolls the release out in stages instead of making it live immediately. */
+    rollout?: Rollout;
+}
+
+/**
+ * Sends a release to the named canaries first and then to every client, rolling it
+ * back if either stage fails.
+ */
+export interface Rollout {
+    /**
+     * Client names, or prefixes followed by `*`. Each must match a connected client.
+     * If there are none, the canary stage is skipped.
+     */
+    canaries?: readonly string[];
+    /** How long clients must run the release in each stage. Defaults to a minute. */
+    bakeMs?: number;
+    /** A stage fails after this long plus twice `bakeMs`. Defaults to 10 minutes. */
+    timeoutMs?: number;
+    /** How many clients may fail, such as `2` or `"5%"`. Defaults to 0. */
+    maxFailures?: number | string;
+    /**
+     * Lets a stage pass even if its clients are replaced during the bake. This suits
+     * short-lived workers, but it also hides restarts caused by the release.
+     */
+    allowRestarts?: boolean;
 }
 
 /** The event `absent` has no version and no values. */
@@ -99,7 +121,6 @@ const CONFIG_OPTIONS = [
     "applyTimeoutMs",
     "secrets",
     "cache",
-    "clientLabels",
     "signal",
 ] as const;
 
@@ -126,14 +147,14 @@ export class Follower<M extends Model> extends Service {
     ) {
         super(core.context, pathOf(name));
         checkOptionNames(options, CONFIG_OPTIONS);
-        const { cache, clientLabels, secrets, health } = options;
+        const { cache, secrets, health } = options;
         const { applyTimeoutMs = APPLY_TIMEOUT_MS } = options;
         checkDurations({ applyTimeoutMs });
         if (health !== undefined) checkHandler(health);
         this.#reporter = new Reporter(
             core.sessions,
             this.path,
-            { labels: clientLabels, has_health_check: Boolean(health) },
+            Boolean(health),
             secrets,
         );
         if (cache) this.#cache = new Cache(core.context, cache, this.path);
@@ -281,13 +302,10 @@ export class Follower<M extends Model> extends Service {
     }
 
     #requestPath(suffix: string): string {
-        const labels = Object.entries(this.options.clientLabels ?? {});
         return withQuery(this.path + suffix, {
             // Only the full view tells which of the revealed values are secrets.
             ...(this.options.secrets && { secrets: "reveal", view: "full" }),
             client: this.context.options.name,
-            client_labels:
-                labels.map((pair) => pair.join(":")).join(",") || undefined,
         });
     }
 
@@ -329,7 +347,11 @@ export async function publish(
     checkOptionNames(options, ["message", "rollout", "signal"]);
     const { message, rollout, signal } = options;
     const path = `${pathOf(name)}/releases`;
-    const body = { changes: { ...changes }, message, rollout };
+    const body = {
+        changes: { ...changes },
+        message,
+        rollout: rollout && encodeRollout(rollout),
+    };
     const release = await context.call<Release>(
         "POST",
         path,
@@ -337,6 +359,23 @@ export async function publish(
         { body },
     );
     return release.version;
+}
+
+function encodeRollout(rollout: Rollout): object {
+    checkOptionNames(rollout, [
+        "canaries",
+        "bakeMs",
+        "timeoutMs",
+        "maxFailures",
+        "allowRestarts",
+    ]);
+    return {
+        canaries: rollout.canaries,
+        bake: formatDuration(rollout.bakeMs),
+        timeout: formatDuration(rollout.timeoutMs),
+        max_failures: rollout.maxFailures,
+        allow_restarts: rollout.allowRestarts,
+    };
 }
 
 function pathOf(name: string): string {

@@ -43,8 +43,7 @@ export class Reporter extends Service {
     constructor(
         sessions: Sessions,
         readonly config: string,
-        /** The fields that each report has. */
-        private readonly traits: object,
+        private readonly hasHealthCheck: boolean,
         private readonly hasSecrets = false,
     ) {
         super(sessions.context, `${config}/clients`);
@@ -159,7 +158,11 @@ export class Reporter extends Service {
     async #put(session: Session, name: string): Promise<boolean> {
         const result = this.#unsentFailure ?? this.#result;
         const request = new Request("PUT", `${this.path}/${segment(name)}`, {
-            body: { session: session.id, ...this.traits, ...result },
+            body: {
+                session: session.id,
+                has_health_check: this.hasHealthCheck,
+                ...result,
+            },
         });
         try {
             await session.send(request, this.context.limit(this));
