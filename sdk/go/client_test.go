@@ -28,6 +28,15 @@ func must[T any](value T, err error) T {
 	return value
 }
 
+func waitUntil(t *testing.T, condition func() bool) {
+	t.Helper()
+	for start := time.Now(); !condition(); time.Sleep(10 * time.Millisecond) {
+		if time.Since(start) > 2*time.Minute {
+			t.Fatal("timed out waiting for the condition")
+		}
+	}
+}
+
 func wantError(t *testing.T, got, want error) {
 	t.Helper()
 	if !errors.Is(got, want) {
@@ -291,18 +300,45 @@ func TestPublishedDurationsRoundTrip(t *testing.T) {
 	}
 }
 
-func TestRolloutSelectsClientsByLabel(t *testing.T) {
+func TestRolloutReachesOnlyTheNamedCanary(t *testing.T) {
 	ctx := t.Context()
-	q := quoratetest.Start(t).Client()
-	canary := map[string]string{"tier": "canary"}
-	plan := quorate.RolloutPlan{Steps: []quorate.RolloutStep{{Selector: canary, MinAcks: 1, Bake: time.Hour}, {Percent: 100, MaxFailurePercent: 5, Timeout: time.Hour}}}
-	must(q.Publish(ctx, "shop/prod", map[string]any{"size": 1}))
-	must(q.Publish(ctx, "shop/prod", map[string]any{"size": 2}, quorate.Rollout(plan), quorate.ReleaseMessage("more")))
+	member := quoratetest.Start(t)
+	q := member.Client()
 	type shop struct{ Size int }
-	other := must(quorate.Config[shop](ctx, q, "shop/prod", nil)).Values()
-	selected := must(quorate.Config[shop](ctx, q, "shop/prod", nil, quorate.ClientLabels(canary))).Values()
-	if other.Size != 1 || selected.Size != 2 {
-		t.Errorf("the canary has %v, and the other client %v", selected, other)
+	subscribe := func(name string) quorate.Settings[shop] {
+		client := member.Client(quorate.WithName(name))
+		return must(quorate.Config[shop](ctx, client, "shop/prod", nil))
+	}
+	get := func(path string) string {
+		return string(must(q.Request(ctx, "GET", "configs/shop/prod/"+path, nil, nil)).Body)
+	}
+	publish := func(plan quorate.RolloutPlan) (int64, error) {
+		return q.Publish(ctx, "shop/prod", map[string]any{"size": 2}, quorate.Rollout(plan), quorate.ReleaseMessage("more"))
+	}
+	must(q.Publish(ctx, "shop/prod", map[string]any{"size": 1}))
+	var problem *quorate.Problem
+	if _, err := publish(quorate.RolloutPlan{}); !errors.As(err, &problem) || problem.Code != "no-clients" {
+		t.Fatalf("got %v, want no-clients", err)
+	}
+
+	canary := subscribe("web-1")
+	waitUntil(t, func() bool { return strings.Contains(get("clients"), "web-1") })
+	must(publish(quorate.RolloutPlan{
+		Canaries:          []string{"web-1"},
+		Bake:              time.Hour,
+		Timeout:           time.Minute,
+		MaxFailurePercent: 5,
+		AllowRestarts:     true,
+	}))
+	waitUntil(t, func() bool { return canary.Values().Size == 2 })
+	if got := subscribe("web-10").Values().Size; got != 1 {
+		t.Errorf("web-10 has size %d, want 1", got)
+	}
+	rollout := get("rollout")
+	for _, want := range []string{`"bake":"3600s"`, `"timeout":"60s"`, `"max_failures":"5%"`, `"allow_restarts":true`} {
+		if !strings.Contains(rollout, want) {
+			t.Errorf("%s is missing from %s", want, rollout)
+		}
 	}
 }
 

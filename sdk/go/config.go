@@ -32,7 +32,6 @@ type Settings[T any] interface {
 type ConfigOption func(*configOptions)
 
 type configOptions struct {
-	clientLabels map[string]string
 	hasSecrets   bool
 	cacheFile    string
 	health       func(context.Context) error
@@ -48,11 +47,6 @@ func Secrets() ConfigOption { return func(o *configOptions) { o.hasSecrets = tru
 // the program refuses the member's release. A fault of the file is only logged. With a token, the
 // client needs an explicit namespace.
 func Cache(file string) ConfigOption { return func(o *configOptions) { o.cacheFile = file } }
-
-// ClientLabels describe this client, so that a step of a rollout can select it.
-func ClientLabels(labels map[string]string) ConfigOption {
-	return func(o *configOptions) { o.clientLabels = labels }
-}
 
 // Health sets a check of whether the service works with a release. The client reports the release
 // as applied only after check has returned nil. Without it, a rollout cannot see a service that hangs.

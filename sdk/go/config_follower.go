@@ -95,13 +95,6 @@ func (f *follower) replaceNewest(next release) {
 func (f *follower) target(suffix string) string {
 	query := url.Values{}
 	query.Set("client", f.client.options.name)
-	var labels []string
-	for label, value := range f.clientLabels {
-		labels = append(labels, label+":"+value)
-	}
-	if labels != nil {
-		query.Set("client_labels", strings.Join(labels, ","))
-	}
 	if f.hasSecrets {
 		query.Set("secrets", "reveal")
 		query.Set("view", "full") // It tells the cache which items are secret.

@@ -16,50 +16,47 @@ type releaseRequest struct {
 	Rollout *RolloutPlan `json:"rollout,omitempty"`
 }
 
-// A RolloutPlan gives a release to more and more clients, while they apply it.
+// A RolloutPlan sends a release to the named canaries first and then to every client, rolling it
+// back if either stage fails. All fields are optional.
 type RolloutPlan struct {
-	Steps []RolloutStep `json:"steps"`
-	// AllowRestarts lets a step pass although its clients are replaced during the bake. Set it for
-	// workers that are recycled that often. A rollout then cannot see restarts that its release causes.
-	AllowRestarts bool `json:"allow_restarts,omitempty"`
+	// Canaries lists client names, or prefixes followed by "*". Each must match a connected client.
+	// If there are none, the canary stage is skipped.
+	Canaries []string
+	// Bake is how long clients must run the release in each stage. Zero means one minute.
+	Bake time.Duration
+	// Timeout limits each stage, which fails after Timeout plus twice Bake. Zero means 10 minutes.
+	Timeout time.Duration
+	// MaxFailures is how many clients may fail without causing a rollback.
+	MaxFailures int
+	// MaxFailurePercent, if nonzero, replaces MaxFailures with a percentage of the clients.
+	MaxFailurePercent int
+	// AllowRestarts lets a stage pass even if its clients are replaced during the bake. This suits
+	// short-lived workers, but it also hides restarts caused by the release.
+	AllowRestarts bool
 }
 
-// A RolloutStep adds a percentage of the clients, or those with certain [ClientLabels].
-type RolloutStep struct {
-	Percent           int               `json:"percent,omitempty"`
-	Selector          map[string]string `json:"selector,omitempty"`
-	MinAcks           int               `json:"min_acks,omitempty"` // 0 means nine in ten
-	MaxFailures       int               `json:"-"`
-	MaxFailurePercent int               `json:"-"` // replaces MaxFailures unless it is 0
-	Bake              time.Duration     `json:"-"` // how long MinAcks must hold; 0 means 60 s
-	Timeout           time.Duration     `json:"-"` // the step fails after this plus twice the Bake; 0 means 10 minutes
-}
-
-// MarshalJSON writes the form of the REST API.
-func (s RolloutStep) MarshalJSON() ([]byte, error) {
-	type fields RolloutStep
-	step := struct {
-		fields
-		MaxFailures any    `json:"max_failures"`
-		Bake        string `json:"bake,omitempty"`
-		Timeout     string `json:"timeout,omitempty"`
-	}{fields: fields(s), MaxFailures: s.MaxFailures}
-	if s.MaxFailurePercent != 0 {
-		step.MaxFailures = fmt.Sprintf("%d%%", s.MaxFailurePercent)
+// MarshalJSON encodes the plan for the REST API.
+func (p RolloutPlan) MarshalJSON() ([]byte, error) {
+	body := map[string]any{"max_failures": p.MaxFailures, "allow_restarts": p.AllowRestarts}
+	if len(p.Canaries) != 0 {
+		body["canaries"] = p.Canaries
 	}
-	if s.Bake != 0 {
-		step.Bake = formatDuration(s.Bake)
+	if p.Bake != 0 {
+		body["bake"] = formatDuration(p.Bake)
 	}
-	if s.Timeout != 0 {
-		step.Timeout = formatDuration(s.Timeout)
+	if p.Timeout != 0 {
+		body["timeout"] = formatDuration(p.Timeout)
 	}
-	return json.Marshal(step)
+	if p.MaxFailurePercent != 0 {
+		body["max_failures"] = fmt.Sprintf("%d%%", p.MaxFailurePercent)
+	}
+	return json.Marshal(body)
 }
 
 // ReleaseMessage describes the release for people.
 func ReleaseMessage(text string) PublishOption { return func(r *releaseRequest) { r.Message = text } }
 
-// Rollout publishes in steps, instead of to all clients at once.
+// Rollout rolls the release out in stages instead of making it live immediately.
 func Rollout(plan RolloutPlan) PublishOption { return func(r *releaseRequest) { r.Rollout = &plan } }
 
 // Publish releases the live configuration with these changes, and returns the new version. A nil

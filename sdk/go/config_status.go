@@ -173,9 +173,6 @@ func (r *statusReporter) send(ctx context.Context, s *session, name string, stat
 	body := maps.Clone(status.body)
 	body["session"] = s.id
 	body["has_health_check"] = r.options.health != nil
-	if r.options.clientLabels != nil {
-		body["labels"] = r.options.clientLabels
-	}
 	_, err := s.do(ctx, request{method: "PUT", path: r.path + "/clients/" + escape(name), body: body})
 	if err == nil {
 		r.listedName = name

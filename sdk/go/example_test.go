@@ -169,7 +169,7 @@ func ExampleConfig() {
 }
 
 func ExampleClient_Publish() {
-	plan := quorate.RolloutPlan{Steps: []quorate.RolloutStep{{Percent: 10, Bake: time.Minute}, {Percent: 100}}}
+	plan := quorate.RolloutPlan{Canaries: []string{"shop-canary-*"}, Bake: 5 * time.Minute}
 	_, err := q.Publish(ctx, "shop/prod", map[string]any{"pool.size": 50}, quorate.Rollout(plan))
 	if err != nil {
 		log.Fatal(err)

@@ -24,8 +24,7 @@ func main() {
 	}
 	defer q.Close()
 
-	labels := quorate.ClientLabels(map[string]string{"tier": os.Getenv("TIER")})
-	settings, err := quorate.Config[Shop](ctx, q, "shop/prod", nil, labels)
+	settings, err := quorate.Config[Shop](ctx, q, "shop/prod", nil)
 	if err != nil {
 		log.Fatal(err)
 	}
