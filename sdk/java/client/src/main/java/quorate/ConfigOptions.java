@@ -2,7 +2,6 @@ package quorate;
 
 import java.nio.file.Path;
 import java.time.Duration;
-import java.util.Map;
 
 /**
  * How to follow a configuration. Start from {@link #DEFAULT}.
@@ -13,7 +12,6 @@ import java.util.Map;
  *     member has a current or newer release within 3 s of the start, or if the program refuses the
  *     member's release. Processes can share it. With a token, the client needs an explicit
  *     namespace. Default: null
- * @param clientLabels labels by which rollouts select this client. Default: none
  * @param health must pass before the client reports a release as applied. It runs in the background
  *     each second: until it passes, and then while the release is in a rollout. If it then fails or
  *     hangs for 10 s in all, the client reports a failure, and keeps the values. Each pass restores
@@ -23,37 +21,28 @@ import java.util.Map;
  *     waits for it. Default: 60 s
  */
 public record ConfigOptions(
-    boolean secrets,
-    Path cache,
-    Map<String, String> clientLabels,
-    HealthCheck health,
-    Duration applyTimeout) {
+    boolean secrets, Path cache, HealthCheck health, Duration applyTimeout) {
   /** The defaults. */
   public static final ConfigOptions DEFAULT =
-      new ConfigOptions(false, null, Map.of(), null, Duration.ofSeconds(60));
+      new ConfigOptions(false, null, null, Duration.ofSeconds(60));
 
   /** Returns a copy with another {@link #secrets()}. */
   public ConfigOptions withSecrets(boolean secrets) {
-    return new ConfigOptions(secrets, cache, clientLabels, health, applyTimeout);
+    return new ConfigOptions(secrets, cache, health, applyTimeout);
   }
 
   /** Returns a copy with another {@link #cache()}. */
   public ConfigOptions withCache(Path cache) {
-    return new ConfigOptions(secrets, cache, clientLabels, health, applyTimeout);
-  }
-
-  /** Returns a copy with another {@link #clientLabels()}. */
-  public ConfigOptions withClientLabels(Map<String, String> clientLabels) {
-    return new ConfigOptions(secrets, cache, clientLabels, health, applyTimeout);
+    return new ConfigOptions(secrets, cache, health, applyTimeout);
   }
 
   /** Returns a copy with another {@link #health()}. */
   public ConfigOptions withHealth(HealthCheck health) {
-    return new ConfigOptions(secrets, cache, clientLabels, health, applyTimeout);
+    return new ConfigOptions(secrets, cache, health, applyTimeout);
   }
 
   /** Returns a copy with another {@link #applyTimeout()}. */
   public ConfigOptions withApplyTimeout(Duration applyTimeout) {
-    return new ConfigOptions(secrets, cache, clientLabels, health, applyTimeout);
+    return new ConfigOptions(secrets, cache, health, applyTimeout);
   }
 }

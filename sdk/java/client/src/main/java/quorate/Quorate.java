@@ -224,14 +224,14 @@ public interface Quorate extends AutoCloseable {
    * Publishes the live release of a configuration with some changes.
    *
    * <pre>{@code
-   * var rollout = Rollout.of(Rollout.Step.ofPercent(10), Rollout.Step.ofPercent(100));
+   * var rollout = Rollout.DEFAULT.withCanaries("shop-canary-*").withBake(Duration.ofMinutes(5));
    * quorate.publish("shop/prod", Map.of("pool.size", 50), "larger pool", rollout);
    * }</pre>
    *
    * @param changes new values by item. A null value deletes the item, and a {@link Duration} is
    *     written as text, such as {@code 45s}
    * @param message a description for people
-   * @param rollout the steps, or null for all clients at once
+   * @param rollout how to roll the release out, or null to make it live immediately
    * @return the version of the new release
    * @throws ProblemException with a code such as {@code schema-violation} or {@code rollout-active}
    */

@@ -2,54 +2,59 @@ package quorate;
 
 import java.time.Duration;
 import java.util.List;
-import java.util.Map;
 
 /**
- * The steps in which a release reaches its clients. Without a step of 100 percent, an operator must
- * promote the release.
+ * Sends a release to the named canaries first and then to every client, rolling it back if either
+ * stage fails. Start from {@link #DEFAULT}.
  *
- * @param steps 1 to 64 steps
- * @param allowRestarts lets a step pass although most of its clients were replaced during the bake.
- *     Use it for workers that recycle. It hides a release that makes a probe restart them
+ * @param canaries client names, or prefixes followed by {@code *}. Each must match a connected
+ *     client. If there are none, the canary stage is skipped
+ * @param bake how long clients must run the release in each stage, or null for one minute
+ * @param timeout a stage fails after this long plus twice the bake. Null means 10 minutes
+ * @param maxFailures how many clients may fail without causing a rollback
+ * @param maxFailurePercent if not null, replaces {@code maxFailures} with a percentage of the
+ *     clients
+ * @param allowRestarts lets a stage pass even if its clients are replaced during the bake. This
+ *     suits short-lived workers, but it also hides restarts caused by the release
  */
-public record Rollout(List<Step> steps, boolean allowRestarts) {
-  /** Returns a rollout whose clients must run for the whole bake. */
-  public static Rollout of(Step... steps) {
-    return new Rollout(List.of(steps), false);
+public record Rollout(
+    List<String> canaries,
+    Duration bake,
+    Duration timeout,
+    int maxFailures,
+    Integer maxFailurePercent,
+    boolean allowRestarts) {
+  /** A rollout that has no canaries and rolls back on the first failure. */
+  public static final Rollout DEFAULT = new Rollout(List.of(), null, null, 0, null, false);
+
+  /** Returns a copy with the given {@link #canaries()}. */
+  public Rollout withCanaries(String... canaries) {
+    return new Rollout(
+        List.of(canaries), bake, timeout, maxFailures, maxFailurePercent, allowRestarts);
   }
 
-  /**
-   * A step, which adds clients to those of earlier steps.
-   *
-   * @param percent a share of the clients from 1 to 100, or null
-   * @param selector labels that a client must have, or null
-   * @param minAcks how many clients must have applied the release; null for nine in ten
-   * @param maxFailures how many clients may fail. One more rolls the release back
-   * @param maxFailurePercent replaces {@code maxFailures} unless it is null
-   * @param bake how long those clients must live before the next step; null for 30 s
-   * @param timeout the step fails after this time plus twice the bake; null for 10 minutes
-   */
-  public record Step(
-      Integer percent,
-      Map<String, String> selector,
-      Integer minAcks,
-      int maxFailures,
-      Integer maxFailurePercent,
-      Duration bake,
-      Duration timeout) {
-    /** Returns a step for a share of the clients. */
-    public static Step ofPercent(int percent) {
-      return new Step(percent, null, null, 0, null, null, null);
-    }
+  /** Returns a copy with the given {@link #bake()}. */
+  public Rollout withBake(Duration bake) {
+    return new Rollout(canaries, bake, timeout, maxFailures, maxFailurePercent, allowRestarts);
+  }
 
-    /** Returns a step for the clients that have all these labels. */
-    public static Step ofLabels(Map<String, String> selector) {
-      return new Step(null, selector, null, 0, null, null, null);
-    }
+  /** Returns a copy with the given {@link #timeout()}. */
+  public Rollout withTimeout(Duration timeout) {
+    return new Rollout(canaries, bake, timeout, maxFailures, maxFailurePercent, allowRestarts);
+  }
 
-    /** Returns a copy that waits so long before the next step. */
-    public Step withBake(Duration bake) {
-      return new Step(percent, selector, minAcks, maxFailures, maxFailurePercent, bake, timeout);
-    }
+  /** Returns a copy with the given {@link #maxFailures()}. */
+  public Rollout withMaxFailures(int maxFailures) {
+    return new Rollout(canaries, bake, timeout, maxFailures, null, allowRestarts);
+  }
+
+  /** Returns a copy with the given {@link #maxFailurePercent()}. */
+  public Rollout withMaxFailurePercent(int maxFailurePercent) {
+    return new Rollout(canaries, bake, timeout, maxFailures, maxFailurePercent, allowRestarts);
+  }
+
+  /** Returns a copy with the given {@link #allowRestarts()}. */
+  public Rollout withAllowRestarts(boolean allowRestarts) {
+    return new Rollout(canaries, bake, timeout, maxFailures, maxFailurePercent, allowRestarts);
   }
 }

@@ -2,7 +2,6 @@ package quorate.internal;
 
 import java.util.LinkedHashMap;
 import java.util.Map;
-import java.util.stream.Collectors;
 import quorate.ConfigOptions;
 import quorate.Rollout;
 
@@ -17,12 +16,7 @@ record Config(String path) {
   }
 
   Request read(String suffix, ConfigOptions options, String client) {
-    String labels =
-        options.clientLabels().entrySet().stream()
-            .map(label -> label.getKey() + ":" + label.getValue())
-            .collect(Collectors.joining(","));
-    Request request =
-        new Request("GET", path + suffix).query("client", client).query("client_labels", labels);
+    Request request = new Request("GET", path + suffix).query("client", client);
     // Only the full view says which of the values are secret.
     return options.secrets() ? request.query("secrets", "reveal").query("view", "full") : request;
   }
@@ -34,25 +28,18 @@ record Config(String path) {
   Request publish(Map<String, ?> changes, String message, Rollout rollout) {
     Json body = new Json().put("changes", new LinkedHashMap<>(changes)).put("message", message);
     if (rollout != null) {
-      body.put(
-          "rollout",
-          new Json()
-              .put("allow_restarts", rollout.allowRestarts())
-              .put("steps", rollout.steps().stream().map(Config::fieldsOf).toList()));
+      body.put("rollout", encode(rollout));
     }
     return new Request("POST", path + "/releases").body(body);
   }
 
-  private static Map<String, Object> fieldsOf(Rollout.Step step) {
+  private static Json encode(Rollout rollout) {
+    Integer percent = rollout.maxFailurePercent();
     return new Json()
-        .put("percent", step.percent())
-        .put("selector", step.selector())
-        .put("min_acks", step.minAcks())
-        .put(
-            "max_failures",
-            step.maxFailurePercent() == null ? step.maxFailures() : step.maxFailurePercent() + "%")
-        .put("timeout", Clock.format(step.timeout()))
-        .put("bake", Clock.format(step.bake()))
-        .toMap();
+        .put("canaries", rollout.canaries())
+        .put("bake", Clock.format(rollout.bake()))
+        .put("timeout", Clock.format(rollout.timeout()))
+        .put("max_failures", percent == null ? rollout.maxFailures() : percent + "%")
+        .put("allow_restarts", rollout.allowRestarts());
   }
 }

@@ -204,7 +204,6 @@ final class ConfigReports implements Runnable {
     Json body =
         new Json()
             .put("session", session.id)
-            .put("labels", options.clientLabels())
             .put("has_health_check", options.health() != null)
             .put("version", report.version)
             .put("status", report.status)

@@ -100,9 +100,14 @@ record DefaultQuorate(Core core) implements Quorate {
   @Override
   public Settings<Map<String, Object>> config(
       String name, Handler<Map<String, Object>> apply, ConfigOptions options) {
+    return untypedSettings(name, apply, options).start();
+  }
+
+  DefaultSettings<Map<String, Object>> untypedSettings(
+      String name, Handler<Map<String, Object>> apply, ConfigOptions options) {
     Function<Release, Map<String, Object>> binder =
         options.secrets() ? Release::valuesWithSecrets : Release::values;
-    return new DefaultSettings<>(core, Config.named(name), binder, apply, options).start();
+    return new DefaultSettings<>(core, Config.named(name), binder, apply, options);
   }
 
   @Override

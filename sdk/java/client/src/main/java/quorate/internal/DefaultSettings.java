@@ -68,7 +68,7 @@ final class DefaultSettings<T> implements Settings<T> {
     core.settings.add(this);
     core.background.execute(reports);
     try {
-      load();
+      load(core.options.name());
     } catch (RuntimeException e) {
       close();
       throw e;
@@ -77,6 +77,20 @@ final class DefaultSettings<T> implements Settings<T> {
     core.background.execute(
         () -> core.background.repeat(stop, reporter, applier::applyNewestAndWait));
     return this;
+  }
+
+  /**
+   * Returns the live release without subscribing or reporting. We leave out the client name so that
+   * the server never picks a release that's still rolling out.
+   */
+  T readOnce() {
+    try {
+      load(/* client= */ null);
+      return values();
+    } finally {
+      closing.fire();
+      stop.fire();
+    }
   }
 
   @Override
@@ -118,10 +132,10 @@ final class DefaultSettings<T> implements Settings<T> {
   }
 
   /** Applies the current release, or else the newest copy of a member or of the cache. */
-  private void load() {
+  private void load(String client) {
     Optional<Release> cached = cache.flatMap(ConfigCache::read);
     Release release;
-    try (var read = new HedgedRead(core, () -> request(""), stop)) {
+    try (var read = new HedgedRead(core, () -> configuration.read("", options, client), stop)) {
       Optional<Release> served = read.awaitCurrent();
       ConfigException cacheFailure = null;
       if (cached.isPresent() && isNewer(cached.get(), served)) {
@@ -175,14 +189,10 @@ final class DefaultSettings<T> implements Settings<T> {
     LOG.warn("{} starts from its cache: {}", configuration.path(), reason);
   }
 
-  private Request request(String suffix) {
-    return configuration.read(suffix, options, core.options.name());
-  }
-
   private void follow() {
     Call call = Call.until(stop);
     long retryAfterMs = 0;
-    Request request = request("/events").stream();
+    Request request = configuration.read("/events", options, core.options.name()).stream();
     request.detour = streamDetour;
     try {
       readStream(request, call);

@@ -2,7 +2,6 @@ package quorate.spring;
 
 import java.nio.file.Path;
 import java.util.List;
-import java.util.Map;
 import java.util.Objects;
 import org.springframework.boot.context.config.ConfigData;
 import org.springframework.boot.context.config.ConfigDataLoader;
@@ -19,7 +18,6 @@ import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.context.properties.bind.handler.IgnoreTopLevelConverterNotFoundBindHandler;
 import org.springframework.boot.context.properties.bind.handler.NoUnboundElementsBindHandler;
 import org.springframework.boot.context.properties.source.UnboundElementsSourceFilter;
-import org.springframework.core.env.MapPropertySource;
 import quorate.ConfigOptions;
 import quorate.ProblemException;
 import quorate.UnavailableException;
@@ -70,7 +68,7 @@ final class QuorateConfigData
   public ConfigData load(ConfigDataLoaderContext context, Source source) {
     QuorateImports imports = context.getBootstrapContext().getOrElse(QuorateImports.class, null);
     try {
-      var properties = imports == null ? readOnce(source) : imports.follow(source);
+      var properties = imports == null ? QuorateImport.readOnce(source) : imports.follow(source);
       // The profiles are active by now, so Spring would refuse a release that names some.
       return new ConfigData(List.of(properties), ConfigData.Option.IGNORE_PROFILES);
     } catch (UnavailableException | ProblemException e) {
@@ -78,13 +76,6 @@ final class QuorateConfigData
           !(e instanceof ProblemException problem) || problem.code().equals("config-not-found");
       throw isAbsent && source.isOptional ? new ConfigDataResourceNotFoundException(source, e) : e;
     }
-  }
-
-  /** Serves a context without a {@code SpringApplication}, whose end nobody would tell us. */
-  private static MapPropertySource readOnce(Source source) {
-    var imported = new QuorateImport(source, () -> {}, new Object());
-    imported.close();
-    return imported.propertySource();
   }
 
   /** A configuration to import. */
@@ -107,7 +98,6 @@ final class QuorateConfigData
       return ConfigOptions.DEFAULT
           .withSecrets(config.secrets())
           .withCache(folder == null ? null : folder.resolve(name + ".json"))
-          .withClientLabels(Objects.requireNonNullElse(config.clientLabels(), Map.of()))
           .withApplyTimeout(
               Objects.requireNonNullElse(
                   config.applyTimeout(), ConfigOptions.DEFAULT.applyTimeout()));

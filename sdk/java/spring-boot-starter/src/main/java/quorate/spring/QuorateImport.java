@@ -11,6 +11,7 @@ import org.springframework.core.env.MapPropertySource;
 import quorate.HealthCheck;
 import quorate.Quorate;
 import quorate.Settings;
+import quorate.internal.LiveRelease;
 import quorate.internal.RedactedException;
 
 /** One imported configuration. It has a client of its own, because it begins before any bean. */
@@ -46,6 +47,17 @@ final class QuorateImport {
     } catch (RuntimeException e) {
       client.close();
       throw e;
+    }
+  }
+
+  /**
+   * Reads the live release for a context that has no {@code SpringApplication}. We can't subscribe
+   * there, because nothing would tell us when to close the client.
+   */
+  static MapPropertySource readOnce(QuorateConfigData.Source source) {
+    try (Quorate client = source.properties.toBuilder().build()) {
+      var values = LiveRelease.read(client, source.name, source.options());
+      return new MapPropertySource(source.toString(), toProperties(values));
     }
   }
 
@@ -89,8 +101,7 @@ final class QuorateImport {
   }
 
   private void apply(Map<String, Object> values) {
-    Map<String, Object> properties = new LinkedHashMap<>();
-    values.forEach((key, value) -> flatten(key, value, properties));
+    Map<String, Object> properties = toProperties(values);
     synchronized (lock) {
       newest = properties;
       if (active == null) {
@@ -165,6 +176,12 @@ final class QuorateImport {
     keys.addAll(after.keySet());
     keys.removeIf(key -> Objects.equals(before.get(key), after.get(key)));
     return keys;
+  }
+
+  private static Map<String, Object> toProperties(Map<String, Object> values) {
+    Map<String, Object> properties = new LinkedHashMap<>();
+    values.forEach((key, value) -> flatten(key, value, properties));
+    return properties;
   }
 
   /** Gives the names and values that Spring's loader gives for the same YAML. */

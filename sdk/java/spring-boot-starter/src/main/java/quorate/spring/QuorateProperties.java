@@ -6,7 +6,6 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
-import java.util.Map;
 import java.util.Objects;
 import java.util.function.Consumer;
 import org.springframework.boot.context.properties.ConfigurationProperties;
@@ -54,14 +53,12 @@ public record QuorateProperties(
    *
    * @param secrets whether to import secrets
    * @param cacheDirectory a folder for the cache files
-   * @param clientLabels labels by which rollouts select this service
    * @param applyTimeout how long the start, or a refresh, may take until the service is ready
    * @param live keys or prefixes that the service follows, although they usually need a restart
    */
   public record Config(
       boolean secrets,
       Path cacheDirectory,
-      Map<String, String> clientLabels,
       Duration applyTimeout,
       @DefaultValue List<String> live) {}
 

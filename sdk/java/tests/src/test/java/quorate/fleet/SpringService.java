@@ -27,7 +27,6 @@ class SpringService {
         .properties(
             "spring.config.import=quorate:shop/prod",
             "quorate.name=${INSTANCE}",
-            "quorate.config.client-labels.tier=${TIER}",
             "quorate.config.apply-timeout=${APPLY_TIMEOUT}",
             "management.endpoint.health.group.readiness.include=readinessState,pool")
         .run(arguments);

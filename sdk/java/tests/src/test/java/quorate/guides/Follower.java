@@ -1,7 +1,5 @@
 package quorate.guides;
 
-import java.util.Map;
-import quorate.ConfigOptions;
 import quorate.Quorate;
 
 /** A service that follows its configuration. */
@@ -11,8 +9,7 @@ final class Follower {
   public static void main(String[] args) throws InterruptedException {
     Quorate quorate = Quorate.builder().name(System.getenv("INSTANCE")).build();
     Runtime.getRuntime().addShutdownHook(new Thread(quorate::close));
-    var options = ConfigOptions.DEFAULT.withClientLabels(Map.of("tier", System.getenv("TIER")));
-    var settings = quorate.config("shop/prod", Shop.class, shop -> {}, options);
+    var settings = quorate.config("shop/prod", Shop.class);
     try {
       while (true) {
         Thread.sleep(1000);

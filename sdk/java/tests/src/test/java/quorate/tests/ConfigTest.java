@@ -127,18 +127,26 @@ class ConfigTest extends MemberFixture {
 
   @Test
   void aCanaryRollsABadReleaseBack() throws Exception {
-    Map<String, String> canary = Map.of("canary", "yes");
     client.publish("shop/prod", Map.of("pool.size", 40));
-    var settings =
-        client.config(
-            "shop/prod", Pool.class, pool -> {}, ConfigOptions.DEFAULT.withClientLabels(canary));
+    String path = "configs/shop/prod/rollout";
     var rollout =
-        Rollout.of(
-            Rollout.Step.ofLabels(canary).withBake(LONG),
-            new Rollout.Step(100, null, null, 0, 5, null, LONG));
-    eventually(() -> read("configs/shop/prod/clients", "counts").toString().contains("applied"));
-    client.publish("shop/prod", Collections.singletonMap("pool.size", null), "no pool", rollout);
-    eventually(() -> read("configs/shop/prod/rollout", "state").toString().startsWith("rolled"));
-    assertEquals(new Pool(40), settings.values());
+        Rollout.DEFAULT
+            .withCanaries("web-*")
+            .withBake(Duration.ofHours(1))
+            .withTimeout(LONG)
+            .withMaxFailurePercent(5)
+            .withAllowRestarts(true);
+    try (var canary = newClient("web-1")) {
+      var settings = canary.config("shop/prod", Pool.class);
+      eventually(() -> read("configs/shop/prod/clients", "counts").toString().contains("applied"));
+      client.publish("shop/prod", Collections.singletonMap("pool.size", null), "no pool", rollout);
+      eventually(() -> read(path, "state").equals("rolled-back"));
+      assertEquals(new Pool(40), settings.values());
+    }
+    assertEquals(List.of("web-*"), read(path, "canaries"));
+    assertEquals("3600s", read(path, "bake"));
+    assertEquals("300s", read(path, "timeout"));
+    assertEquals("5%", read(path, "max_failures"));
+    assertEquals(true, read(path, "allow_restarts"));
   }
 }

@@ -23,6 +23,10 @@ abstract class MemberFixture {
     return MEMBER.builder().namespace(namespace).ttl(LONG).build();
   }
 
+  Quorate newClient(String name) {
+    return MEMBER.builder().namespace(namespace).ttl(LONG).name(name).build();
+  }
+
   Object read(String path, String field) {
     return client.request("GET", path, null).json().get(field);
   }

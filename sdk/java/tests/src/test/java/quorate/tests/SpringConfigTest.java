@@ -22,6 +22,7 @@ import org.springframework.beans.BeansException;
 import org.springframework.beans.factory.annotation.Value;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
+import org.springframework.boot.context.config.ConfigDataEnvironmentPostProcessor;
 import org.springframework.boot.context.properties.ConfigurationProperties;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
 import org.springframework.boot.health.contributor.Health;
@@ -32,6 +33,8 @@ import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.event.EventListener;
 import org.springframework.core.env.Environment;
+import org.springframework.core.env.MapPropertySource;
+import org.springframework.core.env.StandardEnvironment;
 import quorate.Rollout;
 import quorate.spring.ConfigChangeEvent;
 
@@ -127,11 +130,34 @@ class SpringConfigTest extends MemberFixture {
   @Test
   void aValueThatFailsTheStartRollsItsReleaseBack() throws Exception {
     client.publish(SHOP, Map.of("pool.size", 1));
-    var canary = new Rollout.Step(null, Map.of("tier", "canary"), 1, 0, null, null, LONG);
-    client.publish(SHOP, Map.of("pool.size", "ten"), "a typo", Rollout.of(canary));
-    var application = application().properties("quorate.config.client-labels.tier=canary");
+    startRollout(Map.of("pool.size", "ten"), Rollout.DEFAULT.withCanaries("web-*"));
+    var application = application().properties("quorate.name=web-1");
     assertThrows(BeansException.class, application::run);
     assertEquals(NO_NUMBER + "pool.size", awaitRollback());
+  }
+
+  @ParameterizedTest
+  @ValueSource(booleans = {true, false})
+  void oneShotImportGetsTheLiveReleaseDuringARollout(boolean hasCanaries) {
+    client.publish(SHOP, Map.of("pool.size", 1));
+    startRollout(
+        Map.of("pool.size", 2),
+        hasCanaries ? Rollout.DEFAULT.withCanaries("web-*") : Rollout.DEFAULT);
+    Map<String, Object> properties =
+        Map.of(
+            "spring.config.import",
+            "quorate:" + SHOP,
+            "quorate.endpoints",
+            MEMBER.url(),
+            "quorate.namespace",
+            namespace,
+            "quorate.name",
+            "web-1");
+    var environment = new StandardEnvironment();
+    environment.getPropertySources().addFirst(new MapPropertySource("test", properties));
+    ConfigDataEnvironmentPostProcessor.applyTo(environment);
+    assertEquals("1", environment.getProperty("pool.size"));
+    assertEquals("running", read("configs/shop/prod/rollout", "state"));
   }
 
   @Test
@@ -158,7 +184,7 @@ class SpringConfigTest extends MemberFixture {
     client.publish(SHOP, Map.of("pool.size", 1));
     try (var context = application().properties("quorate.config.secrets=true").run()) {
       awaitReport(1, "applied");
-      client.publish(SHOP, Map.of(key, "ten"), "", Rollout.of(Rollout.Step.ofPercent(100)));
+      client.publish(SHOP, Map.of(key, "ten"), "", Rollout.DEFAULT);
       assertEquals("needs a restart: " + key, awaitRollback());
       awaitReport(1, "applied");
       assertEquals(List.of(), List.copyOf(context.getBean(Application.class).changes));
@@ -244,6 +270,17 @@ class SpringConfigTest extends MemberFixture {
             "quorate.namespace=" + namespace,
             "quorate.ttl=5m",
             "quorate.config.apply-timeout=5m");
+  }
+
+  /**
+   * A rollout needs a client to start, so we register {@code web-0} just long enough to publish.
+   */
+  private void startRollout(Map<String, ?> changes, Rollout rollout) {
+    Object session = client.request("POST", "sessions", Map.of("ttl", "5m")).json().get("id");
+    var report = Map.of("session", session, "version", 1, "status", "applied");
+    client.request("PUT", "configs/shop/prod/clients/web-0", report);
+    client.publish(SHOP, changes, "", rollout);
+    client.request("DELETE", "sessions/" + session, null);
   }
 
   private static void assertValues(ConfigurableApplicationContext context, int size, String text) {
