@@ -304,12 +304,16 @@ def configuration(data, base, session):
         "schema": {"properties": {"pool.size": {"type": "integer"}}},
     }
     data.call("POST", f"{config}/releases", first)
-    report = {"session": session, "status": "applied", "version": 1, "labels": {"tier": "canary"}}
+    report = {"session": session, "status": "applied", "version": 1}
     for client in ["good", "bad"]:
         data.call("PUT", f"{config}/clients/{client}", report)
-    step = {"selector": {"tier": "canary"}, "min_acks": 1, "max_failures": 1}
-    steps = [step | {"bake": LONG, "timeout": LONG}, {"percent": 100}]
-    rollout = {"allow_restarts": True, "steps": steps}
+    rollout = {
+        "canaries": ["good", "ba*"],
+        "bake": LONG,
+        "timeout": LONG,
+        "max_failures": 1,
+        "allow_restarts": True,
+    }
     data.call("POST", f"{config}/releases", {"changes": {"pool.size": 20}, "rollout": rollout})
     report["version"] = 2
     data.call("PUT", f"{config}/clients/good", report)
@@ -320,20 +324,21 @@ def configuration(data, base, session):
 
 
 def aborted_rollout(data, base, session):
-    """A rollout whose first step has baked (EndWait), aborted in its second (ControlRollout)."""
+    """A rollout that passes its canary stage (EndWait) and is then aborted (ControlRollout)."""
     config = f"{base}/configs/shop/aborted"
     data.call("POST", f"{config}/releases", {"changes": {"pool.size": 10}})
-    report = {"session": session, "status": "applied", "version": 1, "labels": {"tier": "canary"}}
+    report = {"session": session, "status": "applied", "version": 1}
     data.call("PUT", f"{config}/clients/good", report)
-    first = {"selector": {"tier": "canary"}, "min_acks": 1, "bake": "1s", "timeout": LONG}
-    rollout = {"steps": [first, {"percent": 50, "bake": LONG, "timeout": LONG}, {"percent": 100}]}
+    # This client never applies the release, which keeps the second stage from passing.
+    data.call("PUT", f"{config}/clients/slow", report)
+    rollout = {"canaries": ["good"], "bake": "1s", "timeout": LONG}
     data.call("POST", f"{config}/releases", {"changes": {"pool.size": 20}, "rollout": rollout})
     data.call("PUT", f"{config}/clients/good", report | {"version": 2})
 
     def has_passed(rollout):
-        # A step passes only after a keepalive that follows its bake.
+        # A stage can't pass until its clients send a keepalive after the bake.
         data.member.call("POST", f"{base}/sessions/{session}/keepalive")
-        return rollout["step"] == 2
+        return rollout["stage"] == "all"
 
     data.member.wait_until(f"{config}/rollout", has_passed)
     data.call("POST", f"{config}/rollout/abort")

@@ -15,6 +15,7 @@ import pytest
 from quorate_harness import TIMEOUT, Process, eventually, fetch, reserve_port
 
 from harness.api import Api
+from harness.following import stand_in
 from harness.production import ProductionCluster
 from harness.programs import Program
 
@@ -24,12 +25,12 @@ HANG_TIMEOUT = 20
 
 
 class Service:
-    def __init__(self, kind, tier, log, env, apply_timeout):
+    def __init__(self, kind, name, log, env, apply_timeout):
         port = reserve_port()
         self.url = f"http://127.0.0.1:{port}"
         env = env | {"PORT": str(port)}
         if kind == "spring":
-            env |= {"INSTANCE": tier, "TIER": tier}
+            env |= {"INSTANCE": name}
             env["APPLY_TIMEOUT"] = f"{apply_timeout}s"
             self.process = Program("followers", "spring").start(log, env)
             return
@@ -38,7 +39,7 @@ class Service:
         command += ["--only=POOL_SIZE,BACKLOG", "--restart", "--spread=100ms"]
         command += ["--health", shlex.join([sys.executable, "-c", probe])]
         command += [f"--apply-timeout={apply_timeout}s"]
-        command += [f"--client={tier}", f"--label=tier={tier}"]
+        command += [f"--client={name}"]
         command += ["--", sys.executable, Path(__file__).with_name("plain_service.py")]
         self.process = Process(command, log, env=os.environ | env)
 
@@ -74,21 +75,20 @@ class Fleet:
         self._env = {"QUORATE_ENDPOINTS_IN_ORDER": "true"}
         self._env |= cluster.environment(cluster.run(*create, "shop"))
 
-    def start(self, tier, apply_timeout=TIMEOUT):
+    def start(self, name, apply_timeout=TIMEOUT):
         self._starts += 1
-        log = self._directory / f"{tier}-{self._starts}.log"
-        service = Service(self._kind, tier, log, self._env, apply_timeout)
+        log = self._directory / f"{name}-{self._starts}.log"
+        service = Service(self._kind, name, log, self._env, apply_timeout)
         return self._stack.enter_context(closing(service))
 
     def roll_out(self, changes, bake):
-        canary = {"selector": {"tier": "canary"}, "min_acks": 1, "bake": bake}
-        steps = [canary, {"percent": 100, "bake": bake}]
-        release = {"changes": changes, "rollout": {"steps": steps}}
+        rollout = {"canaries": ["canary*"], "bake": bake}
+        release = {"changes": changes, "rollout": rollout}
         self.api.request("POST", f"{SET}/releases", release)
 
     def await_rollback(self):
         """Returns the error that the canary has reported."""
-        fields = {"state": "rolled-back", "failed": 1, "lost": 0}
+        fields = {"state": "rolled-back", "stage": "canary", "failed": 1, "lost": 0}
         return self.api.expect(f"{SET}/rollout", fields)["failures"][0]["error"]
 
     def await_reports(self, count):
@@ -139,7 +139,8 @@ def a_hang_is_rolled_back(fleet, canary):
 def a_failed_start_is_rolled_back(fleet, canary):
     canary.process.terminate()
     canary.process.wait(TIMEOUT)
-    fleet.roll_out({"pool.size": 3, "backlog": "ten"}, bake="1s")
+    with stand_in(fleet.api, "shop/prod", "canary-stand-in"):
+        fleet.roll_out({"pool.size": 3, "backlog": "ten"}, bake="1s")
     replacement = fleet.start("canary")
     assert replacement.process.wait(TIMEOUT) != 0
     assert re.search("['\"]ten['\"]", replacement.process.log.read_text())

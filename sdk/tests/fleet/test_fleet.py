@@ -10,6 +10,7 @@ from quorate_harness import TIMEOUT, eventually
 
 from harness.api import Api
 from harness.fleet import Browser, Service, WebServer
+from harness.following import stand_in
 from harness.production import ProductionCluster
 
 SET = "configs/shop/prod"
@@ -48,8 +49,8 @@ class Fleet:
         self.good_sizes.append([2, 4, 5, 8, 10, 20][len(self.good_sizes)])
         self.apply(self.good_sizes[-1], *flags)
 
-    def start_service(self, language, name, tier="web"):
-        service = self._own(Service(language, name, tier, self._directory, self._env))
+    def start_service(self, language, name):
+        service = self._own(Service(language, name, self._directory, self._env))
         self.services.append(service)
         return service
 
@@ -57,7 +58,12 @@ class Fleet:
         """Waits until a service has left the list of clients. Returns its exit code."""
         code = service.process.wait(TIMEOUT)
         self.services.remove(service)
-        self.api.expect(f"{SET}/clients", {"items.count": len(self.services) + 1})
+
+        def has_left():
+            clients = self.api.get(f"{SET}/clients")["items"]
+            return all(client["name"] != service.name for client in clients)
+
+        eventually(has_left, f"{service.name} to leave")
         return code
 
     def open_page(self):
@@ -116,32 +122,33 @@ def all_get_the_files(fleet):
 def a_broken_nginx_conf_is_rolled_back(fleet):
     file = fleet.web_server.files / "nginx.conf"
     before = file.read_text()
-    fleet.apply(100, *rollout("edge", bake="10m"), nginx_conf="no such directive;")
+    fleet.apply(100, "--canary=nginx", "--bake=10m", nginx_conf="no such directive;")
     fleet.api.expect(f"{SET}/rollout", {"state": "rolled-back", "failed": 1})
     assert file.read_text() == before
     fleet.await_reports()
 
 
 def a_crashing_value_reaches_only_the_canary(fleet, language):
-    canary = fleet.start_service(language, f"{language}-canary", tier="canary")
+    canary = fleet.start_service(language, f"{language}-canary")
     fleet.await_reports()
-    fleet.apply(0, *rollout("canary", bake="60s"))
+    fleet.apply(0, f"--canary={canary.name}", "--bake=60s")
     assert fleet.await_end(canary) != 0
     fleet.api.expect(f"{SET}/rollout", {"state": "rolled-back", "failed": 1})
     fleet.await_reports()
 
 
 def a_release_completes_during_a_rolling_deployment(fleet):
-    # The step needs one more service, so it lasts for the whole deployment.
-    min_acks = f"--min-acks={len(fleet.services) + 1}"
-    fleet.apply_good_release(*rollout("web", bake="1s"), min_acks)
-    for old in list(fleet.services):
-        fleet.await_release(old)
-        old.process.terminate()
-        fleet.await_end(old)
-        fleet.await_release(fleet.start_service(old.language, old.name))
-    fleet.api.expect(f"{SET}/rollout", {"state": "running", "failed": 0})
-    fleet.start_service(fleet.languages[0], "extra")
+    canaries = ",".join(f"{language}-*" for language in fleet.languages)
+    with stand_in(fleet.api, "shop/prod") as report_applied:
+        fleet.apply_good_release(f"--canary={canaries},stand-in", "--bake=1s")
+        running = {"state": "running", "stage": "canary", "failed": 0}
+        report_applied(fleet.api.expect(f"{SET}/rollout", running)["version"])
+        for old in list(fleet.services):
+            fleet.await_release(old)
+            old.process.terminate()
+            fleet.await_end(old)
+            fleet.await_release(fleet.start_service(old.language, old.name))
+        fleet.api.expect(f"{SET}/rollout", running)
     fleet.api.expect(f"{SET}/rollout", {"state": "completed", "failed": 0})
     fleet.await_reports()
 
@@ -171,7 +178,3 @@ def a_service_starts_without_a_quorum(fleet):
     fleet.cluster.start()
     fleet.apply_good_release()
     fleet.await_reports()
-
-
-def rollout(tier, bake):
-    return [f"--steps=tier={tier},100", f"--bake={bake}"]

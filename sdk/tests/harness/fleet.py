@@ -27,10 +27,10 @@ _ROUND_ROBIN = """
 class Service:
     """The program of an SDK's README. It divides 1000 by the pool size."""
 
-    def __init__(self, language, name, tier, directory, env):
+    def __init__(self, language, name, directory, env):
         self.language = language
         self.name = name
-        env = env | {"INSTANCE": name, "TIER": tier}
+        env = env | {"INSTANCE": name}
         log = directory / f"{name}.log"
         log.unlink(missing_ok=True)
         self.process = Program("followers", language).start(log, env)
@@ -74,7 +74,7 @@ class WebServer:
         eventually(self.pool_size, "nginx")
         self._load.start()
         check = f'{shlex.join(program)} -t -c "$QUORATE_CONFIG_DIR/nginx.conf"'
-        follow += ["--client=nginx", "--label=tier=edge", "--check", check]
+        follow += ["--client=nginx", "--check", check]
         follow += ["--", *server, "-s", "reload"]
         log = self._directory / "follow.log"
         self._processes.append(Process(follow, log, env=self._env))

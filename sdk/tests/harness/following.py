@@ -1,5 +1,9 @@
 """Steps of the scenarios in which a client follows a configuration."""
 
+from contextlib import contextmanager
+
+from quorate_harness import eventually
+
 
 def follow(client, api, **fields):
     """Follows a new configuration. Returns its name, and the call."""
@@ -11,11 +15,29 @@ def follow(client, api, **fields):
     return name, config
 
 
-def roll_out(api, name, changes):
-    """Begins a rollout whose bake outlasts the scenario."""
-    step = {"percent": 100, "min_acks": 1, "bake": "1h"}
-    release = {"changes": changes, "rollout": {"steps": [step]}}
+def roll_out(api, name, changes, **options):
+    """Starts a rollout once a client has reported. By default it bakes for an hour."""
+    eventually(lambda: api.get(f"configs/{name}/clients")["items"], "a client")
+    release = {"changes": changes, "rollout": {"bake": "1h"} | options}
     api.request("POST", f"configs/{name}/releases", release)
+
+
+@contextmanager
+def stand_in(api, name, client="stand-in"):
+    """Registers a fake client, and yields a function that reports a version as applied.
+
+    This lets a rollout start before any real client has reported. The fake client never
+    sends a keepalive, so it also holds its stage open until the block exits.
+    """
+    session = api.request("POST", "sessions", {"ttl": "10m"})["id"]
+
+    def report_applied(version):
+        report = {"session": session, "version": version, "status": "applied"}
+        api.request("PUT", f"configs/{name}/clients/{client}", report)
+
+    report_applied(api.get(f"configs/{name}?consistency=linearizable")["version"])
+    yield report_applied
+    api.request("DELETE", f"sessions/{session}")
 
 
 def await_report(api, name, version, status):

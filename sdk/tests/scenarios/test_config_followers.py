@@ -5,7 +5,7 @@ from urllib.parse import unquote
 
 from quorate_harness import eventually, fetch
 
-from harness.following import follow, roll_out
+from harness.following import follow, roll_out, stand_in
 from harness.proxy import Action
 
 STREAM = "GET .*/configs/.*/events"
@@ -63,8 +63,9 @@ def test_a_start_needs_no_session_but_a_rollout_waits(each_sdk, api):
     def scenario(client, proxy):
         outage = proxy.outage(Action.HANG, "PUT .*/sessions/")
         name, config = follow(client, api)
-        published = time.time()
-        roll_out(api, name, {"size": 2})
+        with stand_in(api, name):
+            published = time.time()
+            roll_out(api, name, {"size": 2})
         assert config.expect("applied")["at"] / 1000 > published + 2.5
         outage.end()
         proxy.disconnect()
@@ -104,12 +105,17 @@ def test_a_start_in_a_rollout_reports_before_it_applies(each_sdk, api):
     def scenario(client, proxy):
         name = f"shop/{client.driver.sdk}"
         api.publish({"size": 1}, name)
-        roll_out(api, name, {"size": 2})
+        with stand_in(api, name):
+            roll_out(api, name, {"size": 2})
+        # Open the session first, since on a busy machine that can take longer than the
+        # client is willing to wait for its report.
+        lock = client.do("lock", name=client.driver.sdk).held()
         proxy.outage(Action.HANG, REPORT)
         started = time.time()
         applied = client.config(set=name).expect("applied", values={"size": 2})
         assert applied["at"] / 1000 > started + 2.5
         assert b'"applying"' in proxy.matching(REPORT)[0].body
+        lock.release()
 
     each_sdk(scenario)
 
@@ -126,12 +132,10 @@ def test_a_name_conflict_hides_no_canary(each_sdk, api):
     each_sdk(scenario, ttl=120)
 
 
-def test_a_canary_keeps_its_step_under_a_numbered_name(each_sdk, api):
+def test_numbered_name_still_counts_as_the_canary(each_sdk, api):
     def scenario(client, proxy):
         name, config = follow_beside_namesake(client, proxy, api)
-        # The member raises the percentage until it just selects the client's name.
-        release = {"changes": {"size": 2}, "rollout": {"steps": [{"percent": 1}]}}
-        api.request("POST", f"configs/{name}/releases", release)
+        roll_out(api, name, {"size": 2}, canaries=[client.driver.sdk])
         config.expect("applied", values={"size": 2})
         numbered = f"{client.driver.sdk}~2"
         api.expect(f"configs/{name}/clients?behind=false", {"items.0.name": numbered})

@@ -6,7 +6,7 @@ import time
 import pytest
 from quorate_harness import eventually
 
-from harness.following import await_report, follow, roll_out
+from harness.following import await_report, follow, roll_out, stand_in
 from harness.proxy import Action
 
 REPORT = "PUT .*/clients/"
@@ -47,7 +47,8 @@ def test_close_sends_the_last_report(each_sdk, api):
     def scenario(client, proxy):
         def is_no_failure(name):
             api.publish({"size": 1}, name)
-            roll_out(api, name, {"size": 2})
+            with stand_in(api, name):
+                roll_out(api, name, {"size": 2})
             proxy.inject(Action.SLOW, f"PUT .*/{name}/clients/", skip=1, seconds=0.5)
             client.reopen()
             client.config(set=name).expect("ready", version=2)
@@ -85,7 +86,7 @@ def test_rare_passes_do_not_hide_failing_checks(each_sdk, api, tmp_path):
     def scenario(client, proxy):
         gate = tmp_path / client.driver.sdk
         name, _ = follow(client, api, health=True, gate=str(gate))
-        roll_out(api, name, {"size": 2})
+        roll_out(api, name, {"size": 2}, canaries=[client.driver.sdk])
         await_report(api, name, 2, "applied")
 
         def has_failed():
@@ -97,7 +98,8 @@ def test_rare_passes_do_not_hide_failing_checks(each_sdk, api, tmp_path):
             return any(b'"failed"' in report.body for report in proxy.matching(REPORT))
 
         eventually(has_failed, "the report of a failure")
-        api.expect(f"configs/{name}/rollout", {"state": "rolled-back", "failed": 1})
+        fields = {"state": "rolled-back", "stage": "canary", "failed": 1}
+        api.expect(f"configs/{name}/rollout", fields)
 
     each_sdk(scenario)
 
