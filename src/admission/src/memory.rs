@@ -83,6 +83,8 @@ struct Part {
     used: AtomicUsize,
     /// Whether a request for memory has failed since the part became full.
     is_wanted: AtomicBool,
+    /// Whether any of those requests was rejected, rather than left waiting.
+    has_rejected: AtomicBool,
     /// Keeps the calls of [`MemoryAccount::wait`] in order.
     queue: Semaphore,
     /// The waiters, by their address in memory.
@@ -207,12 +209,12 @@ impl MemoryAccount {
             .all(|part| part.used.load(SeqCst) < (part.bytes_max / 100).saturating_mul(percent))
     }
 
-    /// Whether this account or one above it is full, and has refused or delayed a client.
+    /// Whether this account or one above it is full, and has rejected a client or has one waiting.
     #[must_use]
     pub fn is_contended(&self) -> bool {
         self.path()
             .flat_map(|node| &node.parts)
-            .any(|part| part.is_wanted.load(SeqCst) && part.is_full())
+            .any(Part::is_contended)
     }
 
     /// Reserves memory at once.
@@ -281,6 +283,7 @@ impl MemoryAccount {
         let Some(full) = self.path().find(|node| node.part(purpose).is_full()) else {
             return Ok(());
         };
+        full.part(purpose).has_rejected.store(true, SeqCst);
         full.part(purpose).is_wanted.store(true, SeqCst);
         Err(full.limit)
     }
@@ -360,6 +363,7 @@ impl Node {
                 bytes_max: bytes_max(purpose),
                 used: AtomicUsize::new(0),
                 is_wanted: AtomicBool::new(false),
+                has_rejected: AtomicBool::new(false),
                 queue: Semaphore::new(1),
                 waiters: Mutex::default(),
                 arrivals: AtomicUsize::new(0),
@@ -373,6 +377,13 @@ impl Node {
 }
 
 impl Part {
+    /// A canceled wait doesn't count, since its client may have found memory in another part.
+    fn is_contended(&self) -> bool {
+        let is_waiting = |(_, waiter): &NumberedWaiter| waiter.strong_count() > 0;
+        self.is_full()
+            && (self.has_rejected.load(SeqCst) || self.waiters.lock().values().any(is_waiting))
+    }
+
     fn is_full(&self) -> bool {
         self.used.load(SeqCst) > self.bytes_max
     }
@@ -402,6 +413,7 @@ impl Part {
             return;
         }
         self.is_wanted.store(false, SeqCst);
+        self.has_rejected.store(false, SeqCst);
         let waiters = std::mem::take(&mut *self.waiters.lock());
         let by_arrival: BTreeMap<_, _> = waiters.into_values().collect();
         for waiter in by_arrival.values().filter_map(Weak::upgrade) {

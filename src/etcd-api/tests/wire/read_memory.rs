@@ -323,3 +323,32 @@ async fn many_underestimated_reads_do_not_deadlock() {
     until_released(&member).await;
     member.stop().await;
 }
+
+#[tokio::test]
+async fn range_of_many_tiny_keys_does_not_wait_behind_a_large_read() {
+    let member = Member::start().await;
+    let mut kv = member.kv().await;
+    for batch in 0..40 {
+        let puts = (0..100).map(|number| {
+            RequestPut(PutRequest {
+                key: format!("k{batch}-{number}").into(),
+                ..put("", "1")
+            })
+        });
+        kv.txn(txn(puts)).await.expect("written");
+    }
+    let memory = member.handle().memory().clone();
+    let _download = memory.count(Responses, memory.bytes_max(Responses) + 1);
+    for (keys_only, limit) in [(false, 0), (true, 0), (false, 10_000)] {
+        let range = RangeRequest {
+            keys_only,
+            limit,
+            ..get("k", "l")
+        };
+        assert_eq!(
+            kv.range(range).await.expect("no wait").get_ref().kvs.len(),
+            4000
+        );
+    }
+    member.stop().await;
+}

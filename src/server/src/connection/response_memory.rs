@@ -21,8 +21,8 @@ use crate::connection::account::{Account, INCLUDED_BYTES};
 const TINY_BYTES_MAX: usize = 16 * 1024;
 
 /// Largest reservation that may use the reserve. It covers a 1 MiB result that's
-/// [encoded twice](Encoded::Twice), and a batch of events from the watch history.
-const SMALL_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// [encoded twice](Encoded::Twice), and a batch from the watch history with previous values.
+const SMALL_BYTES_MAX: usize = 6 * 1024 * 1024;
 
 /// Longest wait of a read whose client has no deadline. etcd does not time reads out, so this is
 /// far above the request timeout.
@@ -315,12 +315,13 @@ mod tests {
                 drop(download.take());
             }
             assert!(run(&second, waiting).await.is_some());
+            assert!(!server.member.is_contended(), "nobody is waiting anymore");
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_large_read_holds_no_result_while_it_waits() {
-        const BYTES: usize = 3 << 20;
+        const BYTES: usize = 4 << 20;
         let account = request(&server(), Purpose::Requests);
         let full = account.memory().count(Purpose::Responses, BYTES);
         let reads = AtomicUsize::new(0);

@@ -14,6 +14,9 @@ const KEY_BYTES: usize = 256;
 /// Size of the two partly covered blocks at the edges of a range.
 const EDGES_BYTES: usize = 3 * 1024 * 1024;
 
+/// Results up to this size shouldn't have to wait for memory behind large reads.
+const SMALL_BYTES: usize = 1024 * 1024;
+
 /// The bytes that a read is expected to keep. `within` is the data of its whole blocks.
 pub(crate) fn range_bytes(request: &RangeRequest, within: DataSize) -> usize {
     let [keys, kib, limit] =
@@ -21,11 +24,13 @@ pub(crate) fn range_bytes(request: &RangeRequest, within: DataSize) -> usize {
     if request.count_only || keys == 0 {
         return 0;
     }
-    let data_bytes = if request.keys_only && request.target != SortTarget::Value {
-        KEY_BYTES
+    let (least_data_bytes, data_bytes) = if request.keys_only && request.target != SortTarget::Value
+    {
+        (0, KEY_BYTES)
     } else {
-        // The counts round each key down to whole KiB, so small values would count as nothing.
-        kib.saturating_add(keys).saturating_mul(1024) / keys
+        // The counts round each key down to whole KiB.
+        let rounded = kib.saturating_mul(1024) / keys;
+        (rounded, rounded.saturating_add(1024))
     };
     let key_bytes = data_bytes.saturating_add(price::RESPONSE_KEY_BYTES);
     let all = key_bytes.saturating_mul(keys).saturating_add(EDGES_BYTES);
@@ -36,9 +41,20 @@ pub(crate) fn range_bytes(request: &RangeRequest, within: DataSize) -> usize {
     } else {
         limit + 2
     };
-    match limit {
-        0 => all,
-        _ => all.min(key_bytes.saturating_mul(limit.saturating_add(margin))),
+    let (kept, estimate) = match limit {
+        0 => (keys, all),
+        _ => (
+            keys.min(limit),
+            all.min(key_bytes.saturating_mul(limit.saturating_add(margin))),
+        ),
+    };
+    // Our margins make a few hundred tiny keys look like megabytes. If the result could be small,
+    // assume that it is, since a wrong guess only costs a short scan.
+    let least = kept.saturating_mul(least_data_bytes.saturating_add(price::RESPONSE_KEY_BYTES));
+    if least <= SMALL_BYTES && estimate > EDGES_BYTES {
+        least
+    } else {
+        estimate
     }
 }
 
