@@ -703,6 +703,17 @@ fn set_changes_a_type_only_when_asked() {
     let changes = File::open(site.path("changes")).expect("a file");
     site.config("set").stdin(changes).succeeds();
     assert_eq!(site.values(), json!({"checkout": 1, "pool": "auto"}));
+
+    let secret = || site.config("get checkout --secrets -w json").succeeds();
+    site.write("value", "2\n");
+    site.config("set --secret checkout=@value").succeeds();
+    assert_eq!(secret(), "2\n");
+    site.write("value", "two\n");
+    site.config("set --secret checkout=@value")
+        .fails_with("item's type");
+    site.config("set --secret checkout=@value --string")
+        .succeeds();
+    assert_eq!(secret(), "\"two\"\n");
 }
 
 #[test]

@@ -168,6 +168,7 @@ pub(crate) enum Config {
 }
 
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("input").args(["edits", "secret"]).multiple(true))]
 pub(crate) struct ConfigSet {
     #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
     pub(crate) set: String,
@@ -177,7 +178,7 @@ pub(crate) struct ConfigSet {
     #[arg(value_name = "KEY=VALUE")]
     pub(crate) edits: Vec<String>,
     /// Takes all values as text, also null
-    #[arg(long, requires = "edits")]
+    #[arg(long, requires = "input")]
     pub(crate) string: bool,
     #[arg(long, value_name = "KEY=@FILE", help = SECRET)]
     pub(crate) secret: Vec<String>,

@@ -14,17 +14,38 @@ use crate::recipes::config::publish::Publication;
 use crate::recipes::config::secrets;
 
 pub(crate) async fn run(context: &Context, flags: &ConfigSet) -> Result<(), Exit> {
+    let current = Current::read(context, &flags.set).await?;
     let changes = if flags.edits.is_empty() && flags.secret.is_empty() {
         let read = serde_json::from_reader(stdin().lock());
         read.map_err(|error| Exit::invalid_input(format!("stdin has no JSON object: {error}")))?
     } else {
-        changes(flags, &Current::read(context, &flags.set).await?)?
+        changes(flags, &current)?
     };
     let mut body = json!({ "changes": changes });
     secrets::add(&mut body, &flags.secret)?;
+    if !flags.string {
+        keep_types_of_secrets(&mut body, &current)?;
+    }
     Publication::new(context, &flags.set, &flags.release, body)
         .run()
         .await
+}
+
+/// Secrets are read as text, so parse the ones whose items already have another type.
+fn keep_types_of_secrets(body: &mut Value, current: &Current) -> Result<(), Exit> {
+    let keys = body["secret"].as_array().cloned().unwrap_or_default();
+    for key in keys.iter().filter_map(Value::as_str) {
+        if let Some(item) = current.items.get(key).filter(|item| !is_text(item)) {
+            let text = body["changes"][key].as_str().unwrap_or_default();
+            let value = value_of(text, Some(item))
+                .ok()
+                .filter(|value| !value.is_null());
+            body["changes"][key] = value.ok_or_else(|| Exit::invalid_input(format!(
+                "the secret for {key} doesn't match the item's type; to make it a string, use --string"
+            )))?;
+        }
+    }
+    Ok(())
 }
 
 /// Converts the arguments to new values.
