@@ -227,9 +227,9 @@ recipes! {
     /// Records a client's result with a release.
     53 Acknowledge -> AckOutcome, Ordinary, Safe;
     /// Pauses, resumes or aborts a rollout.
-    54 ControlRollout -> ControlOutcome, Ordinary, Stored(9);
+    54 ControlRollout -> ControlOutcome, Drains, Stored(9);
     /// Ends the wait of a rollout.
-    55 EndWait needs Publish -> WaitOutcome, Ordinary, Safe;
+    55 EndWait needs Publish -> WaitOutcome, Drains, Safe;
     /// Deletes a release.
     56 RemoveRelease needs Publish -> RemoveOutcome, Ordinary, Safe;
     /// Creates a release of a configuration.

@@ -14,7 +14,7 @@ use crate::ResourceKind;
 pub(crate) enum Effect {
     /// All quotas and limits apply.
     Ordinary,
-    /// It writes a temporary key, but clients need it to delete data. Quotas do not apply.
+    /// It writes very little, and is needed to empty a queue or end a rollout. Quotas don't apply.
     Drains,
     /// It frees something that other clients may wait for. Quotas do not apply, and an overloaded
     /// member admits it first.

@@ -54,6 +54,8 @@ pub enum AckOutcome {
         revision: Revision,
         /// Whether this is the client's first report in an open session.
         is_new: bool,
+        /// Whether the active rollout counted this report as a new failure.
+        is_first_failure: bool,
         /// The stored report, if it has stayed.
         kept: Option<Bytes>,
     },
@@ -66,6 +68,23 @@ pub enum AckOutcome {
         /// That session.
         lease: LeaseId,
     },
+}
+
+impl AckOutcome {
+    /// Whether the report must be stored even if the namespace is over its quota. Keepalives always
+    /// get through, so dropping a failure would let a bad release pass. This applies once per
+    /// rollout to each client that's already listed, which bounds the excess.
+    #[must_use]
+    pub const fn overrides_quota(&self) -> bool {
+        matches!(
+            self,
+            Self::Recorded {
+                is_new: false,
+                is_first_failure: true,
+                ..
+            }
+        )
+    }
 }
 
 impl Acknowledge {
@@ -113,19 +132,22 @@ impl Acknowledge {
                 return Ok(AckOutcome::Recorded {
                     revision: kv.mod_revision,
                     is_new,
+                    is_first_failure: false,
                     kept: Some(kv.value.clone()),
                 });
             }
         }
+        let mut is_first_failure = false;
         if let (Some(rollout), Some(report)) = (rollout, report) {
             let previous = previous.map(|(previous, kv)| (previous, kv.mod_revision));
-            self.count(ledger, rollout, &report, previous)?;
+            is_first_failure = self.count(ledger, rollout, &report, previous)?;
         }
         let revision = ledger.revision();
         ledger.put(key, value, self.lease)?;
         Ok(AckOutcome::Recorded {
             revision,
             is_new,
+            is_first_failure,
             kept: None,
         })
     }
@@ -149,14 +171,15 @@ impl Acknowledge {
             && (stored == rolling || stored == live(ledger, &self.set)?))
     }
 
-    /// Counts `report` in the active rollout, in place of the session's `previous` one.
+    /// Counts `report` in the active rollout, in place of the session's `previous` one. Returns
+    /// whether it's the client's first failure.
     fn count<L: Ledger>(
         &self,
         ledger: &mut L,
         mut rollout: Rollout,
         report: &Report,
         previous: Option<(Report, Revision)>,
-    ) -> Result<(), L::Fault> {
+    ) -> Result<bool, L::Fault> {
         let Self { set, client, .. } = self;
         let now = ledger.revision();
         if let Some((previous, since)) = previous {
@@ -177,6 +200,6 @@ impl Acknowledge {
             let value = Failure::Reported.value(report.error.as_deref());
             ledger.put(key, value, LeaseId::NONE)?;
         }
-        Ok(())
+        Ok(is_first_failure)
     }
 }

@@ -262,6 +262,7 @@ fn an_acknowledgement_repeated_writes_nothing() {
         AckOutcome::Recorded {
             revision: store.latest(),
             is_new: true,
+            is_first_failure: false,
             kept: None
         }
     );
@@ -271,6 +272,7 @@ fn an_acknowledgement_repeated_writes_nothing() {
         AckOutcome::Recorded {
             revision: store.latest(),
             is_new: false,
+            is_first_failure: false,
             kept: value(&store, "clients/a").map(Bytes::from)
         }
     );

@@ -8,11 +8,12 @@ use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use configuration::set::ConfigSet;
+use coordination::config::rollout;
 use model::{Identity, KeyRange, Right};
 use recipes::config::part;
 use recipes::names::Namespace;
 use server::audit::Category;
-use server::{Allowance, Effect, Holds, NamespaceQuotas};
+use server::{Allowance, Callers, Effect, Holds, NamespaceQuotas};
 
 use crate::events::framing::keep_with_stream;
 use crate::operation::{Facts, Operation, Target};
@@ -88,6 +89,14 @@ where
         match quotas.admit_write(&subject.user) {
             Ok(remaining) => allowances.extend(remaining.into_iter().flatten()),
             Err(rate) => {
+                let uri = request.uri();
+                if Box::pin(is_rollout_report(
+                    rest, &subject, &namespace, operation, uri,
+                ))
+                .await
+                {
+                    return next(request).await;
+                }
                 let problem = rate_exceeded(&namespace, rate.allowance);
                 return problem.by_limit(rate.limit).into_response();
             }
@@ -162,13 +171,37 @@ fn is_admin_config_change(
     if subject.grant.is_none() {
         return auth.permit_root(subject).is_ok();
     }
-    let [app, env] = ["{app}", "{env}"].map(|name| operation.segment(name, uri));
-    let Ok(Ok(set)) = Namespace::parse(namespace).map(|ns| ConfigSet::parse(ns, &app, &env)) else {
+    let Some(set) = config_set(namespace, operation, uri) else {
         return false;
     };
     // `config:admin` is the only configuration scope that may write the keys directly.
     let key = KeyRange::Single(set.key(part::LATEST));
     auth.permit_some(subject, Right::Write, &key).is_ok()
+}
+
+/// Whether a client is reporting during a rollout. Its keepalives always get through, so rejecting
+/// the report of a failure would let a bad release pass.
+async fn is_rollout_report(
+    rest: &Rest,
+    subject: &Identity,
+    namespace: &str,
+    operation: &Operation,
+    uri: &Uri,
+) -> bool {
+    let is_report =
+        operation.facts.target == Target::Config && operation.facts.callers == Callers::Owners;
+    if is_report
+        && let Some(set) = config_set(namespace, operation, uri)
+        && let Ok((_, Some(rollout))) = rollout::read(&rest.coordinator, subject, &set).await
+    {
+        return rollout.state.is_active();
+    }
+    false
+}
+
+fn config_set(namespace: &str, operation: &Operation, uri: &Uri) -> Option<ConfigSet> {
+    let [app, env] = ["{app}", "{env}"].map(|name| operation.segment(name, uri));
+    ConfigSet::parse(Namespace::parse(namespace).ok()?, &app, &env).ok()
 }
 
 /// The detail does not say when to retry, because [`Problem::by_limit`] adds that.

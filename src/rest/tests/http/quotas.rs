@@ -481,3 +481,58 @@ async fn only_root_skips_the_write_rate_among_password_users() {
         .expect(429);
     member.stop().await;
 }
+
+#[tokio::test]
+async fn exhausted_quotas_cannot_hide_a_failure_from_a_rollout() {
+    const SET: &str = "/v1/configs/shop/prod";
+    for quota in ["keys", "bytes", "writes_per_second"] {
+        let member = RestMember::start().await;
+        let client = member.client;
+        let releases = format!("{SET}/releases");
+        client
+            .post(&releases, r#"{"changes":{}}"#)
+            .await
+            .expect(201);
+        let session = client.connect_fleet(SET, &["web"]).await;
+        client
+            .post(&releases, r#"{"changes":{},"rollout":{}}"#)
+            .await
+            .expect(201);
+        set(client, "default", &json!({quota: 0})).await;
+        let report = json!({"session": session, "version": 2, "status": "failed"}).to_string();
+        client
+            .put(&format!("{SET}/clients/web"), &report)
+            .await
+            .expect(200);
+        let rollout = client.get(&format!("{SET}/rollout")).await.expect(200);
+        assert_eq!(rollout["state"], "rolled-back", "{quota}");
+        client
+            .put(&format!("{SET}/clients/new"), &report)
+            .await
+            .expect(429);
+        member.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn rollout_can_finish_in_a_full_namespace() {
+    const SET: &str = "/v1/configs/shop/prod";
+    let member = RestMember::start().await;
+    let client = member.client;
+    let releases = format!("{SET}/releases");
+    client
+        .post(&releases, r#"{"changes":{}}"#)
+        .await
+        .expect(201);
+    client.connect_fleet(SET, &["web"]).await;
+    client
+        .post(&releases, r#"{"changes":{},"rollout":{}}"#)
+        .await
+        .expect(201);
+    set(client, "default", &json!({"bytes": 0})).await;
+    client
+        .post(&format!("{SET}/rollout/promote"), "")
+        .await
+        .expect(200);
+    member.stop().await;
+}

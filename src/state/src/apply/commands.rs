@@ -131,7 +131,11 @@ impl Machine {
                 let recipe = recipes::Command::decode(encoded).map_err(malformed)?;
                 work_if_long(recipe.may_take_long(), self.long_work, || {
                     let (outcome, written) = self.recipe(group, identity, &recipe)?;
-                    if recipe.is_subject_to_quota() {
+                    let is_exempt = matches!(
+                        &outcome,
+                        Outcome::Recipe(recipes::Outcome::Acknowledge(ack)) if ack.overrides_quota()
+                    );
+                    if recipe.is_subject_to_quota() && !is_exempt {
                         self.shared.quota_accounts.read().admit(&written.events)?;
                     }
                     let cause = claim_ends::of_recipe(&recipe, identity);
