@@ -56,6 +56,9 @@ pub(crate) struct MeDocument {
     /// administrator can also use namespaces that aren't listed.
     #[serde(skip_serializing_if = "Option::is_none")]
     namespaces: Option<Vec<String>>,
+    /// The raw key prefixes that the access token covers, if any.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    keys: Vec<String>,
     /// Time at which the access token expires; absent if it never does.
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<Timestamp>,
@@ -104,6 +107,7 @@ pub(crate) async fn show(
                     .as_ref()
                     .map(|home| home.as_str().to_owned()),
                 namespaces: Some(namespaces.map(|name| name.as_str().to_owned()).collect()),
+                keys: token_grant.keys.clone(),
                 expires_at: expires_at_ms.and_then(Timestamp::from_ms),
                 ..MeDocument::default()
             }

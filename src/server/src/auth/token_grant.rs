@@ -34,6 +34,8 @@ pub struct TokenGrant {
     pub home: Option<Namespace>,
     /// The namespaces in which the token was granted permissions, sorted by name.
     pub namespaces: Vec<Namespace>,
+    /// The raw key prefixes on which the token was granted permissions, sorted.
+    pub keys: Vec<String>,
     /// The scopes in the token.
     pub scopes: Vec<String>,
     /// Expiry of the token, in milliseconds since 1970. `None`: it never expires.
@@ -205,6 +207,7 @@ impl GrantBuilder {
             identity: Identity::from_subject(format!("{issuer}#{subject}"), Arc::new(grant)),
             home: None,
             namespaces: self.namespaces.into_values().collect(),
+            keys: self.raw_prefixes.into_iter().collect(),
             scopes: self.scopes.into_iter().collect(),
             expires_at_ms,
         })
