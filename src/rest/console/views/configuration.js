@@ -355,8 +355,9 @@ const valueCell = (row) =>
       ? h(
           "span.difference",
           valueCode(row.was),
-          tag(row.note, "warn"),
+          " → ",
           valueCode(row.now),
+          tag(row.note, "warn"),
         )
       : valueCode(row.now);
 

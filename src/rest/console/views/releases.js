@@ -12,12 +12,37 @@ import {
 } from "./items.js";
 import { abortFirst, controls } from "./rollout.js";
 
-/** @type {Column<Api["ListedRelease"]>[]} */
+/** @type {Strings} */
+const stateStyles = {
+  live: "good",
+  "rolling out": "warn",
+  "never live": "bad",
+};
+
+/**
+ * A release's `base` is the one that was live when it was published, so any
+ * releases between the two were never live.
+ * @param {ConfigSet} set
+ * @param {Api["ListedRelease"]} release
+ * @param {Api["ListedRelease"]} [newer]
+ */
+function stateOf(set, { version, live }, newer) {
+  if (live) return "live";
+  if (version === activeRollout(set).version) return "rolling out";
+  const lastLive = newer ? newer.base : set?.live?.version;
+  return version > (lastLive ?? 0) ? "never live" : undefined;
+}
+
+/** @type {Column<Api["ListedRelease"] & { state?: string }>[]} */
 const columns = [
   {
     head: "Release",
-    width: "7rem",
-    cell: (row) => [h("b", row.version), " ", row.live && tag("live", "good")],
+    width: "8rem",
+    cell: (row) => [
+      h("b", row.version),
+      " ",
+      row.state && tag(row.state, stateStyles[row.state]),
+    ],
   },
   {
     head: "Message",
@@ -36,8 +61,13 @@ const columns = [
 
 /** @param {Tab} tab */
 export function releases({ app, env, set, selected }) {
+  /** @type {ListSource<Api["ListedRelease"]>} */
   const source = polled(configPath(app, env, "/releases?limit=100"));
-  const rows = source.items;
+  const rows = source.items.map((row, index, all) => ({
+    ...row,
+    state: stateOf(set, row, all[index - 1]),
+  }));
+  const state = rows.find((row) => row.version === Number(selected))?.state;
   /** @param {Api["ListedRelease"]} row */
   const url = (row) => hrefWith({}, [app, env, "releases", row.version]);
   /** @param {Api["ListedRelease"]} row */
@@ -51,7 +81,7 @@ export function releases({ app, env, set, selected }) {
       selected,
       url,
     }),
-    selected !== undefined && details(app, env, set, Number(selected)),
+    selected !== undefined && details(app, env, set, Number(selected), state),
   ];
 }
 
@@ -60,8 +90,9 @@ export function releases({ app, env, set, selected }) {
  * @param {string} env
  * @param {ConfigSet} set
  * @param {number} version
+ * @param {string} [state]
  */
-function details(app, env, set, version) {
+function details(app, env, set, version, state) {
   /**
    * @param {number} version
    * @param {string} rest
@@ -121,6 +152,11 @@ function details(app, env, set, version) {
       title: `Roll back to release ${target}?`,
       text: `All clients get its values at once, as release ${set.newest.version + 1}.`,
       fields: (form) => [
+        state === "never live" &&
+          h(
+            "p.note.warn",
+            `Release ${version} was never live because its rollout failed or was aborted.`,
+          ),
         undone.length
           ? changeList(undone)
           : h("p", "Its values are the same as the live ones."),

@@ -113,7 +113,7 @@ export function rolloutBanner(app, env, rollout) {
 }
 
 /**
- * Says why the newest release was rolled back.
+ * Says why the newest release was rolled back, and which one is live.
  * @param {string} app
  * @param {string} env
  * @param {ConfigSet} set
@@ -125,7 +125,13 @@ export function rollbackNote(app, env, set) {
     h(
       "p.note.warn",
       { role: "status", key: "rollback" },
-      h("b", `Release ${rollout.version} was rolled back.`),
+      h(
+        "b",
+        `Release ${rollout.version} was rolled back. `,
+        set.live
+          ? `Release ${set.live.version} is live.`
+          : "No release is live.",
+      ),
       detailOf(app, env, rollout),
     )
   );

@@ -551,8 +551,13 @@ export const checks = {
         "5",
         "2",
       ]);
+      assert.equal(await value.textContent(), "5 → 2release 2, rolling out");
+      await picture(page, "rolling-value");
       await open(page, space, "releases", "2");
       await details(page).getByText("Changes since release 1").waitFor();
+      await page
+        .locator(".row", { hasText: "2 rolling out" })
+        .waitFor({ state: "attached" });
       assert.deepEqual(
         await details(page).getByRole("button").allTextContents(),
         ["Release to all…", "Abort…"],
@@ -560,9 +565,40 @@ export const checks = {
       await report({ version: 2, status: "failed", error: "too few" });
       await open(page, space);
       await page
-        .getByText(/Release 2 was rolled back.*web-1.*too few/)
+        .getByText(
+          /Release 2 was rolled back\. Release 1 is live.*web-1.*too few/,
+        )
         .waitFor();
       await picture(page, "rolled-back");
+    },
+
+  "releases that were never live are marked, and rolling back to one warns":
+    async (page, space) => {
+      await release(space, { size: 1 });
+      await client(space, "web-1");
+      for (const size of [2, 3, 4, 5]) {
+        await release(space, { size }, size === 4 ? {} : { rollout: {} });
+        if (size !== 4)
+          await space.send(
+            "POST",
+            `/configs/shop/prod/rollout/abort?version=${size}`,
+          );
+      }
+      await open(page, space, "releases");
+      const links = page.locator(".row:has(b) a");
+      await links.first().waitFor();
+      assert.deepEqual(await links.allTextContents(), [
+        "5 never live",
+        "4 live",
+        "3 never live",
+        "2 never live",
+        "1 ",
+      ]);
+      await picture(page, "never-live");
+      await links.nth(2).click();
+      await press(details(page), "Roll back to release 3…");
+      await dialog(page).getByText("Release 3 was never live").waitFor();
+      await picture(page, "never-live-rollback");
     },
 
   "rolling back shows the difference first": async (page, space) => {
