@@ -6,8 +6,10 @@ set -euo pipefail
 use_harness "$@"
 CHROMIUM=$(browser)
 (umask 077 && printf '%064d\n' 1 >"$work/key")
+node "$root/tests/clients/node/console/issuer.mjs" create
 # With this election timeout, the leader stays although the machine does other work for a while.
-MEMBERS=$(harness create --size 3 "$1" --election-timeout 3000 --config-secret-key-file "$work/key")
+MEMBERS=$(harness create --size 3 "$1" --election-timeout 3000 --config-secret-key-file "$work/key" \
+    --jwt-issuers "$work/issuers.json")
 export CHROMIUM MEMBERS NODE_PACKAGES=$tools/node
 
 harness start

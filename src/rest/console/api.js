@@ -322,7 +322,7 @@ let renewing;
  */
 export async function signIn(name, password) {
   credentials = auth.token = undefined;
-  storeToken(name, name ? await newToken({ name, password }) : password);
+  storeToken(name, name ? await newToken({ name, password }) : password.trim());
   if (name) credentials = { name, password };
   refresh();
 }

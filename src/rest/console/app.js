@@ -97,6 +97,20 @@ export const LIST_ITEMS_MAX = 10000;
 export const polledList = (kind) =>
   polled(apiPath(`${kind}?limit=${PAGE_SIZE}`), POLL_MS, LIST_ITEMS_MAX);
 
+/** @returns {Api["Me"] | undefined} */
+export const polledMe = () =>
+  auth.user === undefined ? undefined : polled("v1/me", 10000).value;
+
+// Only administrators can list every namespace, so we add the token's own.
+export function knownNamespaces() {
+  /** @type {Api["NamespaceDocument"][]} */
+  const listed = polled("v1/namespaces?limit=1000", 15000).items;
+  const own = polledMe()?.namespaces ?? [];
+  return [
+    ...new Set([page.ns, ...own, ...listed.map(({ name }) => name)]),
+  ].sort();
+}
+
 /**
  * The console's URL of a resource, from its path in the API.
  * @param {string} resource

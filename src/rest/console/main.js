@@ -13,6 +13,7 @@ import {
   errorAlert,
   href,
   isSilent,
+  knownNamespaces,
   modal,
   navigate,
   onChange,
@@ -21,6 +22,7 @@ import {
   page,
   pane,
   polled,
+  polledMe,
   problemLink,
   readUrl,
   root,
@@ -99,15 +101,6 @@ let isMenuOpen = false;
 
 /** @param {Api["Member"][]} members */
 function sidebar(members) {
-  /**
-   * Only administrators may list all namespaces; other users enter the name of
-   * theirs.
-   * @type {Api["NamespaceDocument"][]}
-   */
-  const namespaces = polled("v1/namespaces?limit=1000", 15000).items;
-  const names = [
-    ...new Set([page.ns, ...namespaces.map(({ name }) => name)]),
-  ].sort();
   /** @param {EventOf<Event, HTMLInputElement>} event */
   const choose = ({ target }) => {
     if (target.value) return navigate(href(page.view, [], {}, target.value));
@@ -129,7 +122,7 @@ function sidebar(members) {
       h(
         "select",
         { onchange: choose },
-        names.map((name) =>
+        knownNamespaces().map((name) =>
           h(
             "option",
             { key: name, value: name, selected: name === page.ns },
@@ -154,7 +147,7 @@ function sidebar(members) {
     ),
     h(
       "footer",
-      auth.user !== undefined && signedInAs(polled("v1/me", 10000).value),
+      signedInAs(polledMe()),
       h(
         "span.live",
         { class: (isSilent() || !members) && "warn" },
@@ -396,14 +389,37 @@ async function submitSignIn(event) {
   try {
     await signIn(form.user ?? "", form.secret);
     form.secret = "";
-    // An access token may belong to another namespace than the current one.
-    const { namespace } = await callApi("GET", "v1/me");
-    if (namespace && page.ns === "default")
-      navigate(href(page.view, [], {}, namespace));
+    await enterNamespace(await callApi("GET", "v1/me"));
   } catch (error) {
     form.error = error;
   }
   draw();
+}
+
+/**
+ * Opens one of the token's namespaces, or Keys if it doesn't have any.
+ * @param {Api["Me"]} me
+ */
+async function enterNamespace({ namespaces, scopes }) {
+  if (!namespaces) return;
+  // The scope alone isn't proof, since it can be limited to a namespace.
+  const isAdmin =
+    scopes.includes("cluster:admin") &&
+    (await callApi("GET", "v1/namespaces?limit=1").catch(() => false));
+  const isLinked = /^#\/[^/?]/.test(location.hash);
+  if (isLinked && (isAdmin || namespaces.includes(page.ns))) return;
+  /** @param {string} name */
+  const open = (name) => navigate(href(page.view, [], {}, name));
+  if (namespaces.length > 1)
+    openDialog(() =>
+      h(
+        "div.question",
+        h("h2", "Choose a namespace"),
+        namespaces.map((name) => button(name, () => open(name))),
+      ),
+    );
+  else if (namespaces.length) open(namespaces[0]);
+  else if (!isAdmin && page.view !== "keys") navigate(href("keys"));
 }
 
 const signInForm = () =>

@@ -5,6 +5,7 @@ import {
   draw,
   enc,
   href,
+  knownNamespaces,
   navigate,
   openDialog,
   page,
@@ -23,8 +24,6 @@ function results(views) {
   const found = word
     ? polled(apiPath(`resources?match=${enc(word)}&limit=12`), 5000).items
     : [];
-  /** @type {Api["NamespaceDocument"][]} */
-  const namespaces = polled("v1/namespaces?limit=1000", 15000).items;
   return [
     ...found.map(({ kind, name: what, resource }) => {
       const { view, url } = routeOf(resource);
@@ -43,16 +42,13 @@ function results(views) {
         icon: id,
         url: href(id),
       })),
-    ...namespaces
-      .filter(
-        (namespace) =>
-          namespace.name !== page.ns && word && namespace.name.includes(word),
-      )
-      .map((namespace) => ({
-        what: namespace.name,
+    ...knownNamespaces()
+      .filter((name) => name !== page.ns && word && name.includes(word))
+      .map((name) => ({
+        what: name,
         kind: "Namespace",
         icon: "keys",
-        url: href(page.view, [], {}, namespace.name),
+        url: href(page.view, [], {}, name),
       })),
   ];
 }

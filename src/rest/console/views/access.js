@@ -167,7 +167,7 @@ function authStatus({
         "Turn on authentication for the whole cluster:",
       ),
       codeBlock(
-        "quorate user add root\nquorate user grant-role root root\nquorate auth enable",
+        "quorate user add root\nquorate user grant-role root root\nquorate auth check && quorate auth enable",
       ),
     );
   }

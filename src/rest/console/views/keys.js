@@ -12,6 +12,7 @@ import {
   mutate,
   page,
   polled,
+  polledMe,
   showToast,
 } from "../app.js";
 import {
@@ -42,7 +43,7 @@ const VERSIONS_MAX = 8;
 /** @param {KeyRow} keyRow */
 export const preview = ({ prefix, keys, encoding, value }) =>
   prefix
-    ? plural(keys, "key")
+    ? keys && plural(keys, "key")
     : encoding === "base64"
       ? `${formatBytes(value.length * 0.75)} of binary data`
       : value;
@@ -72,22 +73,36 @@ const columns = [
 ];
 
 /**
- * Plain keys can live anywhere, so we start at the top for anyone who may list
- * it. Everyone else starts at their namespace's plain keys.
+ * Starts at the namespace's plain keys, except for root and for tokens that
+ * aren't tied to this namespace, whose keys could be anywhere.
  */
 function homeFolder() {
   if (auth.user === undefined) return "";
-  const me = polled("v1/me", 10000).value;
-  return me?.roles?.includes("root") ? "" : `/${page.ns}/kv/`;
+  const { roles, namespaces = [page.ns] } = polledMe() ?? {};
+  return roles?.includes("root") || !namespaces.includes(page.ns)
+    ? ""
+    : `/${page.ns}/kv/`;
+}
+
+/**
+ * Finds the prefixes a token can read inside a folder it can't list.
+ * @param {string} folder
+ * @returns {KeyRow[]}
+ */
+function readableFolders(folder) {
+  return (polledMe()?.keys ?? [])
+    .filter((prefix) => prefix !== folder && prefix.startsWith(folder))
+    .map((prefix) => ({ prefix }));
 }
 
 export function show() {
   const [prefix = homeFolder(), selected] = page.parts;
   /** @param {string} key */
-  const relativeName = (key) => key.slice(prefix.length);
+  const relativeName = (key) => key.slice(prefix.lastIndexOf("/") + 1);
   /** @type {Source<{ items: KeyRow[], folders?: KeyRow[] }>} */
   const source = polled(`v1/kv?prefix=${enc(prefix)}&delimiter=/&limit=1000`);
-  const folders = source.value?.folders ?? [];
+  const folders =
+    source.value?.folders ?? (source.error ? readableFolders(prefix) : []);
   /** @type {KeyRow[]} */
   const rows = [
     ...folders.map((folder) => ({

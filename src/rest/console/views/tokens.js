@@ -26,7 +26,14 @@ import {
 /** @typedef {Api["ServiceToken"]} Token */
 
 /** @param {Token} token */
-const namespaceOf = (token) => token.namespace ?? "all namespaces";
+const namespaceOf = (token) =>
+  token.namespace ?? (token.keys ? "none (keys only)" : "all namespaces");
+
+/** @param {Token} token */
+const coverageOf = (token) =>
+  token.keys?.length
+    ? `${token.namespace ? `${token.namespace} and` : "only"} keys: ${token.keys.join(", ")}`
+    : namespaceOf(token);
 
 /** @param {Token} token */
 function expiryOf({ expired, needs_rotation: isSoon, expires_at: end }) {
@@ -37,8 +44,8 @@ function expiryOf({ expired, needs_rotation: isSoon, expires_at: end }) {
 
 /** @type {Column<Token>[]} */
 const columns = [
-  nameColumn("Service", 1, (row) => row.name, namespaceOf),
-  { head: "Namespace", width: 1, minTableWidth: 640, cell: namespaceOf },
+  nameColumn("Service", 1, (row) => row.name, coverageOf),
+  { head: "Covers", width: 2, minTableWidth: 640, cell: coverageOf },
   { head: "Id", width: 1, minTableWidth: 860, cell: (row) => quiet(row.id) },
   {
     head: "Expires",
@@ -63,10 +70,10 @@ export function showTokens(title, above) {
       id: "Service tokens",
       source,
       rows: tokens.filter((row) =>
-        matchesFilter(row.name, row.id, namespaceOf(row)),
+        matchesFilter(row.name, row.id, coverageOf(row)),
       ),
       columns,
-      filter: "Name, id or namespace",
+      filter: "Name, ID, namespace, or key",
       empty: "No service tokens yet.",
       tools: source.value && button("Create a token…", create),
       above,
@@ -83,6 +90,7 @@ const details = (token) =>
       Id: h("code", token.id),
       Namespace: namespaceOf(token),
       Prefix: token.prefix,
+      "Key prefixes": token.keys?.map((key) => h("div", h("code", key))),
       Scopes: token.scopes.join(", "),
       Created: token.created_at,
       "Created by": token.created_by,
@@ -105,11 +113,24 @@ const revoke = ({ id, name }) =>
     done: "Revoked the token.",
   });
 
+/**
+ * The namespace defaults to the current one only while there are no raw keys.
+ * @param {Form} form
+ */
+function grantOf(form) {
+  /** @type {string[] | undefined} */
+  const keys = form.keys?.match(/\S(.*\S)?/g) ?? undefined;
+  return {
+    keys,
+    namespace: (form.namespace ?? (!keys && page.ns)) || undefined,
+  };
+}
+
 const create = () =>
   confirm({
     title: "Create a service token",
     text: "By default, a token can use all recipes in its namespace, and read configurations without their secrets. For a running service, choose the namespace that it already uses, because another one has other locks.",
-    form: { namespace: page.ns, scopes: "default", expires_in: "90d" },
+    form: { scopes: "default", expires_in: "90d" },
     fields: (form) => [
       field(
         "Service",
@@ -121,9 +142,18 @@ const create = () =>
         }),
       ),
       field(
+        "Raw keys (optional, one prefix per line, such as services/)",
+        "textarea",
+        bindInput(form, "keys", { rows: 2, spellcheck: "false" }),
+      ),
+      field(
         "Namespace",
         "input",
-        bindInput(form, "namespace", { required: true }),
+        bindInput(form, "namespace", {
+          value: grantOf(form).namespace ?? "",
+          required: !grantOf(form).keys,
+          placeholder: grantOf(form).keys && "None (keys only)",
+        }),
       ),
       field(
         "Prefix of names (optional, such as shop/staging/)",
@@ -141,6 +171,7 @@ const create = () =>
     run: async (form) => {
       const body = {
         ...form,
+        ...grantOf(form),
         prefix: form.prefix || undefined,
         scopes: form.scopes.match(/[^\s,]+/g) ?? [],
       };

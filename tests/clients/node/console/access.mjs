@@ -1,8 +1,11 @@
 // Tests of the console with authentication. `turnOn` enables it.
 import assert from "node:assert/strict";
-import { fits } from "./browser.mjs";
+import { execFile } from "node:child_process";
+import { promisify } from "node:util";
+import { fits, picture } from "./browser.mjs";
 import { edit } from "./configuration.mjs";
 import { authorize, execute, fillInClaim } from "./docs.mjs";
+import { oidcToken } from "./issuer.mjs";
 import { control, member, send, signIn, until } from "./members.mjs";
 
 const dialog = (page) => page.getByRole("dialog");
@@ -37,6 +40,14 @@ async function enter(page, password) {
   await dialog(page).getByLabel("Password").fill(password);
   await dialog(page).getByRole("button", { name: "Sign in" }).click();
 }
+
+async function paste(page, token) {
+  await dialog(page).getByLabel("Password or token").fill(token);
+  await dialog(page).getByRole("button", { name: "Sign in" }).click();
+}
+
+const openRow = (page, hasText) =>
+  page.locator(".row", { hasText }).getByRole("link").click();
 
 export const checks = {
   "/docs takes a lock with a token, which it does not store": async (
@@ -142,8 +153,8 @@ export const checks = {
     await enter(page, "right");
     await page.getByRole("link", { name: "Service tokens" }).click();
     await press(page, "Create a token…");
-    await dialog(page).getByLabel("Service").fill("billing");
-    await dialog(page).getByLabel("Prefix").fill("shop/staging/");
+    await dialog(page).getByLabel("Service", { exact: true }).fill("billing");
+    await dialog(page).getByLabel("Prefix of names").fill("shop/staging/");
     await press(dialog(page), "Create");
     const token = await dialog(page).locator("pre").textContent();
     const me = () =>
@@ -280,8 +291,7 @@ export const limitedChecks = {
       headers: { authorization: `Bearer ${token}` },
       data: { ttl: "5m" },
     });
-    await dialog(page).getByLabel("Password or token").fill(token);
-    await dialog(page).getByRole("button", { name: "Sign in" }).click();
+    await paste(page, token);
     const hasText = "quorate#invoicing";
     await page.locator(".row", { hasText }).click();
     await details(page).locator("dd", { hasText }).waitFor();
@@ -293,11 +303,102 @@ export const limitedChecks = {
     const key = encodeURIComponent(`/${space.name}/kv/rates`);
     await send("PUT", `/v1/kv/${key}`, "1.08", {});
     await space.open(page, "keys");
-    await dialog(page).getByLabel("Password or token").fill(token);
-    await dialog(page).getByRole("button", { name: "Sign in" }).click();
+    await paste(page, token);
     await page.locator(".row", { hasText: "rates" }).waitFor();
     assert.match(await page.locator(".me").textContent(), /billing/);
   },
+  "an OIDC token with several namespaces offers a choice unless the link names one":
+    async (page, space) => {
+      const names = [space.name, `${space.name}-b`];
+      const token = oidcToken(
+        "locks:read",
+        names.map((ns) => ({ ns })),
+      );
+      await space.claim("orders", await space.session("billing-7"));
+      await space.open(page, "locks", "orders");
+      await paste(page, token);
+      await details(page).getByText("Held by billing-7").waitFor();
+      const options = page.locator(".namespace option");
+      await options.getByText(names[1]).waitFor({ state: "attached" });
+      assert.deepEqual(await options.allTextContents(), [...names, "Another…"]);
+      assert.equal(await dialog(page).count(), 0);
+
+      // A namespace remembered from the last visit doesn't count as a link.
+      await page.evaluate(() => sessionStorage.clear());
+      await page.goto(`${member}/console`);
+      await paste(page, token);
+      await dialog(page).getByText("Choose a namespace").waitFor();
+      await picture(page, "choose-namespace");
+      await dialog(page).getByRole("button", { name: names[1] }).click();
+      await page.waitForURL(`**/${names[1]}/overview`);
+      await dialog(page).waitFor({ state: "detached" });
+    },
+  "an OIDC token opens its only namespace, where the suggested commands work":
+    async (page, space) => {
+      const token = oidcToken("cluster:admin", [{ ns: space.name }]);
+      await page.goto(`${member}/console#/elsewhere/sessions`);
+      await paste(page, ` \u00a0${token} `);
+      await page.waitForURL(`**/${space.name}/sessions`);
+      const commands = [];
+      for (const view of [
+        "sessions",
+        "locks",
+        "elections",
+        "queues",
+        "flags",
+        "configuration",
+        "keys",
+      ]) {
+        await space.open(page, view);
+        await page.getByRole("heading", { name: view, level: 1 }).waitFor();
+        commands.push(await page.locator(".empty pre").textContent());
+      }
+      for (const command of commands)
+        await promisify(execFile)("sh", ["-c", `${command} --fail`], {
+          env: { ...process.env, TOKEN: token },
+        });
+    },
+  "an OIDC administrator creates a keys-only token, which can browse its keys":
+    async (page, space) => {
+      const keys = [`${space.name}/services/`, `${space.name}/route`];
+      for (const key of [`${keys[0]}billing`, `${keys[1]}-1`])
+        await send("PUT", `/v1/kv/${encodeURIComponent(key)}`, "10.0.0.7", {});
+      const press = (name) =>
+        page.getByRole("button", { name, exact: true }).click();
+      await page.goto(`${member}/console#/${space.name}/access?tab=tokens`);
+      await paste(page, oidcToken("cluster:admin"));
+      await press("Create a token…");
+      await dialog(page)
+        .getByLabel("Service", { exact: true })
+        .fill("registry");
+      assert.equal(
+        await dialog(page).getByLabel("Namespace").inputValue(),
+        space.name,
+      );
+      await dialog(page).getByLabel("Raw keys").fill(keys.join(" \n\n"));
+      assert.equal(await dialog(page).getByLabel("Namespace").inputValue(), "");
+      await picture(page, "create-token");
+      await press("Create");
+      const token = await dialog(page).locator("pre").textContent();
+      await press("Done");
+      await openRow(page, `only keys: ${keys.join(", ")}`);
+      await details(page).getByText("none (keys only)").waitFor();
+      await picture(page, "keys-only-token");
+
+      await details(page).getByRole("link", { name: "Close" }).click();
+      await press("Sign out");
+      await paste(page, token);
+      await openRow(page, keys[1]);
+      await page.locator(".row", { hasText: "route-1" }).waitFor();
+      await page.getByRole("link", { name: "All keys" }).click();
+      await picture(page, "key-prefixes");
+      await openRow(page, keys[0]);
+      await openRow(page, "billing");
+      assert.equal(
+        await details(page).getByLabel("Value").inputValue(),
+        "10.0.0.7",
+      );
+    },
   "an open cluster needs no sign-in after a revocation": async (
     page,
     space,
@@ -305,8 +406,7 @@ export const limitedChecks = {
     const service = { name: "former", namespace: space.name };
     const { id, token } = await send("POST", "/v1/tokens", service);
     await space.open(page, "locks");
-    await dialog(page).getByLabel("Password or token").fill(token);
-    await dialog(page).getByRole("button", { name: "Sign in" }).click();
+    await paste(page, token);
     await page.locator(".me").waitFor({ state: "attached" });
     await disable();
     try {
