@@ -4,7 +4,17 @@
 base=${QUORATE:-http://127.0.0.1:2379}
 base=${base%%,*} # curl cannot fail over, so it uses the first member of a list.
 
-# QUORATE_TOKEN says who asks, and in which namespace. QUORATE_CA_FILE verifies the member.
+# Trim the token, and reject anything that would corrupt the Authorization header.
+if [ -n "${QUORATE_TOKEN+set}" ]; then
+    QUORATE_TOKEN=$(
+        LC_ALL=C
+        [[ $QUORATE_TOKEN =~ ^[[:space:]]*([[:graph:]]+(\ +[[:graph:]]+)*)[[:space:]]*$ ]] &&
+            printf %s "${BASH_REMATCH[1]}"
+    ) || { echo "QUORATE_TOKEN must be a single, non-empty line of printable ASCII" >&2 && exit 1; }
+fi
+
+# QUORATE_TOKEN holds a service token, which also selects the namespace. QUORATE_CA_FILE is used to
+# verify the member's certificate.
 curl() {
     command curl ${QUORATE_TOKEN+-H "Authorization: Bearer $QUORATE_TOKEN"} \
         ${QUORATE_CA_FILE:+--cacert "$QUORATE_CA_FILE" --proto-default https} "$@"

@@ -73,7 +73,7 @@ func (c *claim) await(ctx context.Context, limit waitLimit) error {
 		if err != nil {
 			return err
 		}
-		// The client may not know its namespace, because the access token can decide it. But the
+		// The client may not know its namespace, because a service token can supply it. But the
 		// claim's key begins with /NAMESPACE/.
 		c.namespace, _, _ = strings.Cut(strings.TrimPrefix(response.Key, "/"), "/")
 		c.session.locked(func() { c.noteResponseLocked(response) })

@@ -43,8 +43,8 @@ func New(options ...Option) (*Client, error) {
 	if o.user != nil && *o.user == "" {
 		return nil, invalid("the user name is empty")
 	}
-	if o.isTokenEmpty && o.user == nil {
-		return nil, invalid("QUORATE_TOKEN is empty: set it to an access token, or unset it")
+	if o.tokenError != nil && o.user == nil {
+		return nil, o.tokenError
 	}
 	if value := os.Getenv(inOrderVariable); value != "" && value != "true" && value != "false" {
 		return nil, invalid("%s must be true or false", inOrderVariable)

@@ -17,7 +17,7 @@ const placeholderToken = "anonymous"
 // credentials keep the access token until a member refuses it.
 type credentials struct {
 	source   func(context.Context) (string, error) // nil without credentials
-	login    object                                // nil without a password
+	login    func() object                         // nil without a password
 	token    atomic.Pointer[string]
 	renewing permits // one, so that a burst of requests logs in once
 }
@@ -37,11 +37,23 @@ func (c *credentials) get(ctx context.Context) (*string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("get an access token: %w", err)
 	}
-	if token = strings.TrimSpace(token); token == "" {
-		return nil, invalid("the access token is empty")
+	if token, err = cleanToken(token, "the access token"); err != nil {
+		return nil, err
 	}
 	c.token.Store(&token)
 	return &token, nil
+}
+
+// cleanToken trims and validates a token. Errors name its source, but never its value.
+func cleanToken(token, source string) (string, error) {
+	token = strings.TrimSpace(token)
+	if token == "" {
+		return "", invalid("%s is empty", source)
+	}
+	if strings.ContainsFunc(token, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return "", invalid("%s can't be sent in an HTTP header: it must be a single line of printable ASCII", source)
+	}
+	return token, nil
 }
 
 func (c *credentials) forget(refused *string) {
@@ -51,7 +63,7 @@ func (c *credentials) forget(refused *string) {
 func (t *transport) logIn(ctx context.Context) (string, error) {
 	var login struct{ Token string }
 	// A keepalive may wait for this login.
-	r := request{method: "POST", path: loginPath, body: t.credentials.login, isUrgent: true}.unpaced()
+	r := request{method: "POST", path: loginPath, body: t.credentials.login(), isUrgent: true}.unpaced()
 	err := t.fetch(ctx, r, &login)
 	if isAuthOff(err) {
 		return placeholderToken, nil
@@ -69,7 +81,7 @@ func (t *transport) tokenFor(ctx context.Context, route route, r request) (*stri
 	if !r.logsInLocally || t.credentials.login == nil {
 		return t.credentials.get(ctx)
 	}
-	body, err := json.Marshal(t.credentials.login)
+	body, err := json.Marshal(t.credentials.login())
 	if err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package quorate_test
 
 import (
 	"context"
+	"encoding/json"
 	"encoding/pem"
 	"fmt"
 	"net/http"
@@ -76,4 +77,59 @@ func TestEmptyUserDoesNotSelectTheToken(t *testing.T) {
 	t.Setenv("QUORATE_TOKEN", "of-root")
 	_, err := quorate.New(quorate.WithPassword("", "secret"))
 	wantError(t, err, quorate.ErrInvalid)
+}
+
+const credential = "hunter2"
+
+func withFixedToken(token string) quorate.Option {
+	return quorate.WithToken(func(context.Context) (string, error) { return token, nil })
+}
+
+func wantNoCredential(t *testing.T, value any) {
+	t.Helper()
+	for _, verb := range []string{"%+v", "%#v", "%s"} {
+		if text := fmt.Sprintf(verb, value); strings.Contains(text, credential) {
+			t.Errorf("%s reveals the credential: %s", verb, text)
+		}
+	}
+}
+
+func TestCredentialsAreTrimmedAndNeverPrinted(t *testing.T) {
+	const token, password = " \t" + credential + " \r\n", "\n " + credential + "é\t "
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == "POST" {
+			var login struct{ Password string }
+			if err := json.NewDecoder(r.Body).Decode(&login); err != nil || login.Password != password {
+				t.Errorf("got password %q (%v), want %q", login.Password, err, password)
+			}
+			fmt.Fprintf(w, `{"token": %q}`, credential)
+		} else if header := r.Header.Get("Authorization"); header != "Bearer "+credential {
+			t.Errorf("got Authorization header %q", header)
+		}
+	}))
+	defer server.Close()
+	t.Setenv("QUORATE", server.URL)
+	t.Setenv("QUORATE_TOKEN", token)
+	for _, options := range [][]quorate.Option{
+		nil,
+		{withFixedToken(token)},
+		{quorate.WithPassword("ann", password+"\r\n\n")},
+	} {
+		q := must(quorate.New(options...))
+		must(q.Request(t.Context(), "GET", "me", nil, nil))
+		q.Close()
+		wantNoCredential(t, q)
+	}
+}
+
+func TestMalformedTokenIsRejectedWithoutBeingQuoted(t *testing.T) {
+	for _, character := range []string{"\n", "\r\n ", "\x7f", "é", "\xff"} {
+		token := credential + character + credential
+		t.Setenv("QUORATE_TOKEN", token)
+		_, fromEnvironment := quorate.New()
+		for _, err := range []error{fromEnvironment, requestWith(t, withFixedToken(token))} {
+			wantError(t, err, quorate.ErrInvalid)
+			wantNoCredential(t, err)
+		}
+	}
 }

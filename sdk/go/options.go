@@ -21,9 +21,9 @@ type clientOptions struct {
 	namespace        string
 	name             string
 	token            func(context.Context) (string, error)
-	isTokenEmpty     bool    // The source is QUORATE_TOKEN, which has no value.
-	user             *string // nil for none
-	password         string
+	tokenError       error         // Set if the source is QUORATE_TOKEN and its value is unusable.
+	user             *string       // nil for none
+	password         func() string // A closure, so that printing a Client can't reveal it.
 	caFile           string
 	roundTripper     http.RoundTripper
 	ttl              time.Duration
@@ -47,7 +47,7 @@ func defaultOptions() clientOptions {
 	o.endpointsInOrder = os.Getenv(inOrderVariable) == "true"
 	if token, isSet := os.LookupEnv("QUORATE_TOKEN"); isSet {
 		o.token = func(context.Context) (string, error) { return os.Getenv("QUORATE_TOKEN"), nil }
-		o.isTokenEmpty = strings.TrimSpace(token) == ""
+		_, o.tokenError = cleanToken(token, "QUORATE_TOKEN")
 	}
 	return o
 }
@@ -85,8 +85,9 @@ func WithEndpointsInOrder(inOrder bool) Option {
 	return func(o *clientOptions) { o.endpointsInOrder = inOrder }
 }
 
-// WithNamespace sets the namespace of all calls except those of [KV]. The default is
-// QUORATE_NAMESPACE, or else the namespace of the access token.
+// WithNamespace sets the namespace for everything except [KV] calls. It defaults to
+// QUORATE_NAMESPACE, and is required with an OIDC token. Other clients fall back to their service
+// token's namespace, or to "default".
 func WithNamespace(namespace string) Option {
 	return func(o *clientOptions) { o.namespace = namespace }
 }
@@ -96,21 +97,22 @@ func WithName(name string) Option {
 	return func(o *clientOptions) { o.name = name }
 }
 
-// WithToken sets the source of the access token. The client calls it again after a member has
-// refused the token. The default reads QUORATE_TOKEN, if that is set. An empty token is
-// [ErrInvalid]. With a nil source, the client sends no token.
+// WithToken sets the function that supplies the access token, which is called again if the token is
+// rejected. The default reads QUORATE_TOKEN, if set. Surrounding whitespace is trimmed, and an empty
+// or malformed token fails with [ErrInvalid]. Pass nil to send no token.
 func WithToken(token func(context.Context) (string, error)) Option {
 	return func(o *clientOptions) {
 		o.token = token
-		o.isTokenEmpty = false
+		o.tokenError = nil
 	}
 }
 
-// WithPassword logs in as a user of the cluster. An empty name is [ErrInvalid].
+// WithPassword logs in as a user of the cluster. Trailing line breaks are trimmed from the
+// password, and an empty name fails with [ErrInvalid].
 func WithPassword(user, password string) Option {
 	return func(o *clientOptions) {
 		o.user = &user
-		o.password = password
+		o.password = func() string { return strings.TrimRight(password, "\r\n") }
 	}
 }
 

@@ -64,7 +64,7 @@ func newTransport(o clientOptions, observer *observer) (*transport, error) {
 		observer:      observer,
 	}
 	if o.user != nil {
-		t.credentials.login = object{"name": *o.user, "password": o.password}
+		t.credentials.login = func() object { return object{"name": *o.user, "password": o.password()} }
 		t.credentials.source = t.logIn
 	}
 	return t, nil

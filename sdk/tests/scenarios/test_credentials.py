@@ -1,4 +1,4 @@
-"""No SDK ignores a CA or an empty token. Each scenario runs with every SDK."""
+"""Every SDK honors its CA setting, rejects unusable tokens, and keeps tokens secret."""
 
 from contextlib import closing
 
@@ -88,3 +88,15 @@ def test_empty_token_of_a_function_is_refused(connect, program, cluster, tmp_pat
     client = connect(program=program, ca=cluster.ca, token_file=str(token_file))
     error = client.do("counter_get", name="x").fails("Invalid")
     assert "token" in error["message"].lower()
+
+
+def test_malformed_token_stays_out_of_errors_and_logs(
+    connect, program, cluster, tmp_path
+):
+    token_file = tmp_path / "token"
+    token_file.write_text(f"{TOKEN}\n{TOKEN}")
+    client = connect(program=program, ca=cluster.ca, token_file=str(token_file))
+    for call in client.do("lock", name="x"), client.config():
+        message = call.fails("Invalid")["message"]
+        assert "token" in message.lower()
+        assert TOKEN not in message + client.log()

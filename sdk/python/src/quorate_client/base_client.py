@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from ._core.base.diagnostics import OnError, OnState
 from ._core.base.endpoints import parse_endpoints, relative_path
-from ._core.base.options import Options
+from ._core.base.options import Options, clean_token
 from ._core.base.runtime import Runtime
 from ._core.base.values import check_seconds
 from ._core.recipes.context import Context
@@ -48,12 +48,14 @@ class BaseClient(ABC):
                 and fails over in the listed order. The client returns to an earlier
                 endpoint about 10 seconds after that is ready again. Default:
                 `QUORATE_ENDPOINTS_IN_ORDER` (`true` or `false`), else false.
-            namespace: Default: `QUORATE_NAMESPACE`, else that of the access token,
-                else `default`.
-            token: An access token, or a function that returns one. The client calls
-                it again when a member refuses the token. Default: `QUORATE_TOKEN`.
+            namespace: Defaults to `QUORATE_NAMESPACE`, and is required with an OIDC
+                token. Other clients fall back to their service token's namespace, or
+                to `default`.
+            token: An access token, or a function that returns one and is called again
+                if the token is rejected. Surrounding whitespace is trimmed. Defaults
+                to `QUORATE_TOKEN`.
             user: A user of the cluster, in place of a token.
-            password: The password of `user`.
+            password: The password for `user`. Trailing line breaks are trimmed.
             ca_file: A PEM file of trusted CAs. Default: `QUORATE_CA_FILE`, else
                 those of the system.
             tls: In place of `ca_file`, for mTLS.
@@ -67,8 +69,8 @@ class BaseClient(ABC):
             on_error: Gets the errors of background work, which the client also logs.
 
         Raises:
-            ValueError: An option is invalid, the token is empty, or an endpoint has
-                `http://` despite a CA file or `tls`.
+            ValueError: An option is invalid, the token is empty or malformed, or an
+                endpoint has `http://` despite a CA file or `tls`.
             OSError: `ca_file` cannot be read.
         """
         check_seconds(ttl=ttl, timeout=timeout)
@@ -76,10 +78,10 @@ class BaseClient(ABC):
             raise ValueError("give only one of tls and ca_file, and of token and user")
         if user == "":
             raise ValueError("user is empty; fill it in, or leave it out")
-        if token is None and not user:
-            token = os.environ.get("QUORATE_TOKEN")
-        if isinstance(token, str) and not token.strip():
-            raise ValueError("token or QUORATE_TOKEN is empty; fill it in, or unset it")
+        if isinstance(token, str):
+            token = clean_token(token, "the access token")
+        elif token is None and not user and "QUORATE_TOKEN" in os.environ:
+            token = clean_token(os.environ["QUORATE_TOKEN"], "QUORATE_TOKEN")
         if endpoints is None:
             endpoints = os.environ.get("QUORATE") or "127.0.0.1:2379"
         in_order = os.environ.get("QUORATE_ENDPOINTS_IN_ORDER") or "false"
@@ -97,7 +99,7 @@ class BaseClient(ABC):
             namespace=namespace or os.environ.get("QUORATE_NAMESPACE"),
             token=token,
             user=user,
-            password=password,
+            password=password and password.rstrip("\r\n"),
             name=name or socket.gethostname(),
             ttl=ttl,
             timeout=timeout,

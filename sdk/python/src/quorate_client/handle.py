@@ -45,7 +45,7 @@ class Fence:
         document = self._claim.document
         if not self._claim.target.resource.startswith(("locks/", "elections/")):
             raise ValueError("a fence must be a plain lock or a leadership")
-        # Only the response knows the namespace if it comes from the access token.
+        # Only the response knows the namespace if it comes from a service token.
         namespace = document["etcd_key"].split("/")[1]
         name = document.get("election") or document["lock"]
         kind = ';kind="election"' if "election" in document else ""

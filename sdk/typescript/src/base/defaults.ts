@@ -8,8 +8,10 @@ import { segment } from "./paths.js";
 import { type Limit, within } from "./time.js";
 
 export interface Options extends ClientOptions {
+    /** Returns a trimmed, validated token. */
+    token?: () => string | Promise<string>;
     urls: URL[];
-    /** The path of the namespace. Without one, the access token decides. */
+    /** The path prefix for namespaced requests. */
     base: string;
     name: string;
     ttlMs: number;
@@ -50,13 +52,6 @@ export function withDefaults(options: ClientOptions): Options {
     const { env } = process;
     const namespace = options.namespace || env.QUORATE_NAMESPACE;
     const caFile = options.caFile || env.QUORATE_CA_FILE;
-    const token =
-        options.token ?? (options.user ? undefined : env.QUORATE_TOKEN);
-    if (typeof token === "string" && !token.trim()) {
-        throw new TypeError(
-            "token or QUORATE_TOKEN is empty; fill it in, or unset it",
-        );
-    }
     const inOrder = env.QUORATE_ENDPOINTS_IN_ORDER || "false";
     if (inOrder !== "true" && inOrder !== "false") {
         throw new TypeError("QUORATE_ENDPOINTS_IN_ORDER must be true or false");
@@ -69,13 +64,41 @@ export function withDefaults(options: ClientOptions): Options {
         ),
         endpointsInOrder: options.endpointsInOrder ?? inOrder === "true",
         base: namespace ? `/v1/ns/${segment(namespace)}` : "/v1",
-        token,
+        token: tokenSource(options),
+        password: options.password?.replace(/[\r\n]+$/, ""),
         tls: { ca: caFile ? readFileSync(caFile) : undefined, ...options.tls },
         name: options.name || hostname(),
         ttlMs,
         timeoutMs,
         logger: options.logger ?? console,
     };
+}
+
+function tokenSource({ token, user }: ClientOptions): Options["token"] {
+    if (typeof token === "function") {
+        return async () =>
+            cleanToken(await token(), "the token function's result");
+    }
+    const text = token ?? (user ? undefined : process.env.QUORATE_TOKEN);
+    if (text === undefined) return undefined;
+    const source = text === token ? "the access token" : "QUORATE_TOKEN";
+    const cleaned = cleanToken(text, source);
+    return () => cleaned;
+}
+
+/** Trims and validates a token. Errors name its source, but never its value. */
+function cleanToken(text: string, source: string): string {
+    if (typeof text !== "string")
+        throw new TypeError(`${source} must be a string`);
+    const token = text.trim();
+    if (!token) throw new TypeError(`${source} is empty`);
+    if (/[^ -~]/.test(token)) {
+        throw new TypeError(
+            `${source} can't be sent in an HTTP header: ` +
+                "it must be a single line of printable ASCII",
+        );
+    }
+    return token;
 }
 
 /** Checks the options of `close` or `stop`, and returns the end of the drain. */

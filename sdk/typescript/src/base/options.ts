@@ -32,16 +32,20 @@ export interface ClientOptions {
      * else false.
      */
     endpointsInOrder?: boolean;
-    /** Default: `QUORATE_NAMESPACE`, else that of the token, else `default`. */
+    /**
+     * Defaults to `QUORATE_NAMESPACE`, and is required with an OIDC token. Other
+     * clients fall back to their service token's namespace, or to `default`.
+     */
     namespace?: string;
     /**
-     * An access token, or a function that the client calls again when a member
-     * refuses the token. Default: `QUORATE_TOKEN`. An empty one is a `TypeError`.
+     * An access token, or a function that returns one and is called again if the
+     * token is rejected. Defaults to `QUORATE_TOKEN`. Surrounding whitespace is
+     * trimmed, and an empty or malformed token causes a `TypeError`.
      */
     token?: string | (() => string | Promise<string>);
     /** A user of the cluster, in place of a token. */
     user?: string;
-    /** The password of `user`. */
+    /** The password for `user`. Trailing line breaks are trimmed. */
     password?: string;
     /** A PEM file of trusted CAs. Default: `QUORATE_CA_FILE`, else Node's CAs. */
     caFile?: string;

@@ -158,7 +158,7 @@ export class Hold extends Handle implements Held {
         const [kind, name = ""] = claim?.target.resource.split("/") ?? [];
         if (kind !== "locks" && kind !== "elections")
             throw new TypeError("a fence must be one lock or a leadership");
-        // The client does not know its namespace if the access token decides it. So
+        // The client does not know its namespace if a service token supplies it. So
         // it reads the namespace from the claim's key.
         const namespace = claim?.document?.etcd_key.split("/")[1];
         const parameter = kind === "elections" ? ';kind="election"' : "";

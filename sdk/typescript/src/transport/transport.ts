@@ -466,12 +466,9 @@ export class Transport {
     }
 
     async #newToken(timeoutMs: number): Promise<string> {
-        const { user, token = "" } = this.options;
+        const { user, token } = this.options;
         if (user) return this.#logIn(timeoutMs);
-        if (typeof token === "string") return token;
-        const fresh = (await token()).trim();
-        if (!fresh) throw new TypeError("the token function returned no token");
-        return fresh;
+        return token?.() ?? "";
     }
 }
 

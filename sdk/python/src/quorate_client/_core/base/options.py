@@ -24,5 +24,18 @@ class Options:
 
     @cached_property
     def base(self) -> str:
-        """The path of the namespace. Without one, the access token decides."""
+        """The path prefix for namespaced requests."""
         return f"/v1/ns/{segment(self.namespace)}" if self.namespace else "/v1"
+
+
+def clean_token(token: str, source: str) -> str:
+    """Trims and validates a token before an HTTP library can quote it in an error."""
+    token = token.strip()
+    if not token:
+        raise ValueError(f"{source} is empty")
+    if not (token.isascii() and token.isprintable()):
+        raise ValueError(
+            f"{source} can't be sent in an HTTP header: "
+            "it must be a single line of printable ASCII"
+        )
+    return token

@@ -19,7 +19,7 @@ from ...errors import Problem, Unavailable
 from ...raw import Response, StreamEvent
 from ..base.diagnostics import Hooks, log, traced
 from ..base.endpoints import Endpoint
-from ..base.options import Options
+from ..base.options import Options, clean_token
 from ..base.retry import Backoff
 from ..base.runtime import (
     Broken,
@@ -519,10 +519,8 @@ class Transport:
             return await self._log_in(timeout, {})
         if not callable(options.token):
             return options.token or ""
-        token = str(await self._runtime.call(options.token) or "").strip()
-        if not token:
-            raise ValueError("the token function returned an empty token")
-        return token
+        token = str(await self._runtime.call(options.token) or "")
+        return clean_token(token, "the token function's result")
 
     async def _log_in(
         self, timeout: float, headers: dict[str, str], endpoint: Endpoint | None = None

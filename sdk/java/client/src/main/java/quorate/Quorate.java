@@ -326,19 +326,19 @@ public interface Quorate extends AutoCloseable {
     Builder endpointsInOrder(boolean inOrder);
 
     /**
-     * Sets the namespace. Default: {@code QUORATE_NAMESPACE}, else that of the access token, else
-     * {@code default}.
+     * Sets the namespace. It defaults to {@code QUORATE_NAMESPACE}, and is required with an OIDC
+     * token. Other clients fall back to their service token's namespace, or to {@code default}.
      */
     Builder namespace(String namespace);
 
     /**
-     * Sets the source of access tokens. The client asks it again after a 401. Default: {@code
-     * QUORATE_TOKEN}, if that is set. If the source returns null or an empty token, the call throws
-     * an {@link IllegalArgumentException}.
+     * Sets the access token supplier, which is called again after a 401. Defaults to {@code
+     * QUORATE_TOKEN}, if set. Surrounding whitespace is trimmed. If the token is null, empty, or
+     * malformed, the call that needed it throws an {@link IllegalArgumentException}.
      */
     Builder token(Supplier<String> token);
 
-    /** Logs in as a user of the cluster, in place of an access token. */
+    /** Logs in with a password instead of an access token. Trailing line breaks are trimmed. */
     Builder password(String user, String password);
 
     /**
@@ -376,7 +376,7 @@ public interface Quorate extends AutoCloseable {
      * Creates the client, which connects on first use.
      *
      * @throws IllegalArgumentException if an endpoint or the CA file is invalid, or the client
-     *     would use an empty {@code QUORATE_TOKEN}
+     *     would use an empty or malformed {@code QUORATE_TOKEN}
      */
     Quorate build();
   }

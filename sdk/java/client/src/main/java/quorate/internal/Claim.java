@@ -79,7 +79,7 @@ final class Claim extends Hold {
     return createRevision != 0 && isUndecided();
   }
 
-  /** Returns the namespace as the member has named it, since it can come from the access token. */
+  /** Returns the namespace as the member has named it, since it can come from a service token. */
   String namespace() {
     return resourcePath.startsWith("/v1/ns/") ? resourcePath.split("/")[3] : "default";
   }

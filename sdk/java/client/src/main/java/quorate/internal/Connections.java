@@ -79,7 +79,11 @@ final class Connections {
                 tls, HostnameVerificationPolicy.BOTH, HttpsSupport.getDefaultHostnameVerifier()));
     var pool =
         new PoolingHttpClientConnectionManager(
-            dialer, PoolConcurrencyPolicy.STRICT, PoolReusePolicy.LIFO, null, null);
+            dialer,
+            PoolConcurrencyPolicy.STRICT,
+            PoolReusePolicy.LIFO,
+            null,
+            UnloggedConnection::new);
     // The transport limits short requests. A limit here would make keepalives wait for long polls.
     pool.setDefaultMaxPerRoute(Integer.MAX_VALUE);
     pool.setMaxTotal(Integer.MAX_VALUE);

@@ -32,6 +32,11 @@ final class Credentials {
           .kind(Request.Kind.URGENT)
           .body(Map.of("name", user, "password", password));
     }
+
+    @Override
+    public String toString() {
+      return "Login[user=" + user + "]";
+    }
   }
 
   /** Members ignore this token until authentication is on. Then a 401 causes a login. */
@@ -49,23 +54,20 @@ final class Credentials {
   }
 
   static Source supplied(Supplier<String> tokens) {
-    return (transport, call) -> {
-      String token = tokens.get();
-      Arguments.require(token != null && !token.isBlank(), "the access token is empty");
-      return token;
-    };
+    return (transport, call) -> Tokens.clean(tokens.get(), "the access token");
   }
 
   static Source fromEnvironment() {
-    String token = System.getenv("QUORATE_TOKEN");
-    Arguments.require(
-        token == null || !token.isBlank(),
-        "QUORATE_TOKEN is empty: set it to an access token, or unset it");
-    return token == null ? NONE : (transport, call) -> token;
+    String value = System.getenv("QUORATE_TOKEN");
+    if (value == null) {
+      return NONE;
+    }
+    String token = Tokens.clean(value, "QUORATE_TOKEN");
+    return (transport, call) -> token;
   }
 
   static Source login(String user, String password) {
-    return new Login(user, Objects.requireNonNull(password));
+    return new Login(user, password.replaceFirst("[\\r\\n]+\\z", ""));
   }
 
   boolean isToken() {

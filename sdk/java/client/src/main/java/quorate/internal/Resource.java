@@ -14,7 +14,7 @@ record Resource(String kind, String name) {
     Arguments.require(name != null && !name.isEmpty(), "a name must not be empty");
   }
 
-  /** Reads a path of a response. It ignores the namespace, which can come from the access token. */
+  /** Reads a path of a response. It ignores the namespace, which can come from a service token. */
   static Resource parse(String path) {
     String[] segments = path.split("/");
     String name = URLDecoder.decode(segments[segments.length - 1].replace("+", "%2B"), UTF_8);

@@ -204,7 +204,7 @@ final class Transport {
             ? null
             : credentials.token(this, request, call, timeoutMs);
     if (token != null) {
-      request.header("Authorization", "Bearer " + token.strip());
+      request.header("Authorization", "Bearer " + token);
     }
     Exchange exchange =
         request.kind == Request.Kind.SHORT

@@ -12,6 +12,7 @@ import org.springframework.boot.context.properties.ConfigurationProperties;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 import org.springframework.util.Assert;
 import quorate.Quorate;
+import quorate.internal.Tokens;
 
 /**
  * The properties below {@code quorate}. Without one, the default of {@link Quorate.Builder}
@@ -64,16 +65,16 @@ public record QuorateProperties(
 
   /** Returns a builder with these properties, for a program that defines its own client bean. */
   public Quorate.Builder toBuilder() {
-    Assert.isTrue(
-        token == null || !token.isBlank(),
-        "quorate.token is empty: set it to an access token, or remove it");
     Assert.isTrue(!"".equals(user), "quorate.user is empty: set it to a name, or remove it");
     Quorate.Builder builder = Quorate.builder();
     ifSet(endpoints, list -> builder.endpoints(list.toArray(String[]::new)));
     ifSet(endpointsInOrder, builder::endpointsInOrder);
     ifSet(namespace, builder::namespace);
     ifSet(name, builder::name);
-    ifSet(token, value -> builder.token(() -> value));
+    if (token != null) {
+      String cleaned = Tokens.clean(token, "quorate.token");
+      builder.token(() -> cleaned);
+    }
     ifSet(tokenFile, file -> builder.token(() -> read(file)));
     ifSet(
         user,
