@@ -17,6 +17,7 @@ from http.client import HTTPException, HTTPSConnection
 from quorate_harness import TIMEOUT, Failure, eventually, reserve_port
 
 from guides import block, command
+from oidc import ONE_TEAM, TWO_TEAMS, Provider
 
 
 @dataclass(frozen=True)
@@ -52,6 +53,7 @@ def first_tokens(deployment):
     deployment.deploy(token_file=token_file, user="billing-1", password="first")
 
 
+CHECK_AUTH = command("access.md", "quorate auth check")
 ADD_ROOT = command("access.md", "quorate user add root")
 GRANT_ROOT = command("access.md", "quorate user grant-role root")
 ENABLE_AUTH = command("access.md", "quorate auth enable")
@@ -59,21 +61,20 @@ ENABLE_AUTH = command("access.md", "quorate auth enable")
 
 @operation("enable authentication", "access.md#secure-a-cluster-that-is-in-use")
 def enable_auth(deployment):
+    deployment.run(CHECK_AUTH)
     deployment.run(ADD_ROOT.replace("add root", 'add "$QUORATE_USER"'))
     deployment.run(GRANT_ROOT)
     deployment.run(ENABLE_AUTH)
     wait_for_status(deployment, 401)
 
 
-def wait_for_status(deployment, status, token=None, within=TIMEOUT):
+def wait_for_status(deployment, status, token=None, within=TIMEOUT, path="/v1/locks"):
     """Waits until each member responds to this token, or to none, with this status."""
     headers = {"authorization": f"Bearer {token}"} if token else None
 
     def all_agree():
         members = deployment.cluster.members
-        return all(
-            m.fetch("GET", "/v1/locks", None, headers)[0] == status for m in members
-        )
+        return all(m.fetch("GET", path, None, headers)[0] == status for m in members)
 
     eventually(all_agree, f"the status {status} at each member", within)
 
@@ -317,6 +318,36 @@ def compact(deployment):
     deployment.check_clients()
     deployment.run(COMPACT.replace("REVISION", header["revision"]))
     deployment.run(DEFRAGMENT)
+
+
+OIDC_LOCK = command("access/oidc.md", "QUORATE_TOKEN=$QUORATE_TOKEN")
+
+
+@operation("add a second OIDC team", "access/oidc.md#the-file-of-issuers")
+def second_team(deployment):
+    provider = Provider(deployment.cluster)
+    provider.write_issuers(ONE_TEAM)
+    for member in deployment.cluster.members:
+        deployment.configure(member, "jwt-issuers", "issuers.yaml")
+    restart(deployment)
+    try:
+        deployment.deploy("oidc", oidc_token_file=provider.issue_token("payments"))
+        with deployment.clients.probing():
+            admit_second_team(deployment, provider)
+            # Check now, since switching back to service tokens restarts the clients.
+            deployment.check_clients()
+    finally:
+        deployment.deploy("oidc", oidc_token_file=None)
+
+
+def admit_second_team(deployment, provider):
+    token = provider.issue_token("shop").read_text()
+    wait_for_status(deployment, 401, token, path="/v1/ns/shop/locks")
+    provider.write_issuers(TWO_TEAMS)
+    wait_for_status(deployment, 200, token, path="/v1/ns/shop/locks")
+    wait_for_status(deployment, 403, token, path="/v1/ns/default/locks")
+    lock = OIDC_LOCK.replace("payments", "shop").replace("$QUORATE_TOKEN", token)
+    deployment.run(lock.replace("quorate lock", "env -u QUORATE_USER quorate lock"))
 
 
 @operation("redeploy the clients", "sdks.md#use-the-client-in-a-service")

@@ -15,11 +15,12 @@ from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 
-from quorate_harness import SecureCluster, work_directory
+from quorate_harness import SecureCluster, eventually, work_directory
 
-from clients import PROMISES, Access, history, kinds
+from clients import PROMISES, Access, history, kinds, probes
 from clients.client import Client
 from clients.store import KEY, Store
+from oidc import ONE_TEAM, TWO_TEAMS, Provider
 
 
 def main(program):
@@ -35,7 +36,14 @@ def main(program):
         (compact_past_a_frozen_watcher, python, history.COMPLETE_WATCH, "skipped"),
         (revoke_the_token, follower, history.CURRENT_FOLLOWER, "has 1 instead of 2"),
     ]
+    oidc_cases = [
+        (move_the_first_team, lock, history.NO_LOSS, ""),
+        (edit_the_rule, probes.RestWatch(), history.COMPLETE_WATCH, "interrupted"),
+        (edit_the_rule, probes.EtcdWatch(), history.COMPLETE_WATCH, "interrupted"),
+        (edit_the_rule, probes.ConfigStream(), history.CURRENT_FOLLOWER, "interrupted"),
+    ]
     assert {promise for _, _, promise, _ in cases} == set(PROMISES)
+    cases += [(*case, OidcSite) for case in oidc_cases]
     with work_directory() as work:
         go.build(work)
         python.build(work)
@@ -45,9 +53,10 @@ def main(program):
                 print(line, flush=True)
 
 
-def check(program, work, harm, kind, promise, words):
+def check(program, work, harm, kind, promise, words, site_class=None):
     with ExitStack() as stack:
-        site = Site(stack, program, work / harm.__name__)
+        directory = work / f"{harm.__name__}-{type(kind).__name__}"
+        site = (site_class or Site)(stack, program, directory)
         client = Client(kind, site.store, work)
         stack.callback(client.kill)
         client.deploy(site.access)
@@ -93,6 +102,31 @@ class Site:
     def revision(self):
         response = json.loads(self.cluster.run("get", KEY, "--write-out=json"))
         return response["header"]["revision"]
+
+
+class OidcSite(Site):
+    """A site whose client uses the first team's OIDC token."""
+
+    def __init__(self, stack, program, directory):
+        super().__init__(stack, program, directory)
+        self._provider = Provider(self.cluster)
+        self._provider.write_issuers(ONE_TEAM)
+        self.member.flags.append(f"--jwt-issuers={self.member.name}/issuers.yaml")
+        self.member.restart()
+        self.access = replace(self.access, oidc_token_file=self._sign_in("payments"))
+
+    def add_second_team(self, issuers):
+        self._provider.write_issuers(issuers)
+        self._sign_in("shop")
+
+    def _sign_in(self, role):
+        file = self._provider.issue_token(role)
+        headers = {"authorization": f"Bearer {file.read_text()}"}
+        eventually(
+            lambda: self.member.fetch("GET", "/v1/me", None, headers)[0] == 200,
+            f"the member to accept the {role} token",
+        )
+        return file
 
 
 def move_a_replica_to_another_namespace(site, client):
@@ -149,6 +183,21 @@ def revoke_the_token(site, client):
     site.store.advance()
     # The program runs on with its old values, so no longer wait would help.
     client.catch_up(within=3)
+
+
+def move_the_first_team(site, client):
+    """Runs without a rival, so that only the holder can report the loss."""
+    client.reset()
+    client.add_replica(site.access)
+    site.add_second_team(TWO_TEAMS.replace("namespace: default", "namespace: shop"))
+    client.lock.await_keepalive()
+
+
+def edit_the_rule(site, client):
+    """The first team keeps its access, so a client that reconnects wouldn't notice."""
+    site.add_second_team(TWO_TEAMS.replace("roles: payments", "roles: pay*"))
+    site.store.advance()
+    client.catch_up()
 
 
 if __name__ == "__main__":

@@ -42,7 +42,8 @@ class Client:
 
     def add_replica(self, access):
         name = re.sub(r"\W+", "-", f"{self.kind.name} {next(_serial_numbers)}").lower()
-        replica = self.kind.start(self._directory / f"{name}.log", access)
+        log = self._directory / f"{name}.log"
+        replica = self.kind.start(log, access.for_kind(self.kind))
         self.replicas.append(replica)
         if self.lock:
             self.lock.join(replica)

@@ -1,10 +1,12 @@
 """All clients together, as the operations see them."""
 
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 
 from .client import Client
 from .kinds import all_kinds, quick_kinds
+from .probes import ConfigStream, EtcdWatch, RestWatch
 from .store import Store
 
 # If all runtimes started at once, they would starve the members of a small machine.
@@ -29,6 +31,7 @@ class Clients:
         self.names = [kind.name for kind in kinds]
         self._store = Store(cluster, admin_token)
         self._clients = [Client(kind, self._store, directory) for kind in kinds]
+        self._directory = directory
         self._access = None
         self._cleanup = ExitStack()
 
@@ -45,14 +48,31 @@ class Clients:
         """Starts all clients, or replaces their replicas with a handover of the locks.
 
         With `changed`, which is "token", "ca", "password" or "endpoints", it replaces
-        only those that read this setting just at their start.
+        only those that read this setting just at their start. Pass "oidc" to replace
+        the clients that can use an OIDC token.
         """
         self._access = access
         clients = self._clients
-        if changed:
+        if changed == "oidc":
+            clients = [each for each in clients if each.kind.supports_oidc]
+        elif changed:
             clients = [each for each in clients if changed in each.kind.restarts_for]
         self._store.advance()
         _in_parallel(lambda client: client.deploy(access), clients, _DEPLOYMENTS_MAX)
+
+    @contextmanager
+    def probing(self):
+        """Opens each probe's stream on every member and includes it in the verdicts."""
+        with ExitStack() as cleanup:
+            for kind in (RestWatch(), EtcdWatch(), ConfigStream()):
+                client = Client(kind, self._store, self._directory)
+                self._clients.append(client)
+                cleanup.callback(self._clients.remove, client)
+                cleanup.callback(client.kill)
+                for url in self._access.endpoints:
+                    client.add_replica(replace(self._access, endpoints=[url]))
+                client.catch_up()
+            yield
 
     def verdict(self):
         """Returns {client: {promise: violation or None}} since the last verdict.
@@ -61,7 +81,8 @@ class Clients:
         """
         _in_parallel(Client.exercise_lock, self._clients)
         self._store.advance()
-        return dict(zip(self.names, _in_parallel(self._judge, self._clients)))
+        names = [client.kind.name for client in self._clients]
+        return dict(zip(names, _in_parallel(self._judge, self._clients)))
 
     def _judge(self, client):
         client.catch_up()

@@ -40,6 +40,7 @@ class Kind:
     resource = None
     # The settings that it reads only at its start.
     restarts_for = ("endpoints", "ca")
+    supports_oidc = True
 
     def build(self, directory):
         """Puts the files that it needs into the directory that later gets its logs."""
@@ -110,7 +111,8 @@ class Sdk(Kind):
 
     def start(self, log, access):
         start = self._driver.start
-        driver = Driver(log, start, access, self._key, token_file=access.token_file)
+        settings = {"token_file": access.token_file, "namespace": access.namespace}
+        driver = Driver(log, start, access, self._key, **settings)
         driver.follow()
         return driver
 
@@ -119,6 +121,7 @@ class EtcdGo(Kind):
     name = "etcd's Go client"
     resource = "locks/etcd-go"
     restarts_for = (*Kind.restarts_for, "password")
+    supports_oidc = False
 
     def build(self, directory):
         _build_go("tests/clients/go", "./driver", directory / "etcd-go")
@@ -146,6 +149,8 @@ class Sse(Kind):
     """The follower of the guide in `language`, exactly as the page shows it."""
 
     restarts_for = (*Kind.restarts_for, "token")
+    # The guide's code doesn't name a namespace.
+    supports_oidc = False
 
     def build(self, directory):
         page = (ROOT / "docs/recipes/config/follow.md").read_text()

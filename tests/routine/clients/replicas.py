@@ -6,7 +6,7 @@ import os
 import ssl
 import threading
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from subprocess import PIPE, TimeoutExpired
 
@@ -30,6 +30,14 @@ class Access:
     token_file: Path | None = None
     user: str | None = None
     password: str | None = None
+    namespace: str | None = None
+    oidc_token_file: Path | None = None
+
+    def for_kind(self, kind):
+        """Switches to the OIDC token, if there is one and this kind can use it."""
+        if self.oidc_token_file and kind.supports_oidc:
+            return replace(self, token_file=self.oidc_token_file, namespace="default")
+        return self
 
     def environment(self):
         """Returns the variables of a client, with the token that the file has now."""
@@ -41,6 +49,8 @@ class Access:
         }
         if self.token_file:
             variables["QUORATE_TOKEN"] = self.token_file.read_text().strip()
+        if self.namespace:
+            variables["QUORATE_NAMESPACE"] = self.namespace
         return variables
 
 
@@ -115,7 +125,7 @@ class Driver(Replica):
     `start` takes the log and the options of `Popen`, and returns the process.
     """
 
-    def __init__(self, log, start, access, lock, **credentials):
+    def __init__(self, log, start, access, lock, **settings):
         super().__init__(log)
         self.watch = Stream(self.name)
         self._lock = lock
@@ -123,7 +133,7 @@ class Driver(Replica):
         self._claim_id = None
         self._is_open = False
         self._listen(start(log, **_PIPES), self._on_event, self._fail)
-        options = {name: str(value) for name, value in credentials.items() if value}
+        options = {name: str(value) for name, value in settings.items() if value}
         options |= {"endpoints": access.endpoints, "ca": str(access.ca_file)}
         self._send(
             "client", "open", name=self.name, ttl=TTL, timeout=TIMEOUT, **options
