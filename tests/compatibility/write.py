@@ -187,6 +187,15 @@ def access(data, name):
     data.read("GET", "/v1/me", None, bearer(valid))
     data.read("GET", "/v1/me", None, bearer(revoked), status=401, only=["code"])
 
+    # This token has no namespace, which must never be read back as "all namespaces".
+    body = {"name": f"{name}-keys", "keys": [f"{name}-services/"], "expires_in": "never"}
+    keys_only = bearer(data.call("POST", "/v1/tokens", body))
+    covered, other = encode(f"{name}-services/billing"), encode(f"/{name}/kv/leased")
+    data.call("POST", "/v3/kv/put", {"key": covered, "value": encode("10.0.0.7")}, keys_only)
+    data.read("GET", "/v1/me", None, keys_only)
+    data.read("POST", "/v3/kv/range", {"key": covered}, keys_only)
+    data.read("POST", "/v3/kv/range", {"key": other}, keys_only, status=403, only=["code"])
+
 
 def keys(data, prefix):
     """A key with versions and a tombstone, a large value, and leases with and without a chosen id."""

@@ -46,4 +46,5 @@ done
 
 eval "$(blocks sh)" >guide.log
 grep -x locked guide.log
-PYTHONPATH=$root/sdk/python/src "$tools/python-sdk/bin/python3" "$root/tests/keycloak/rotation.py" "$provider"
+QUORATE_NAMESPACE=payments PYTHONPATH=$root/sdk/python/src \
+    "$tools/python-sdk/bin/python3" "$root/tests/keycloak/rotation.py" "$provider"

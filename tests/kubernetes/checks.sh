@@ -80,8 +80,9 @@ issuers:
     audiences: [quorate]
     plain_jwt: true
     jwks_file: /etc/kubernetes-keys/jwks.json
-    subjects:
-      system:serviceaccount:default:default: { namespace: default }
+    rules:
+      - match: { sub: "system:serviceaccount:default:default" }
+        namespace: default
 extraVolumes: [{ name: keys, configMap: { name: kubernetes-keys } }]
 extraVolumeMounts: [{ name: keys, mountPath: /etc/kubernetes-keys }]
 END
@@ -99,7 +100,7 @@ check_security() {
     curl --silent --fail "http://$(field pod/quorate-0 '{.status.podIP}'):2381/metrics" |
         grep '^etcd_server_has_leader 1' >/dev/null || fail "Prometheus gets no metrics"
     token=$(kubectl create token default --audience=quorate)
-    client lock job -- true
+    QUORATE_NAMESPACE=default client lock job -- true
     token=$(admin token create worker --namespace default)
     client lock job -- true
     passed "TLS verifies; anonymous clients get 401; a service account and a token take a lock"

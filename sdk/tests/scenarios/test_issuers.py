@@ -1,14 +1,17 @@
-"""A client leaves a member that cannot get the keys of its token's issuer."""
+"""Clients that use OIDC tokens or keys-only service tokens."""
 
 import json
 import subprocess
 import time
+import uuid
 from base64 import urlsafe_b64encode
 
 import pytest
 from quorate_harness import eventually, fetch
 
+from harness.api import Api
 from harness.cluster import new_cluster
+from harness.driver import data
 
 NAMESPACE = "pay"
 
@@ -33,7 +36,7 @@ def write_issuer(directory):
         "issuer": "login",
         "audiences": ["quorate"],
         "jwks_file": "keys",
-        "subjects": {"billing": {"namespace": NAMESPACE}},
+        "rules": [{"match": {"sub": "billing"}, "namespace": NAMESPACE}],
     }
     (directory / "issuers").write_text(json.dumps([issuer]))
 
@@ -45,38 +48,131 @@ def write_issuer(directory):
     (directory / "token").write_text(f"{message}.{encode(signature)}")
 
 
-@pytest.fixture
-def cluster(tmp_path):
-    """Three members. The first one has restarted after the keys were gone."""
-    write_issuer(tmp_path)
-    (tmp_path / "password").write_text("secret")
+@pytest.fixture(scope="module")
+def directory(tmp_path_factory):
+    return tmp_path_factory.mktemp("issuer")
+
+
+@pytest.fixture(scope="module")
+def cluster(directory):
+    """Three members with authentication enabled, all trusting the issuer."""
+    write_issuer(directory)
+    (directory / "password").write_text("secret")
     flags = [
-        f"--jwt-issuers={tmp_path}/issuers",
-        f"--initial-root-password-file={tmp_path}/password",
+        f"--jwt-issuers={directory}/issuers",
+        f"--initial-root-password-file={directory}/password",
         "--bcrypt-cost=4",
     ]
-    headers = {"authorization": f"Bearer {(tmp_path / 'token').read_text()}"}
+    with new_cluster(directory, flags=flags) as cluster:
+        cluster.start()
+        await_statuses(cluster, directory, [200, 200, 200])
+        yield cluster
+
+
+def await_statuses(cluster, directory, expected):
+    headers = {"authorization": f"Bearer {(directory / 'token').read_text()}"}
 
     def statuses():
         return [fetch("GET", f"{url}/v1/me", None, headers)[0] for url in cluster.urls]
 
-    with new_cluster(tmp_path, flags=flags) as cluster:
-        cluster.start()
-        eventually(lambda: statuses() == [200, 200, 200], "members with keys")
-        (tmp_path / "keys").unlink()
-        cluster.members[0].kill()
-        cluster.start()
-        eventually(lambda: statuses() == [503, 200, 200], "a member without keys")
-        yield cluster
+    eventually(lambda: statuses() == expected, f"statuses {expected} for the token")
 
 
-def test_client_takes_a_lock_although_its_first_member_has_no_keys(each_sdk, tmp_path):
+@pytest.fixture
+def token_file(directory):
+    return str(directory / "token")
+
+
+@pytest.fixture
+def root(cluster):
+    api = Api(cluster, NAMESPACE)
+    login = {"name": "root", "password": "secret"}
+    api.token = api.request("POST", "/v3/auth/authenticate", login)["token"]
+    return api
+
+
+@pytest.fixture
+def first_member_without_keys(cluster, directory):
+    hidden = (directory / "keys").rename(directory / "hidden")
+    cluster.members[0].kill()
+    cluster.start()
+    await_statuses(cluster, directory, [503, 200, 200])
+    yield
+    hidden.rename(directory / "keys")
+    await_statuses(cluster, directory, [200, 200, 200])
+
+
+def test_oidc_client_can_lock_write_and_subscribe(each_sdk, root, token_file):
+    def scenario(client, _proxy):
+        name = uuid.uuid4().hex
+        held = client.hold(name)
+        key = f"/{NAMESPACE}/kv/{name}"
+        client.do("kv_put", key=key, data=data("x"), fence=held.id).expect("written")
+        root.expect(f"locks/{name}", {"holder.token": held.token})
+        held.release()
+
+        root.publish({"size": 1}, f"shop/{name}")
+        config = client.config(set=f"shop/{name}")
+        config.expect("applied", values={"size": 1})
+        root.publish({"size": 2}, f"shop/{name}")
+        config.expect("applied", values={"size": 2})
+
+    each_sdk(scenario, namespace=NAMESPACE, token_file=token_file)
+
+
+@pytest.mark.parametrize(
+    "command, fields",
+    [
+        ("lock", {"name": "x"}),
+        ("config", {"set": "shop/prod"}),
+        ("counter_get", {"name": "x"}),
+        ("observe", {"name": "x"}),
+    ],
+)
+def test_oidc_client_without_a_namespace_fails_without_retrying(
+    each_sdk, cluster, directory, token_file, command, fields
+):
+    api = Api(cluster, None)
+    api.token = (directory / "token").read_text()
+    status, problem = api.attempt("GET", "/v1/locks/x")
+    assert status == 400
+
+    def scenario(client, proxy):
+        error = client.do(command, **fields).fails("Problem", code=problem["code"])
+        assert problem["detail"] in error["message"]
+        # A hedged read may ask several members, but none of them twice.
+        rejected = [(r.member, r.line) for r in proxy.requests if r.status == 400]
+        assert len(rejected) == len(set(rejected))
+        assert not proxy.matching("/ns/default/")
+
+    each_sdk(scenario, namespace=None, token_file=token_file, timeout=600)
+
+
+def test_keys_only_token_supports_key_value_calls(each_sdk, root, tmp_path):
+    request = {"name": uuid.uuid4().hex, "keys": ["services/"]}
+    token_file = tmp_path / "token"
+    token_file.write_text(root.request("POST", "/v1/tokens", request)["token"])
+
+    def scenario(client, _proxy):
+        key = f"services/{uuid.uuid4().hex}"
+        client.do("kv_put", key=key, data=data("x"), if_revision=0).expect("written")
+        client.do("kv_get", key=key).expect("entry", data=data("x"))
+        watch = client.do("kv_watch", prefix=key)
+        watch.expect("change", key=key, data=data("x"))
+        client.do("kv_delete", key=key).expect("done")
+        watch.expect("change", key=key, data=None)
+        client.do("kv_get", key="other").fails("Problem", code="permission-denied")
+
+    each_sdk(scenario, namespace=None, token_file=str(token_file))
+
+
+@pytest.mark.usefixtures("first_member_without_keys")
+def test_client_fails_over_when_a_member_lacks_the_issuer_keys(each_sdk, token_file):
     def scenario(client, _proxy):
         held = client.hold(client.driver.sdk)
         held.check()
         held.release()
 
-    token_file = str(tmp_path / "token")
     each_sdk(
         scenario, endpoints_in_order=True, namespace=NAMESPACE, token_file=token_file
     )
