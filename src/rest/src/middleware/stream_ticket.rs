@@ -5,22 +5,26 @@
 //! A layer replaces a ticket by the token of the request that asked for the ticket, so no other
 //! code handles tickets.
 
+use std::sync::Arc;
+
+use axum::Extension;
 use axum::extract::State;
 use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
-use server::{Holds, RefusedNamespace, namespaced_uri};
+use server::{Holds, NAMESPACE, RefusedNamespace, TokenGrant, namespaced_uri};
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
 use crate::config::item::SecretsParams;
 use crate::middleware::tickets::LIFETIME;
-use crate::operation::Target;
+use crate::operation::{Target, home_of};
 use crate::problem::Problem;
 use crate::request::body::Json;
 use crate::request::caller::Caller;
 use crate::request::duration::ApiDuration;
+use crate::request::path::namespace_required;
 use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::routes::{Route, routes};
@@ -74,6 +78,7 @@ pub(crate) struct IssuedTicket {
 pub(crate) async fn issue(
     State(rest): State<Rest>,
     caller: Caller,
+    token_grant: Option<Extension<Arc<TokenGrant>>>,
     _: Query<()>,
     headers: HeaderMap,
     Json(TicketRequest { stream }): Json<TicketRequest>,
@@ -94,6 +99,17 @@ pub(crate) async fn issue(
         return Err(Problem::invalid(
             "a ticket cannot reveal secrets, because logs and histories keep URLs",
         ));
+    }
+    // An event source hides the status, so a missing namespace has to be reported here.
+    let with_namespace = uri.path().replacen("/v1/", "/v1/ns/default/", 1);
+    if home_of(token_grant.as_deref()).is_none()
+        && !headers.contains_key(NAMESPACE)
+        && rest
+            .operations
+            .find(&Method::GET, &with_namespace)
+            .is_some()
+    {
+        return Err(namespace_required());
     }
     // An event source cannot send `Quorate-Namespace`, so its URL has to name the namespace.
     let stream = namespaced_uri(rest.operations, &Method::GET, &uri, &headers)

@@ -62,6 +62,15 @@ pub(crate) struct Params {
     kind: Option<ResourceKind>,
 }
 
+/// The error for an OIDC client that didn't name a namespace.
+pub(crate) fn namespace_required() -> Problem {
+    Problem::invalid(
+        "requests with an OIDC token must name their namespace: set QUORATE_NAMESPACE for \
+         an SDK or the CLI, send the Quorate-Namespace header, or use \
+         /v1/ns/{namespace}/… (GET /v1/me lists the token's namespaces)",
+    )
+}
+
 impl Params {
     /// Parses the path of a request.
     pub(crate) async fn extract<S: Send + Sync>(
@@ -92,13 +101,7 @@ impl Params {
     /// The namespace of the path. An OIDC client has to name it, because a guess
     /// could give two clients different locks of the same name.
     pub(crate) fn namespace(&self) -> Result<Namespace, Problem> {
-        self.known_namespace()?.ok_or_else(|| {
-            Problem::invalid(
-                "requests with an OIDC token must name their namespace: set QUORATE_NAMESPACE for \
-                 an SDK or the CLI, send the Quorate-Namespace header, or use \
-                 /v1/ns/{namespace}/… (GET /v1/me lists the token's namespaces)",
-            )
-        })
+        self.known_namespace()?.ok_or_else(namespace_required)
     }
 
     /// The namespace of the path; `None` if an OIDC client didn't name one.

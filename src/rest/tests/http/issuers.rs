@@ -390,3 +390,19 @@ async fn keycloak_rule_matches_any_element_of_an_array() {
     ];
     check_provider(patterns, claims, &near_misses).await;
 }
+
+#[tokio::test]
+async fn ticket_for_a_namespaced_stream_must_name_the_namespace() {
+    let issuer = provider_of_two_teams();
+    let member = secured(issuer.access_tokens()).await;
+    let service = external(&member, token(&issuer, json!({"roles": "pay"})));
+    for (stream, status) in [
+        ("/v1/configs/a/b/events", 400),
+        ("/v1/ns/pay/configs/a/b/events", 201),
+        ("/v1/watch?prefix=/pay/kv/", 201),
+    ] {
+        let request = format!("POST stream-tickets {}", json!({"stream": stream}));
+        service.send(&request).await.expect(status);
+    }
+    member.stop().await;
+}
