@@ -251,7 +251,7 @@ fn for_each_part(
         let Some((&[rights, shared, low, high], rest)) = from.split_first_chunk() else {
             return Err(CodecError::new("cut short"));
         };
-        let rights = RightSet::from_bits(rights).ok_or(CodecError::new("unknown right"))?;
+        let rights = RightSet::from_bits(rights);
         let shared = usize::from(shared);
         let length = usize::from(u16::from_le_bytes([low, high]));
         if shared > prefix.len() {
@@ -372,7 +372,6 @@ mod tests {
             b"\x02",
             b"\x04",
             b"\x01\x00",
-            b"\0\x80\0\0\0",
             b"\0\x01\x01\0\0",
             b"\0\x01\0\x02\0a",
             b"\0\x01\0",

@@ -26,10 +26,12 @@ pub enum Right {
     Publish = 5,
     /// Get the secrets of a configuration in the clear.
     Reveal = 6,
+    /// Attach a key to one's own session in another namespace. Only raw key prefixes grant this.
+    Attach = 7,
 }
 
 impl Right {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::Read,
         Self::Write,
         Self::Participate,
@@ -37,6 +39,7 @@ impl Right {
         Self::Schema,
         Self::Publish,
         Self::Reveal,
+        Self::Attach,
     ];
 }
 
@@ -79,13 +82,8 @@ impl RightSet {
         self.0
     }
 
-    /// The rights that `bits` stand for; none if a bit has no meaning.
-    pub(crate) const fn from_bits(bits: u8) -> Option<Self> {
-        if bits >> Right::ALL.len() == 0 {
-            Some(Self(bits))
-        } else {
-            None
-        }
+    pub(crate) const fn from_bits(bits: u8) -> Self {
+        Self(bits)
     }
 }
 

@@ -183,8 +183,8 @@ fn quota() -> impl Strategy<Value = Quota> {
 }
 
 fn grant() -> impl Strategy<Value = Arc<Grant>> {
-    let part = (0u8..128, bytes())
-        .prop_map(|(rights, prefix)| (RightSet::from_bits(rights).expect("seven rights"), prefix));
+    let part =
+        (any::<u8>(), bytes()).prop_map(|(rights, prefix)| (RightSet::from_bits(rights), prefix));
     let parts = vec(part, 0..5).prop_map(|parts| Grant::new(parts).expect("little"));
     let with_tenant = |(grant, has_tenant): (Grant, bool)| {
         if has_tenant {

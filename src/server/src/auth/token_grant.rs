@@ -248,10 +248,12 @@ fn rights_by_kind(scopes: &[String], key_scope: &KeyScope) -> Vec<(ScopeKind, Ri
 /// The rights to the raw keys with a prefix. Configurations exist only in namespaces, so their
 /// scopes give none.
 fn on_keys(scopes: &[String], key_scope: &KeyScope, prefix: &str) -> Vec<(RightSet, Bytes)> {
+    // Attaching a key also takes permission to write it.
+    const ATTACH: RightSet = RightSet::from_rights(&[Right::Attach]);
     rights_by_kind(scopes, key_scope)
         .into_iter()
         .filter(|(kind, _)| *kind != ScopeKind::Config)
-        .map(|(_, rights)| (rights, Bytes::from(prefix.to_owned())))
+        .map(|(_, rights)| (rights.and(ATTACH), Bytes::from(prefix.to_owned())))
         .collect()
 }
 

@@ -10,13 +10,14 @@
 //! | response | `Idempotent` | anybody |
 //! | metadata | the recipes of its kind | anybody |
 //!
-//! **A lease that a recipe has granted takes only keys of its namespace.** So the writers of a
-//! namespace can end all its sessions, and that deletes no key elsewhere.
+//! **A lease granted by a recipe only takes keys from its namespace,** so that the namespace's
+//! writers can end all its sessions without deleting anything elsewhere. The exception is the owner's
+//! [`Right::Attach`], which lets a service register its existing keys on its session.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use model::{Event, EventKind, KeyValue, Rejection};
+use model::{Event, EventKind, KeyValue, Rejection, Right};
 use parking_lot::RwLock;
 use recipes::Command;
 
@@ -48,7 +49,11 @@ pub(crate) fn permit_events(
                 role => recipe.is_some_and(|recipe| is_responsible(recipe, role, &kv.key)),
             };
             permit_if(may_write(kv) && previous.as_ref().is_none_or(may_write))?;
-            permit_if(!attaches_key(event) || fits_namespace(kv, granted, &leases.read()))?;
+            permit_if(
+                !attaches_key(event)
+                    || fits_namespace(kv, granted, &leases.read())
+                    || is_owners_key(caller, kv, &leases.read()),
+            )?;
         } else if let Some(deleted) = previous
             && !ended.contains(&deleted.lease)
             && Role::from_kv(deleted) == Role::Session
@@ -86,4 +91,13 @@ fn fits_namespace(kv: &KeyValue, granted: Option<&Granted>, leases: &LeaseTable)
         None => leases.get(kv.lease).map(|lease| &*lease.namespace),
     };
     namespace.is_none_or(|prefix| prefix.is_empty() || prefix == namespace_prefix(&kv.key))
+}
+
+/// Whether the caller owns the lease of `kv` and may attach the key from outside its namespace.
+fn is_owners_key(caller: Caller<'_>, kv: &KeyValue, leases: &LeaseTable) -> bool {
+    let Caller { identity, rights } = caller;
+    leases
+        .get(kv.lease)
+        .is_some_and(|lease| identity.owns(&lease.owner))
+        && rights.may_with_key(Right::Attach, &kv.key).is_ok()
 }
