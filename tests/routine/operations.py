@@ -5,6 +5,7 @@ guide of another operation has lost one. The clients are the guides' service `bi
 but they work in the namespace `default`, because they began without a token.
 """
 
+import json
 import hashlib
 import re
 import ssl
@@ -61,11 +62,21 @@ ENABLE_AUTH = command("access.md", "quorate auth enable")
 
 @operation("enable authentication", "access.md#secure-a-cluster-that-is-in-use")
 def enable_auth(deployment):
-    deployment.run(CHECK_AUTH)
+    check_sessions(deployment)
     deployment.run(ADD_ROOT.replace("add root", 'add "$QUORATE_USER"'))
     deployment.run(GRANT_ROOT)
     deployment.run(ENABLE_AUTH)
     wait_for_status(deployment, 401)
+
+
+def check_sessions(deployment):
+    """Only etcd's Go client may be listed, since its password doesn't count yet."""
+    check = CHECK_AUTH.replace("check", "check -w json 2>/dev/null || [ $? = 1 ]")
+    for session in json.loads(deployment.run(check))["sessions"]:
+        # A REST session always has a key, so a lease without one is an etcd client's.
+        key = session.get("key")
+        if "owner" in session or key and not key.startswith("/default/locks/etcd-go/"):
+            raise Failure(f"enabling authentication would break {session}")
 
 
 def wait_for_status(deployment, status, token=None, within=TIMEOUT, path="/v1/locks"):

@@ -34,14 +34,10 @@ pub(crate) fn table() -> Vec<Route> {
 }
 
 /// What would go wrong if you enabled authentication now.
-#[derive(Debug, Default, Serialize, ToSchema)]
+#[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct AuthCheck {
     /// The sessions and etcd leases whose keepalives would fail, or that this member couldn't check.
     sessions: Vec<SessionAtRisk>,
-    /// How many etcd leases were granted without a token. Their clients will need credentials that
-    /// can write all the attached keys.
-    #[schema(examples(0))]
-    anonymous_leases: usize,
 }
 
 /// A session or etcd lease that could be lost, along with its locks.
@@ -54,8 +50,8 @@ pub(crate) struct SessionAtRisk {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(examples("quorate#billing"))]
     owner: Option<String>,
-    /// An attached key that the client couldn't write. Absent if this member doesn't know the token:
-    /// it has expired or been revoked, or it's an OIDC token that only other members have seen.
+    /// An attached key that the client couldn't write. If there's an `owner` but no `key`, this
+    /// member doesn't know the token: it's no longer valid, or only other members have seen it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(examples("services/billing-1"))]
     key: Option<String>,
@@ -65,7 +61,7 @@ pub(crate) struct SessionAtRisk {
 /// opened without a token or have a key attached that their token doesn't cover.
 ///
 /// A member only knows the OIDC tokens that were sent to it, so ask the other members about any
-/// session that has no `key`. `quorate auth check` does this for you.
+/// session that has an `owner` but no `key`. `quorate auth check` does this for you.
 #[utoipa::path(
     get,
     path = "/cluster/auth-check",
@@ -95,50 +91,46 @@ pub(crate) async fn check(
         let tokens = identities
             .map(|token| (token.lease_owner().into_owned(), token))
             .collect();
-        let mut check = AuthCheck::default();
-        for id in handle.leases().list() {
-            check.add(handle, &tokens, id);
-        }
+        let leases = handle.leases().list().into_iter();
+        let check = AuthCheck {
+            sessions: leases
+                .filter_map(|id| check_lease(handle, &tokens, id))
+                .collect(),
+        };
         reply(StatusCode::OK, handle.revision(), [], &check)
     };
     Ok(rest.coordinator.render(&caller, COST_BYTES, response).await)
 }
 
-impl AuthCheck {
-    /// Checks one lease against `tokens`, which are indexed by the owner they give their leases.
-    fn add(&mut self, handle: &Handle, tokens: &HashMap<String, Identity>, id: LeaseId) {
-        let leases = handle.leases();
-        let Some(lease) = leases.info(id).filter(|_| !id.is_of_the_cluster()) else {
-            return;
-        };
-        let subject = Identity::owner_in(&lease.owner).strip_prefix('\0');
-        let key = if let Some(token) = tokens.get(&lease.owner) {
-            let Some(key) = handle.auth().key_out_of_reach(token, id) else {
-                return;
-            };
-            Some(key)
-        } else {
-            let record = leases
-                .keys(id)
-                .into_iter()
-                .find(|key| is_session_record(key, id));
-            match (subject, record) {
-                // Nobody renews a lease that only exists to expire one key.
-                (_, None) if lease.key.is_some() => return,
-                (Some(_), _) => None,
-                // A user can only own a lease that was granted while permissions were enforced.
-                (None, _) if !lease.owner.is_empty() => return,
-                (None, Some(record)) => Some(record),
-                (None, None) => {
-                    self.anonymous_leases += 1;
-                    return;
-                }
-            }
-        };
-        self.sessions.push(SessionAtRisk {
-            id: SessionId::from_lease(id).to_string(),
-            owner: subject.map(str::to_owned),
-            key: key.map(|key| String::from_utf8_lossy(&key).into_owned()),
-        });
-    }
+/// Checks one lease against `tokens`, which are indexed by the owner they give their leases.
+fn check_lease(
+    handle: &Handle,
+    tokens: &HashMap<String, Identity>,
+    id: LeaseId,
+) -> Option<SessionAtRisk> {
+    let lease = handle
+        .leases()
+        .info(id)
+        .filter(|_| !id.is_of_the_cluster())?;
+    let (records, keys): (Vec<_>, Vec<_>) = handle
+        .leases()
+        .keys(id)
+        .into_iter()
+        .partition(|key| is_session_record(key, id));
+    let subject = Identity::owner_in(&lease.owner).strip_prefix('\0');
+    let key = match tokens.get(&lease.owner) {
+        Some(token) => Some(handle.auth().key_out_of_reach(token, id)?),
+        // Nobody renews a lease that only exists to expire one key.
+        None if lease.key.is_some() && records.is_empty() => return None,
+        None if subject.is_some() => None,
+        // Any key would do, but a lock's says more about the client than the session's record.
+        None if lease.owner.is_empty() => keys.into_iter().chain(records).next(),
+        // A user can only own a lease that was granted while permissions were enforced.
+        None => return None,
+    };
+    Some(SessionAtRisk {
+        id: SessionId::from_lease(id).to_string(),
+        owner: subject.map(str::to_owned),
+        key: key.map(|key| String::from_utf8_lossy(&key).into_owned()),
+    })
 }

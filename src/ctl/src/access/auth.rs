@@ -66,9 +66,12 @@ pub(crate) async fn check(context: &Context) -> Result<(), Exit> {
     }
     let is_safe = sessions(&json).next().is_none();
     context.out.show(&Document { json, lines })?;
-    is_safe.then_some(()).ok_or_else(|| Exit::failed(
-        "restart these clients with tokens that cover their keys before you enable authentication",
-    ))
+    is_safe.then_some(()).ok_or_else(|| {
+        Exit::failed(
+            "restart these clients with tokens that cover their keys before you enable \
+             authentication; for one that uses a password or certificate, check its roles instead",
+        )
+    })
 }
 
 fn sessions(check: &Value) -> impl Iterator<Item = &Value> {
@@ -76,7 +79,7 @@ fn sessions(check: &Value) -> impl Iterator<Item = &Value> {
 }
 
 fn is_unchecked(session: &Value) -> bool {
-    session["key"].is_null()
+    session["owner"].is_string() && session["key"].is_null()
 }
 
 /// Replaces each session that `check` couldn't judge with the `other` member's verdict.
@@ -106,20 +109,13 @@ fn lines(check: &Value) -> String {
             ),
             (None, key) => format!(
                 "{id}: opened without a token ({})\n",
-                key.unwrap_or_default()
+                key.unwrap_or("no keys")
             ),
         }
     };
     let mut text: String = sessions(check).map(line).collect();
     if text.is_empty() {
         text += "Every open session can be renewed with authentication enabled.\n";
-    }
-    if check["anonymous_leases"] != 0 {
-        text += &format!(
-            "etcd leases without a token: {}. Their clients will need credentials that can write \
-             their keys.\n",
-            check["anonymous_leases"]
-        );
     }
     text
 }

@@ -267,6 +267,13 @@ async fn check_lists_exactly_the_sessions_that_the_switch_breaks() {
             .await;
     }
     for client in [&anonymous, &revoked] {
+        client.succeeds("POST queues/q/messages?delay=1h 1").await;
+        client
+            .succeeds(&format!(
+                r#"PUT barriers/b{}/parties/a {{"count":2,"ttl":"1h"}}"#,
+                client.id
+            ))
+            .await;
         client
             .succeeds(&format!("PUT kv/expiring{}?ttl=5m 1", client.id))
             .await;
@@ -276,7 +283,12 @@ async fn check_lists_exactly_the_sessions_that_the_switch_breaks() {
         .await;
     member
         .client
-        .send_request(Method::POST, "/v3/lease/grant", &[], r#"{"TTL":300}"#)
+        .send_request(
+            Method::POST,
+            "/v3/lease/grant",
+            &[],
+            r#"{"ID":209,"TTL":300}"#,
+        )
         .await
         .expect(200);
 
@@ -284,10 +296,11 @@ async fn check_lists_exactly_the_sessions_that_the_switch_breaks() {
     let expected = json!([
         {"id": "b1", "owner": "quorate#billing", "key": "services/b1"},
         {"id": "b2", "owner": format!("{ISSUER}#web"), "key": "services/b2"},
-        {"id": "c1", "key": "/pay/_sessions/c1"},
+        {"id": "c1", "key": "services/c1"},
         {"id": "c2", "owner": "quorate#gone"},
+        {"id": "d1"},
     ]);
-    assert_eq!(check, json!({"sessions": expected, "anonymous_leases": 1}));
+    assert_eq!(check, json!({"sessions": expected}));
 
     switch(&member, AuthCommand::Enable).await;
     for (id, client, key, status) in sessions {
@@ -297,6 +310,7 @@ async fn check_lists_exactly_the_sessions_that_the_switch_breaks() {
         let detail = text_of(&renewed.expect(status)["detail"]);
         assert_eq!(detail.contains(key), status == 403, "{id}: {detail}");
     }
+    covered.succeeds("PUT kv/services/later?session=a1 1").await;
     let denied = narrow.send("PUT kv/%2Fpay/kv/b?session=b1 1").await;
     assert!(text_of(&denied.expect(403)["detail"]).contains("services/b1"));
     for path in ["sessions/b1", "ns/pay/sessions/b1"] {
