@@ -137,9 +137,12 @@ impl Settings {
             path: path.to_owned(),
             reason,
         };
-        let mut issuers: Vec<Self> = serde_saphyr::from_str(&text).map_err(|error| {
-            form(advice_for_old_keys(&text).unwrap_or_else(|| error.to_string()))
-        })?;
+        // A merge is shallow, so adding a claim to a merged rule would silently drop all its others.
+        let options = serde_saphyr::options! { merge_keys: serde_saphyr::MergeKeyPolicy::Error };
+        let mut issuers: Vec<Self> =
+            serde_saphyr::from_str_with_options(&text, options).map_err(|error| {
+                form(advice_for_old_keys(&text).unwrap_or_else(|| error.to_string()))
+            })?;
         if issuers.is_empty() || issuers.len() > ISSUERS_MAX {
             return Err(form(format!("it has to name 1 to {ISSUERS_MAX}")));
         }
@@ -148,7 +151,7 @@ impl Settings {
                 .iter()
                 .any(|other| other.issuer == issuer.issuer);
             let checked = if is_twice {
-                Err("it is there twice".to_owned())
+                Err("it's listed twice; put all its rules in one entry".to_owned())
             } else {
                 issuer.check()
             };

@@ -181,7 +181,11 @@ pub(crate) fn accept(claims: &Claims, settings: &Settings) -> Result<AccessToken
         issuer: settings.issuer.clone(),
         subject,
         scopes: scopes.map(String::from).collect(),
-        key_scopes: claims.optional("coord")?,
+        key_scopes: if rules.is_none() {
+            claims.optional("coord")?
+        } else {
+            None
+        },
         from_rules: rules.map(|rules| rule::apply(rules, claims)).transpose()?,
         // The token is valid until the end of its last second.
         expires_at: UNIX_EPOCH + Duration::from_secs(expiry + LEEWAY_S + 1),

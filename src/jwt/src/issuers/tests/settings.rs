@@ -141,6 +141,7 @@ fn rules_that_could_match_by_accident_are_rejected() {
         ("match: {sub: ''}", "invalid pattern"),
         ("match: {sub: null}", "invalid pattern"),
         ("match: {sub: a, sub: b}", "duplicate"),
+        ("<<: {match: {sub: a}}, match: {ref: b}", "merge"),
         ("match: {sub: a}, prefx: b", "prefx"),
     ] {
         let error = with(&format!("rules: [{{namespace: a, {rule}}}]")).expect_err(rule);
