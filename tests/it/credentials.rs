@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use testkit_process::http::request;
 use testkit_process::{Outcome, Server, fresh, quorate};
 
 #[test]
@@ -58,4 +59,26 @@ fn keys_token_does_not_inherit_the_operators_namespace() {
     let listed = cli("token list");
     let expected = "billing, no namespace, expires never, kv:read, keys services/ /app/\n";
     assert!(listed.ends_with(expected), "{listed}");
+}
+
+#[tokio::test]
+async fn server_does_not_repeat_misplaced_credentials() {
+    let (folder, data) = fresh();
+    let server = Server::start(&data, &["--log-level=debug", "--audit-log=stderr"]);
+    let token = quorate(folder.path(), "token create a --scope cluster:admin")
+        .env("QUORATE", &server.url)
+        .succeeds();
+    let path = format!("/v1/tokens/{}", token.trim());
+    let revoked = request(&server.url, "DELETE", &path, "", "").await;
+    assert_eq!(revoked.expect("a response").status, 400);
+    server.logged("revokeServiceToken").await;
+    assert!(!server.output().contains("eyJ"), "{}", server.output());
+
+    let body = r#"{"name": "root", "password": 271828}"#;
+    let login = request(&server.url, "POST", "/v3/auth/authenticate", "", body).await;
+    let error = login.expect("a response").body.to_string();
+    assert!(
+        error.contains("invalid") && !error.contains("271828"),
+        "{error}"
+    );
 }

@@ -41,6 +41,7 @@ pub mod frame;
 pub mod large_messages;
 mod namespace_header;
 mod rates;
+mod redaction;
 mod refusals;
 mod request_ids;
 mod request_log;
@@ -89,6 +90,7 @@ pub use prometheus_client::metrics::counter::Counter;
 pub use rates::{
     Allowance, NamespaceQuotas, QuotaReport, QuotaSlot, QuotaUsage, RateExceeded, UserRates,
 };
+pub use redaction::redact_path;
 pub use refusals::Refusal;
 pub use request_ids::{REQUEST_ID, RequestId};
 pub use rest_operations::{NoMemory, ProblemCode, RestOperation, RestOperations};

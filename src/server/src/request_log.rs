@@ -10,6 +10,7 @@ use http::{Method, Request, Response, StatusCode};
 use opentelemetry::TraceId;
 use tracing::Level;
 
+use crate::redaction::redact_path;
 use crate::request_ids::{ClientIds, REQUEST_ID};
 use crate::rest_operations::ProblemCode;
 
@@ -41,7 +42,10 @@ impl RequestLog {
         tracing::enabled!(Level::DEBUG).then(|| {
             Box::new(Self {
                 method: request.method().clone(),
-                path: request.uri().path().chars().take(PATH_CHARS_MAX).collect(),
+                path: redact_path(request.uri().path())
+                    .chars()
+                    .take(PATH_CHARS_MAX)
+                    .collect(),
                 ids: ClientIds::new(request.headers(), trace_of_span),
                 forwarded_for,
                 begun: Instant::now(),

@@ -17,6 +17,7 @@ use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{Sampler, SdkTracer, SdkTracerProvider, Span};
 use tonic::Code;
 
+use crate::redaction::redact_path;
 use crate::request_ids::REQUEST_ID;
 use crate::rest_operations::ProblemCode;
 
@@ -128,7 +129,7 @@ impl RequestSpan {
         let method = request.method().as_str();
         self.0.set_attributes([
             KeyValue::new("http.request.method", method.to_owned()),
-            KeyValue::new("url.path", request.uri().path().to_owned()),
+            KeyValue::new("url.path", redact_path(request.uri().path()).into_owned()),
         ]);
         match route.map(|route| route.replace("{*", "{")) {
             Some(route) => {

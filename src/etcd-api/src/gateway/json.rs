@@ -54,7 +54,15 @@ pub(crate) fn parse(descriptor: &MessageDescriptor, text: &[u8]) -> Result<Dynam
     let options = DeserializeOptions::new().deny_unknown_fields(false);
     let mut deserializer = serde_json::Deserializer::from_slice(text);
     DynamicMessage::deserialize_with_options(descriptor.clone(), &mut deserializer, &options)
-        .map_err(|error| Status::invalid_argument(format!("the body is invalid: {error}")))
+        .map_err(|error| {
+            // The parser's message quotes the offending value.
+            let reason = if descriptor.get_field_by_name("password").is_some() {
+                "expected a JSON object with name and password as strings".to_owned()
+            } else {
+                error.to_string()
+            };
+            Status::invalid_argument(format!("the body is invalid: {reason}"))
+        })
 }
 
 /// The number of objects in `text`. Braces in strings count too: keys and values are in base64,

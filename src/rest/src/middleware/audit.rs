@@ -7,6 +7,7 @@ use recipes::config::is_config_key;
 use recipes::names::Namespace;
 use serde::Deserialize;
 use server::audit::{Category, Details, Entry, Outcome, SharedOrigin};
+use server::redact_path;
 
 use crate::config::item::SecretsParams;
 use crate::middleware::envelope::REVISION;
@@ -41,7 +42,7 @@ pub(crate) fn begin(
     request: &Request,
 ) -> Option<Entry> {
     let trail = SharedOrigin::from_extensions(request.extensions())?;
-    let path: Vec<u8> = percent_decode_str(request.uri().path()).collect();
+    let path: Vec<u8> = percent_decode_str(&redact_path(request.uri().path())).collect();
     let details = Details {
         request_id: Some(id),
         ..operation.map_or_else(Details::default, |operation| details(operation, request))
