@@ -246,6 +246,17 @@ pub(crate) fn namespace_in(uri: &Uri, home: Option<Namespace>) -> Option<Namespa
     namespace_segment(uri).map_or(home, |name| Namespace::parse(&name).ok())
 }
 
+/// Spells out `default` in a namespaced URL that omits it, so that an OIDC client can use the URL.
+pub(crate) fn with_explicit_namespace(url: &str) -> String {
+    match url
+        .strip_prefix("/v1/")
+        .filter(|rest| !rest.starts_with("ns/"))
+    {
+        Some(rest) => format!("/v1/ns/{DEFAULT_NAMESPACE}/{rest}"),
+        None => url.to_owned(),
+    }
+}
+
 /// The decoded `{ns}` of a request below [`BASE_OF_NAMESPACE`].
 fn namespace_segment(uri: &Uri) -> Option<Cow<'_, str>> {
     let name = uri.path().strip_prefix("/v1/ns/")?.split('/').next()?;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use axum::extract::Request;
-use axum::http::header::WWW_AUTHENTICATE;
+use axum::http::header::{LOCATION, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use jwt::issuers::Refusal;
@@ -14,7 +14,7 @@ use recipes::names::SessionId;
 use serde::Deserialize;
 use server::{Callers, Credentials};
 
-use crate::operation::{Operation, Target, home_of, namespace_in};
+use crate::operation::{Operation, Target, home_of, namespace_in, with_explicit_namespace};
 use crate::problem::documents::RequiredScope;
 use crate::problem::{Kind, Problem};
 use crate::request::body::until_expiry;
@@ -69,6 +69,17 @@ where
         });
     }
     let mut response = next(request).await;
+    if token_grant
+        .as_ref()
+        .is_some_and(|grant| grant.home.is_none())
+        && operation.is_some_and(|operation| operation.facts.target.is_in_namespace())
+        && let Some(location) = response.headers_mut().get_mut(LOCATION)
+        && let Ok(Ok(explicit)) = location
+            .to_str()
+            .map(|url| with_explicit_namespace(url).parse())
+    {
+        *location = explicit;
+    }
     if response.status() == StatusCode::UNAUTHORIZED
         && token_grant.is_none()
         && credentials.names_issuer()
@@ -126,7 +137,12 @@ where
         return required.namespace_refusal(&namespace, &token_grant.namespaces);
     }
     match (&token_grant.identity.grant, target) {
-        (Some(grant), Some(Target::Keys)) => required.key_refusal(grant.rights(), callers),
+        (Some(grant), Some(Target::Keys)) => {
+            required.key_refusal(grant.rights(), &token_grant.keys, callers)
+        }
+        (Some(grant), Some(Target::Resource(_) | Target::Config)) => {
+            required.name_refusal(grant.rights(), &token_grant.scopes)
+        }
         _ => required.into_response(),
     }
 }

@@ -83,13 +83,21 @@ impl RequiredScope {
 
     /// The refusal of a plain key for an access token with these `rights`. A token usually has the
     /// scope, and its client does not know that the scope covers only one folder of the namespace.
-    pub(crate) fn key_refusal(self, rights: &Rights, callers: Callers) -> Response {
+    pub(crate) fn key_refusal(
+        self,
+        rights: &Rights,
+        raw_prefixes: &[String],
+        callers: Callers,
+    ) -> Response {
         let right = if callers == Callers::Readers {
             Right::Read
         } else {
             Right::Write
         };
-        let prefixes: Vec<String> = rights.granted(right).filter_map(plain_prefix).collect();
+        let prefixes: Vec<String> = rights
+            .granted(right)
+            .filter_map(|range| plain_prefix(range, raw_prefixes))
+            .collect();
         let is_covered = prefixes.iter().any(|prefix| self.keys.starts_with(prefix));
         let hint = match prefixes.first() {
             _ if is_covered => return self.into_response(),
@@ -111,6 +119,25 @@ impl RequiredScope {
         let sessions = self.further_keys.last().unwrap_or(&self.keys);
         rights.may_participate(inside.as_bytes()).is_ok()
             && rights.may_participate(sessions.as_bytes()).is_ok()
+    }
+
+    /// The denial of a named resource for an access token with these `scopes`. Every scope includes
+    /// reading, so if the token has one of the right kind and can't even read, the name is to blame.
+    pub(crate) fn name_refusal(self, rights: &Rights, scopes: &[String]) -> Response {
+        let kind = self.scope.split(':').next();
+        let has_kind = scopes.iter().any(|scope| scope.split(':').next() == kind);
+        if !has_kind
+            || rights
+                .may_with_key(Right::Read, self.keys.as_bytes())
+                .is_ok()
+        {
+            return self.into_response();
+        }
+        let detail = format!(
+            "{}; its scopes only apply to other names, so check its prefix",
+            self.needed()
+        );
+        self.refusal(detail)
     }
 
     /// The denial for an access token that has no permissions in the `requested` namespace. It
@@ -208,7 +235,7 @@ impl RequiredScope {
 }
 
 /// The prefix of a range that a token's scope grants, unless recipes keep their records there.
-fn plain_prefix(range: KeyRange) -> Option<String> {
+fn plain_prefix(range: KeyRange, raw_prefixes: &[String]) -> Option<String> {
     let (KeyRange::Single(start) | KeyRange::From(start) | KeyRange::Span { start, .. }) = range;
     let folder = namespace_of(&start)
         .and_then(|(_, rest)| str::from_utf8(rest).ok()?.split_once('/'))
@@ -216,7 +243,8 @@ fn plain_prefix(range: KeyRange) -> Option<String> {
     let is_of_recipes = folder.is_some_and(|folder| {
         folder.starts_with('_') || folder == CONFIGS || ResourceKind::from_folder(folder).is_some()
     });
-    (!is_of_recipes).then(|| String::from_utf8_lossy(&start).into_owned())
+    let prefix = String::from_utf8_lossy(&start).into_owned();
+    (!is_of_recipes || raw_prefixes.contains(&prefix)).then_some(prefix)
 }
 
 /// The first list that the parameter `kind` names.

@@ -301,7 +301,8 @@ async fn check_provider(patterns: Value, claims: Value, near_misses: &[(Value, &
     let publish = |env| format!(r#"POST ns/shop/configs/shop/{env}/releases {{"changes":{{}}}}"#);
     let admitted = client_with(&json!({}));
     admitted.send(&publish("prod")).await.expect(201);
-    admitted.send(&publish("staging")).await.expect(403);
+    let denied = admitted.send(&publish("staging")).await.expect(403);
+    assert!(denied["detail"].to_string().contains("check its prefix"));
     for (overrides, reason) in near_misses {
         let denied = client_with(overrides).send(&publish("prod")).await;
         let detail = denied.problem(401, "unauthenticated")["detail"].to_string();
@@ -404,5 +405,31 @@ async fn ticket_for_a_namespaced_stream_must_name_the_namespace() {
         let request = format!("POST stream-tickets {}", json!({"stream": stream}));
         service.send(&request).await.expect(status);
     }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn oidc_client_can_follow_urls_in_the_default_namespace() {
+    let issuer = Issuer::new("default");
+    let member = secured(issuer.access_tokens()).await;
+    let service = external(&member, issuer.token("a", "locks:acquire config:publish"))
+        .in_namespace("default");
+    let claim = service.send(r#"POST locks/a/claims {"ttl":"5m"}"#).await;
+    assert_eq!(
+        status(&member, &service.bearer, claim.header("location")).await,
+        200
+    );
+
+    service
+        .succeeds(r#"POST configs/a/b/releases {"changes":{}}"#)
+        .await;
+    let flags = service
+        .send("POST configs/a/b/ofrep/v1/evaluate/flags {}")
+        .await
+        .expect(200);
+    let stream = flags["eventStreams"][0]["endpoint"]["requestUri"]
+        .as_str()
+        .expect("a URL");
+    member.client.events(Method::GET, stream, &[]).await;
     member.stop().await;
 }

@@ -22,6 +22,7 @@ use crate::events::cursor::Cursor;
 use crate::events::framing::{Frame, Framing, Heartbeat, Source, respond};
 use crate::events::resume::{CursorParams, Progress, StreamStart};
 use crate::middleware::tickets::Sealer;
+use crate::operation::with_explicit_namespace;
 use crate::problem::Problem;
 use crate::request::caller::Caller;
 use crate::request::query::Query;
@@ -64,7 +65,10 @@ impl EventStream {
         since: Cursor,
         sealer: Option<&Sealer<'_>>,
     ) -> Result<Self, Problem> {
-        let stream = format!("{}/ofrep/v1/events?cursor={since}", set_url(set));
+        let stream = format!(
+            "{}/ofrep/v1/events?cursor={since}",
+            with_explicit_namespace(&set_url(set))
+        );
         let request_uri = match sealer {
             Some(sealer) => sealer.url(&stream)?,
             None => stream,
