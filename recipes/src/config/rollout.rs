@@ -74,7 +74,8 @@ pub struct Rollout {
     pub state: RolloutState,
     /// The current stage, or the one in which the rollout ended.
     pub stage: Stage,
-    /// Whether a bake of the present stage has lost too many of its sessions. It explains a timeout.
+    /// Whether a bake of the present stage has lost too many of its sessions. It explains a
+    /// timeout.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_interrupted: bool,
     /// Why it was rolled back.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! /_timers<set>           {"version":42,"stage":"all","since":977,"for_ms":30000}    the bake
-//! /_timers<set>timeout    {"version":42,"stage":"all","for_ms":660000}               the whole stage
+//! /_timers<set>timeout    {"version":42,"stage":"all","for_ms":660000}    the whole stage
 //! ```
 //!
 //! Recipes have no clock. A waiting rollout writes a timer beside those of all other sets, where

@@ -29,7 +29,8 @@ type NewToken = Pin<Box<dyn Future<Output = Result<String, BoxError>> + Send>>;
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 impl Credentials {
-    /// Drops any trailing newline from `password`, since files and Kubernetes Secrets often have one.
+    /// Drops any trailing newline from `password`, since files and Kubernetes Secrets often have
+    /// one.
     #[must_use]
     pub fn new(name: &str, password: &str) -> Self {
         Self {

@@ -21,7 +21,8 @@ const HEADER: &str = "eyJhbGciOiJIUzI1NiIsInR5cCI6ImF0K2p3dCIsImtpZCI6InF1b3JhdG
 pub struct Claims<'a> {
     /// Name of the service.
     pub subject: &'a str,
-    /// Written to `scope` and `coord` for people who inspect the token. Members use their own record.
+    /// Written to `scope` and `coord` for people who inspect the token. Members use their own
+    /// record.
     pub permissions: &'a TokenPermissions,
     /// Its expiry in seconds since 1970.
     pub expires_at: Option<u64>,

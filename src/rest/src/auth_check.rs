@@ -36,7 +36,8 @@ pub(crate) fn table() -> Vec<Route> {
 /// What would go wrong if you enabled authentication now.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct AuthCheck {
-    /// The sessions and etcd leases whose keepalives would fail, or that this member couldn't check.
+    /// The sessions and etcd leases whose keepalives would fail, or that this member couldn't
+    /// check.
     sessions: Vec<SessionAtRisk>,
 }
 

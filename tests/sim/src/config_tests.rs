@@ -229,7 +229,8 @@ async fn roll_out_through(cluster: &Cluster, paused: [NodeIndex; 2], seconds: u6
 }
 
 /// Rolls out a release to `count` clients, one of which dies `seconds` into the bake, and then
-/// freezes the member `paused` for a while. A lone client is a canary. Returns the finished rollout.
+/// freezes the member `paused` for a while. A lone client is a canary. Returns the finished
+/// rollout.
 async fn lose_a_client(
     cluster: &Cluster,
     count: usize,

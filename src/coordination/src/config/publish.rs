@@ -347,8 +347,8 @@ fn too_large(set: &ConfigSet, limit: ReleaseLimit) -> Error {
             set.app, set.env
         )),
         ReleaseLimit::Clients => Error::too_large(format!(
-            "a rollout supports at most {CLIENTS_MAX} clients, or fewer if their reports are large; \
-             split the configuration"
+            "a rollout supports at most {CLIENTS_MAX} clients, or fewer if their reports are \
+             large; split the configuration"
         )),
     }
 }

@@ -27,8 +27,8 @@ const PAGE: PageBounds = PageBounds {
 /// Shortest time between two checks of a session.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
-/// The part of the wait so far that passes between two checks. So a stage is at most that much late,
-/// and a session that stays silent for days costs only a few hundred checks.
+/// The part of the wait so far that passes between two checks. So a stage is at most that much
+/// late, and a session that stays silent for days costs only a few hundred checks.
 const POLL_DIVISOR: u32 = 20;
 
 /// The time until a client reports a failing health check: the SDKs' interval and their tolerance.

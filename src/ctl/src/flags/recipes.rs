@@ -153,7 +153,8 @@ pub(crate) enum Config {
             hide_possible_values = true
         )]
         action: Option<String>,
-        /// Prints progress until the rollout finishes. Exits with 1 if it was rolled back or aborted
+        /// Prints progress until the rollout finishes. Exits with 1 if it was rolled back or
+        /// aborted
         #[arg(long)]
         wait: bool,
     },
@@ -254,8 +255,8 @@ pub(crate) struct Exec {
     #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
     pub(crate) set: String,
     /// Program and its arguments. The item db.host becomes the variable DB_HOST, overriding any
-    /// inherited value. A key that's already a valid name, such as http_proxy, keeps its case unless
-    /// you use --prefix or --only matches just its uppercase form
+    /// inherited value. A key that's already a valid name, such as http_proxy, keeps its case
+    /// unless you use --prefix or --only matches just its uppercase form
     #[arg(required = true, trailing_var_arg = true, value_name = "COMMAND")]
     pub(crate) exec: Vec<OsString>,
     /// Passes only the variables with these names, without the prefix. A * matches any text, but

@@ -37,8 +37,8 @@ impl Claims {
         nested(&self.0, path)
     }
 
-    /// A claim's value, or each element of an array, as text. Only scopes are split at spaces, since
-    /// a group name can contain one.
+    /// A claim's value, or each element of an array, as text. Only scopes are split at spaces,
+    /// since a group name can contain one.
     pub(crate) fn values(&self, path: &str) -> Vec<Cow<'_, str>> {
         match self.get(path) {
             Some(Value::String(text)) if SCOPE_CLAIMS.contains(&path) => text

@@ -2,8 +2,8 @@
 
 use thiserror::Error;
 
-/// Longest token in bytes. Entra ID lists up to 200 group ids, which makes about 12 KiB. The headers
-/// of an HTTP/2 request have 16 KiB in all.
+/// Longest token in bytes. Entra ID lists up to 200 group ids, which makes about 12 KiB. The
+/// headers of an HTTP/2 request have 16 KiB in all.
 pub(crate) const TOKEN_BYTES_MAX: usize = 14 * 1024;
 
 /// Longest remaining lifetime of a token, in seconds. A token without an end could not be revoked.

@@ -1,8 +1,8 @@
 //! Rules that grant permissions to tokens with certain claims.
 //!
-//! Some issuers, such as GitHub Actions, sign tokens for anyone and with any audience, so a rule may
-//! be the only thing that keeps strangers out. That's why every claim in a rule has to match, and
-//! why we reject anything that looks like a rule for everyone.
+//! Some issuers, such as GitHub Actions, sign tokens for anyone and with any audience, so a rule
+//! may be the only thing that keeps strangers out. That's why every claim in a rule has to match,
+//! and why we reject anything that looks like a rule for everyone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -113,9 +113,10 @@ fn matches(pattern: &str, value: &str) -> bool {
 
 /// Names the claims that kept a token out, without describing other tenants' rules.
 ///
-/// We never quote a pattern, or say which of the token's values came close. A missing claim is named
-/// only if every rule needs it, or a rule matches the token in all other respects. In the second case we
-/// skip paths like `resource_access.CLIENT.roles`, which can contain a tenant's name.
+/// We never quote a pattern, or say which of the token's values came close. A missing claim is
+/// named only if every rule needs it, or a rule matches the token in all other respects. In the
+/// second case we skip paths like `resource_access.CLIENT.roles`, which can contain a tenant's
+/// name.
 fn explain_mismatch(rules: &[Rule], claims: &Claims) -> String {
     let is_missing = |name: &str| claims.get(name).is_none();
     let (mut checked, mut missing) = (BTreeSet::new(), BTreeSet::new());

@@ -137,7 +137,8 @@ impl Settings {
             path: path.to_owned(),
             reason,
         };
-        // A merge is shallow, so adding a claim to a merged rule would silently drop all its others.
+        // A merge is shallow, so adding a claim to a merged rule would silently drop all its
+        // others.
         let options = serde_saphyr::options! { merge_keys: serde_saphyr::MergeKeyPolicy::Error };
         let mut issuers: Vec<Self> =
             serde_saphyr::from_str_with_options(&text, options).map_err(|error| {

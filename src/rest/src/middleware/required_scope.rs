@@ -122,7 +122,8 @@ impl RequiredScope {
     }
 
     /// The denial of a named resource for an access token with these `scopes`. Every scope includes
-    /// reading, so if the token has one of the right kind and can't even read, the name is to blame.
+    /// reading, so if the token has one of the right kind and can't even read, the name is to
+    /// blame.
     pub(crate) fn name_refusal(self, rights: &Rights, scopes: &[String]) -> Response {
         let kind = self.scope.split(':').next();
         let has_kind = scopes.iter().any(|scope| scope.split(':').next() == kind);

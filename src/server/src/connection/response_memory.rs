@@ -2,8 +2,8 @@
 //!
 //! One slow download can fill the memory for responses all by itself, so ordinary messages also
 //! have a reserve that large ones can't use (see [`parts_for`]). Reads and events wait until one of
-//! their parts has room. The response to a write can't wait, so it falls back on its request's part,
-//! and is dropped if that's full too, unless it's tiny.
+//! their parts has room. The response to a write can't wait, so it falls back on its request's
+//! part, and is dropped if that's full too, unless it's tiny.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;

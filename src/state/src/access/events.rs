@@ -11,8 +11,8 @@
 //! | metadata | the recipes of its kind | anybody |
 //!
 //! **A lease granted by a recipe only takes keys from its namespace,** so that the namespace's
-//! writers can end all its sessions without deleting anything elsewhere. The exception is the owner's
-//! [`Right::Attach`], which lets a service register its existing keys on its session.
+//! writers can end all its sessions without deleting anything elsewhere. The exception is the
+//! owner's [`Right::Attach`], which lets a service register its existing keys on its session.
 
 use std::collections::BTreeSet;
 

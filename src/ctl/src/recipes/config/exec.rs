@@ -177,7 +177,8 @@ fn check_patterns(flags: &Exec) -> Result<(), Exit> {
     Ok(())
 }
 
-/// The variables that a release gives the program, which is running with `current` if it has started.
+/// The variables that a release gives the program, which is running with `current` if it has
+/// started.
 fn variables(
     flags: &Exec,
     release: &Release,

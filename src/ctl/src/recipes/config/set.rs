@@ -40,9 +40,12 @@ fn keep_types_of_secrets(body: &mut Value, current: &Current) -> Result<(), Exit
             let value = value_of(text, Some(item))
                 .ok()
                 .filter(|value| !value.is_null());
-            body["changes"][key] = value.ok_or_else(|| Exit::invalid_input(format!(
-                "the secret for {key} doesn't match the item's type; to make it a string, use --string"
-            )))?;
+            body["changes"][key] = value.ok_or_else(|| {
+                Exit::invalid_input(format!(
+                    "the secret for {key} doesn't match the item's type; to make it a string, use \
+                 --string"
+                ))
+            })?;
         }
     }
     Ok(())
@@ -80,8 +83,8 @@ fn changes(flags: &ConfigSet, current: &Current) -> Result<Values, Exit> {
     Ok(changes)
 }
 
-/// Parses the value in `KEY=VALUE` as the type that `item` already has, or guesses the type of a new
-/// key. `null` always deletes. The error describes the mismatch without quoting a secret.
+/// Parses the value in `KEY=VALUE` as the type that `item` already has, or guesses the type of a
+/// new key. `null` always deletes. The error describes the mismatch without quoting a secret.
 pub(crate) fn value_of(text: &str, item: Option<&Value>) -> Result<Value, String> {
     let json: Value = serde_json::from_str(text).unwrap_or_else(|_| text.into());
     if json.is_null() {

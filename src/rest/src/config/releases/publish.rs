@@ -158,7 +158,8 @@ pub(crate) async fn check(
     let request = request.parse(set, None)?;
     let settings = &rest.config_settings;
     let preview = config::preview(&rest.coordinator, &caller, settings, &request).await?;
-    // A pipeline skips an unchanged release, so it shouldn't fail just because no client is running.
+    // A pipeline skips an unchanged release, so it shouldn't fail just because no client is
+    // running.
     if let Some(plan) = &request.rollout
         && !preview.is_unchanged()
     {

@@ -109,9 +109,9 @@ pub(crate) struct RolloutDocument {
     /// The others of those 100, also if their sessions have ended. Only in the response of `GET`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) failures: Vec<ReportedFailure>,
-    /// Up to 100 clients for which the stage waits, or waited at its deadline: they have reported no
-    /// result, have missed a keepalive, or have sent none since the bake. Only in the response of
-    /// `GET`, and only from the first 20,000 clients by name.
+    /// Up to 100 clients for which the stage waits, or waited at its deadline: they have reported
+    /// no result, have missed a keepalive, or have sent none since the bake. Only in the response
+    /// of `GET`, and only from the first 20,000 clients by name.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) silent_clients: Vec<String>,
     /// The canary names and prefixes. Empty if the rollout has no canary stage.

@@ -62,8 +62,8 @@ pub(crate) fn variables(
 /// The variable for `key`, or `None` if it isn't selected.
 ///
 /// `db.host` becomes `DB_HOST`. A key that's already a valid name keeps its case, because programs
-/// read `http_proxy` as written. We still uppercase it if only that spelling is selected or the name
-/// will get a prefix, unless another key in `values` is spelled that way.
+/// read `http_proxy` as written. We still uppercase it if only that spelling is selected or the
+/// name will get a prefix, unless another key in `values` is spelled that way.
 pub(crate) fn variable_name(
     key: &str,
     values: &Map<String, Value>,
