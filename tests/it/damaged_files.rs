@@ -319,7 +319,7 @@ async fn a_member_with_peers_exits_and_keeps_data_in_an_unknown_format() {
     cluster.start_member(1);
     assert!(!cluster.members[1].ended().await.success());
     let output = cluster.members[1].log_tail();
-    let versions = "written in format 1, this build reads format 6";
+    let versions = "written in format 1, this build reads format 7";
     let problem = format!("{}: {versions}", segment.display());
     assert!(output.contains(&problem), "{output}");
     assert!(output.contains("Start the release that wrote"), "{output}");
