@@ -58,7 +58,7 @@ async fn a_token_is_accepted_if_only_the_proxy_reaches_its_issuer() {
     });
     let token = jwt::encode(&Header::new(Algorithm::RS256), &claims, &key).unwrap();
     let bearer = format!("Authorization: Bearer {token}\r\n");
-    let response = request(&member.url, "GET", "/v1/locks", &bearer, "")
+    let response = request(&member.url, "GET", "/v1/ns/default/locks", &bearer, "")
         .await
         .unwrap();
     assert_eq!(response.status, 200, "{response:?}\n{}", member.output());
@@ -67,6 +67,7 @@ async fn a_token_is_accepted_if_only_the_proxy_reaches_its_issuer() {
     let lock = |flags: &[&str]| {
         std::process::Command::new(env!("CARGO_BIN_EXE_quorate"))
             .env("QUORATE", &member.url)
+            .env("QUORATE_NAMESPACE", "default")
             .args([
                 "lock",
                 "--ttl=120",
