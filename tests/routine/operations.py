@@ -5,8 +5,8 @@ guide of another operation has lost one. The clients are the guides' service `bi
 but they work in the namespace `default`, because they began without a token.
 """
 
-import json
 import hashlib
+import json
 import re
 import ssl
 import threading
