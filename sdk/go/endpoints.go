@@ -61,6 +61,9 @@ func newEndpoints(o clientOptions, dialer *dialer) (*endpoints, error) {
 	e := &endpoints{dialer: dialer, resolved: make(chan struct{})}
 	for text := range strings.SplitSeq(strings.Join(o.endpoints, ","), ",") {
 		text = strings.TrimSpace(text)
+		if strings.Contains(text, "@") {
+			return nil, invalid("an endpoint can't contain credentials; specify them separately")
+		}
 		if !strings.Contains(text, "://") {
 			text = defaultScheme + text
 		}

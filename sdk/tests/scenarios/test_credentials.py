@@ -77,6 +77,13 @@ def test_ca_with_an_http_endpoint_is_refused(start_driver, cluster):
     assert "https" in message
 
 
+@pytest.mark.parametrize("endpoint", ["http://ann:hunter2@n1:2379", "ann:hunter2@n1"])
+def test_password_in_an_endpoint_is_rejected_without_quoting_it(start_driver, endpoint):
+    message = refusal(start_driver(), endpoints=[endpoint])
+    assert "credentials" in message
+    assert "hunter2" not in message
+
+
 def test_empty_token_variable_is_refused(start_driver):
     message = refusal(start_driver(QUORATE_TOKEN=""), endpoints=["n1:2379"])
     assert "token" in message.lower()

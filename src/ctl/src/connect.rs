@@ -57,6 +57,9 @@ pub(crate) fn refuse_clear_text(config: &Config) -> Result<(), Exit> {
 
 /// Returns the settings of the client for a command.
 pub(crate) fn config(global: &Global, command: &Command) -> Result<Config, Exit> {
+    for endpoint in &global.endpoints {
+        dial::reject_credentials(endpoint).map_err(|error| Exit::bad_args(error.to_string()))?;
+    }
     let unhurried = matches!(command, Command::Snapshot(_));
     let default = Config::at(global.endpoints.iter().cloned());
     let token = global.auth_jwt_token.clone().map(Token::from);

@@ -12,3 +12,4 @@ pub use credentials::{BoxError, Credentials, Token};
 pub use dial::{Dial, Pipe, Tls};
 pub use error::ConfigError;
 pub use machine::{host_name, sleep_until_uptime, timeout_at_uptime, uptime};
+pub use url::reject_credentials;

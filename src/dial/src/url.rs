@@ -19,6 +19,7 @@ pub(crate) struct Url {
 impl Url {
     /// Parses an endpoint. `default` is the scheme of an endpoint without one.
     pub(crate) fn parse(text: &str, default: Scheme) -> Result<Self, ConfigError> {
+        reject_credentials(text)?;
         let wrong = || {
             ConfigError(format!(
                 "{text:?} is not an endpoint: it has the form HOST:PORT or http[s]://HOST:PORT"
@@ -65,6 +66,22 @@ impl Url {
             .parse()
             .map_err(|_| ConfigError(format!("{host:?} is not the name of a host")))
     }
+}
+
+/// Checks for a user or password in an endpoint. Call this before anything that might quote the
+/// endpoint in an error.
+///
+/// # Errors
+///
+/// The endpoint contains `@` and isn't a Unix socket.
+pub fn reject_credentials(endpoint: &str) -> Result<(), ConfigError> {
+    let is_socket = matches!(endpoint.split_once("://"), Some(("unix" | "unixs", _)));
+    if endpoint.contains('@') && !is_socket {
+        return Err(ConfigError(
+            "an endpoint can't contain credentials; specify them separately".to_owned(),
+        ));
+    }
+    Ok(())
 }
 
 /// Default for an endpoint without a scheme.

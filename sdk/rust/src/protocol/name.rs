@@ -35,6 +35,7 @@ pub(super) struct Address {
 
 impl Name {
     pub(super) fn parse(text: &str, tls: Option<&Tls>) -> Result<Self> {
+        dial::reject_credentials(text).map_err(Error::invalid)?;
         let default = if tls.is_some() { "https" } else { "http" };
         let (scheme, rest) = text.split_once("://").unwrap_or((default, text));
         if scheme == "http" && tls.is_some() {

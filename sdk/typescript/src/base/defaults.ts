@@ -122,9 +122,14 @@ function parseEndpoints(
 }
 
 function parseEndpoint(text: string, hasTls: boolean): URL {
+    if (text.includes("@")) {
+        throw new TypeError(
+            "an endpoint can't contain credentials; specify them separately",
+        );
+    }
     const scheme = hasTls ? "https" : "http";
     const url = text.includes("://") ? text : `${scheme}://${text}`;
-    if (!/^https?:\/\/[^@]+$/i.test(url) || !URL.canParse(url)) {
+    if (!/^https?:\/\/./i.test(url) || !URL.canParse(url)) {
         throw new TypeError(
             `"${text}" is not an endpoint, such as http://n1:2379`,
         );

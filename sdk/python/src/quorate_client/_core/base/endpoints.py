@@ -60,10 +60,14 @@ def parse_endpoints(
 
 
 def parse_endpoint(text: str, *, has_tls: bool) -> EndpointUrl:
+    if "@" in text:
+        raise ValueError(
+            "an endpoint can't contain credentials; specify them separately"
+        )
     scheme = "https" if has_tls else "http"
     url = urlsplit(text if "://" in text else f"{scheme}://{text}")
     has_address = url.hostname and url.port != 0 and " " not in text
-    if url.scheme not in ("http", "https") or not has_address or url.username:
+    if url.scheme not in ("http", "https") or not has_address:
         raise ValueError(f"{text!r} is not an endpoint, such as http://n1:2379")
     if has_tls and url.scheme == "http":
         raise ValueError(

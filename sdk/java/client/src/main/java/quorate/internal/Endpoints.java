@@ -190,6 +190,8 @@ final class Endpoints {
   }
 
   private static URI parse(String text, boolean hasTlsSetting) {
+    Arguments.require(
+        !text.contains("@"), "an endpoint can't contain credentials; specify them separately");
     String defaultScheme = hasTlsSetting ? "https://" : "http://";
     URI url =
         URI.create((text.contains("://") ? text : defaultScheme + text).replaceFirst("/+$", ""));
