@@ -26,6 +26,7 @@ fn credentials_may_end_with_a_newline_and_never_appear_in_errors() {
     let printed = cli("token create web", &root).succeeds();
     let token = printed.strip_suffix('\n').expect("a line");
     let corrupt = format!("{token}\nmore");
+    let url_with_password = server.url.replace("://", "://root:hunter2@");
     let mut mistakes = vec![
         cli(&format!("token revoke {token}"), &root),
         cli(&format!("lock --token-file {token} job true"), &[]),
@@ -36,6 +37,7 @@ fn credentials_may_end_with_a_newline_and_never_appear_in_errors() {
         cli(line, &[("QUORATE_TOKEN", &printed)]).succeeds();
         mistakes.push(cli(line, &[("QUORATE_TOKEN", &corrupt)]));
         mistakes.push(cli(line, &[("QUORATE_USER", "root:hunter2")]));
+        mistakes.push(cli(line, &[("QUORATE", &url_with_password)]));
     }
     for mut command in mistakes {
         let output = command.output().expect("the CLI runs");
@@ -73,6 +75,17 @@ async fn server_does_not_repeat_misplaced_credentials() {
     assert_eq!(revoked.expect("a response").status, 400);
     server.logged("revokeServiceToken").await;
     assert!(!server.output().contains("eyJ"), "{}", server.output());
+
+    for (name, logged) in [
+        (token.trim(), "[token]"),
+        ("root:hunter2", "root:[password]"),
+    ] {
+        let body = format!(r#"{{"name": "{name}", "password": "x"}}"#);
+        let login = request(&server.url, "POST", "/v3/auth/authenticate", "", &body).await;
+        assert_ne!(login.expect("a response").status, 200);
+        server.logged(&format!(r#"{{"user":"{logged}"}}"#)).await;
+        assert!(!server.output().contains(name), "{}", server.output());
+    }
 
     let body = r#"{"name": "root", "password": 271828}"#;
     let login = request(&server.url, "POST", "/v3/auth/authenticate", "", body).await;

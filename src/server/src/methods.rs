@@ -13,6 +13,7 @@ use proto::{etcdserverpb as pb, v3electionpb as election, v3lockpb as lock};
 use crate::audit::Category::{Change, Read, Routine};
 use crate::audit::{AuditedRequest, AuditedResponse, Category, Objects, category_of};
 use crate::operation::{Callers, Effect, Holds};
+use crate::redaction::redact_login;
 
 /// The prefixes of the JSON gateway: the present one, and that of etcd 3.3.
 pub const GATEWAY_PREFIXES: [&str; 2] = ["/v3/", "/v3beta/"];
@@ -183,7 +184,8 @@ methods! {
         unary AuthStatus(pb::AuthStatusRequest) -> pb::AuthStatusResponse:
             Admins, Read, Nothing, ["auth/status"], Read;
         unary Authenticate(pb::AuthenticateRequest) -> pb::AuthenticateResponse:
-            Everybody, Write, Nothing, ["auth/authenticate"], Change, on.add("user", &request.name);
+            Everybody, Write, Nothing, ["auth/authenticate"], Change,
+            on.add("user", &redact_login(&request.name));
         unary UserAdd(pb::AuthUserAddRequest) -> pb::AuthUserAddResponse:
             Admins, Write, Nothing, ["auth/user/add"], Change, on.add("user", &request.name);
         unary UserGet(pb::AuthUserGetRequest) -> pb::AuthUserGetResponse:

@@ -1,4 +1,4 @@
-//! Keeps access tokens out of the request paths that we log and trace.
+//! Keeps misplaced credentials out of logs and traces.
 
 use std::borrow::Cow;
 
@@ -12,9 +12,19 @@ pub fn redact_path(path: &str) -> Cow<'_, str> {
     if !path.contains(JWT_START) {
         return path.into();
     }
-    let segments = path.split('/').map(|segment| {
-        let is_token = segment.contains(JWT_START) && segment.matches('.').count() >= 2;
-        if is_token { "[token]" } else { segment }
-    });
-    segments.collect::<Vec<_>>().join("/").into()
+    let segments: Vec<_> = path.split('/').map(redact_token).collect();
+    segments.join("/").into()
+}
+
+/// Hides the secret when someone logs in with a token or `name:password` as their user name.
+pub(crate) fn redact_login(name: &str) -> String {
+    match redact_token(name).split_once(':') {
+        Some((user, _password)) => format!("{user}:[password]"),
+        None => redact_token(name).to_owned(),
+    }
+}
+
+fn redact_token(text: &str) -> &str {
+    let is_token = text.contains(JWT_START) && text.matches('.').count() >= 2;
+    if is_token { "[token]" } else { text }
 }
