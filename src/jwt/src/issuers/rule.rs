@@ -114,9 +114,8 @@ fn matches(pattern: &str, value: &str) -> bool {
 /// Names the claims that kept a token out, without describing other tenants' rules.
 ///
 /// We never quote a pattern, or say which of the token's values came close. A missing claim is
-/// named only if every rule needs it, or a rule matches the token in all other respects. In the
-/// second case we skip paths like `resource_access.CLIENT.roles`, which can contain a tenant's
-/// name.
+/// named only if every rule needs it, or a rule matches the token in all other respects. Even then
+/// we skip paths like `resource_access.CLIENT.roles`, which can contain a tenant's name.
 fn explain_mismatch(rules: &[Rule], claims: &Claims) -> String {
     let is_missing = |name: &str| claims.get(name).is_none();
     let (mut checked, mut missing) = (BTreeSet::new(), BTreeSet::new());
@@ -128,7 +127,8 @@ fn explain_mismatch(rules: &[Rule], claims: &Claims) -> String {
             if !is_missing(name) {
                 checked.insert(name);
             } else if !missing.contains(name)
-                && ((is_near_miss && !name.contains('.')) || is_always_needed())
+                && !name.contains('.')
+                && (is_near_miss || is_always_needed())
             {
                 missing.insert(name);
             }

@@ -316,6 +316,19 @@ async fn check_provider(patterns: Value, claims: Value, near_misses: &[(Value, &
 }
 
 #[tokio::test]
+async fn denial_does_not_reveal_the_nested_claim_of_the_only_rule() {
+    let rules = json!([{"match": {"resource_access.rival.roles": "a"}, "namespace": "rival"}]);
+    let issuer = provider().with("rules", rules);
+    let member = secured(issuer.access_tokens()).await;
+    let stranger = token(&issuer, json!({}));
+    let denied = call(member.client, &stranger, Method::GET, "/v1/me", "").await;
+    let detail = denied.problem(401, "unauthenticated")["detail"].to_string();
+    assert!(detail.contains("no rule"), "{detail}");
+    assert!(!detail.contains("rival"), "{detail}");
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn github_actions_rule_needs_both_the_repository_and_the_branch() {
     let patterns = json!({"repository": "example/shop", "ref": "refs/heads/main"});
     let claims = json!({
