@@ -643,6 +643,7 @@ async fn unusable_keys_never_fall_back_to_a_wider_token() {
     for (keys, prefix) in [
         (vec![], None),
         (vec![""], None),
+        (vec!["a/", " b/"], None),
         (vec!["a/"], Some("a")),
         (vec!["a/"; 33], None),
     ] {

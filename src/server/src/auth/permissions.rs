@@ -86,6 +86,11 @@ fn check_keys(keys: &[String], scopes: &[String]) -> Result<(), String> {
     {
         return Err("a prefix in keys can't be empty or contain control characters".to_owned());
     }
+    if let Some(prefix) = keys.iter().find(|prefix| prefix.starts_with(' ')) {
+        return Err(format!(
+            "the prefix {prefix:?} starts with a space; don't put spaces after the commas in --keys"
+        ));
+    }
     if !keys.is_empty() && scopes.iter().all(|scope| scope.starts_with("config:")) {
         return Err("config scopes don't apply to keys; add kv:read or kv:write".to_owned());
     }
