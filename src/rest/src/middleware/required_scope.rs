@@ -135,7 +135,7 @@ impl RequiredScope {
             return self.into_response();
         }
         let detail = format!(
-            "{}; its scopes only apply to other names, so check its prefix",
+            "{}; its scopes only apply to other names, so check its prefix and namespace",
             self.needed()
         );
         self.refusal(detail)
@@ -154,7 +154,7 @@ impl RequiredScope {
             .map(Namespace::as_str)
             .collect();
         let elsewhere = if names.is_empty() {
-            "or any other".to_owned()
+            "or any other (to lock a raw key, use \"quorate lock --raw\")".to_owned()
         } else {
             format!("only in {}", names.join(", "))
         };
