@@ -209,7 +209,7 @@ async fn roll_out(config: &Config, session: &str) {
     assert_eq!(
         run(
             config,
-            "quorate config set shop/prod a=4 --canary web-1,web-* --bake 1h"
+            "quorate config set shop/prod a=4 --canary web-1,\tweb-* --bake 1h"
         )
         .await,
         Ok(())

@@ -143,7 +143,7 @@ fn warn_of_secrets(released: &Value) {
 fn plan(flags: &Release) -> Option<Value> {
     (!flags.canary.is_empty() || flags.bake.is_some()).then(|| {
         json!({
-            "canaries": flags.canary,
+            "canaries": Vec::from_iter(flags.canary.iter().map(|pattern| pattern.trim())),
             "bake": flags.bake,
             "timeout": flags.stage_timeout,
             "max_failures": flags.max_failures,
