@@ -22,8 +22,8 @@ pub(super) fn detail(rollout: &Rollout, silent: &[String], failed: &[String]) ->
         (RolloutState::Completed, _) => "The release is live.".to_owned(),
         (RolloutState::Aborted, _) => "An operator has withdrawn the release.".to_owned(),
         (RolloutState::Running, _) if rollout.tally.bake.is_some() => format!(
-            "{stage} is baking for {}, and then needs a keepalive from each client that took the \
-             release{silent}.",
+            "{stage} is baking for {}. It then waits for health checks and one more keepalive \
+             from each client, which can add about 20s{silent}.",
             time(rollout.plan.bake_ms.into())
         ),
         (RolloutState::Running, _) => {
