@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// streamSilence is how long a stream may be silent. Members send a line every ten seconds.
+// streamSilence is how long a stream may be silent. Members send a heartbeat every 4 seconds.
 const streamSilence = 15 * time.Second
 
 const streamType = "application/x-ndjson"

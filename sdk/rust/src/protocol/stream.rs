@@ -17,7 +17,7 @@ use super::time::Backoff;
 use super::transport::{Failure, NO_RESPONSE, Transport};
 use crate::error::Result;
 
-/// Members send a line every ten seconds.
+/// Members send a heartbeat every 4 seconds.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(15);
 
 /// A stream that resumes after failures. It yields an error and ends if the client closes, or if a

@@ -62,7 +62,7 @@ pub(crate) struct SessionEnded {
 ///
 /// Events: `session` is the first one, with all current `claims`; a claim that is missing there is
 /// lost. After changes: `queued`, `granted` and `lost`. `ended` is the last one. The stream sends a
-/// blank line every third of the TTL, and at least every 10 s. It follows at most 6,000 claims.
+/// blank line every third of the TTL, and at least every 4 s. It follows at most 6,000 claims.
 /// With authentication, only root can exceed that number.
 ///
 /// Events name a claim by its `id` and its `create_revision`.
