@@ -24,7 +24,7 @@ class Program {
 
   public static void main(String[] arguments) throws Exception {
     client.setBasePath(System.getenv("QUORATE"));
-    client.setBearerToken(System.getenv("QUORATE_TOKEN"));
+    client.setBearerToken(System.getenv("QUORATE_TOKEN").strip());
     lock();
     election();
     configuration();

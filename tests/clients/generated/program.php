@@ -25,7 +25,7 @@ foreach (glob('client/lib/{,*/}*.php', GLOB_BRACE) as $file) {
 
 $config = (new Configuration())
     ->setHost(getenv('QUORATE'))
-    ->setAccessToken(getenv('QUORATE_TOKEN'));
+    ->setAccessToken(trim(getenv('QUORATE_TOKEN')));
 useLock($config);
 useElection($config);
 useConfiguration($config);

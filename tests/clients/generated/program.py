@@ -12,7 +12,7 @@ from quorate_client.api.sessions import keep_session_alive
 from quorate_client.models import CandidateWithSession, ClaimWithSession, ReleaseRequest
 from quorate_client.types import File
 
-client = AuthenticatedClient(base_url=os.environ["QUORATE"], token=os.environ["QUORATE_TOKEN"])
+client = AuthenticatedClient(base_url=os.environ["QUORATE"], token=os.environ["QUORATE_TOKEN"].strip())
 NAME = "python"
 
 
