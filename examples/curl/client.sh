@@ -13,10 +13,11 @@ if [ -n "${QUORATE_TOKEN+set}" ]; then
     ) || { echo "QUORATE_TOKEN must be a single, non-empty line of printable ASCII" >&2 && exit 1; }
 fi
 
-# QUORATE_TOKEN holds a service token, which also selects the namespace. QUORATE_CA_FILE is used to
-# verify the member's certificate.
+# QUORATE_TOKEN holds an access token. QUORATE_NAMESPACE is required with an OIDC token, and defaults
+# to a service token's own. QUORATE_CA_FILE is used to verify the member's certificate.
 curl() {
     command curl ${QUORATE_TOKEN+-H "Authorization: Bearer $QUORATE_TOKEN"} \
+        ${QUORATE_NAMESPACE:+-H "Quorate-Namespace: $QUORATE_NAMESPACE"} \
         ${QUORATE_CA_FILE:+--cacert "$QUORATE_CA_FILE" --proto-default https} "$@"
 }
 
