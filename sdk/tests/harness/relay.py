@@ -29,6 +29,9 @@ class Relay(socketserver.ThreadingTCPServer):
             with suppress(OSError):
                 connection.shutdown(socket.SHUT_RDWR)
 
+    def stop_shedding(self):
+        self.shed_seconds = None
+
     def close(self):
         self.shutdown()
         self.server_close()
@@ -37,8 +40,8 @@ class Relay(socketserver.ThreadingTCPServer):
 class _Connection(socketserver.BaseRequestHandler):
     def handle(self):
         relay = self.server
-        if relay.shed_seconds is not None:
-            time.sleep(relay.shed_seconds)
+        if (seconds := relay.shed_seconds) is not None:
+            time.sleep(seconds)
             relay.has_shed = True
             return
         relay.connections.append(self.request)

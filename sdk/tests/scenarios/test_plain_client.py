@@ -1,26 +1,14 @@
 """Test the copy-and-paste client in docs/clients/http.md, exactly as it's printed."""
 
 import os
-import re
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
-from types import ModuleType
 
 import pytest
 from quorate_harness import TIMEOUT, SecureCluster, eventually
 
+from harness.plain_client import load_client
 from harness.proxy import Action
-
-PAGE = Path(__file__).parents[3] / "docs/clients/http.md"
-
-
-def load_client(monkeypatch, urls):
-    monkeypatch.setenv("QUORATE", ",".join(urls))
-    source = re.search(r"```python\n(.*?)\nsignal\.", PAGE.read_text(), re.DOTALL)[1]
-    client = ModuleType("client")
-    exec(source, vars(client))  # noqa: S102
-    return client
 
 
 @pytest.fixture
