@@ -56,6 +56,7 @@ def parse_arguments():
     create = add("create", help="defines the script's cluster, and prints its URLs")
     create.add_argument("--size", type=int, default=1, help="the number of members")
     create.add_argument("--port", type=int, help="the first port; each member has two")
+    create.add_argument("--peer-name", help="the host that peers dial, such as a proxy")
     create.add_argument("--init", type=abspath, help="the directory for `quorate init`")
     create.add_argument("--certificates", type=abspath, help="has {ca,cert,key}.pem")
     create.add_argument("program")
@@ -130,7 +131,10 @@ class Owner:
         self._cluster = (SecureCluster if request.init else Cluster)(
             request.program,
             request.init or self._work,
-            addresses=[Address("127.0.0.1", port) for port in ports],
+            addresses=[
+                Address("127.0.0.1", port, peer_name=request.peer_name)
+                for port in ports
+            ],
             flags=request.flags,
             env=request.env,
             certificates=request.certificates,
