@@ -59,10 +59,10 @@ clean: ## Remove build output
 
 ##@ Long-running tests
 .PHONY: test-long long-clients sim sim-validated bugs faults kills overload memory soak churn age wan fuzz
-.PHONY: upgrade scenarios fleet routine macos kubernetes round-trip keycloak deployments advisories
+.PHONY: upgrade scenarios fleet routine macos kubernetes round-trip conformance keycloak deployments advisories
 
 # Keep this list in sync with the jobs in .github/workflows/nightly.yml.
-test-long: CAMPAIGNS = long-clients macos upgrade round-trip keycloak deployments scenarios fleet routine faults kills overload memory soak age wan fuzz sim sim-validated bugs
+test-long: CAMPAIGNS = long-clients macos upgrade round-trip conformance keycloak deployments scenarios fleet routine faults kills overload memory soak age wan fuzz sim sim-validated bugs
 test-long: ## Run this group except churn, kubernetes, and advisories (or CAMPAIGNS="kills sim")
 	SEEDS=2000 scripts/gate.sh $(CAMPAIGNS)
 
@@ -150,6 +150,9 @@ kubernetes: $(if $(PROGRAM),,build) ## Test the chart on a Kubernetes cluster ba
 
 round-trip: $(if $(PROGRAM),,debug) ## Migrate kube-apiserver from etcd to Quorate and back (PROGRAM)
 	tests/kubernetes/round-trip.sh "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)"
+
+conformance: $(if $(PROGRAM),,build) ## Run etcd's robustness validators and Kubernetes' storage tests (PROGRAM, ONLY=TestRobustness)
+	tests/conformance/run.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" "$(TARGET_DIR)/conformance" "$(ONLY)"
 
 keycloak: $(if $(PROGRAM),,debug) ## Follow the OIDC guide against a real Keycloak (PROGRAM)
 	tests/keycloak/run.sh "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)"

@@ -57,6 +57,7 @@ install_tool() { # TOOL
     etcd-client-tests) "$root/scripts/etcd_client_build.sh" ;;
     node-packages) node_packages ;;
     go-client) go_modules "$root/tests/clients/go" ;;
+    go-conformance) go_modules "$root/tests/conformance" ;;
     go-sse) go_modules "$root/tests/clients/sse" ;;
     java-sse) java_libraries sse "$root/tests/clients/sse/pom.xml" ;;
     jetcd) java_libraries jetcd "$root/tests/routine/clients/jetcd/pom.xml" ;;

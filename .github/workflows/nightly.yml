@@ -26,6 +26,7 @@ jobs:
           - macos
           - upgrade
           - round-trip
+          - conformance
           - keycloak
           - deployments
           - scenarios

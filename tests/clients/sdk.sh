@@ -67,7 +67,8 @@ typescript)
     npm test --silent
     ;;
 go)
-    gofmt -d sdk/go examples/go bench/sdk/{go,fleet} tests/clients/generated | diff /dev/null -
+    gofmt -d sdk/go examples/go bench/sdk/{go,fleet} tests/clients/generated tests/conformance |
+        diff /dev/null -
     go -C examples/go vet ./...
     for module in sdk/go sdk/go/gocron; do
         go -C "$module" vet ./...
