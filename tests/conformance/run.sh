@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Checks a server with etcd's robustness validators and Kubernetes' storage tests. The evidence from
-# any failed test is saved in OUTPUT. See README.md.
+# Checks a server with etcd's robustness validators and Kubernetes' storage tests, and checks that Go
+# client sessions survive a partition. The evidence from any failed test is saved in OUTPUT. See
+# README.md.
 #
 # Usage: run.sh PROGRAM OUTPUT [TEST PATTERN]
 set -euo pipefail
