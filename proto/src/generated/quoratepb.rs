@@ -400,6 +400,10 @@ pub struct ProposeRequest {
     /// unchanged.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub commands: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The only term in which the commands may be logged. A receiver that doesn't lead in this term
+    /// must reject them, because the sender may have resent them in a later term.
+    #[prost(uint64, tag = "3")]
+    pub term: u64,
 }
 /// The response to forwarded proposals.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -484,7 +488,7 @@ pub mod propose_outcome {
         /// with the result from its own state machine. This lets the client read its own writes.
         #[prost(message, tag = "1")]
         Applied(super::LogId),
-        /// The receiver isn't the leader, so the command wasn't proposed.
+        /// The receiver isn't the leader of the requested term, so the command wasn't proposed.
         #[prost(message, tag = "2")]
         NotLeader(super::NotLeader),
         /// The command wasn't proposed, or its outcome is unknown.

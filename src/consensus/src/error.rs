@@ -220,8 +220,8 @@ pub enum ProposeError {
     /// The deadline passed while the proposal was in flight. It may or may not be applied.
     #[error("request timed out; the write may or may not have been applied")]
     Timeout,
-    /// The leader changed and this member discarded the entry, but another leader may still commit
-    /// it.
+    /// The leader changed, and this member can't tell whether the entry survived. For
+    /// [`crate::Handle::propose`], this only happens if the member had to install a snapshot.
     #[error("leader changed; the write may or may not have been applied")]
     LeaderChanged,
     /// The proposal was applied, but it reached this member as part of a snapshot, so we don't know

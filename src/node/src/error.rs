@@ -92,8 +92,9 @@ pub enum Unavailable {
     /// No leader is known, and the request had no effect. Retry, or try another member.
     #[error("etcdserver: no leader")]
     NoLeader,
-    /// The leader changed while the request was waiting. The write may have happened.
-    #[error("etcdserver: leader changed")]
+    /// The leader changed, and this member missed the entries that would show whether the write
+    /// survived. The write may have happened.
+    #[error("etcdserver: request timed out, possibly due to previous leader failure")]
     LeaderChanged,
     /// The request timed out. The write may have happened.
     #[error("etcdserver: request timed out")]

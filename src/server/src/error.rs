@@ -219,7 +219,7 @@ mod tests {
             (
                 Unavailable::LeaderChanged.into(),
                 Code::Unavailable,
-                "etcdserver: leader changed",
+                "etcdserver: request timed out, possibly due to previous leader failure",
             ),
             (
                 Unavailable::Timeout.into(),

@@ -29,6 +29,7 @@ mod crashes;
 mod deletion_in_parts;
 mod disk;
 mod divergence;
+mod failover;
 mod force_new_cluster;
 mod issuers;
 mod leases;

@@ -126,10 +126,15 @@ async fn adding_voter_fails_while_another_is_unreachable() {
     assert_rejected(added, Code::Unavailable, "etcdserver: unhealthy cluster");
 }
 
-/// The outcome isn't known until the old leader learns about the new one, whose log is different.
+/// The old leader can't tell whether the snapshot includes its write, so it must not resend it.
 #[tokio::test]
-async fn write_lost_in_failover_returns_leader_changed_error() {
-    let cluster = Cluster::start(3, 0, &[LONG_ELECTION_TIMEOUT]).await;
+async fn write_has_unknown_outcome_if_member_needs_snapshot_after_failover() {
+    let flags = [
+        LONG_ELECTION_TIMEOUT,
+        "--snapshot-count=10",
+        "--snapshot-catchup-entries=1",
+    ];
+    let cluster = Cluster::start(3, 0, &flags).await;
     let put = |key: &str| PutRequest {
         key: key.to_owned().into(),
         ..Default::default()
@@ -139,18 +144,23 @@ async fn write_lost_in_failover_returns_leader_changed_error() {
     // Open the connection now, so that the next write arrives before the leader notices that it's
     // isolated.
     kv.put(put("before")).await.expect("all are in touch");
-    cluster.network.around(old, Condition::Cut);
+    // A cut would only delay the new leader's first entries, and those prove that the write is lost.
+    cluster.network.around(old, Condition::Reset);
     let replaced = async {
         let others: Vec<usize> = (0..3).filter(|member| *member != old).collect();
         let next = cluster.leader_among(&others).await;
-        KvClient::new(cluster.channel(next))
-            .put(put("kept"))
-            .await
-            .expect("the majority takes writes");
+        let mut majority = KvClient::new(cluster.channel(next));
+        for _ in 0..200 {
+            majority.put(put("kept")).await.expect("a write");
+        }
         cluster.network.heal();
     };
     let (written, ()) = tokio::join!(kv.put(put("lost")), replaced);
-    assert_rejected(written, Code::Unavailable, "etcdserver: leader changed");
+    assert_rejected(
+        written,
+        Code::Unavailable,
+        "etcdserver: request timed out, possibly due to previous leader failure",
+    );
 }
 
 /// Transferring leadership to a paused member would leave the cluster without a leader (openraft

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{Stream, TryStreamExt};
-use model::{AppliedBatch, ClusterVersion};
+use model::{AppliedBatch, ClusterVersion, Term};
 use openraft::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use parking_lot::Mutex;
@@ -95,8 +95,7 @@ pub(crate) struct StateMachine {
     membership: StoredMembership,
     /// The membership as of the last applied entry.
     pub(crate) roster: Roster,
-    /// The proposals that this member has forwarded to the leader, which appends them to the log
-    /// for us.
+    /// This member's in-flight proposals.
     pub(crate) pending: Pending,
     pub(crate) revisions: RevisionSamples,
     /// The highest term whose blank entry has been applied.
@@ -114,10 +113,10 @@ struct Owned {
 enum Waiter {
     /// The entry has no proposer on this member.
     Nobody,
-    /// The entry was proposed on this member while it was the leader.
+    /// This member appended the entry as the leader, and openraft still has its responder.
     Here(ApplyResponder<TypeConfig>),
-    /// The entry was proposed on this member and forwarded to the leader, which appended it.
-    Forwarded(oneshot::Sender<ProposeResult>),
+    /// The entry was proposed on this member, but reached its log from another leader.
+    Replicated(oneshot::Sender<ProposeResult>),
 }
 
 /// What the adapter needs to know about an entry after the machine has applied it.
@@ -158,8 +157,8 @@ impl Ready {
             Payload::Normal(command) => {
                 let bytes = command.0.len();
                 self.bytes += bytes;
-                if let Some(forwarded) = pending.take(&command.0) {
-                    waiter = Waiter::Forwarded(forwarded);
+                if let (Some(proposer), Waiter::Nobody) = (pending.take(&command.0), &waiter) {
+                    waiter = Waiter::Replicated(proposer);
                 }
                 Kind::Command { bytes }
             }
@@ -321,7 +320,7 @@ impl StateMachine {
                 Waiter::Nobody => {}
                 Waiter::Here(response) => response.send(reply),
                 // The proposer may have stopped waiting.
-                Waiter::Forwarded(waiting) => {
+                Waiter::Replicated(waiting) => {
                     let log_id = model_log_id(note.id);
                     drop(waiting.send(Ok(Committed { log_id, reply })))
                 }
@@ -331,6 +330,7 @@ impl StateMachine {
         // This must come last, so that all changes from earlier terms have been reported by the
         // time this member is seen as the leader.
         if let Some(term) = blank_term {
+            self.pending.term_began(Term::new(term));
             self.blank_term.send_replace(term);
         }
     }
@@ -489,7 +489,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.roster.set(durable.membership);
         self.unflushed = Unflushed::default();
         self.parts.watermark.advance(last.index + 1);
-        self.pending.replaced(last.index);
+        self.pending.replaced(model_log_id(last));
         self.revisions.reset(&owned.machine);
         owned.sink.replaced();
         // The snapshot covers the blank entry of its own term, so we'll never apply that entry

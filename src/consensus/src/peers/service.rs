@@ -162,7 +162,7 @@ impl Service {
                 PeerReply::ReadIndex(self.read_index(from, request, timeout).await?)
             }
             PeerCall::Propose(request) => {
-                PeerReply::Propose(self.propose_all(request.commands, timeout).await)
+                PeerReply::Propose(self.propose_all(request, timeout).await)
             }
             PeerCall::RenewLeases(request) => {
                 PeerReply::RenewLeases(self.renew_leases(from, request, timeout).await)
@@ -473,7 +473,12 @@ impl Service {
     }
 
     /// Proposes the commands in order and returns all of their outcomes together.
-    async fn propose_all(self, commands: Vec<Bytes>, timeout: Duration) -> pb::ProposeResponse {
+    async fn propose_all(
+        self,
+        request: pb::ProposeRequest,
+        timeout: Duration,
+    ) -> pb::ProposeResponse {
+        let (term, commands) = (model::Term::new(request.term), request.commands);
         if self.follows() {
             let refused = |_| Err(crate::ProposeError::NoLeader);
             let outcomes = commands
@@ -491,7 +496,7 @@ impl Service {
             // the whole buffer.
             let command = Bytes::copy_from_slice(&command);
             submitted.push(match state::check_forwarded(&command) {
-                Ok(()) => self.handle.submit(command),
+                Ok(()) => self.handle.submit(term, command),
                 Err(reason) => {
                     tracing::warn!(%reason, "rejected an invalid command forwarded by another member");
                     // This error tells the sender that the command wasn't proposed and must not be

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use model::MemberId;
+use model::{MemberId, Term};
 use proto::quoratepb::propose_outcome::{Failure, Outcome};
 use proto::quoratepb::{NotLeader, ProposeOutcome, ProposeRequest};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -36,6 +36,8 @@ const PIPELINED_BYTES_MAX: usize = 256 << 10;
 
 pub(crate) struct Forward {
     pub(super) leader: MemberId,
+    /// The only term in which the leader may log the proposal.
+    pub(super) term: Term,
     pub(super) payload: Bytes,
     pub(super) deadline: Instant,
     pub(super) reply: oneshot::Sender<Forwarded>,
@@ -93,7 +95,9 @@ impl ForwardTask {
     }
 
     fn call(&self, batch: Vec<Forward>) -> BoxFuture<'static, ()> {
-        let leader = batch.first().map_or(0, |forward| forward.leader.get());
+        let (leader, term) = batch
+            .first()
+            .map_or((0, 0), |first| (first.leader.get(), first.term.get()));
         let deadline = batch.iter().map(|forward| forward.deadline).max();
         let Some((peer, deadline)) = self.peers.to(leader).zip(deadline) else {
             respond_to_all(batch, Forwarded::Again);
@@ -105,7 +109,14 @@ impl ForwardTask {
             .map(|forward| forward.payload.clone())
             .collect();
         let timeout = time_left(deadline);
-        let reply = peer.propose(ProposeRequest { header, commands }, timeout);
+        let reply = peer.propose(
+            ProposeRequest {
+                header,
+                commands,
+                term,
+            },
+            timeout,
+        );
         Box::pin(async move {
             match reply.await {
                 Ok(response) => respond_to_each(batch, response.outcomes),
@@ -116,13 +127,14 @@ impl ForwardTask {
 }
 
 /// Takes a batch from the front of the queue, continuing for as long as the proposals are addressed
-/// to the same leader and fit in one RPC.
+/// to the same leader and term, and fit in one RPC.
 fn take_batch(queue: &mut Vec<Forward>) -> Vec<Forward> {
-    let leader = queue.first().map(|forward| forward.leader);
+    let destination = |forward: &Forward| (forward.leader, forward.term);
+    let first = queue.first().map(destination);
     let mut bytes = 0;
     let fits = |forward: &&Forward| {
         bytes += forward.payload.len();
-        Some(forward.leader) == leader
+        Some(destination(forward)) == first
             && (bytes <= BATCH_BYTES_MAX || bytes == forward.payload.len())
     };
     let count = queue.iter().take_while(fits).count();

@@ -5,8 +5,10 @@
 //! the last case, the proposal may have been applied already or may still be applied later.
 //! [`ProposeError::may_be_applied`] distinguishes the two kinds of failure.
 //!
-//! This module never resends a proposal whose outcome is unknown. Raft doesn't deduplicate entries,
-//! so the proposal could be applied twice (see section 6.3 of the Raft thesis).
+//! Raft doesn't deduplicate entries (see section 6.3 of the Raft thesis), so we only resend a
+//! proposal once we know that the earlier attempt can never commit. Either the leader rejected it,
+//! or its term ended without it (see `pending.rs`). As a result, a leader change doesn't fail a
+//! proposal unless this member misses the deadline or has to catch up from a snapshot.
 
 pub(crate) mod admission;
 pub(crate) mod batch;
@@ -20,18 +22,18 @@ use std::time::Duration;
 use ::admission::Permit;
 use bytes::Bytes;
 use model::{MemberId, Term};
-use openraft::alias::CommittedLeaderIdOf;
 use openraft::errors::{ClientWriteError, ForwardToLeader};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 use crate::handle::Handle;
 use crate::own_task::uncancelled;
-use crate::propose::admission::ProposalKind;
+use crate::propose::admission::{Admitted, ProposalKind};
 use crate::propose::forward::{Forward, Forwarded};
+use crate::propose::pending::Waiting;
 use crate::propose::submissions::Submission;
 use crate::runtime::spawn;
-use crate::types::{Command, Outcome, ProposalResponder, ProposeResult, TypeConfig, model_log_id};
+use crate::types::{Outcome, ProposalResponder, ProposeResult, model_log_id};
 use crate::{Committed, Leadership, ProposeError, ReadIndexError};
 
 /// The maximum backoff, which also determines how often we retry while the leader has no quorum.
@@ -56,13 +58,13 @@ impl Handle {
     ///
     /// `payload` is the state machine's input, as produced by `model::Proposal::encode`. A follower
     /// forwards the proposal to the leader. If there is no leader, the call waits for one to be
-    /// elected.
+    /// elected. A proposal that's lost in a leader change is resent, and is applied at most once.
     ///
     /// # Errors
     ///
     /// Returns a [`ProposeError`] if there is no reply. If the error's `may_be_applied` is true
-    /// (after a timeout or a leader change, for example), the entry may still commit and a retry
-    /// could apply it twice. Otherwise, nothing was written and it's safe to retry.
+    /// (after a timeout, for example), the entry may still commit and a retry could apply it twice.
+    /// Otherwise, nothing was written and it's safe to retry.
     ///
     /// # Cancel safety
     ///
@@ -116,7 +118,7 @@ impl Handle {
                 }
             };
             match response {
-                // Both errors guarantee that nothing was logged, so it's safe to retry.
+                // Both errors guarantee that this attempt will never commit.
                 Err(ProposeError::NoLeader | ProposeError::NotLeader(_)) => {
                     wait_for_change(&mut leadership, backoff, deadline).await?;
                     backoff = if *leadership.borrow() == known {
@@ -128,6 +130,14 @@ impl Handle {
                 response => return response,
             }
         }
+    }
+
+    /// Stops waiting for the proposals made through [`Handle::propose`], and rejects any new ones.
+    ///
+    /// Call this just before the member exits, while callers can still tell their clients that the
+    /// outcome is unknown.
+    pub fn interrupt_proposals(&self) {
+        self.applied.pending.close();
     }
 
     /// Releases the permit of a proposal that finished with `result`.
@@ -164,12 +174,23 @@ impl Handle {
         payload: Bytes,
         deadline: Instant,
     ) -> ProposeResult {
-        match known {
-            Leadership::Follower { leader } => self.propose_there(leader, payload, deadline).await,
-            Leadership::Leader { .. } | Leadership::None => {
-                self.propose_here(payload, deadline).await
+        let id = model::Proposal::id_of(&payload).ok_or(ProposeError::NotProposed)?;
+        let term = self.term();
+        // We register before sending, because the entry may be applied before this task runs again.
+        let pending = &self.applied.pending;
+        let result = match known {
+            Leadership::Follower { leader } => {
+                let waiting = pending.register(id, term, Some(self.admit(&payload)?))?;
+                let forwarded = self.forward(leader, term, payload, deadline)?;
+                timeout_at(deadline, forwarded_reply(waiting, forwarded, leader)).await
             }
-        }
+            Leadership::Leader { .. } | Leadership::None => {
+                let waiting = pending.register(id, term, None)?;
+                let submitted = self.submit(term, payload)?;
+                timeout_at(deadline, submitted_reply(waiting, submitted)).await
+            }
+        };
+        result.unwrap_or(Err(ProposeError::Timeout))
     }
 
     /// Appends a proposal to the local log, but only if this member is still the leader in `term`.
@@ -192,14 +213,8 @@ impl Handle {
         payload: Bytes,
         deadline: Instant,
     ) -> Result<Committed, ProposeError> {
-        let (reply, submitted) = self.admit(&payload)?;
-        let leader = CommittedLeaderIdOf::<TypeConfig>::new(term.get());
-        let write = self
-            .raft
-            .write(Command(payload))
-            .with_leader(leader)
-            .responder(reply);
-        match timeout_at(deadline, write.into_future()).await {
+        let (submission, submitted) = self.submission(term, payload)?;
+        match timeout_at(deadline, submission.write(&self.raft)).await {
             Ok(Ok(())) => {}
             Ok(Err(_fatal)) => return Err(ProposeError::Stopped),
             Err(_elapsed) => return Err(ProposeError::NotProposed),
@@ -207,120 +222,101 @@ impl Handle {
         submitted.committed(deadline).await
     }
 
-    /// Appends a proposal to the local log if this member is the leader, and waits for the reply.
-    pub(crate) async fn propose_here(
-        &self,
-        payload: Bytes,
-        deadline: Instant,
-    ) -> Result<Committed, ProposeError> {
-        self.submit(payload)?.committed(deadline).await
-    }
-
-    /// Queues a proposal for the local log. Once this returns, its order relative to other
-    /// proposals is fixed.
-    pub(crate) fn submit(&self, payload: Bytes) -> Result<Submitted, ProposeError> {
-        let (reply, submitted) = self.admit(&payload)?;
-        self.submissions
-            .try_send(Submission { payload, reply })
-            .map_err(|rejected| match rejected {
-                mpsc::error::TrySendError::Full(_) => ProposeError::TooManyRequests,
-                mpsc::error::TrySendError::Closed(_) => ProposeError::Stopped,
-            })?;
+    /// Queues a proposal for the local log, where it's only appended if this member leads in
+    /// `term`. Once this returns, its order relative to other proposals is fixed.
+    pub(crate) fn submit(&self, term: Term, payload: Bytes) -> Result<Submitted, ProposeError> {
+        let (submission, submitted) = self.submission(term, payload)?;
+        self.submissions.try_send(submission).map_err(not_queued)?;
         Ok(submitted)
     }
 
-    /// Acquires an admission permit for the proposal and creates its reply channel.
-    fn admit(
+    /// Admits a proposal for the local log and creates its reply channel.
+    fn submission(
         &self,
-        payload: &Bytes,
-    ) -> Result<(ProposalResponder<Outcome>, Submitted), ProposeError> {
-        if payload.len() > PROPOSAL_BYTES_MAX {
-            return Err(ProposeError::TooManyRequests);
-        }
-        let permit = self
-            .admission
-            .admit(payload.len(), ProposalKind::from_payload(payload))?;
+        term: Term,
+        payload: Bytes,
+    ) -> Result<(Submission, Submitted), ProposeError> {
         let (waiting, outcome) = oneshot::channel();
+        let reply = ProposalResponder::new(waiting, self.admit(&payload)?);
         Ok((
-            ProposalResponder::new(waiting, permit),
+            Submission {
+                term,
+                payload,
+                reply,
+            },
             Submitted { outcome },
         ))
     }
 
-    /// Forwards a proposal to `leader`. The reply comes from the local state machine when it
-    /// applies the entry.
-    pub(crate) async fn propose_there(
+    fn admit(&self, payload: &Bytes) -> Result<Admitted, ProposeError> {
+        if payload.len() > PROPOSAL_BYTES_MAX {
+            return Err(ProposeError::TooManyRequests);
+        }
+        self.admission
+            .admit(payload.len(), ProposalKind::from_payload(payload))
+    }
+
+    /// Queues a proposal to be sent to `leader`, and returns a channel for the leader's response.
+    fn forward(
         &self,
         leader: MemberId,
+        term: Term,
         payload: Bytes,
         deadline: Instant,
-    ) -> Result<Committed, ProposeError> {
-        let permit = self
-            .admission
-            .admit(payload.len(), ProposalKind::from_payload(&payload))?;
-        let id = model::Proposal::id_of(&payload).ok_or(ProposeError::NotProposed)?;
-        let term = self.term().get();
-        // Register before sending, because we may apply the entry before the leader's response
-        // arrives.
-        let mut waiting = self.applied.pending.register(id, permit);
+    ) -> Result<oneshot::Receiver<Forwarded>, ProposeError> {
         let (reply, forwarded) = oneshot::channel();
         let forward = Forward {
             leader,
+            term,
             payload,
             deadline,
             reply,
         };
-        self.forwards
-            .try_send(forward)
-            .map_err(|rejected| match rejected {
-                mpsc::error::TrySendError::Full(_) => ProposeError::TooManyRequests,
-                mpsc::error::TrySendError::Closed(_) => ProposeError::Stopped,
-            })?;
-        let forwarded = tokio::select! {
-            biased;
-            Ok(response) = &mut waiting.reply => return response,
-            forwarded = forwarded => forwarded.unwrap_or(Forwarded::Unknown),
-        };
-        match forwarded {
-            Forwarded::Applied(index) => {
-                waiting.set_index(index);
-                match timeout_at(deadline, &mut waiting.reply).await {
-                    Ok(Ok(response)) => response,
-                    Ok(Err(_closed)) => Err(ProposeError::Interrupted),
-                    Err(_elapsed) => Err(ProposeError::Timeout),
-                }
-            }
-            Forwarded::Again => Err(ProposeError::NotLeader(leader)),
-            Forwarded::TooManyRequests => Err(ProposeError::TooManyRequests),
-            Forwarded::Unknown => {
-                self.wait_for_the_unknown(&mut waiting.reply, term, deadline)
-                    .await
-            }
-        }
+        self.forwards.try_send(forward).map_err(not_queued)?;
+        Ok(forwarded)
     }
+}
 
-    /// Waits for the reply after an RPC to the leader has failed, in case the entry reached the log
-    /// anyway.
-    ///
-    /// A new leader starts its term with a blank entry (see section 6.4 of the Raft thesis). If the
-    /// proposal made it into the old leader's log and survived the election, it comes before that
-    /// blank entry. We can therefore stop waiting once we've applied a later term's blank entry
-    /// without seeing the proposal. We still report the outcome as unknown, because the RPC may
-    /// only have been delayed, and the proposal could still be logged later.
-    async fn wait_for_the_unknown(
-        &self,
-        reply: &mut oneshot::Receiver<ProposeResult>,
-        term: u64,
-        deadline: Instant,
-    ) -> Result<Committed, ProposeError> {
-        let mut blank_term = self.applied.blank_term.clone();
-        tokio::select! {
-            biased;
-            response = reply => response.unwrap_or(Err(ProposeError::Interrupted)),
-            Ok(_) = blank_term.wait_for(|applied| *applied > term) =>
-                Err(ProposeError::LeaderChanged),
-            () = tokio::time::sleep_until(deadline) => Err(ProposeError::Timeout),
-        }
+#[expect(clippy::needless_pass_by_value, reason = "passed to `map_err`")]
+fn not_queued<T>(error: mpsc::error::TrySendError<T>) -> ProposeError {
+    match error {
+        mpsc::error::TrySendError::Full(_) => ProposeError::TooManyRequests,
+        mpsc::error::TrySendError::Closed(_) => ProposeError::Stopped,
+    }
+}
+
+/// Waits for the outcome of a proposal that was forwarded to `leader`.
+async fn forwarded_reply(
+    mut waiting: Waiting,
+    forwarded: oneshot::Receiver<Forwarded>,
+    leader: MemberId,
+) -> ProposeResult {
+    let forwarded = tokio::select! {
+        biased;
+        Ok(reply) = &mut waiting.reply => return reply,
+        forwarded = forwarded => forwarded.unwrap_or(Forwarded::Unknown),
+    };
+    match forwarded {
+        Forwarded::Again => return Err(ProposeError::NotLeader(leader)),
+        Forwarded::TooManyRequests => return Err(ProposeError::TooManyRequests),
+        Forwarded::Applied(index) => waiting.set_index(index),
+        // The RPC failed, but the log will tell us whether the proposal got through.
+        Forwarded::Unknown => {}
+    }
+    waiting.result().await
+}
+
+/// Waits for the outcome of a proposal that was submitted to the local log.
+async fn submitted_reply(mut waiting: Waiting, submitted: Submitted) -> ProposeResult {
+    let result = tokio::select! {
+        biased;
+        result = submitted.result() => result,
+        Ok(reply) = &mut waiting.reply => return reply,
+    };
+    match result {
+        // Our copy of the entry was discarded, but the new leader may have another one.
+        Err(ProposeError::LeaderChanged) => waiting.result().await,
+        result => result,
     }
 }
 
@@ -329,12 +325,17 @@ pub(crate) struct Submitted {
 }
 
 impl Submitted {
-    pub(crate) async fn committed(self, deadline: Instant) -> Result<Committed, ProposeError> {
-        match timeout_at(deadline, self.outcome).await {
-            Ok(Ok(outcome)) => classify(outcome?),
-            Ok(Err(_dropped)) => Err(ProposeError::Interrupted),
-            Err(_elapsed) => Err(ProposeError::Timeout),
-        }
+    pub(crate) async fn committed(self, deadline: Instant) -> ProposeResult {
+        let result = timeout_at(deadline, self.result()).await;
+        result.unwrap_or(Err(ProposeError::Timeout))
+    }
+
+    async fn result(self) -> ProposeResult {
+        classify(
+            self.outcome
+                .await
+                .map_err(|_dropped| ProposeError::Interrupted)??,
+        )
     }
 }
 

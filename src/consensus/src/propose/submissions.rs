@@ -8,7 +8,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use model::Term;
+use openraft::alias::CommittedLeaderIdOf;
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::errors::Fatal;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
@@ -16,7 +19,7 @@ use crate::ProposeError;
 use crate::apply::machine::Raft;
 use crate::apply::watermark::Watermark;
 use crate::propose::batch::{LINGER, drain, fill};
-use crate::types::{Command, Outcome, ProposalResponder};
+use crate::types::{Command, Outcome, ProposalResponder, TypeConfig};
 
 /// The capacity of the inbox. It never fills up, because the limit in `admission.rs` is lower.
 pub(crate) const SUBMISSION_INBOX: usize = 8_192;
@@ -29,8 +32,23 @@ const BATCH_MAX: usize = 512;
 const BUSY_BATCH_MIN: usize = 4;
 
 pub(crate) struct Submission {
+    /// The only term in which the proposal may be logged.
+    pub(crate) term: Term,
     pub(crate) payload: Bytes,
     pub(crate) reply: ProposalResponder<Outcome>,
+}
+
+impl Submission {
+    /// Hands the proposal to openraft, which rejects it unless this member leads in its term.
+    pub(crate) async fn write(self, raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
+        let leader = CommittedLeaderIdOf::<TypeConfig>::new(self.term.get());
+        let write = raft.write(Command(self.payload)).responder(self.reply);
+        #[cfg(feature = "seeded-bugs")]
+        if model::seeded_bug("retry without the term check") {
+            return write.await;
+        }
+        write.with_leader(leader).await
+    }
 }
 
 /// The task that passes proposals to openraft in the order they were submitted.
@@ -57,16 +75,13 @@ impl SubmissionTask {
             in_flight = (batch.len() >= BUSY_BATCH_MIN)
                 .then(|| (self.applied.next(), Instant::now() + LINGER));
             let has_stopped = metrics.borrow_watched().running_state.is_err();
-            for Submission { payload, reply } in batch.drain(..) {
+            for submission in batch.drain(..) {
                 if has_stopped {
-                    reply.reject(ProposeError::Stopped);
+                    submission.reply.reject(ProposeError::Stopped);
                 } else {
                     // If openraft is stopping right now, the reply sender is dropped and the
                     // outcome is unknown.
-                    let _ = self
-                        .raft
-                        .client_write_ff(Command(payload), Some(reply))
-                        .await;
+                    let _ = submission.write(&self.raft).await;
                 }
             }
         }

@@ -341,7 +341,7 @@ async fn log_write_failure_is_reported_once_as_fault() {
 #[tokio::test]
 async fn oversized_proposal_is_rejected_before_reaching_log() {
     let member = Disks::new().start().await;
-    let payload = bytes::Bytes::from(vec![0; crate::PROPOSAL_BYTES_MAX + 1]);
+    let payload = put("k", &"v".repeat(crate::PROPOSAL_BYTES_MAX));
     assert_eq!(
         member.handle.propose(payload, soon()).await.unwrap_err(),
         ProposeError::TooManyRequests

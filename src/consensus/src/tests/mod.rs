@@ -20,6 +20,7 @@ mod peer_metrics;
 mod priorities;
 mod refetch;
 mod restart;
+mod retries;
 mod round_trips;
 mod snapshots;
 mod stalls;

@@ -193,9 +193,9 @@ const TABLE: &[(&str, &str, &str)] = &[
         "request_requiring_leader_fails_immediately_when_there_is_none",
     ),
     (
-        "leader changed",
+        "request timed out, possibly due to previous leader failure",
         CLUSTER,
-        "write_lost_in_failover_returns_leader_changed_error",
+        "write_has_unknown_outcome_if_member_needs_snapshot_after_failover",
     ),
     (
         "server stopped",
@@ -280,12 +280,12 @@ const NEVER_RETURNED: &[(&str, &str)] = &[
     ("not capable", "a cluster has a version at any time"),
     ("cluster version not found during downgrade", "as before"),
     (
-        "request timed out, possibly due to previous leader failure",
-        "this server sends it without the guess",
+        "leader changed",
+        "etcd only returns this for reads, and we retry those on the new leader",
     ),
     (
         "request timed out, possibly due to connection lost",
-        "as before",
+        "we return a plain timeout instead of guessing at the cause",
     ),
     (
         "request timed out, waiting for the applied index took too long",

@@ -219,9 +219,9 @@ problems! {
         "The cluster is electing a leader, or this member can't reach a quorum (a majority of \
          the members). Retry, or try another member. Nothing was changed.";
     LeaderChanged("leader-changed", SERVICE_UNAVAILABLE, "Leader changed"):
-        "The cluster leader changed while the request was in progress. If `outcome` is \
-         `unknown`, the write may have been applied. Retry it only if the operation's retry rule \
-         (`x-retry`) allows, since a duplicate could overwrite a later write.";
+        "The cluster leader changed, and this member fell too far behind to tell whether your \
+         write was applied. Retry it only if the operation's retry rule (`x-retry`) allows, since \
+         a duplicate could overwrite a later write.";
     NotReady("not-ready", SERVICE_UNAVAILABLE, "Member not ready"):
         "The member is shutting down, or can't load the signing keys for your access token's \
          issuer. Try another member, or retry later. If `outcome` is `unknown`, the write may \

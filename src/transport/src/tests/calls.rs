@@ -70,6 +70,7 @@ async fn forwarded_rpcs_round_trip() {
     let proposals = ProposeRequest {
         header: None,
         commands: vec![Bytes::from_static(b"a"), Bytes::from_static(b"bc")],
+        term: 1,
     };
     let applied = |index| ProposeOutcome {
         outcome: Some(propose_outcome::Outcome::Applied(LogId { term: 1, index })),
