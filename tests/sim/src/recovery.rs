@@ -120,6 +120,7 @@ async fn check_tight_limits(seed: u64, cluster: &Cluster, recording: &Recording)
     } else {
         invariants::stable_leader::check(seed, cluster, recording).await;
         invariants::fast_failover::check(seed, cluster, recording).await;
+        invariants::failover_writes::check(seed, cluster, recording).await;
         invariants::closed_port::check(seed, cluster, recording).await;
         invariants::stalled_disks::check(seed, cluster, recording).await;
     }

@@ -71,7 +71,7 @@ pub(crate) async fn check(seed: u64, cluster: &Cluster, recording: &Recording) {
                 }
             });
         }
-        // A write that's forwarded over the cut link would never get a response.
+        // A write that's forwarded over the cut link would have to wait for the election too.
         sleep(FAILOVER).await;
     }
     let send = |node, op| send_request(cluster, recording, KEY, node, Request::one(op), FAILOVER);

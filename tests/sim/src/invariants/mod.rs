@@ -17,6 +17,8 @@ pub(crate) mod closed_port;
 mod committed;
 mod election_safety;
 mod equal_hash;
+mod exactly_once;
+pub(crate) mod failover_writes;
 pub(crate) mod fast_failover;
 pub(crate) mod fencing_tokens;
 pub(crate) mod healthy_majority;
@@ -51,6 +53,7 @@ const COMPARE_EVERY: u32 = 5;
 pub(crate) struct Invariants {
     entries: Arc<Mutex<log_matching::Entries>>,
     committed: Arc<Mutex<committed::Committed>>,
+    proposals: exactly_once::Proposals,
     _checks: JoinSet<()>,
 }
 
@@ -76,6 +79,8 @@ impl Invariants {
         cluster
             .network
             .observe(Box::new(log_matching::EntryObserver(entries.clone())));
+        let proposals = exactly_once::Proposals::default();
+        cluster.network.observe(Box::new(proposals.clone()));
         let mut checks = JoinSet::new();
         checks.spawn(check(cluster.clone(), committed.clone()));
         checks.spawn(check_closely(
@@ -86,6 +91,7 @@ impl Invariants {
         Self {
             entries,
             committed,
+            proposals,
             _checks: checks,
         }
     }
@@ -133,5 +139,7 @@ async fn check_closely(
 pub(crate) async fn at_the_end(cluster: &Cluster, invariants: &Invariants) {
     invariants.committed.lock().check(cluster);
     invariants.entries.lock().read(cluster);
+    let last = invariants.committed.lock().last();
+    invariants.proposals.check(&cluster.trace, last);
     equal_hash::check(cluster).await;
 }
