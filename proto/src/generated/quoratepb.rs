@@ -517,6 +517,10 @@ pub struct RenewLeasesRequest {
     /// leader together form a quorum, the leader needs no further confirmation.
     #[prost(message, optional, tag = "5")]
     pub vote: ::core::option::Option<Vote>,
+    /// The revision of the users and roles that the sender checked against, if it didn't catch up with
+    /// the leader first. The leader only accepts those checks if its own revision is the same.
+    #[prost(uint64, optional, tag = "6")]
+    pub auth_revision: ::core::option::Option<u64>,
 }
 /// The response to forwarded keepalives.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -534,7 +538,7 @@ pub mod renew_leases_response {
         #[prost(message, tag = "1")]
         Renewed(super::RenewedLeases),
         /// Nothing was renewed, because the receiver isn't the leader, doesn't have a quorum behind it,
-        /// or rejected an unchecked call.
+        /// or doesn't accept the sender's permission checks.
         #[prost(message, tag = "2")]
         NotLeader(super::NotLeader),
     }

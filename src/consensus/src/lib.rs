@@ -96,7 +96,7 @@ pub use execution::{Delay, Delays, Execution};
 pub use fault::OnFault;
 pub use handle::{Handle, RaftStatus};
 pub use leader::leadership::Leadership;
-pub use leader::lease_source::{KeepaliveResult, LeaseSource, NotLeading};
+pub use leader::lease_source::{KeepaliveResult, LeaseSource, NotLeading, PermissionCheck};
 pub use leader::transfer::TransferError;
 pub use log::opened_log::{LogLocation, OpenedLog};
 pub use log::owner::Owner;

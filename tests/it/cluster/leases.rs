@@ -167,6 +167,8 @@ async fn lagging_follower_authorizes_renewal_with_current_roles() {
         .until("a renewal", async || (status().await == 200).then_some(()))
         .await;
     cluster.network.close_port(follower, leader);
+    post(leader, "/v3/kv/put", &token, r#"{"key":"aw=="}"#).await;
+    assert_eq!(status().await, 200, "a backlog must not block keepalives");
     assert_eq!(
         post(
             leader,

@@ -15,7 +15,7 @@ use proto::quoratepb::renew_leases_response::Outcome;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use crate::leader::lease_source::{KeepaliveResult, NotLeading};
+use crate::leader::lease_source::{KeepaliveResult, NotLeading, PermissionCheck};
 use crate::log::log_reader::LogView;
 use crate::peers::pipeline::Pipeline;
 use crate::peers::{Peers, frames};
@@ -36,9 +36,7 @@ pub(crate) const UNCONFIRMED_TTL: i64 = -1;
 pub(crate) struct Keepalive {
     pub(super) leader: MemberId,
     pub(super) id: LeaseId,
-    /// The index that this member had applied before it checked the client's permissions, or `None`
-    /// if it didn't check them.
-    pub(super) checked_at: Option<LogIndex>,
+    pub(super) check: PermissionCheck,
     pub(super) reply: oneshot::Sender<KeepaliveResult>,
 }
 
@@ -54,12 +52,14 @@ impl KeepaliveTask {
     pub(crate) async fn run(mut self) {
         let mut calls = Pipeline::new(PROMPT_CALLS);
         let mut queue: Vec<Keepalive> = Vec::new();
-        // Each RPC goes to a single leader, and either all of its leases have a `checked_at` index
-        // or none do. We can only batch keepalives that match in both respects.
-        let kind = |renewal: &Keepalive| (renewal.leader, renewal.checked_at.is_some());
+        // Each RPC goes to a single leader, and all of its keepalives must have been checked in the
+        // same way.
+        let kind = |Keepalive { leader, check, .. }: &Keepalive| {
+            (*leader, check.checked_at().is_some(), check.auth_revision())
+        };
         loop {
             calls.ready(&mut self.inbox, &mut queue, BATCH_MAX).await;
-            if let Some(first @ (leader, _)) = queue.first().map(kind) {
+            if let Some(first @ (leader, ..)) = queue.first().map(kind) {
                 let batch = queue.extract_if(.., |renewal| kind(renewal) == first);
                 calls.start(call(&self.peers, &self.log, leader, batch.collect()));
             }
@@ -68,12 +68,7 @@ impl KeepaliveTask {
 }
 
 async fn call(peers: &Peers, log: &LogView, leader: MemberId, batch: Vec<Keepalive>) {
-    let ids = batch.iter().map(|renewal| renewal.id.get()).collect();
-    let checked_at = batch
-        .iter()
-        .filter_map(|renewal| renewal.checked_at.map(LogIndex::get))
-        .collect();
-    let renewed = renew(peers, log, leader, ids, checked_at).await;
+    let renewed = renew(peers, log, leader, &batch).await;
     let ttls = renewed.ok().filter(|ttls| ttls.len() == batch.len());
     let mut ttls = ttls.into_iter().flatten();
     for renewal in batch {
@@ -91,18 +86,22 @@ async fn renew(
     peers: &Peers,
     log: &LogView,
     leader: MemberId,
-    ids: Vec<i64>,
-    checked_at: Vec<u64>,
+    batch: &[Keepalive],
 ) -> Result<Vec<i64>, NotLeading> {
     let peer = peers.to(leader.get()).ok_or(NotLeading)?;
     let header = Some(peers.header(leader.get()));
+    let checked_at: Vec<u64> = batch
+        .iter()
+        .filter_map(|renewal| renewal.check.checked_at().map(LogIndex::get))
+        .collect();
     let voted_at = Instant::now();
     let request = pb::RenewLeasesRequest {
         header,
-        ids,
+        ids: batch.iter().map(|renewal| renewal.id.get()).collect(),
         is_checked: !checked_at.is_empty(),
         checked_at,
         vote: log.vote().as_ref().map(frames::vote),
+        auth_revision: batch.first().and_then(|first| first.check.auth_revision()),
     };
     let grace = peers.timing().lease_grace();
     let reply = peer.renew_leases(request, grace).await.ok();

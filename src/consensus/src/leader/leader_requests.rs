@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::handle::Handle;
 use crate::leader::keepalives::Keepalive;
-use crate::leader::lease_source::{KeepaliveResult, LeaseSource, NotLeading};
+use crate::leader::lease_source::{KeepaliveResult, LeaseSource, NotLeading, PermissionCheck};
 use crate::own_task::send_to_shared;
 use crate::peers::time_left;
 use crate::types::{Vote, model_log_id};
@@ -80,25 +80,21 @@ impl Handle {
     /// Asks `leader` to renew a lease, and returns its TTL in seconds, or `None` if the lease
     /// doesn't exist.
     ///
-    /// Passing [`checked_at`](LeaseSource) tells the leader that this member caught up and then
-    /// checked the client's permissions.
-    ///
     /// # Errors
     ///
     /// Returns [`NotLeading`] if the target isn't the leader, the request times out, or the leader
-    /// rejects the keepalive because authentication is enabled and no permissions were checked.
-    /// It's safe to retry.
+    /// doesn't accept `check`. It's safe to retry.
     pub async fn renew_lease(
         &self,
         leader: MemberId,
         id: LeaseId,
-        checked_at: Option<LogIndex>,
+        check: PermissionCheck,
     ) -> KeepaliveResult {
         let (reply, response) = oneshot::channel();
         let keepalive = Keepalive {
             leader,
             id,
-            checked_at,
+            check,
             reply,
         };
         send_to_shared(&self.keepalives, keepalive)
@@ -205,6 +201,22 @@ impl Handle {
         has_applied_own_entry
             && self.applied.reader.has_lease(id)
             && unapplied.spares(&self.log.cache, next..=index, id)
+    }
+
+    /// Returns whether authentication is enabled and its committed state is at `revision`.
+    ///
+    /// The applied state alone can't tell us, since a faster member may already have acknowledged a
+    /// change that's still in our backlog.
+    pub(crate) fn is_current_auth(&self, revision: u64) -> bool {
+        let committed = self.status().committed.get();
+        // Lock before reading the watermark, so that callers pass their watermarks in
+        // non-decreasing order.
+        let mut unapplied = self.unapplied.lock();
+        let next = self.applied.watermark.next();
+        let auth = self.applied.reader.auth_version();
+        auth.is_enabled
+            && auth.revision == revision
+            && unapplied.spares_permissions(&self.log.cache, next..=committed)
     }
 
     /// Returns whether `id` is revoked by an entry that's committed but hasn't been applied on this

@@ -59,6 +59,19 @@ impl Unapplied {
         self.inspected_to > last && concerning.into_iter().flatten().all(|at| at < next)
     }
 
+    /// Returns `true` if none of the committed entries in `unapplied` can change permissions.
+    ///
+    /// The start of the range must never decrease from one call to the next.
+    pub(crate) fn spares_permissions(
+        &mut self,
+        cache: &Mutex<LogCache>,
+        unapplied: RangeInclusive<u64>,
+    ) -> bool {
+        let (next, last) = unapplied.into_inner();
+        self.inspect(cache, next, last);
+        self.inspected_to > last && self.any_lease.is_none_or(|at| at < next)
+    }
+
     /// Returns whether a committed entry in `unapplied` revokes `id`, considering only the entries
     /// that are in memory.
     ///
@@ -195,6 +208,14 @@ mod tests {
             assert!(unapplied.spares(&log, 1..=2, LeaseId::new(9)));
             assert!(unapplied.spares(&log, 2..=2, LEASE));
         }
+    }
+
+    #[test]
+    fn permission_change_is_tracked_until_applied() {
+        let log = log(1, vec![Command::Auth(model::AuthCommand::Disable), put()]);
+        let mut unapplied = Unapplied::default();
+        assert!(!unapplied.spares_permissions(&log, 1..=2));
+        assert!(unapplied.spares_permissions(&log, 2..=2));
     }
 
     #[test]

@@ -271,16 +271,22 @@ impl Service {
     ) -> pb::RenewLeasesResponse {
         use pb::renew_leases_response::Outcome;
         let mut checked_at = request.checked_at.into_iter().map(LogIndex::new);
-        let last_check = checked_at.clone().max();
+        // If the sender didn't catch up, its checks say nothing about how far the log is committed.
+        let has_caught_up = request.auth_revision.is_none();
+        let last_check = checked_at.clone().max().filter(|_| has_caught_up);
         let leases: Vec<_> = request
             .ids
             .into_iter()
             .map(|id| (LeaseId::new(id), checked_at.next()))
             .collect();
         let renew = |source: &dyn LeaseSource| {
-            // The sender hasn't applied `auth enable` yet. It will retry, and once it has caught
-            // up, it will reject the client's request.
-            if !request.is_checked && self.handle.applied.reader.is_auth_enabled() {
+            // If the sender has missed a change to permissions, it will retry and check again once
+            // it has caught up.
+            let is_outdated = match request.auth_revision {
+                Some(revision) => !self.handle.is_current_auth(revision),
+                None => !request.is_checked && self.handle.applied.reader.is_auth_enabled(),
+            };
+            if is_outdated {
                 return future::ready(Err(NotLeading)).boxed();
             }
             source.renew(Vec::clone(&leases)).map(Ok).boxed()

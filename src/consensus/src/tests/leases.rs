@@ -16,6 +16,7 @@ use transport::Header;
 use super::cluster::{Cluster, LONG_ELECTION_TIMEOUT, id, in_virtual_time, url};
 use super::member::Gate;
 use super::{Disks, RaftMember, config, put, soon};
+use crate::PermissionCheck;
 use crate::leader::keepalives::UNCONFIRMED_TTL;
 use crate::leader::read_index::READ_INBOX;
 use crate::{KeepaliveResult, LeaseLifetime, LeaseSource, NotLeading};
@@ -101,8 +102,8 @@ async fn follower_batches_forwarded_keepalives() {
         .handle
         .serve_leases(Arc::new(leases.clone()));
     let handle = &cluster.at(follower).handle;
-    let renewals =
-        (1..=CLIENTS).map(|lease| handle.renew_lease(id(leader), LeaseId::new(lease), None));
+    let renewals = (1..=CLIENTS)
+        .map(|lease| handle.renew_lease(id(leader), LeaseId::new(lease), PermissionCheck::Skipped));
     // Start every renewal in a single poll. With this many futures, tokio would otherwise force a
     // yield, and the later ones couldn't be batched.
     let mut renewals = tokio::task::unconstrained(future::join_all(renewals));
@@ -117,7 +118,7 @@ async fn follower_batches_forwarded_keepalives() {
     assert!((1..=10).contains(&calls), "{calls} calls");
 
     let nobody = handle
-        .renew_lease(id(follower), LeaseId::new(1), None)
+        .renew_lease(id(follower), LeaseId::new(1), PermissionCheck::Skipped)
         .await;
     assert_eq!(
         nobody,
@@ -173,11 +174,27 @@ async fn leader_rejects_unchecked_keepalives_when_auth_is_enabled() {
             .result
             .unwrap();
     }
-    let renewals = [Some(10), None, Some(20)]
-        .map(|at| handle.renew_lease(id(leader), LeaseId::new(1), at.map(LogIndex::new)));
+    let revision = cluster.at(leader).reader.auth_version().revision;
+    let caught_up = |at| PermissionCheck::CaughtUp {
+        checked_at: LogIndex::new(at),
+    };
+    let local = |auth_revision| PermissionCheck::Local {
+        checked_at: LogIndex::new(30),
+        auth_revision,
+    };
+    let (checks, expected): (Vec<_>, Vec<_>) = [
+        (caught_up(10), Ok(Some(11))),
+        (PermissionCheck::Skipped, Err(NotLeading)),
+        (local(revision - 1), Err(NotLeading)),
+        (caught_up(20), Ok(Some(21))),
+        (local(revision), Ok(Some(31))),
+    ]
+    .into_iter()
+    .unzip();
+    let renew = |check| handle.renew_lease(id(leader), LeaseId::new(1), check);
     assert_eq!(
-        future::join_all(renewals).await,
-        [Ok(Some(11)), Err(NotLeading), Ok(Some(21))]
+        future::join_all(checks.into_iter().map(renew)).await,
+        expected
     );
     cluster.shutdown().await;
 }
@@ -195,8 +212,8 @@ async fn unanswered_keepalive_does_not_fail_rest_of_batch() {
     });
     cluster.at(leader).handle.serve_leases(Arc::new(leases));
     let handle = &cluster.at(follower).handle;
-    let renewals =
-        [1, -1, 2].map(|lease| handle.renew_lease(id(leader), LeaseId::new(lease), None));
+    let renewals = [1, -1, 2]
+        .map(|lease| handle.renew_lease(id(leader), LeaseId::new(lease), PermissionCheck::Skipped));
     assert_eq!(
         future::join_all(renewals).await,
         [Ok(Some(1)), Err(NotLeading), Ok(None)]
@@ -251,6 +268,7 @@ async fn slow_leader_renews_lease_once_it_has_applied_as_much_as_follower() {
             is_checked: !checked_at.is_empty(),
             checked_at: checked_at.to_vec(),
             vote: None,
+            auth_revision: None,
         };
         let response = leader.peer.renew_leases(request, timeout).await;
         response.is_ok_and(|response| matches!(response.outcome, Some(Outcome::Renewed(_))))

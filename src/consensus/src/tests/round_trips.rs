@@ -61,9 +61,11 @@ async fn reads_keepalives_and_forwarded_writes_need_one_round_trip() {
             cluster.wires.delay_calls(&url(member), ROUND_TRIP);
         }
         let keepalive = || {
-            follower
-                .handle
-                .renew_lease(id(leader), LeaseId::new(1), None)
+            follower.handle.renew_lease(
+                id(leader),
+                LeaseId::new(1),
+                crate::PermissionCheck::Skipped,
+            )
         };
         let latencies = [
             slowest(async || leading.read_index(soon()).await.unwrap()).await,

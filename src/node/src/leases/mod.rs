@@ -13,7 +13,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::{Leadership, LeaseLifetime, NotLeading, in_own_task, uncancelled};
+use consensus::{Leadership, LeaseLifetime, NotLeading, PermissionCheck, in_own_task, uncancelled};
 use model::{
     Command, Identity, KeyRange, KeyValue, LeaseId, LogIndex, MemberId, PermissionKind,
     RangeRequest, Rejection, Revision, namespace_of,
@@ -176,13 +176,10 @@ impl Leases<'_> {
         identity: &Identity,
         id: LeaseId,
     ) -> Result<Option<i64>, Error> {
-        let context = self.handle.context();
         if self.needs_charge(identity, id) {
             Box::pin(self.charge(identity, id)).await?;
         }
-        // The keeper doesn't check permissions, so this member checks them after confirming that
-        // its own state is current. If authentication is disabled locally, we skip that
-        // confirmation, and the leader verifies that authentication is still disabled.
+        // The keeper doesn't check permissions, so this member does.
         let here = |keeper: KeeperHandle| async move {
             let checked_at = self.applied();
             match self.is_renewable(identity, id) {
@@ -190,40 +187,67 @@ impl Leases<'_> {
                 refused => Ok(refused.map(|_| None)),
             }
         };
-        // The leader only responds once it has applied `checked_at`. Retries reuse the index from
-        // the first attempt. If the index went up with every retry, a leader that's slow to apply
-        // entries would never reach it.
+        // For anyone but root or the owner, permission depends on the lease's keys, so we can't
+        // skip any entries that haven't been applied yet.
+        let is_owner = |lease: LeaseInfo| *identity.lease_owner() == *lease.owner;
+        let may_skip = || self.handle.is_root(identity) || self.info(id).is_some_and(is_owner);
         let caught_up_at = &OnceLock::new();
         let there = |leader| async move {
-            let is_checked = self.handle.auth().is_enabled();
-            if is_checked && caught_up_at.get().is_none() {
-                // We allow the full request timeout for catching up, rather than the shorter
-                // timeout for calls to the leader. A member that's constantly a second behind must
-                // still be able to renew leases.
-                let deadline = Instant::now() + self.handle.inner().config.request_timeout();
-                Box::pin(context.consensus.read_index(deadline))
-                    .await
-                    .map_err(|_unconfirmed| NotLeading)?;
-                if *context.consensus.leadership().borrow() != (Leadership::Follower { leader }) {
-                    return Err(NotLeading);
+            let consensus = &self.handle.context().consensus;
+            let checked_at = self.applied();
+            let auth = self.handle.context().reader.auth_version();
+            let check = if auth.is_enabled {
+                // Try without catching up first, so that a follower's backlog doesn't cost its
+                // clients their leases. We catch up before we report any kind of failure.
+                if may_skip() && self.is_renewable(identity, id) == Ok(true) {
+                    let check = PermissionCheck::Local {
+                        checked_at,
+                        auth_revision: auth.revision,
+                    };
+                    if let Ok(Some(ttl)) = consensus.renew_lease(leader, id, check).await {
+                        return Ok(Ok(Some(ttl)));
+                    }
                 }
-            }
-            let checked_at = is_checked.then(|| *caught_up_at.get_or_init(|| self.applied()));
+                let checked_at = Box::pin(self.catch_up_with(leader, caught_up_at)).await?;
+                PermissionCheck::CaughtUp { checked_at }
+            } else {
+                PermissionCheck::Skipped
+            };
             match self.is_renewable(identity, id) {
-                Ok(true) => context
-                    .consensus
-                    .renew_lease(leader, id, checked_at)
-                    .await
-                    .map(Ok),
+                Ok(true) => consensus.renew_lease(leader, id, check).await.map(Ok),
                 refused => Ok(refused.map(|_| None)),
             }
         };
-        // For anyone but root or the owner, permission depends on the lease's keys, and a slow
-        // leader may not have applied all of them yet.
-        let is_owner = |lease: LeaseInfo| *identity.lease_owner() == *lease.owner;
-        let may_skip = self.handle.is_root(identity) || self.info(id).is_some_and(is_owner);
-        let renewal = may_skip.then_some(id);
+        let renewal = may_skip().then_some(id);
         Ok(self.query_lease_source(renewal, here, there).await??)
+    }
+
+    /// Catches up with `leader` unless `caught_up_at` is already set, and returns the applied index
+    /// from that point.
+    ///
+    /// The leader only responds once it has applied that index. If the index went up with every
+    /// retry, a leader that's slow to apply entries would never reach it.
+    async fn catch_up_with(
+        self,
+        leader: MemberId,
+        caught_up_at: &OnceLock<LogIndex>,
+    ) -> Result<LogIndex, NotLeading> {
+        if let Some(index) = caught_up_at.get() {
+            return Ok(*index);
+        }
+        let consensus = &self.handle.context().consensus;
+        let mut leadership = consensus.leadership();
+        let replaced = leadership.wait_for(|known| *known != Leadership::Follower { leader });
+        // We allow the full request timeout for catching up, rather than the shorter timeout for
+        // calls to the leader. A member that's constantly a second behind must still be able to
+        // renew leases.
+        let deadline = Instant::now() + self.handle.inner().config.request_timeout();
+        tokio::select! {
+            biased;
+            _ = replaced => return Err(NotLeading),
+            read = consensus.read_index(deadline) => read.map_err(|_unconfirmed| NotLeading)?,
+        }
+        Ok(*caught_up_at.get_or_init(|| self.applied()))
     }
 
     /// Returns whether we have to charge this lease to the client before renewing it. We do if the

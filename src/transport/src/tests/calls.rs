@@ -86,6 +86,7 @@ async fn forwarded_rpcs_round_trip() {
         header: None,
         ids: vec![4, -1],
         is_checked: true,
+        auth_revision: None,
         checked_at: vec![8, 9],
         vote: None,
     };
