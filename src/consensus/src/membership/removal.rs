@@ -149,6 +149,11 @@ impl RemovalTask {
             return has_only_initial_members
                 .then(|| Error::OtherInitialMembers(ClusterId::new(reply.cluster_id)));
         }
+        // If we asked ourselves, we'd take the request for a removal notice and start over, for as
+        // long as we stayed the leader.
+        if leader.id == own.get() {
+            return None;
+        }
         let header = non_member_header(reply, own);
         let change = Change::Confirm(own.get());
         let request = pb::ChangeMembersRequest {

@@ -190,3 +190,22 @@ async fn removed_follower_or_leader_stops_immediately() {
         .await;
     }
 }
+
+/// A leader checks for its own removal whenever it briefly loses its quorum.
+#[tokio::test(start_paused = true)]
+async fn leader_stops_checking_for_removal_after_one_round() {
+    in_virtual_time(async |execution| {
+        let cluster = Cluster::with_default_timing(execution, &[1, 2, 3]).await;
+        let leader = cluster.leader().await;
+        // Without a delay, an endless loop would never let virtual time advance.
+        cluster
+            .wires
+            .delay_calls(&url(leader), Duration::from_millis(10));
+        let before = cluster.wires.probes();
+        cluster.at(leader).handle.removal_notice.notify_one();
+        sleep(Duration::from_secs(2)).await;
+        assert_eq!(cluster.wires.probes() - before, 2, "one for each peer");
+        cluster.shutdown().await;
+    })
+    .await;
+}

@@ -38,6 +38,7 @@ struct Shared {
     snapshots: BTreeSet<u64>,
     pre_votes: usize,
     heartbeats: usize,
+    probes: usize,
     streams: usize,
 }
 
@@ -107,6 +108,10 @@ impl Wires {
     /// Returns the number of attempts to open a replication stream.
     pub(crate) fn streams(&self) -> usize {
         self.shared.lock().streams
+    }
+
+    pub(crate) fn probes(&self) -> usize {
+        self.shared.lock().probes
     }
 
     pub(crate) fn heartbeats(&self) -> usize {
@@ -264,6 +269,7 @@ impl Peer for Wire {
     }
 
     fn probe(&self, timeout: Duration) -> ResponseFuture<pb::ProbeResponse> {
+        self.outlet.wires.shared.lock().probes += 1;
         self.delayed(self.pass(|peer| peer.probe(timeout)))
     }
 
