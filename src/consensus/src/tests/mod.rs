@@ -26,6 +26,7 @@ mod snapshots;
 mod stalls;
 mod stuck_members;
 mod upstream;
+mod watchdog;
 mod wires;
 
 use std::collections::BTreeMap;
@@ -177,6 +178,7 @@ impl Disks {
         sink: Box<dyn ApplySink>,
         dialer: Arc<dyn Dialer>,
     ) -> Result<RaftMember, Error> {
+        watchdog::watch();
         let location: Arc<dyn StoreLocation> = Arc::new(self.location.clone());
         let faults = Arc::new(Mutex::new(Vec::new()));
         let on_fault = {
