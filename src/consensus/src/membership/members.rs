@@ -30,11 +30,14 @@ use crate::membership::roster::{Member, members_of};
 use crate::peers::frames::{self, Malformed};
 use crate::peers::time_left;
 use crate::runtime::spawn;
-use crate::types::{MemberInfo, Payload, StoredMembership, TypeConfig};
+use crate::types::{MemberInfo, Payload, StoredMembership, TypeConfig, VotingRole};
 use crate::{Leadership, MemberChange, MembersError};
 
 /// How long to wait before retrying after a conflict with another change.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How often a roll call checks for responses.
+const ROLL_CALL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Handle {
     /// Returns the members in the latest membership known to be committed.
@@ -122,6 +125,19 @@ impl Handle {
         change: &MemberChange,
         deadline: Instant,
     ) -> Result<Vec<Member>, MembersError> {
+        // These changes act on the members' health before they touch the voters, which is when
+        // `write` would call the roll.
+        let relies_on_health = match change {
+            MemberChange::Add(member) => member.info.voting_role != VotingRole::Learner,
+            MemberChange::Remove(id) => *id == self.config.member,
+            MemberChange::Promote(_) => true,
+            MemberChange::Update { .. }
+            | MemberChange::Confirm(_)
+            | MemberChange::Describe { .. } => false,
+        };
+        if relies_on_health {
+            self.roll_call(deadline).await?;
+        }
         let term = self.term();
         let before = self.effective_membership();
         // A leader that removed itself would briefly leave the cluster without a leader, so
@@ -214,6 +230,7 @@ impl Handle {
         deadline: Instant,
     ) -> Result<Vec<Member>, E> {
         let mut metrics = self.raft.server_metrics();
+        let mut has_called_roll = false;
         loop {
             let observed = metrics.borrow_and_update().membership_config.clone();
             // Only the leader knows the health of the other members.
@@ -227,6 +244,13 @@ impl Handle {
                 // request for this same change.
                 Err(_) | Ok(Step::Nothing) if !is_agreed && !is_late => Err(Overtaken::Retry),
                 Err(_) | Ok(Step::Nothing) if !is_agreed => Err(Overtaken::Unknown),
+                Ok(Step::Members(next))
+                    if !has_called_roll && !next.voter_ids().eq(observed.voter_ids()) =>
+                {
+                    self.roll_call(deadline).await?;
+                    has_called_roll = true;
+                    continue;
+                }
                 // A step that times out may still be committed.
                 step => timeout_at(deadline, self.append_step(&observed, step?))
                     .await
@@ -318,14 +342,40 @@ impl Handle {
 
     /// Returns this leader and the members that have responded to it recently.
     pub(crate) fn responding(&self) -> BTreeSet<u64> {
-        let down_after = self.config.timing.down_after();
+        self.responded_within(self.config.timing.down_after())
+    }
+
+    /// Returns this leader and the members that have acknowledged a message sent in the last `age`.
+    fn responded_within(&self, age: Duration) -> BTreeSet<u64> {
         let data = self.leader_lease.data.borrow_watched();
         let heartbeats = data.heartbeat.iter().flatten();
         heartbeats
-            .filter(|(_, at)| at.is_some_and(|at| at.elapsed() < down_after))
+            .filter(|(_, at)| at.is_some_and(|at| at.elapsed() <= age))
             .map(|(id, _)| *id)
             .chain([self.config.member.get()])
             .collect()
+    }
+
+    /// Waits until [`Self::health`] only counts members that have responded since this call began.
+    ///
+    /// A member that just died still looks healthy for a while. A change that relied on it would
+    /// take effect as soon as it was logged, and leave the cluster without a quorum. This normally
+    /// takes one heartbeat, or up to `down_after` if a member has just gone silent.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`MembersError::NoLeader`] if the deadline passes first.
+    pub(crate) async fn roll_call(&self, deadline: Instant) -> Result<(), MembersError> {
+        let begun = Instant::now();
+        while self.responded_within(begun.elapsed()) != self.responding()
+            && begun.elapsed() < self.config.timing.down_after()
+        {
+            if Instant::now() >= deadline {
+                return Err(MembersError::NoLeader);
+            }
+            sleep(ROLL_CALL_INTERVAL).await;
+        }
+        Ok(())
     }
 
     pub(crate) fn health(&self) -> Health {

@@ -15,12 +15,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use crate::handle::Handle;
-use crate::membership::reconfiguration::{Draft, quorum};
+use crate::membership::reconfiguration::{Draft, Step, quorum};
 use crate::membership::silent_members::SilentMembers;
-use crate::types::VotingRole;
+use crate::types::{StoredMembership, VotingRole};
 
 pub(crate) const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
@@ -126,11 +126,28 @@ impl VotesTask {
 
     async fn check(&self) {
         let observed = self.handle.effective_membership();
-        let health = self.handle.health();
-        let mut draft = Draft::new(&observed);
+        let members = observed.nodes().map(|(id, _)| *id);
         self.handle
             .silent_members
-            .count(draft.infos.keys().copied(), &self.handle.responding());
+            .count(members, &self.handle.responding());
+        // If this conflicts with another change or times out, the next check will decide again.
+        let deadline = Instant::now() + self.handle.config.timing.call();
+        if self.decide(&observed).is_none() || self.handle.roll_call(deadline).await.is_err() {
+            return;
+        }
+        let Some((step, id, what)) = self.decide(&observed) else {
+            return;
+        };
+        if let Ok(Ok(())) = timeout_at(deadline, self.handle.append_step(&observed, step)).await {
+            tracing::info!(member = format_args!("{id:x}"), "{what}");
+        }
+    }
+
+    /// Returns the next change if one is due and safe, along with the member it affects and a log
+    /// message.
+    fn decide(&self, observed: &StoredMembership) -> Option<(Step, u64, &'static str)> {
+        let health = self.handle.health();
+        let mut draft = Draft::new(observed);
         let is_ready = |id: &u64| health.ready.contains(id);
         #[cfg(feature = "seeded-bugs")]
         let is_ready = |id: &u64| {
@@ -169,18 +186,8 @@ impl VotesTask {
                 })
             }
         };
-        let Some((id, what)) = done.filter(|_| draft.can_agree(&health)) else {
-            return;
-        };
-        // If this conflicts with another change or times out, the next check will decide again.
-        let appended = timeout(
-            self.handle.config.timing.call(),
-            self.handle.append_step(&observed, draft.members()),
-        )
-        .await;
-        if let Ok(Ok(())) = appended {
-            tracing::info!(member = format_args!("{id:x}"), "{what}");
-        }
+        let (id, what) = done.filter(|_| draft.can_agree(&health))?;
+        Some((draft.members(), id, what))
     }
 }
 

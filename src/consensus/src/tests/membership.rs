@@ -191,6 +191,27 @@ async fn removed_follower_or_leader_stops_immediately() {
     }
 }
 
+/// The stopped member answered a heartbeat only moments ago, so it still looks healthy.
+#[tokio::test(start_paused = true)]
+async fn removal_right_after_another_member_stops_keeps_quorum() {
+    in_virtual_time(async |execution| {
+        let mut cluster = Cluster::with_default_timing(execution, &[1, 2, 3]).await;
+        let leader = cluster.leader().await;
+        let stopped = cluster.follower().await;
+        let running = 6 - leader - stopped;
+        until(|| cluster.at(leader).handle.responding().len() == 3).await;
+        cluster.stop(stopped).await;
+
+        let handle = &cluster.at(leader).handle;
+        let remove = |member| handle.change_members(MemberChange::Remove(id(member)), soon());
+        assert_eq!(remove(running).await, Err(MembersError::Unhealthy));
+        assert_eq!(remove(stopped).await.unwrap().len(), 2);
+        cluster.at(running).put("k", "v").await;
+        cluster.shutdown().await;
+    })
+    .await;
+}
+
 /// A leader checks for its own removal whenever it briefly loses its quorum.
 #[tokio::test(start_paused = true)]
 async fn leader_stops_checking_for_removal_after_one_round() {
