@@ -1,11 +1,12 @@
 //! Defines the coordinator, which combines a member's handle with the state that recipe requests
 //! share.
 
+use std::pin::Pin;
 use std::sync::Arc;
 
 use model::Identity;
 use node::privileged::{Job, LargeValues, Privileged, Source};
-use node::{Error, Handle, KeyedSemaphore, MemoryReservation, Node};
+use node::{Error, Handle, KeyedSemaphore, MemoryReservation, Node, Unavailable};
 use state::Reader;
 
 use crate::barrier::SharedNames;
@@ -15,6 +16,7 @@ use crate::history::recorder::{self, Recorded};
 use crate::metrics::Metrics;
 use crate::read_permits::ReadPermits;
 use crate::timers::{self, TimerClock};
+use crate::wait::draining::Draining;
 use crate::wait::waiters::{self, WaitersHandle};
 use crate::wait::watched_keys::WatchedKeys;
 use crate::wait::withdrawals::Withdrawals;
@@ -27,6 +29,7 @@ const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
 pub struct Coordinator {
     pub(crate) handle: Handle,
     pub(crate) shared: Arc<Shared>,
+    draining: Option<Draining>,
 }
 
 /// The state shared by all requests.
@@ -85,6 +88,7 @@ impl Coordinator {
         Self {
             handle,
             shared: Arc::new(shared),
+            draining: None,
         }
     }
 
@@ -103,6 +107,35 @@ impl Coordinator {
         Self {
             handle,
             shared: Arc::clone(&self.shared),
+            draining: self.draining.clone(),
+        }
+    }
+
+    /// Returns a coordinator whose claims and takes stop waiting once `draining` begins. Their
+    /// writes still run to completion, so that the client learns what happened.
+    #[must_use]
+    pub fn with_draining(self, draining: Draining) -> Self {
+        Self {
+            draining: Some(draining),
+            ..self
+        }
+    }
+
+    /// Awaits `wait`, or returns [`Unavailable::Draining`] if the server starts
+    /// shutting down first.
+    ///
+    /// `wait` is pinned so that this future doesn't hold a second copy of it.
+    pub(crate) async fn unless_draining<F: Future>(
+        &self,
+        wait: Pin<&mut F>,
+    ) -> Result<F::Output, Unavailable> {
+        let Some(mut draining) = self.draining.clone() else {
+            return Ok(wait.await);
+        };
+        tokio::select! {
+            biased;
+            output = wait => Ok(output),
+            () = draining.begun() => Err(Unavailable::Draining),
         }
     }
 

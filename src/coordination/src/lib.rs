@@ -52,4 +52,5 @@ pub use read_permits::ReadPermits;
 pub use removal::{Removal, remove};
 pub use rendering::INLINE_BYTES_MAX;
 pub use wait::client_wait::{recording_waits, wait_for_clients, waited};
+pub use wait::draining::Draining;
 pub use wait::range_watcher::{Keys, KeysUpdate, RangeWatcher};

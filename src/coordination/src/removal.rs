@@ -27,10 +27,20 @@ pub async fn remove(
     caller: &Identity,
     command: impl Recipe<Outcome = RemoveOutcome> + Clone,
 ) -> Result<Removal, Error> {
+    let mut has_begun = false;
     loop {
-        let step = coordinator.handle.run(caller.clone(), command.clone());
-        match step.await? {
-            (_, RemoveOutcome::Partly) => {}
+        let step = coordinator
+            .handle
+            .run(caller.clone(), command.clone())
+            .await;
+        match step.map_err(|error| {
+            if has_begun {
+                error.after_write()
+            } else {
+                error
+            }
+        })? {
+            (_, RemoveOutcome::Partly) => has_begun = true,
             (_, RemoveOutcome::Removed) => return Ok(Removal::Done),
             (revision, RemoveOutcome::InUse) => return Ok(Removal::InUse(revision)),
         }

@@ -260,4 +260,10 @@ impl Cluster<'_> {
             Err(_) => Err(Unavailable::NoLeader),
         }
     }
+
+    /// Makes every write that's still in flight, and every later write, fail with
+    /// [`Unavailable::Stopped`]. Call this just before a stopping member closes its connections.
+    pub fn interrupt_writes(self) {
+        self.handle.context().consensus.interrupt_proposals();
+    }
 }

@@ -43,6 +43,16 @@ pub enum Error {
 }
 
 impl Error {
+    /// Converts the error from a later step of an operation that has already written something, so
+    /// that it no longer tells the client that nothing happened.
+    #[must_use]
+    pub fn after_write(self) -> Self {
+        match self {
+            Self::Unavailable(cause) if !cause.outcome_unknown() => Unavailable::Timeout.into(),
+            error => error,
+        }
+    }
+
     /// Returns the limit that the request hit, if any. This covers both this member's limits and
     /// the state machine's.
     #[must_use]
@@ -106,6 +116,10 @@ pub enum Unavailable {
     /// The member is shutting down. A write that was in flight may have happened.
     #[error("etcdserver: server stopped")]
     Stopped,
+    /// The member is shutting down, and interrupted the request while it was waiting. The request
+    /// had no effect, so retry it on another member.
+    #[error("etcdserver: server stopped")]
+    Draining,
     /// The write did happen, but the keys it was supposed to return have been compacted or no
     /// longer fit in the memory allowed for them. Don't retry the write. etcd has no equivalent
     /// error.
@@ -127,7 +141,7 @@ impl Unavailable {
     pub const fn outcome_unknown(self) -> bool {
         match self {
             Self::LeaderChanged | Self::Timeout | Self::Stopped | Self::ResponseDropped => true,
-            Self::NoLeader | Self::TooManyRequests => false,
+            Self::NoLeader | Self::TooManyRequests | Self::Draining => false,
         }
     }
 }

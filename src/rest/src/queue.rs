@@ -255,7 +255,9 @@ pub(crate) async fn set(
                 .map_err(Problem::from_write_error)?;
         }
     }
-    state(&rest, &caller, &queue).await
+    state(&rest, &caller, &queue)
+        .await
+        .map_err(Problem::after_write)
 }
 
 /// Get a queue. Returns the queue's settings and message counts.
@@ -474,9 +476,7 @@ pub(crate) async fn take(
         unhandled,
         session: session.clone(),
     };
-    let taken = rest
-        .unless_stopping(queue::take(&rest.coordinator, caller.0, take, wait))
-        .await?;
+    let taken = Box::pin(queue::take(&rest.coordinator, caller.0, take, wait)).await;
     let (revision, outcome) = taken.map_err(|error| match error.limit() {
         Some(limit @ (node::Limit::WaitQueueSize | node::Limit::WriteWork)) => {
             let detail = format!(

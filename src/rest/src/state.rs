@@ -79,7 +79,7 @@ impl Rest {
     }
 
     /// Waits for `response`, unless the member starts shutting down first. In that case we drop
-    /// `response`, which cancels its operation.
+    /// `response` and tell the client that nothing happened, so `response` must not write anything.
     pub(crate) fn unless_stopping<T>(
         &self,
         response: impl Future<Output = T>,

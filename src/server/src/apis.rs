@@ -73,7 +73,7 @@ impl ApiContext {
             quota_usage: QuotaUsage::default(),
             wake_queues: WakeQueues::default(),
             metrics: ApiMetrics::new(coordinator.handle().traffic()),
-            coordinator,
+            coordinator: coordinator.with_draining(draining.clone()),
             options,
             draining,
         }

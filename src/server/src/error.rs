@@ -113,6 +113,7 @@ const fn code_of_unavailable(unavailable: Unavailable) -> Code {
         Unavailable::NoLeader
         | Unavailable::LeaderChanged
         | Unavailable::Timeout
+        | Unavailable::Draining
         | Unavailable::Stopped => Code::Unavailable,
         // We avoid `Unavailable` here because it would invite a retry.
         Unavailable::ResponseDropped => Code::Unknown,

@@ -130,6 +130,11 @@ impl RequestRouter {
         self.routes.handle.auth().is_enabled()
     }
 
+    /// Fails the writes that are still in flight, so that their requests can respond.
+    pub(crate) fn interrupt_writes(&self) {
+        self.routes.handle.cluster().interrupt_writes();
+    }
+
     pub(crate) fn to(self, client: ClientInfo) -> Self {
         Self { client, ..self }
     }

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{PutRequest, RangeRequest};
 use testkit_process::http::request;
-use testkit_process::{Cluster, Member, Program, channel};
+use testkit_process::{Cluster, Condition, LONG_ELECTION_TIMEOUT, Member, Program, channel};
 
 /// Half of the writers use gRPC and the other half use REST.
 const WRITERS: usize = 16;
@@ -75,4 +75,32 @@ async fn revision(url: &str) -> i64 {
     let response = KvClient::new(channel(url)).range(range).await;
     let header = response.expect("a read").into_inner().header;
     header.expect("a header").revision
+}
+
+#[tokio::test]
+async fn stopping_member_reports_unknown_outcome_for_write_it_cannot_finish() {
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    let mut cluster = Cluster::start(3, 0, &[LONG_ELECTION_TIMEOUT]).await;
+    cluster.agree().await;
+    let leader = cluster.leader().await;
+    let follower = (leader + 1) % 3;
+    let [leader_url, follower_url] =
+        [leader, follower].map(|n| cluster.members[n].client_url.clone());
+    let before = revision(&leader_url).await;
+    // The write reaches the leader, but the follower never hears back.
+    cluster.network.set(leader, follower, Condition::Cut);
+
+    let stop = async {
+        let committed = async || (revision(&leader_url).await > before).then_some(());
+        cluster.until("the write", committed).await;
+        assert!(cluster.members[follower].stop().await.success());
+    };
+    let (reply, ()) = tokio::join!(request(&follower_url, "PUT", "/v1/kv/k", "", "{}"), stop);
+    let reply = reply.expect("a response");
+    assert_eq!(
+        (reply.status, &reply.body["outcome"]),
+        (503, &"unknown".into())
+    );
 }

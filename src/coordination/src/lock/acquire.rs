@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::{Identity, LeaseId};
-use node::{Error, PermissionWatch};
+use node::{Error, PermissionWatch, Unavailable};
 use recipes::Recipe;
 use recipes::lock::{
     ClaimId, ClaimStatus, ClaimTarget, Claimed, Enqueue, Suffix, Withdraw, WithdrawExtent,
@@ -60,8 +60,8 @@ struct ClaimProposal<R> {
 /// # Errors
 ///
 /// A rejection, such as a missing permission, should be reported to the client. After
-/// [`Error::Unavailable`], the claim may already exist or may still commit, and retrying with the
-/// same ID will find it.
+/// [`Error::Unavailable`] with an unknown outcome, the claim may already exist or may still commit,
+/// and retrying with the same ID will find it.
 ///
 /// # Cancel safety
 ///
@@ -142,15 +142,29 @@ async fn claim_and_wait<R: Recipe<Outcome = recipes::lock::ClaimOutcome> + Send 
     if !wait.is_zero() {
         #[cfg(feature = "seeded-bugs")]
         let opens_session = opens_session || model::seeded_bug("wait that renews any session");
-        let waited = wait_for_grant(
-            coordinator,
-            &mut permission,
-            could_end_session,
-            opens_session.then_some(claim.id.lease()),
-            &mut claim,
-            deadline,
-        );
-        match waited.await {
+        let waited = {
+            let wait = pin!(wait_for_grant(
+                coordinator,
+                &mut permission,
+                could_end_session,
+                opens_session.then_some(claim.id.lease()),
+                &mut claim,
+                deadline,
+            ));
+            coordinator.unless_draining(wait).await
+        };
+        let Ok(waited) = waited else {
+            // The member may exit before a background withdrawal finishes, so we wait for it. We
+            // can only tell the client that nothing happened once the claim is gone.
+            let is_gone = guard.withdraw().await;
+            let cause = if is_gone {
+                Unavailable::Draining
+            } else {
+                Unavailable::Stopped
+            };
+            return Err(cause.into());
+        };
+        match waited {
             Ok(Some(ClaimStatus::Granted)) => {
                 let outcome = granted(coordinator, claim)?;
                 return Ok(guard.keep(outcome));
@@ -162,7 +176,7 @@ async fn claim_and_wait<R: Recipe<Outcome = recipes::lock::ClaimOutcome> + Send 
             // already had. That client may be relying on an earlier response, so the next arm
             // leaves its claim alone.
             Err(error @ Error::LimitReached(_)) if is_new || !keep_position => limit = Some(error),
-            Err(error) => return Err(error),
+            Err(error) => return Err(error.after_write()),
         }
     }
     if keep_position && limit.is_none() {
@@ -171,7 +185,8 @@ async fn claim_and_wait<R: Recipe<Outcome = recipes::lock::ClaimOutcome> + Send 
     let identity = permission.identity().clone();
     // The wait is over, so remove the claim from the queue. We box this rare path to keep it from
     // inflating every request's future.
-    match Box::pin(withdraw(coordinator, &identity, &claim)).await? {
+    let withdrawn = Box::pin(withdraw(coordinator, &identity, &claim)).await;
+    match withdrawn.map_err(Error::after_write)? {
         // The claim was granted before the withdrawal was applied. Either the grant came at the
         // last moment, or this member is lagging. The log keeps the claim in that case, since
         // another request with the same ID may have told the client that it holds the lock. This
@@ -381,6 +396,7 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
+    use crate::Draining;
     use crate::lock::wait_until_decided;
     use crate::session::SessionRequest;
 
@@ -427,6 +443,38 @@ mod tests {
             ClaimOutcome::Held { claim, .. } => assert!(claim.revision < ended, "{claim:?}"),
             outcome => assert_eq!(outcome, ClaimOutcome::Lost),
         }
+        drop(handle);
+        node.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn draining_finishes_claims_and_reports_what_remains() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut node = testing::start(directory.path().join("a")).await;
+        let draining = Draining::new(tokio::sync::watch::channel(true).1);
+        let coordinator = Coordinator::start(&mut node).with_draining(draining);
+        let handle = node.handle();
+        let acquire = async |keep_position| {
+            let granted = handle
+                .leases()
+                .grant(Identity::default(), LeaseId::NONE, 600);
+            let lease = granted.await.unwrap().1;
+            let request = ClaimRequest {
+                wait: testkit::TIMEOUT,
+                keep_position,
+                ..ClaimRequest::mutex("l/".into(), SessionRequest::Existing(lease))
+            };
+            let outcome = claim(&coordinator, Identity::default(), request).await;
+            (outcome, handle.leases().keys(lease).len())
+        };
+
+        let free = acquire(false).await;
+        assert!(
+            matches!(free, (Ok(ClaimOutcome::Held { .. }), 1)),
+            "{free:?}"
+        );
+        assert_eq!(acquire(false).await, (Err(Unavailable::Draining.into()), 0));
+        assert_eq!(acquire(true).await, (Err(Unavailable::Stopped.into()), 1));
         drop(handle);
         node.stop().await.unwrap();
     }

@@ -7,6 +7,7 @@
 
 pub(crate) mod census;
 
+use std::pin::pin;
 use std::time::Duration;
 
 use consensus::spawn;
@@ -32,8 +33,8 @@ use crate::wait::client_wait::wait_for_clients;
 /// [`model::Rejection::RequestTooLarge`] means that other clients have written more messages or
 /// holds than the members can track. Like any other rejection, it should be reported to the client.
 ///
-/// On [`Error::Unavailable`], retry with backoff. A message may have been taken, in which case it's
-/// requeued when its lease ends.
+/// On [`Error::Unavailable`], retry with backoff. If the outcome is unknown, a message may have been
+/// taken, in which case it's requeued when its lease ends.
 ///
 /// # Cancel safety
 ///
@@ -57,11 +58,11 @@ pub async fn take(
         )
     };
     let take_permits = coordinator.shared.take_permits.get(&take.messages);
-    let permit = wait_for_clients(
+    let turn = wait_for_clients(
         deadline,
         permission.during(may_take, take_permits.acquire()),
-    )
-    .await;
+    );
+    let permit = coordinator.unless_draining(pin!(turn)).await?;
     let Ok(permit) = permit else {
         return Ok((revision, unless_expired(coordinator, &take, outcome)));
     };
@@ -76,7 +77,8 @@ pub async fn take(
             }
             Ok(admit_woken(coordinator, &identity).await)
         };
-        let woken = match wait_for_clients(deadline, permission.during(may_take, something)).await {
+        let woken = wait_for_clients(deadline, permission.during(may_take, something));
+        let woken = match coordinator.unless_draining(pin!(woken)).await? {
             Ok(Ok(Ok(woken))) => woken,
             Ok(Ok(Err(Unavailable::Stopped))) | Err(_) => break,
             Ok(Ok(Err(error))) => return Err(error.into()),
@@ -200,36 +202,57 @@ mod tests {
 
     use super::*;
 
+    async fn send_one(coordinator: &Coordinator) {
+        let message = PutRequest {
+            key: "q/1".into(),
+            ..PutRequest::default()
+        };
+        let sent = coordinator.handle.put(Identity::default(), message);
+        sent.await.unwrap();
+    }
+
+    async fn take_one(coordinator: &Coordinator) -> Result<(Revision, TakeOutcome), Error> {
+        let take = Take {
+            messages: "q/".into(),
+            holds: "h/".into(),
+            dead: "d/".into(),
+            unhandled: "u/".into(),
+            attempts_max: "max".into(),
+            consumer_attempts_max: None,
+            session: Session::New(coordinator.handle.leases().new_lease(600).unwrap()),
+        };
+        super::take(coordinator, Identity::default(), take, testkit::TIMEOUT).await
+    }
+
     #[tokio::test]
     async fn consumer_disconnect_does_not_count_as_delivery_attempt() {
         let directory = tempfile::tempdir().unwrap();
         let mut node = testing::start(directory.path().join("a")).await;
         let coordinator = Coordinator::start(&mut node);
-        let handle = node.handle();
-        let message = PutRequest {
-            key: "q/1".into(),
-            ..PutRequest::default()
-        };
-        handle.put(Identity::default(), message).await.unwrap();
-        let take = || {
-            let take = Take {
-                messages: "q/".into(),
-                holds: "h/".into(),
-                dead: "d/".into(),
-                unhandled: "u/".into(),
-                attempts_max: "max".into(),
-                consumer_attempts_max: None,
-                session: Session::New(handle.leases().new_lease(600).unwrap()),
-            };
-            super::take(&coordinator, Identity::default(), take, testkit::TIMEOUT)
-        };
-        assert!(futures::poll!(Box::pin(take())).is_pending());
-        let (_, taken) = take().await.unwrap();
+        send_one(&coordinator).await;
+        assert!(futures::poll!(Box::pin(take_one(&coordinator))).is_pending());
+        let (_, taken) = take_one(&coordinator).await.unwrap();
         assert!(
             matches!(taken, TakeOutcome::Taken { attempt: 1, .. }),
             "{taken:?}"
         );
-        drop(handle);
+        node.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn draining_delivers_available_message_but_does_not_wait() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut node = testing::start(directory.path().join("a")).await;
+        let draining = crate::Draining::new(tokio::sync::watch::channel(true).1);
+        let coordinator = Coordinator::start(&mut node).with_draining(draining);
+        send_one(&coordinator).await;
+        let taken = take_one(&coordinator).await;
+        assert!(
+            matches!(taken, Ok((_, TakeOutcome::Taken { .. }))),
+            "{taken:?}"
+        );
+        let interrupted = take_one(&coordinator).await.unwrap_err();
+        assert_eq!(interrupted, Unavailable::Draining.into());
         node.stop().await.unwrap();
     }
 

@@ -18,7 +18,9 @@ use consensus::{spawn, uncancelled};
 use futures::future::BoxFuture;
 use model::{Identity, LeaseId, Revision};
 use node::Error;
-use recipes::lock::{CancelClaim, ClaimId, ClaimOutcome, Suffix, Withdraw, WithdrawExtent};
+use recipes::lock::{
+    CancelClaim, ClaimId, ClaimOutcome, Suffix, Withdraw, WithdrawExtent, WithdrawOutcome,
+};
 
 use crate::coordinator::Coordinator;
 
@@ -38,8 +40,10 @@ pub(crate) struct ClaimCleanup {
 /// [`Self::keep`] is called first.
 #[derive(Debug)]
 pub(crate) struct ClaimGuard {
-    made: Option<Box<(Coordinator, Identity, LeaseId, Withdraw)>>,
+    made: Option<Box<NewClaim>>,
 }
+
+type NewClaim = (Coordinator, Identity, LeaseId, Withdraw);
 
 impl ClaimGuard {
     /// Creates a guard. It's only armed if `outcome` has a new claim and `withdraws` is set.
@@ -79,25 +83,36 @@ impl ClaimGuard {
         self.made = None;
         reply
     }
+
+    /// Does what dropping the guard would do, but waits for the result. Returns `true` if the claim
+    /// is definitely gone.
+    pub(crate) async fn withdraw(mut self) -> bool {
+        match self.made.take() {
+            Some(made) => uncancelled(withdraw_unclaimed(*made)).await,
+            None => false,
+        }
+    }
 }
 
 impl Drop for ClaimGuard {
     fn drop(&mut self) {
         let Some(made) = self.made.take() else { return };
-        let (coordinator, identity, lease, withdraw) = *made;
         // `drop` can't await a write, so we spawn a task for it.
-        spawn(async move {
-            // If this fails, the claim stays until its session is gone.
-            let client = &identity;
-            let run =
-                |job: Coordinator| async move { job.withdraw_for(client, lease, withdraw).await };
-            if let Err(error) = coordinator.withdraw_as_job(client, run).await {
-                tracing::debug!(
-                    %error,
-                    "failed to release a claim after its client disconnected"
-                );
-            }
-        });
+        spawn(withdraw_unclaimed(*made));
+    }
+}
+
+/// Withdraws a claim that its client will never hear about, and returns whether it's gone. If this
+/// fails, the claim stays until its session ends.
+async fn withdraw_unclaimed((coordinator, identity, lease, withdraw): NewClaim) -> bool {
+    let client = &identity;
+    let run = |job: Coordinator| async move { job.withdraw_for(client, lease, withdraw).await };
+    match coordinator.withdraw_as_job(client, run).await {
+        Ok(outcome) => outcome != WithdrawOutcome::Stays,
+        Err(error) => {
+            tracing::debug!(%error, "failed to withdraw the claim of an interrupted request");
+            false
+        }
     }
 }
 
@@ -113,7 +128,7 @@ impl Coordinator {
         client: &Identity,
         lease: LeaseId,
         withdraw: Withdraw,
-    ) -> Result<(), Error> {
+    ) -> Result<WithdrawOutcome, Error> {
         let is_of_another = || {
             self.handle
                 .leases()
@@ -132,7 +147,7 @@ impl Coordinator {
                 },
             )
             .await
-            .map(drop)
+            .map(|(_, outcome)| outcome)
     }
 
     /// Runs `withdraw` as a background job of `client`'s tenant.

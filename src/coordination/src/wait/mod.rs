@@ -5,6 +5,7 @@
 
 pub(crate) mod claim_guard;
 pub(crate) mod client_wait;
+pub(crate) mod draining;
 pub(crate) mod local_contenders;
 pub(crate) mod range_watcher;
 mod step;

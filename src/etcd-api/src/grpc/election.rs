@@ -58,11 +58,7 @@ impl Election {
         request: Request<pb::CampaignRequest>,
     ) -> GrpcResult<pb::CampaignResponse> {
         let call = self.context.unary(Method::Campaign, &request);
-        call.respond(
-            self.context
-                .unless_stopping(self.serve_campaign(request))
-                .await,
-        )
+        call.respond(self.serve_campaign(request).await)
     }
 
     pub(super) async fn proclaim(

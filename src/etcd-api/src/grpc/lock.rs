@@ -39,7 +39,7 @@ impl Lock {
         request: Request<pb::LockRequest>,
     ) -> GrpcResult<pb::LockResponse> {
         let call = self.context.unary(Method::Lock, &request);
-        call.respond(self.context.unless_stopping(self.serve_lock(request)).await)
+        call.respond(self.serve_lock(request).await)
     }
 
     pub(super) async fn unlock(

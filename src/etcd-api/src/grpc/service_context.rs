@@ -180,8 +180,8 @@ impl ServiceContext {
             .map(Some)
     }
 
-    /// Waits for `response`, unless the server stops first. Dropping `response` must cancel its
-    /// request.
+    /// Waits for `response`, unless the server stops first. `response` must not write anything,
+    /// because it can be dropped at any point.
     ///
     /// # Errors
     ///

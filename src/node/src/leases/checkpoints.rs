@@ -220,6 +220,7 @@ impl Checkpoints {
                         other @ (Unavailable::Timeout
                         | Unavailable::TooManyRequests
                         | Unavailable::ResponseDropped
+                        | Unavailable::Draining
                         | Unavailable::Stopped),
                     ) => other,
                 };

@@ -218,7 +218,8 @@ pub(crate) async fn arrive(
         .await
         .map_err(|problem| match problem.kind() {
             Kind::WaitTimeout => problem.with_note("your arrival still counts"),
-            _ => problem,
+            Kind::NotReady => problem.after_write().with_note("your arrival still counts"),
+            _ => problem.after_write(),
         })
 }
 

@@ -145,9 +145,7 @@ pub(crate) async fn campaign(
         wait,
         keep_position: keep_position.unwrap_or(false),
     };
-    let outcome = rest
-        .unless_stopping(election::campaign(&rest.coordinator, identity, request))
-        .await?;
+    let outcome = Box::pin(election::campaign(&rest.coordinator, identity, request)).await;
     let (status, claim) =
         match claim_status(outcome.map_err(Problem::from_write_error)?, opens_session) {
             Ok(made) => made,

@@ -42,13 +42,26 @@ impl Problem {
         };
         let problem = Self::from_error(&error);
         if outcome_unknown {
-            problem.with(ProblemExtensions {
-                outcome: Some("unknown"),
-                ..ProblemExtensions::default()
-            })
+            problem.with_unknown_outcome()
         } else {
             problem
         }
+    }
+
+    /// Converts the problem from a later step of a request that has already written something. If
+    /// it invites a retry, it must not also imply that nothing happened.
+    pub(crate) fn after_write(self) -> Self {
+        if self.kind().is_retryable(self.0.retry_after.is_some()) {
+            self.with_unknown_outcome()
+        } else {
+            self
+        }
+    }
+
+    /// Warns the client that the request may have taken effect despite this problem.
+    fn with_unknown_outcome(mut self) -> Self {
+        self.0.extensions.outcome = Some("unknown");
+        self
     }
 
     fn from_limit(limit: Limit, error: &Error) -> Self {
@@ -164,7 +177,7 @@ const fn kind_of_unavailable(unavailable: Unavailable) -> Kind {
         // Writes through this API return too few keys to trigger this.
         Unavailable::ResponseDropped => Kind::Internal,
         Unavailable::TooManyRequests => Kind::TooManyRequests,
-        Unavailable::Stopped => Kind::NotReady,
+        Unavailable::Draining | Unavailable::Stopped => Kind::NotReady,
     }
 }
 

@@ -152,6 +152,20 @@ async fn barrier_wait_survives_compaction_and_fails_on_shutdown() {
 }
 
 #[tokio::test]
+async fn arrival_interrupted_by_shutdown_reports_that_it_counts() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let path = "/v1/barriers/a/parties/p?wait=1m";
+    let waiting = member
+        .long_poll(async move { client.put(path, r#"{"count":2}"#).await })
+        .await;
+    member.begin_shutdown();
+    let problem = joined(waiting).await.problem(503, "not-ready");
+    assert_eq!(problem["outcome"], "unknown");
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn wrong_count_or_round_returns_mismatch() {
     let member = RestMember::start().await;
     let client = member.client;

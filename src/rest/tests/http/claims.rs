@@ -324,5 +324,6 @@ async fn lock_wait_fails_on_member_shutdown() {
     member.begin_shutdown();
     let stopped: Value = joined(waiting).await.problem(503, "not-ready");
     assert_eq!(stopped["retryable"], true);
+    assert_eq!(stopped["outcome"], Value::Null, "the claim was withdrawn");
     member.stop().await;
 }

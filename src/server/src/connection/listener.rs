@@ -63,11 +63,21 @@ pub(crate) async fn serve(
 /// Waits up to `deadline` for the connections to close on their own, and then closes any that
 /// remain.
 async fn drain(mut tasks: JoinSet<()>, connections: &Connections, deadline: Duration) {
-    let all = async {
+    let mut all = async || {
         join_all(&mut tasks).await;
         connections.requests_ended().await;
     };
-    if timeout(deadline, all).await.is_err() {
+    // Without a quorum, writes won't finish. We leave a little time to report their unknown outcome,
+    // which tells clients more than a closed connection would.
+    let for_responses = deadline / 6;
+    if timeout(deadline.saturating_sub(for_responses), all())
+        .await
+        .is_ok()
+    {
+        return;
+    }
+    connections.router.interrupt_writes();
+    if timeout(for_responses, all()).await.is_err() {
         tracing::warn!(
             connections = tasks.len(),
             "timed out waiting for requests to finish; closing the remaining connections"

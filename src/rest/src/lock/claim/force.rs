@@ -128,7 +128,9 @@ pub(crate) async fn force(
     };
     match broken.map_err(Problem::from_write_error)?.1 {
         WithdrawOutcome::Gone { .. } => {
-            Box::pin(break_unlisted(&rest, &caller, &resource, id, seen, None)).await?;
+            Box::pin(break_unlisted(&rest, &caller, &resource, id, seen, None))
+                .await
+                .map_err(Problem::after_write)?;
             Ok(StatusCode::NO_CONTENT.into_response())
         }
         WithdrawOutcome::NotHeld | WithdrawOutcome::Stays => {
