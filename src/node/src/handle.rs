@@ -111,6 +111,8 @@ pub(crate) struct Inner {
     pub(crate) hub: HubHandle,
     pub(crate) health: Surveys,
     pub(crate) is_stale: latest::Sender<bool>,
+    /// When this member lost touch with the leader, or `None` if it hasn't.
+    pub(crate) cut_off_since: latest::Sender<Option<tokio::time::Instant>>,
     pub(crate) keeper: KeeperHandle,
     /// One permit for each directory of stored responses. Whoever holds the permit trims that
     /// directory.

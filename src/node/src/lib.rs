@@ -28,6 +28,7 @@
 //! | Data directory | Stops the member if the directory is deleted | |
 //! | Peer checks | Compare revisions, hashes, and clocks with other members | |
 //! | Staleness | Tracks whether the member has been unable to confirm a read | |
+//! | Leader contact | Tracks how long the member has been cut off from the leader | |
 //! | Announcement | Announces the member's name, URLs, and version until the membership has them | |
 //! | Cluster version clock | Tracks how long all members have supported the next version | |
 //! | Revision floor | Raises the revision above that of a cluster that has yielded | |
@@ -117,7 +118,7 @@ pub use peer_checks::clocks::CLOCK_OFFSET_MS_MAX;
 pub use permission_watch::PermissionWatch;
 pub use range_stream::{RangeEnd, RangePart, RangeStream};
 pub use read_memory::{ReadMemory, UNRESERVED_BYTES_MAX, keys_bytes, txn_bytes};
-pub use staleness::{Consistency, Freshness};
+pub use staleness::{Consistency, Freshness, LeaderTimeout};
 pub use state::{DataSize, LeaseInfo, Outcome, QuotaAccount, RevisionBump};
 pub use sub_handles::{AccessControl, Cluster, Leases, Maintenance, Namespaces};
 pub use traffic::{ClusterStep, ClusterTraffic, TRAFFIC_STEP, Traffic};

@@ -7,10 +7,12 @@
 //!
 //! A sole voter is never stale, because no other member can commit anything.
 
+use std::time::Duration;
+
 use consensus::Leadership;
 use model::{Alarm, AlarmKind};
 use tokio::sync::watch as latest;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use crate::error::Unavailable;
 use crate::handle::Handle;
@@ -22,6 +24,28 @@ const READ_TIMEOUTS: u32 = 2;
 /// How many election timeouts a probe waits for confirmation. This is longer than an election
 /// normally takes.
 const PROBE_TIMEOUTS: u32 = 5;
+
+/// How long a client that could use another member stays on one that has lost its leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LeaderTimeout {
+    /// Three election timeouts, as in etcd. If it were much lower, ordinary elections would close
+    /// streams.
+    Stream,
+    /// Two election timeouts, which is the soonest that etcd gives up. Clients renew after a third
+    /// of the TTL, so with the default timing, a six-second lease still leaves time to move.
+    Keepalive,
+}
+
+impl LeaderTimeout {
+    /// Returns the duration for the given election timeout.
+    #[must_use]
+    pub fn duration(self, election_timeout: Duration) -> Duration {
+        match self {
+            Self::Stream => 3 * election_timeout,
+            Self::Keepalive => 2 * election_timeout,
+        }
+    }
+}
 
 /// What a read does when no leader confirms it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,6 +127,45 @@ impl Cluster<'_> {
         self.is_stale() && self.is_replica()
     }
 
+    /// Resolves once this member has been cut off for longer than `leader_timeout`, which may
+    /// already be the case.
+    ///
+    /// A member is cut off if it has lost its leader. For streams, a stale replica counts too. A
+    /// member that's still waiting for its first leader doesn't, because the whole cluster may be
+    /// starting.
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is cancel safe.
+    pub async fn cut_off_for(self, leader_timeout: LeaderTimeout) {
+        let limit = leader_timeout.duration(self.handle.config().election_timeout);
+        // A stale replica or a member with a stalled disk may still be able to forward keepalives.
+        let consensus = &self.handle.context().consensus;
+        let is_cut_off = || match leader_timeout {
+            LeaderTimeout::Stream => self.is_cut_off(),
+            LeaderTimeout::Keepalive => {
+                !self.has_leader() && consensus.leader_during_stall().is_none()
+            }
+        };
+        let mut cut_off_since = self.handle.inner().cut_off_since.subscribe();
+        loop {
+            let since = *cut_off_since.borrow_and_update();
+            if let Some(since) = since {
+                match timeout_at(since + limit, cut_off_since.changed()).await {
+                    Ok(_) => continue,
+                    Err(_elapsed) if is_cut_off() => return,
+                    Err(_elapsed) => {}
+                }
+            }
+            // This can't fail, because the handle owns the sender.
+            let _ = cut_off_since.changed().await;
+        }
+    }
+
+    fn is_cut_off(self) -> bool {
+        !self.has_leader() || self.is_stale_replica()
+    }
+
     fn has_leader(self) -> bool {
         let leadership = self.handle.context().consensus.leadership();
         *leadership.borrow() != Leadership::None
@@ -121,6 +184,26 @@ impl Cluster<'_> {
         };
         let alarms = context.reader.alarms();
         !is_removed && alarms.is_ok_and(|alarms| alarms.iter().all(is_harmless))
+    }
+}
+
+/// Tracks when this member was cut off, for [`Cluster::cut_off_for`], until the future is dropped.
+pub(crate) async fn watch_leader_contact(handle: Handle) {
+    let mut leadership = handle.context().consensus.leadership();
+    let mut staleness = handle.cluster().staleness();
+    let mut was_cut_off = true;
+    loop {
+        let is_cut_off = handle.cluster().is_cut_off();
+        if is_cut_off != was_cut_off {
+            was_cut_off = is_cut_off;
+            let since = is_cut_off.then(Instant::now);
+            handle.inner().cut_off_since.send_replace(since);
+        }
+        tokio::select! {
+            biased;
+            Ok(()) = leadership.changed() => {}
+            _ = staleness.changed() => {}
+        }
     }
 }
 

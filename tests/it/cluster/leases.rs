@@ -6,6 +6,7 @@ use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveRequest};
 use testkit_process::http::request;
 use testkit_process::{Cluster, Condition, LONG_ELECTION_TIMEOUT, Program};
+use tokio_stream::StreamExt;
 
 const TTL: Duration = Duration::from_secs(6);
 
@@ -118,6 +119,52 @@ async fn leader_without_quorum_confirmation_does_not_renew_leases() {
         .iter()
         .for_each(|number| cluster.members[*number].thaw());
     cluster.until("a response", renewed).await;
+}
+
+/// Clients only switch members after a keepalive fails, so it has to fail before the lease expires.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn partitioned_member_fails_keepalives_in_time_to_renew_elsewhere() {
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    let cluster = Cluster::start(3, 0, &[]).await;
+    let leader = cluster.leader().await;
+    let follower = (leader + 1) % 3;
+    let post = async |at: usize, path: &str, body: &str| {
+        let reply = request(&cluster.members[at].client_url, "POST", path, "", body).await;
+        reply.expect("a response")
+    };
+    // This is shorter than the request timeout.
+    let session = post(follower, "/v1/sessions", r#"{"ttl":"6s"}"#).await.body;
+    let id = session["id"].as_str().expect("an id");
+    let keepalive = format!("/v1/sessions/{id}/keepalive");
+    grant(&cluster, follower, 1).await;
+    let mut leases = LeaseClient::new(cluster.channel(follower));
+    cluster.network.around(follower, Condition::Cut);
+
+    let over_rest = async {
+        assert_eq!(post(follower, &keepalive, "{}").await.status, 503);
+        assert_eq!(post(leader, &keepalive, "{}").await.status, 200);
+    };
+    let over_grpc = async {
+        // Like the Go client, we keep the stream open and require a leader.
+        let requests = tokio_stream::once(LeaseKeepAliveRequest { id: 1 });
+        let mut stream = tonic::Request::new(requests.chain(tokio_stream::pending()));
+        let has_leader = "true".parse().expect("text");
+        stream.metadata_mut().insert("hasleader", has_leader);
+        let renewed = async {
+            leases
+                .lease_keep_alive(stream)
+                .await?
+                .get_mut()
+                .message()
+                .await
+        };
+        let status = renewed.await.expect_err("there is no leader");
+        assert_eq!(status.message(), "etcdserver: no leader");
+        assert_eq!(renew(&cluster, leader, 1).await, Some(6));
+    };
+    tokio::join!(over_rest, over_grpc);
 }
 
 /// The follower doesn't receive any entries, but its calls still reach the leader.

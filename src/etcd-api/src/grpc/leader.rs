@@ -6,14 +6,15 @@
 //! If there's no leader, a new stream waits for one. etcd rejects such a stream immediately, but
 //! then an etcd member doesn't start serving clients until it has a leader. The Go client gives up
 //! on a rejected watch, so if we didn't wait, restarting all of the members would kill every watch.
+//!
+//! Keepalive streams don't wait at a member that has already been cut off for too long. The Go
+//! client retries those, and its leases are running out in the meantime.
 
-use node::{Handle, Unavailable};
+use std::future::pending;
+
+use node::{Handle, LeaderTimeout, Unavailable};
 use server::Draining;
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
-
-/// How many election timeouts can pass without a leader before we close a stream. This matches
-/// etcd. If it were any lower, every election would close streams.
-const TIMEOUTS_WITHOUT_LEADER: u32 = 3;
+use tokio::time::Instant;
 
 /// The conditions under which the member closes a stream.
 #[derive(Debug)]
@@ -27,8 +28,7 @@ impl StreamEnd {
     ///
     /// # Cancel safety
     ///
-    /// This method is cancel safe. The count of checks without a leader carries over to the next
-    /// call.
+    /// This method is cancel safe.
     pub(crate) async fn reached(&mut self) -> Unavailable {
         tokio::select! {
             biased;
@@ -38,39 +38,39 @@ impl StreamEnd {
     }
 }
 
-/// Monitors whether the member has a leader, on behalf of one stream.
+/// Whether a stream depends on the member having a leader.
 #[derive(Debug)]
 pub(crate) enum RequiredLeader {
     NotRequired,
-    /// The stream requires a leader, which we check once per election timeout.
     Required {
         handle: Handle,
-        checks: Interval,
-        /// The number of consecutive checks that found no leader.
-        missing: u32,
+        leader_timeout: LeaderTimeout,
     },
 }
 
 impl RequiredLeader {
-    /// Waits for a leader before a new stream starts. We wait for as long as an open stream is
-    /// allowed to go without a leader.
+    /// Waits for a leader before a new stream starts.
     ///
     /// # Errors
     ///
-    /// Returns [`Unavailable::NoLeader`] if there's still no leader by then, or
+    /// Returns [`Unavailable::NoLeader`] if there's still no leader after [`LeaderTimeout::Stream`], or
     /// [`Unavailable::Stopped`] if the member stops.
-    pub(crate) async fn awaited(handle: Handle) -> Result<Self, Unavailable> {
-        let timeout = handle.config().election_timeout;
-        handle
-            .cluster()
-            .wait_for_leader(Instant::now() + TIMEOUTS_WITHOUT_LEADER * timeout)
-            .await?;
-        let mut checks = interval(timeout);
-        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    pub(crate) async fn awaited(
+        handle: Handle,
+        leader_timeout: LeaderTimeout,
+    ) -> Result<Self, Unavailable> {
+        let cluster = handle.cluster();
+        let timeout = LeaderTimeout::Stream.duration(handle.config().election_timeout);
+        tokio::select! {
+            biased;
+            found = cluster.wait_for_leader(Instant::now() + timeout) => found?,
+            () = cluster.cut_off_for(leader_timeout), if leader_timeout == LeaderTimeout::Keepalive => {
+                return Err(Unavailable::NoLeader);
+            }
+        }
         Ok(Self::Required {
             handle,
-            checks,
-            missing: 0,
+            leader_timeout,
         })
     }
 
@@ -79,27 +79,14 @@ impl RequiredLeader {
     ///
     /// # Cancel safety
     ///
-    /// This method is cancel safe. The count of checks without a leader carries over to the next
-    /// call.
-    async fn lost(&mut self) {
+    /// This method is cancel safe.
+    pub(crate) async fn lost(&self) {
         match self {
-            Self::NotRequired => std::future::pending().await,
+            Self::NotRequired => pending().await,
             Self::Required {
                 handle,
-                checks,
-                missing,
-            } => loop {
-                checks.tick().await;
-                let has_leader = handle.status().leader.is_some();
-                *missing = if has_leader && !handle.cluster().is_stale_replica() {
-                    0
-                } else {
-                    *missing + 1
-                };
-                if *missing > TIMEOUTS_WITHOUT_LEADER {
-                    return;
-                }
-            },
+                leader_timeout,
+            } => handle.cluster().cut_off_for(*leader_timeout).await,
         }
     }
 }

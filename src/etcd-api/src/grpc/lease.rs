@@ -5,7 +5,7 @@ use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesOrdered};
 use futures::{FutureExt, StreamExt};
 use model::{EffectivePermissions, Identity, LeaseId, PermissionKind, Rejection};
-use node::Handle;
+use node::{Handle, Unavailable};
 use proto::etcdserverpb as pb;
 use server::error::status;
 use server::methods::Method;
@@ -223,14 +223,18 @@ impl StreamHandler for KeepAlives {
         &mut self,
         call: &StreamCall,
     ) -> Result<Option<pb::LeaseKeepAliveResponse>, Status> {
-        loop {
+        while self.outcome.is_none() || !self.renewals.is_empty() {
             let takes_requests = self.outcome.is_none() && self.has_capacity();
             let request = tokio::select! {
                 biased;
                 Some(renewed) = self.renewals.next() => return renewed.map(Some),
-                end = self.end.reached(), if takes_requests => Err(status(end)),
+                // The renewals in flight can't succeed without a leader, so we don't make the client
+                // wait for them to time out.
+                () = self.end.leader.lost() => return Err(status(Unavailable::NoLeader)),
+                () = self.end.draining.begun(), if takes_requests => {
+                    Err(status(Unavailable::Stopped))
+                }
                 request = self.requests.message(), if takes_requests => request,
-                else => break,
             };
             self.outcome = match request {
                 Ok(Some(pb::LeaseKeepAliveRequest { id })) => {

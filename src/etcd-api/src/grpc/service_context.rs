@@ -443,8 +443,7 @@ impl ServiceContext {
     /// # Errors
     ///
     /// Fails if the call is rejected or the member is stopping. The status should be returned to
-    /// the client. Before returning `no leader`, we allow the same grace period that an open stream
-    /// gets.
+    /// the client.
     pub(crate) async fn begin_stream(
         &self,
         method: Method,
@@ -479,7 +478,11 @@ impl ServiceContext {
         if !requires_leader(metadata) {
             return Ok(RequiredLeader::NotRequired);
         }
-        let leader = RequiredLeader::awaited(self.handle().clone());
+        let leader_timeout = match method {
+            Method::LeaseKeepAlive => node::LeaderTimeout::Keepalive,
+            _ => node::LeaderTimeout::Stream,
+        };
+        let leader = RequiredLeader::awaited(self.handle().clone(), leader_timeout);
         self.unless_stopping(async { leader.await.map_err(status) })
             .await
     }

@@ -38,7 +38,7 @@ use crate::maintenance::{self, store_health};
 use crate::metrics::Metrics;
 use crate::peer_checks;
 use crate::proposer::Proposer;
-use crate::staleness::watch_staleness;
+use crate::staleness::{watch_leader_contact, watch_staleness};
 use crate::tasks::Tasks;
 use crate::writes::response_leases;
 use crate::writes::writer::Writer;
@@ -300,6 +300,7 @@ impl Node {
             store_health::run(handle.context().clone(), had_failed, is_exiting, report),
         );
         tasks.spawn("staleness", watch_staleness(handle.clone()));
+        tasks.spawn("leader contact", watch_leader_contact(handle.clone()));
         let diverged = peer_checks::spawn(&handle, &mut tasks);
         maintenance::spawn(&handle, disks, &mut tasks);
         serve(started.peer);
@@ -339,6 +340,7 @@ fn spawn_services(
         hub,
         health: Surveys::default(),
         is_stale: latest::Sender::new(false),
+        cut_off_since: latest::Sender::new(None),
         keeper,
         response_trims: KeyedSemaphore::new(1),
         lifetime_calls: KeyedSemaphore::new(crate::leases::LIFETIME_CALLS_MAX),

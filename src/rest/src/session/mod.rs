@@ -391,9 +391,31 @@ pub(crate) async fn keep_alive(
     Json(request): Json<KeepaliveRequest>,
 ) -> Result<Response, Problem> {
     let ttl = request.ttl.map(ttl_seconds).transpose()?;
+    let renewed = tokio::select! {
+        biased;
+        renewed = renew(&rest, &caller, &namespace, id, ttl) => renewed,
+        // The session is running out, so tell the client to move on instead of using up the timeout.
+        () = rest.handle().cluster().cut_off_for(node::LeaderTimeout::Keepalive) => {
+            Err(Problem::from_read_error(node::Unavailable::NoLeader))
+        }
+    };
+    match ttl {
+        Some(_) => renewed.map_err(Problem::after_write),
+        None => renewed,
+    }
+}
+
+/// Renews a session, first raising its TTL to `ttl` seconds if that's given.
+async fn renew(
+    rest: &Rest,
+    caller: &Caller,
+    namespace: &Namespace,
+    id: SessionId,
+    ttl: Option<i64>,
+) -> Result<Response, Problem> {
     let info = session::find_own(
         &rest.coordinator,
-        &caller,
+        caller,
         id.lease(),
         &namespace.session_record(id),
     )
@@ -407,16 +429,16 @@ pub(crate) async fn keep_alive(
             .leases()
             .raise_ttl(caller.identity(), id.lease(), ttl)
             .await
-            .map_err(|error| ttl_problem(error, &caller, &info.owner))?;
+            .map_err(|error| ttl_problem(error, caller, &info.owner))?;
     }
     let renewed = rest
         .handle()
         .leases()
-        .keep_alive_for(&caller, id.lease())
+        .keep_alive_for(caller, id.lease())
         .await
         .map_err(Problem::from_write_error)?;
     let ttl = renewed.ok_or_else(|| not_found(id))?;
-    let holdings = session::list_holdings(&rest.coordinator, &caller, &namespace, id).await;
+    let holdings = session::list_holdings(&rest.coordinator, caller, namespace, id).await;
     // If this member was lagging, it has caught up during the renewal, so it may have only just
     // learned that the claim was broken.
     if session::has_outlived_its_claim(&rest.coordinator, id, &info) {
