@@ -58,6 +58,7 @@ def test_locks_survive_partition_of_their_member(
     clients = {p.name: connect(program=p, ttl=TTL, **options) for p in programs}
     commands = {
         "locks/cli": ["lock", "cli"],
+        "raw/cli": ["lock", "--raw", "raw"],
         "elections/cli": ["elect", "cli", "value"],
     }
 

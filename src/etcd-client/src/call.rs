@@ -34,7 +34,8 @@ pub(crate) enum Replay {
 pub(crate) enum TimeLimit {
     /// The configured request timeout applies.
     Request,
-    /// There's no limit, because the request waits for an event such as a lock becoming free.
+    /// There's no limit, because the caller has its own deadline or is waiting for an event such as
+    /// a lock becoming free.
     Endless,
 }
 

@@ -4,31 +4,31 @@
 //! lease lost before the cluster expires it. All times are uptimes, which keep advancing while the
 //! machine is suspended.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use dial::{sleep_until_uptime, timeout_at_uptime, uptime};
+use futures::FutureExt;
+use futures::future::select_all;
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 
 use crate::backoff::Backoff;
-use crate::error::Failure;
-use crate::token::is_stale;
+use crate::call::{Replay, TimeLimit};
 use crate::{Client, Error};
-
-/// How many unsent renewals can be queued on a stream.
-const RENEWALS_QUEUED_MAX: usize = 1;
 
 /// We renew three times per TTL so that we can afford to lose two renewals.
 const RENEWALS_PER_TTL: u32 = 3;
+
+/// If a renewal goes unanswered for this fraction of the interval, we also try another member. That
+/// gives each of three members a turn before [`KeepAlive::expiring`] resolves.
+const ATTEMPTS_PER_PERIOD: u32 = 3;
 
 /// The minimum interval between renewals.
 const PERIOD_MIN: Duration = Duration::from_millis(500);
@@ -124,6 +124,10 @@ impl Client {
     /// Returns [`Error::Status`] if a member rejects the request, or [`Error::TimedOut`] if no
     /// member responds in time. It's safe to retry after either of these.
     pub async fn keep_alive_once(&self, id: i64) -> Result<LeaseKeepAliveResponse, Error> {
+        self.renew(id, TimeLimit::Request).await
+    }
+
+    async fn renew(&self, id: i64, time_limit: TimeLimit) -> Result<LeaseKeepAliveResponse, Error> {
         let send = |channel, request: tonic::Request<LeaseKeepAliveRequest>| async move {
             let (metadata, extensions, message) = request.into_parts();
             let stream = tokio_stream::once(message);
@@ -138,7 +142,11 @@ impl Client {
                 .ok_or_else(|| Status::unavailable("keepalive stream closed"))?;
             Ok(tonic::Response::new(response))
         };
-        let response = self.read(LeaseKeepAliveRequest { id }, send).await?;
+        let request = LeaseKeepAliveRequest { id };
+        let response = self
+            .caller
+            .call(Replay::Safe, time_limit, request, send)
+            .await?;
         if response.ttl <= 0 {
             Err(Error::LeaseExpired)
         } else {
@@ -156,19 +164,55 @@ impl Client {
     pub async fn keep_alive(&self, id: i64) -> Result<KeepAlive, Error> {
         let sent = uptime();
         let first = self.keep_alive_once(id).await?;
-        let expires = sent + seconds(first.ttl);
-        let period = (seconds(first.ttl) / RENEWALS_PER_TTL).max(PERIOD_MIN);
-        let (report, mut state) = watch::channel(State::Renewed(first, expires));
-        state.mark_changed();
-        let mut renewal = Renewal {
-            client: self.clone(),
-            id,
-            period,
-            expires,
-            report,
+        let renewal = Renewal {
+            sent,
+            response: first,
         };
-        let task = tokio::spawn(async move { renewal.run().await });
+        let (report, mut state) = watch::channel(State::Renewed(first, renewal.expires()));
+        state.mark_changed();
+        let client = self.clone();
+        let task = tokio::spawn(async move {
+            let error = client.keep_renewing(id, renewal, &report).await;
+            report.send_replace(State::Ended(error));
+        });
         Ok(KeepAlive { state, task })
+    }
+
+    /// Renews a lease until it's lost, and returns the reason.
+    async fn keep_renewing(
+        &self,
+        id: i64,
+        mut last: Renewal,
+        report: &watch::Sender<State>,
+    ) -> Error {
+        loop {
+            let period = (seconds(last.response.ttl) / RENEWALS_PER_TTL).max(PERIOD_MIN);
+            // A partitioned or overloaded member can take longer to fail than we have left, so we
+            // don't wait for it before trying the next one.
+            let attempts = (0..).zip(self.endpoints()).map(|(nth, _)| {
+                let start = last.sent + period + period / ATTEMPTS_PER_PERIOD * nth;
+                self.renew_at(start, id).boxed()
+            });
+            last = match timeout_at_uptime(last.expires(), select_all(attempts)).await {
+                Some((Ok(renewal), ..)) => renewal,
+                Some((Err(error), ..)) => return error,
+                None => return Error::LeaseExpired,
+            };
+            report.send_replace(State::Renewed(last.response, last.expires()));
+        }
+    }
+
+    /// Waits until `start`, and then retries a renewal until it succeeds or fails for good.
+    async fn renew_at(&self, start: Duration, id: i64) -> Result<Renewal, Error> {
+        sleep_until_uptime(start).await;
+        let mut backoff = Backoff::new();
+        loop {
+            let sent = uptime();
+            match self.renew(id, TimeLimit::Endless).await {
+                Err(Error::Status { code, .. }) if !is_final(code) => backoff.wait().await,
+                result => return result.map(|response| Renewal { sent, response }),
+            }
+        }
     }
 }
 
@@ -247,102 +291,18 @@ impl Drop for KeepAlive {
     }
 }
 
+/// An acknowledged renewal.
+#[derive(Clone, Copy)]
 struct Renewal {
-    client: Client,
-    id: i64,
-    period: Duration,
-    /// The earliest time at which the lease could expire, which is one TTL after we sent the last
-    /// acknowledged renewal.
-    expires: Duration,
-    report: watch::Sender<State>,
+    sent: Duration,
+    response: LeaseKeepAliveResponse,
 }
 
 impl Renewal {
-    async fn run(&mut self) {
-        let mut backoff = Backoff::new();
-        loop {
-            let before = self.expires;
-            let renewed = self.renew_on_one_stream().await;
-            if self.expires > before {
-                backoff = Backoff::new();
-            }
-            let waited = timeout_at_uptime(self.expires, backoff.wait()).await;
-            if let Err(error) = renewed.and(waited.ok_or(Error::LeaseExpired)) {
-                self.report.send_replace(State::Ended(error));
-                return;
-            }
-        }
+    /// Returns the earliest time at which the lease could expire.
+    fn expires(&self) -> Duration {
+        self.sent + seconds(self.response.ttl)
     }
-
-    /// Keeps renewing the lease over a single stream. Returns `Ok` if the stream fails, or `Err` if
-    /// the lease is gone.
-    async fn renew_on_one_stream(&mut self) -> Result<(), Error> {
-        let caller = &self.client.caller;
-        let (requests, queue) = mpsc::channel(RENEWALS_QUEUED_MAX);
-        let (request, generation) = caller.signed(ReceiverStream::new(queue)).await?;
-        let chosen = caller.choose();
-        let mut client = LeaseClient::new(chosen.channel.clone());
-        let _ = requests.try_send(LeaseKeepAliveRequest { id: self.id });
-        let sent = uptime();
-        let failed = match timeout_at_uptime(self.expires, client.lease_keep_alive(request)).await {
-            Some(Ok(responses)) => self.exchange(&requests, sent, responses.into_inner()).await,
-            Some(Err(status)) => Failed::Status(status),
-            None => Failed::Expired,
-        };
-        let status = match failed {
-            Failed::Expired => return Err(Error::LeaseExpired),
-            Failed::Status(status) => status,
-        };
-        let caller = &self.client.caller;
-        if is_stale(&status) && caller.config.renews_tokens() {
-            return caller.renew(generation).await;
-        }
-        caller.avoid(&chosen);
-        match Failure::from_status(status) {
-            Failure::Status(status) if is_final(status.code()) => Err(Error::from_status(&status)),
-            Failure::NeverSent(_) | Failure::Lost(_) | Failure::Status(_) => Ok(()),
-        }
-    }
-
-    async fn exchange(
-        &mut self,
-        requests: &mpsc::Sender<LeaseKeepAliveRequest>,
-        first_sent: Duration,
-        mut responses: Streaming<LeaseKeepAliveResponse>,
-    ) -> Failed {
-        // A response acknowledges the oldest outstanding renewal, even if newer ones are in flight.
-        let mut unconfirmed = VecDeque::from([first_sent]);
-        let mut due = first_sent + self.period;
-        loop {
-            tokio::select! {
-                () = sleep_until_uptime(self.expires) => return Failed::Expired,
-                response = responses.message() => match response {
-                    Ok(Some(response)) if response.ttl <= 0 => return Failed::Expired,
-                    Ok(Some(response)) => {
-                        let Some(sent) = unconfirmed.pop_front() else { continue };
-                        self.expires = sent + seconds(response.ttl);
-                        self.report.send_replace(State::Renewed(response, self.expires));
-                    }
-                    Ok(None) => return Failed::Status(Status::unavailable("keepalive stream closed")),
-                    Err(status) => return Failed::Status(status),
-                },
-                () = sleep_until_uptime(due) => {
-                    let sent = uptime();
-                    due = sent + self.period;
-                    // If the queue is full, the previous renewal hasn't been sent yet, and the
-                    // response to that renewal will be enough.
-                    if requests.try_send(LeaseKeepAliveRequest { id: self.id }).is_ok() {
-                        unconfirmed.push_back(sent);
-                    }
-                }
-            }
-        }
-    }
-}
-
-enum Failed {
-    Expired,
-    Status(Status),
 }
 
 /// Returns whether a retry would fail with the same code, even later or on another member.
