@@ -2,12 +2,15 @@
 //! tried last.
 
 use std::hash::{BuildHasher, RandomState};
+use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use dial::Dial;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::{Instant, timeout};
 use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
@@ -113,6 +116,10 @@ pub(crate) fn random() -> u64 {
 fn target(endpoint: &str, config: &Config) -> Result<Target, Error> {
     let dial = config.dial(endpoint, &["h2"])?;
     let origin = dial.origin().clone();
+    // A TLS handshake already proves that the member is running, and with only one endpoint, there's
+    // nowhere else to go.
+    let needs_probe = config.endpoints.len() > 1 && origin.scheme_str() != Some("https");
+    let probe_timeout = needs_probe.then_some(config.connect_timeout);
     let mut endpoint = Endpoint::from_shared(format!(
         "http://{}",
         origin.authority().map_or("", |a| a.as_str())
@@ -127,10 +134,27 @@ fn target(endpoint: &str, config: &Config) -> Result<Target, Error> {
     // the same as losing an established connection.
     let connector = service_fn(move |_: http::Uri| {
         let dial = dial.clone();
-        async move { dial.connect().await.map(TokioIo::new) }
+        async move {
+            if let Some(limit) = probe_timeout {
+                timeout(limit, probe(dial.clone())).await??;
+            }
+            dial.connect().await.map(TokioIo::new)
+        }
     });
     Ok(Target {
         channel: endpoint.connect_with_connector_lazy(connector),
         avoided_until: Mutex::new(None),
     })
+}
+
+/// Waits for a member to respond on a throwaway connection.
+///
+/// The kernel accepts connections even if the process is frozen. If we sent a request on one of
+/// those, we'd wait out the whole timeout, and couldn't safely retry a write on another member.
+async fn probe(dial: Dial) -> io::Result<()> {
+    // The HTTP/2 connection preface and an empty SETTINGS frame (RFC 9113, section 3.4).
+    const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+    let mut stream = dial.connect().await?;
+    stream.write_all(PREFACE).await?;
+    stream.read_u8().await.map(drop)
 }

@@ -37,6 +37,24 @@ async fn reads_are_retried_but_writes_are_not() {
 }
 
 #[tokio::test]
+async fn write_skips_member_that_accepts_connections_but_never_responds() {
+    let (socket, frozen) = nobody();
+    let _listener = socket.listen(8).unwrap();
+    let mock = Mock::failing([]);
+    let config = Config {
+        connect_timeout: Duration::from_millis(500),
+        request_timeout: testkit::TIMEOUT,
+        ..Config::at([frozen, mock.serve().await.to_string()])
+    };
+    Client::new(config)
+        .unwrap()
+        .put(put("k", "v"))
+        .await
+        .unwrap();
+    assert_eq!(mock.count("put"), 1);
+}
+
+#[tokio::test]
 async fn read_only_txn_is_retried_like_read() {
     let mock = Mock::failing([unavailable()]);
     let client = Client::new(Config::at([mock.serve().await.to_string()])).unwrap();
