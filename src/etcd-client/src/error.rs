@@ -30,8 +30,9 @@ pub enum Error {
     Interrupted(String),
     /// No member responded in time.
     #[error(
-        "no response within {waited:?}{}",
-        reason.as_ref().map(|reason| format!(" ({reason})")).unwrap_or_default()
+        "no response within {waited:?}{}{}",
+        reason.as_ref().map(|reason| format!(" ({reason})")).unwrap_or_default(),
+        if *is_sent { "; the request may have taken effect" } else { "" }
     )]
     TimedOut {
         /// How long the client waited.

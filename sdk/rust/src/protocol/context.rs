@@ -84,10 +84,15 @@ impl Context {
         let time = self.options().timeout.saturating_add(request.poll);
         let mut result = self.within(time, self.transport.send(request)).await;
         if let Err(Error::Unavailable {
-            outcome_unknown, ..
+            reason,
+            outcome_unknown,
         }) = &mut result
         {
             *outcome_unknown = is_write && effects.load(Ordering::SeqCst) > 0;
+            // The last failure may be a refused connection, which on its own would be harmless.
+            if *outcome_unknown {
+                reason.push_str("; the request may have taken effect");
+            }
         }
         result
     }
