@@ -42,6 +42,8 @@ class Panel:
     def show(self, value):
         if self.metric == "throughput":
             return f"{value:,.0f} /s"
+        if self.metric == "failed_puts":
+            return f"{value:,.2f}" if value else "0"
         millis = value / 1000
         return f"{millis:.2f} ms" if millis < 10 else f"{millis:,.0f} ms"
 
@@ -53,6 +55,8 @@ SUMMARY = [
     Panel("Time of a get, one client at a follower", "get-1-follower", "p50"),
     Panel("Lock cycles, 64 clients", "own-lock"),
     Panel("Time without writes after kill -9 of the leader", "leader-killed", "p50"),
+    Panel("Failed puts per leader kill (mean)", "failed-puts-killed", "failed_puts"),
+    Panel("Failed puts per leader freeze (mean)", "failed-puts-frozen", "failed_puts"),
 ]
 CURATOR = [
     Panel("Lock cycles in Java, one thread", "java-lock-1"),
@@ -87,7 +91,8 @@ def rounds_of(results, panel, server):
 
 def draw_panel(axes, results, panel, servers):
     rounds = [rounds_of(results, panel, server) for server in servers]
-    longest = max(max(values, default=1) for values in rounds)
+    # The axis needs a width even if every count is zero.
+    longest = max(max(values, default=0) for values in rounds) or 1
     for row, values in enumerate(rounds):
         if not values:
             axes.text(0, row, "not measured", va="center", color=MUTED)

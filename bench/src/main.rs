@@ -50,6 +50,9 @@ const CLUSTER_MEMBERS: u16 = 3;
 /// The number of config subscribers.
 const SUBSCRIBERS: usize = 10_000;
 const QUICK_SUBSCRIBERS: usize = 1_000;
+/// How many times the `failed-puts-…` scenarios take down the leader.
+const KILLS: usize = 20;
+const FREEZES: usize = 10;
 
 /// Compare etcd, Quorate, and a baseline server under the same load.
 #[derive(Debug, clap::Parser)]
@@ -105,7 +108,7 @@ struct RunArguments {
     /// Operations per second in open-loop scenarios
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate: u32,
-    /// Number of leader or lock holder failures per trial
+    /// Number of leader or lock holder failures per trial, except in the failed-puts scenarios
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     outages: u16,
     /// Run a single one-second round with fewer keys. Use this to check that everything works, not
@@ -196,6 +199,8 @@ impl RunArguments {
             bulk_keys: settings.bulk_keys,
             subscribers: settings.followers,
             outages: self.outages.into(),
+            kills: if self.quick { 1 } else { KILLS },
+            freezes: if self.quick { 1 } else { FREEZES },
             rate: settings.rate,
             seed: settings.seed,
         };
@@ -205,6 +210,10 @@ impl RunArguments {
             Scope::LargeStore => Vec::new(),
             Scope::Chosen => chosen_scenarios(&self.scenarios)?,
         };
+        if self.quick && scope == Scope::Whole {
+            // Even a single outage can mean waiting out the server's 7 s request timeout.
+            scenarios.retain(|scenario| !scenario.counts_failed_puts());
+        }
         if self.members < CLUSTER_MEMBERS && !self.large_store {
             scenarios.retain(|scenario| !scenario.needs_cluster());
             anyhow::ensure!(

@@ -14,6 +14,7 @@ use std::fmt::Write as _;
 use crate::log_file::RECORD_BYTES;
 use crate::results::{Results, ServerResults};
 use crate::sample::{Metric, Outcome, median};
+use crate::scenarios::Scenario;
 use crate::targets::{self, Target};
 
 /// The scenarios in the recorded report, which are also the ones that run by default.
@@ -31,6 +32,8 @@ pub(crate) const SCENARIOS: &[&str] = &[
     "hot-lock-new-lease",
     "leader-killed",
     "leader-frozen",
+    "failed-puts-killed",
+    "failed-puts-frozen",
     "limits-put",
     "limits-lock",
     "limits-flood",
@@ -125,6 +128,7 @@ fn render(results: &Results, scope: Scope) -> String {
         ("Targets", targets(results)),
         ("Failures", gaps(results)),
         ("Ratios: Quorate ÷ etcd", ratios(results)),
+        ("Failed puts during failover", failed_puts(results)),
         ("Figures", figures(results)),
         ("Scenarios", scenarios(results)),
         (
@@ -171,7 +175,7 @@ fn ratios(results: &Results) -> String {
         Metric::Rss,
         Metric::Heap,
     ];
-    let mut table = row(&[
+    let heading = row(&[
         "",
         "throughput",
         "p50",
@@ -181,7 +185,7 @@ fn ratios(results: &Results) -> String {
         "heap",
         "throughput ÷ baseline",
     ]);
-    table += &rule(8);
+    let mut table = String::new();
     for scenario in &results.scenarios {
         let name = &scenario.name;
         let ratios = columns.map(|metric| ratio(results, name, "etcd", metric));
@@ -193,7 +197,43 @@ fn ratios(results: &Results) -> String {
         cells.push(ratio(results, name, "baseline", Metric::Throughput));
         table += &row(&cells);
     }
-    table
+    if table.is_empty() {
+        return table;
+    }
+    heading + &rule(8) + &table
+}
+
+/// Shows the counts side by side rather than as a ratio, since either of them can be zero.
+fn failed_puts(results: &Results) -> String {
+    let mut rows = String::new();
+    for scenario in Scenario::ALL.iter().filter(|one| one.counts_failed_puts()) {
+        let name = scenario.to_string();
+        let cells = ["quorate", "etcd"].map(|server| match results.server(&name, server) {
+            None => ABSENT.to_owned(),
+            Some(server)
+                if server
+                    .rounds
+                    .iter()
+                    .any(|one| matches!(one, Outcome::Failed(_))) =>
+            {
+                "**broken**".to_owned()
+            }
+            Some(server) => figure(server, Metric::FailedPuts),
+        });
+        if cells.iter().any(|cell| cell != ABSENT) {
+            rows += &row(&[&name, &cells[0], &cells[1]]);
+        }
+    }
+    if rows.is_empty() {
+        return rows;
+    }
+    format!(
+        "The mean number of puts that failed at the surviving members each time the leader went \
+         down, from one trial per system. [Scenarios](#scenarios) lists the totals and errors.\n\n\
+         {}{}{rows}",
+        row(&["Scenario", "Quorate", "etcd"]),
+        rule(3),
+    )
 }
 
 fn targets(results: &Results) -> String {
@@ -231,11 +271,12 @@ fn figures(results: &Results) -> String {
     let mut table = row(&heading) + &rule(heading.len());
     for scenario in &results.scenarios {
         for server in &scenario.servers {
-            if server.median().is_none() {
+            let figures = COMMON.map(|metric| figure(server, metric));
+            if figures.iter().all(|cell| cell == ABSENT) {
                 continue;
             }
             let mut cells = vec![scenario.name.clone(), server.server.clone()];
-            cells.extend(COMMON.map(|metric| figure(server, metric)));
+            cells.extend(figures);
             table += &row(&cells);
         }
     }
@@ -438,6 +479,32 @@ mod tests {
             &report(Metric::P50, &trials[..3]),
             "| ≤ 0.50 | – | not measured |",
         );
+    }
+
+    #[test]
+    fn failed_puts_are_shown_as_counts_even_when_zero() {
+        let trials = [
+            ("failed-puts-killed", "etcd", 0.0),
+            ("failed-puts-killed", "quorate", 0.0),
+            ("failed-puts-frozen", "etcd", 16.0),
+            ("failed-puts-frozen", "quorate", 0.1),
+        ];
+        let text = report(Metric::FailedPuts, &trials);
+        assert_has(&text, "| failed-puts-killed | 0.00 | 0.00 |");
+        assert_has(&text, "| failed-puts-frozen | 0.10 | 16.00 |");
+        assert_has(&text, "| ≤ 0.00 | 0.00 | reached | failed-puts-killed |");
+        assert_has(&text, "| ≤ 0.00 | 0.10 | **missed** | failed-puts-frozen |");
+        assert!(!text.contains("## Ratios"), "{text}");
+    }
+
+    #[test]
+    fn lost_put_is_reported_as_broken_rather_than_zero() {
+        let mut results = Results::default();
+        let outcome = Outcome::Failed("a put is missing".to_owned());
+        results.add("failed-puts-killed", "", "quorate", outcome);
+        let text = render(&results, Scope::Chosen);
+        assert_has(&text, "| failed-puts-killed | **broken** | – |");
+        assert_has(&text, "quorate: failed: a put is missing");
     }
 
     #[test]

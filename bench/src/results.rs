@@ -152,7 +152,7 @@ impl Results {
         Ok(fs::write(path, text)?)
     }
 
-    fn server(&self, scenario: &str, server: &str) -> Option<&ServerResults> {
+    pub(crate) fn server(&self, scenario: &str, server: &str) -> Option<&ServerResults> {
         let scenario = self.scenarios.iter().find(|own| own.name == scenario)?;
         scenario.servers.iter().find(|own| own.server == server)
     }

@@ -91,7 +91,7 @@ impl Run {
             .chunk_by(|one, next| one.only_reads() && next.only_reads());
         for group in groups {
             let contenders = self.contenders(|kind| group.iter().any(|one| one.suits(kind)));
-            for round in 0..self.settings.rounds {
+            for round in 0..group[0].rounds(self.settings.rounds) {
                 for contender in contenders.iter().cycle().skip(round).take(contenders.len()) {
                     self.run_group(group, *contender, round, &mut reports, &progress)
                         .await;
@@ -166,7 +166,8 @@ impl Run {
         self.scenarios
             .iter()
             .map(|scenario| {
-                self.contenders(|kind| scenario.suits(kind)).len() * self.settings.rounds
+                self.contenders(|kind| scenario.suits(kind)).len()
+                    * scenario.rounds(self.settings.rounds)
             })
             .sum()
     }

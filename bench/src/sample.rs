@@ -37,6 +37,9 @@ pub(crate) enum Metric {
     Disk,
     /// The number of operations that were rejected or failed during the load.
     Errors,
+    /// The mean number of puts that fail at the surviving members per leader outage. The goal is
+    /// zero, so don't use this in a ratio.
+    FailedPuts,
     /// The median time for a contender to wait for, hold, and release the hot lock, in
     /// microseconds.
     CycleP50,
@@ -100,6 +103,7 @@ impl Metric {
             Self::Written => "written, KB/put",
             Self::Disk => "disk, MiB",
             Self::Errors => "errors",
+            Self::FailedPuts => "failed puts per outage",
             Self::CycleP50 => "cycle p50, ms",
             Self::BytesEach => "bytes each",
             Self::LoadTime => "load, s",
@@ -151,6 +155,7 @@ impl Metric {
             | Self::RestartAfterStop
             | Self::StopTime
             | Self::JoinTime
+            | Self::FailedPuts
             | Self::P99OfUsual
             | Self::MigrationPause
             | Self::ThroughputOfRoot

@@ -98,6 +98,20 @@ pub(crate) const SHORT: &[Target] = &[
         bound: Bound::AtMost(0.2),
     },
     Target {
+        name: "failed puts at surviving members per leader kill",
+        scenarios: &["failed-puts-killed"],
+        metric: Metric::FailedPuts,
+        against: Reference::Itself,
+        bound: Bound::AtMost(0.0),
+    },
+    Target {
+        name: "failed puts at surviving members per leader freeze",
+        scenarios: &["failed-puts-frozen"],
+        metric: Metric::FailedPuts,
+        against: Reference::Itself,
+        bound: Bound::AtMost(0.0),
+    },
+    Target {
         name: "puts and locks with a rate limit and the audit log, in % of those without",
         scenarios: &["limits-put", "limits-lock"],
         metric: Metric::Kept,

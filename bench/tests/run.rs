@@ -1,7 +1,7 @@
 //! Tests the bench binary end to end, using short trials.
 //!
-//! Most tests use the baseline, which doesn't need another binary. The large store needs the
-//! `quorate` binary that Cargo builds for the workspace's tests.
+//! Most tests use the baseline, which doesn't need another binary. The large-store and
+//! failover tests need the `quorate` binary that Cargo builds for the workspace's tests.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -151,6 +151,28 @@ fn large_store_run_reports_each_stage_and_preserves_other_sections() {
         let overwrites = !["fill", "get", "range"].contains(&name);
         assert_eq!(sample["figures"]["written"].is_f64(), overwrites, "{stage}");
     }
+}
+
+#[test]
+fn leader_kill_reports_failed_puts_and_passes_verification() {
+    let directory = tempfile::tempdir().unwrap();
+    let quorate = format!(
+        "--quorate={}",
+        Program::Quorate.command().get_program().display()
+    );
+    let arguments = [
+        "--scenario=failed-puts-killed",
+        "--servers=quorate",
+        &quorate,
+    ];
+    let output = bench(directory.path(), &arguments);
+    assert!(output.status.success(), "{output:?}");
+
+    let text = std::fs::read_to_string(directory.path().join("out/results.json")).unwrap();
+    let results: serde_json::Value = serde_json::from_str(&text).unwrap();
+    let sample = &results["scenarios"][0]["servers"][0]["rounds"][0]["measured"];
+    // We don't require zero, because a put can time out on a busy machine.
+    assert!(sample["figures"]["failed_puts"].is_f64(), "{text}");
 }
 
 #[test]

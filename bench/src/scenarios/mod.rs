@@ -118,6 +118,10 @@ pub(crate) enum Scenario {
     HolderKilled,
     /// The leader is killed or stopped.
     LeaderEnds(Outage, RequestKind),
+    /// Failed puts at the surviving members when the leader is killed.
+    FailedPutsKilled,
+    /// Failed puts at the surviving members when the leader is frozen.
+    FailedPutsFrozen,
     MemberJoins,
 }
 
@@ -189,6 +193,8 @@ impl Scenario {
         Self::LeaderEnds(Outage::Frozen, RequestKind::Put),
         Self::LeaderEnds(Outage::Stopped, RequestKind::Put),
         Self::LeaderEnds(Outage::Stopped, RequestKind::Lock),
+        Self::FailedPutsKilled,
+        Self::FailedPutsFrozen,
         Self::MemberJoins,
     ];
 
@@ -272,6 +278,12 @@ impl Scenario {
             Self::LeaderEnds(Outage::Stopped, RequestKind::Lock) => {
                 "SIGTERM of the leader: the longest time without a granted lock"
             }
+            Self::FailedPutsKilled => {
+                "failed puts at surviving members per kill -9 of the leader, 16 writers"
+            }
+            Self::FailedPutsFrozen => {
+                "failed puts at surviving members per SIGSTOP of the leader, 16 writers"
+            }
             Self::MemberJoins => {
                 "a member joins a cluster with many keys: the longest time without a write"
             }
@@ -317,8 +329,22 @@ impl Scenario {
             Self::PutAt(At::Follower)
                 | Self::GetAt(At::Follower)
                 | Self::LeaderEnds(..)
+                | Self::FailedPutsKilled
+                | Self::FailedPutsFrozen
                 | Self::MemberJoins
         )
+    }
+
+    pub(crate) fn counts_failed_puts(self) -> bool {
+        matches!(self, Self::FailedPutsKilled | Self::FailedPutsFrozen)
+    }
+
+    /// Returns how many trials each server gets in a run of `rounds` rounds.
+    ///
+    /// We count failed puts in one long trial, because a median across rounds would hide a rare
+    /// failure.
+    pub(crate) fn rounds(self, rounds: usize) -> usize {
+        if self.counts_failed_puts() { 1 } else { rounds }
     }
 
     /// Returns whether the scenario only reads the plan's keys. Such scenarios can share a server.
@@ -401,6 +427,12 @@ impl Scenario {
             Self::Migration => backup::migrate(server, plan).await,
             Self::HolderKilled => lock_holder::killed(server, plan).await,
             Self::LeaderEnds(outage, kind) => outage::leader(server, plan, outage, kind).await,
+            Self::FailedPutsKilled => {
+                outage::failed_puts::run(server, plan, Outage::Killed, plan.kills).await
+            }
+            Self::FailedPutsFrozen => {
+                outage::failed_puts::run(server, plan, Outage::Frozen, plan.freezes).await
+            }
             Self::MemberJoins => outage::join(server, plan).await,
         }
     }
@@ -469,6 +501,8 @@ impl fmt::Display for Scenario {
                 };
                 write!(formatter, "leader-{outage}{suffix}")
             }
+            Self::FailedPutsKilled => formatter.write_str("failed-puts-killed"),
+            Self::FailedPutsFrozen => formatter.write_str("failed-puts-frozen"),
             Self::MemberJoins => formatter.write_str("member-joins"),
         }
     }

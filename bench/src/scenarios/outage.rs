@@ -4,6 +4,8 @@
 //! next member until one responds, so we measure the cluster rather than a client that's stuck on
 //! the wrong member.
 
+pub(super) mod failed_puts;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -93,10 +95,7 @@ pub(super) async fn leader(
         };
         gaps.record(gap);
         errors += clients.finish().await;
-        match outage {
-            Outage::Frozen => server.thaw_member(leader).await?,
-            Outage::Killed | Outage::Stopped => server.restart_member(leader).await?,
-        }
+        recover(server, leader, outage).await?;
     }
     let mut sample = Sample::default();
     sample.set(Metric::Errors, errors as f64);
@@ -107,6 +106,14 @@ pub(super) async fn leader(
         plan.outages
     ));
     Ok(sample)
+}
+
+/// Brings `member` back after an outage, and waits until all members respond.
+async fn recover(server: &mut Server, member: usize, outage: Outage) -> Result<(), Failure> {
+    match outage {
+        Outage::Frozen => server.thaw_member(member).await,
+        Outage::Killed | Outage::Stopped => server.restart_member(member).await,
+    }
 }
 
 /// Loads the bulk keys and adds a member. Measures the longest gap without an acknowledged put,

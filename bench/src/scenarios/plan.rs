@@ -21,6 +21,10 @@ pub(crate) struct Plan {
     pub(crate) subscribers: usize,
     /// The number of outages per trial.
     pub(crate) outages: usize,
+    /// The number of times we kill the leader when counting failed puts.
+    pub(crate) kills: usize,
+    /// The number of times we freeze the leader when counting failed puts.
+    pub(crate) freezes: usize,
     /// The rate of the open loops, in operations per second.
     pub(crate) rate: u32,
     pub(crate) seed: u64,
