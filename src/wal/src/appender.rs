@@ -4,6 +4,11 @@
 //! The appender keeps track of the offsets and the CRC chain. Each frame's `durable` field records
 //! how much of the segment had been synced before that frame was written. The buffer is reused, so
 //! staging only allocates when a group is the largest so far.
+//!
+//! Segments are reserved with `fallocate`, so the first write to each block also changes the file's
+//! metadata. On ext4 and XFS, the next `fdatasync` then has to commit the journal, which takes
+//! about two more device writes. We avoid that for most syncs by writing zeros ahead of the
+//! records. Those bytes already read as zero, so recovery sees no difference.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -19,6 +24,13 @@ use crate::segment::Segment;
 /// the excess is freed afterward.
 const BUFFER_KEPT: usize = 4 << 20;
 
+/// We write zeros up to the next multiple of this many bytes.
+const ZEROS_ALIGN: Offset = 256 << 10;
+
+/// Groups of at least this many bytes get no zeros. Under that kind of load, writing everything
+/// twice would cost more than the journal does.
+const LARGE_GROUP: usize = 64 << 10;
+
 /// Appends records to one segment at a time.
 #[derive(Debug)]
 pub(crate) struct Appender {
@@ -29,6 +41,8 @@ pub(crate) struct Appender {
     written: Offset,
     /// The end of the records that have been synced.
     durable: Offset,
+    /// The end of the zeros that we last wrote ahead of the records.
+    zeroed: Offset,
     observer: Arc<dyn Observer>,
 }
 
@@ -47,6 +61,7 @@ impl Appender {
             buffer: Vec::new(),
             written: end,
             durable: end,
+            zeroed: end,
             observer,
         }
     }
@@ -61,6 +76,7 @@ impl Appender {
         self.chain = chain;
         self.written = end;
         self.durable = end;
+        self.zeroed = end;
     }
 
     pub(crate) fn segment(&self) -> &Arc<Segment> {
@@ -106,10 +122,16 @@ impl Appender {
             return Ok(());
         }
         let begun = Instant::now();
+        let (end, record_bytes) = (self.end(), self.buffer.len());
+        if end > self.zeroed && record_bytes < LARGE_GROUP {
+            let aligned = end.checked_next_multiple_of(ZEROS_ALIGN).unwrap_or(end);
+            self.zeroed = aligned.min(self.segment.size);
+            self.buffer.resize((self.zeroed - self.written) as usize, 0);
+        }
         write_whole(&*self.segment.file, self.written.into(), &self.buffer)
             .context("write", &self.segment.path)?;
-        self.observer.written(self.buffer.len(), begun.elapsed());
-        self.written = self.end();
+        self.observer.written(record_bytes, begun.elapsed());
+        self.written = end;
         self.buffer.clear();
         self.buffer.shrink_to(BUFFER_KEPT);
         Ok(())

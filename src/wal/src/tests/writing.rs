@@ -70,6 +70,30 @@ fn append(index: u64, outcomes: &Outcomes) -> Request {
     }
 }
 
+/// Saving only the commit index doesn't sync, so we can see how many sectors each write touches.
+#[test]
+fn first_small_write_adds_zeros_for_later_writes() {
+    let fs = SimFs::new();
+    let options = Options {
+        segment_bytes: 1 << 20,
+        ..Options::default()
+    };
+    let (log, _) = Log::create(Arc::new(fs.clone()), Path::new(DIR), METADATA, options).unwrap();
+    let mut committer = Committer::new(log, Box::new(|error| panic!("{error}")));
+    let mut sectors_written = Vec::new();
+    for index in 0..600 {
+        let before = fs.unsynced();
+        let state = State {
+            commit: Some(LogId { term: 0, index }),
+            ..State::default()
+        };
+        committer.commit(&mut vec![Request::SaveState { state, done: None }]);
+        sectors_written.push(fs.unsynced() - before);
+    }
+    assert!(sectors_written[0] > 500, "{sectors_written:?}");
+    assert!(sectors_written[1..].iter().all(|sectors| *sectors <= 2));
+}
+
 #[test]
 fn group_commit_uses_one_write_and_at_most_one_sync() {
     let fs = SimFs::new();
