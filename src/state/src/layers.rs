@@ -63,6 +63,7 @@ use crate::metadata::auth::Auth;
 use crate::metadata::lease::LeaseTable;
 use crate::metadata::quota_accounts::QuotaAccounts;
 use crate::read::key_counts::KeyCounts;
+use crate::read::page_counts::PageCounts;
 use crate::storage::{Storage, View};
 use crate::{Fault, Options, stored};
 
@@ -113,6 +114,7 @@ pub(crate) struct Shared {
     pub(crate) auth: ArcSwap<Auth>,
     pub(crate) quota_accounts: RwLock<QuotaAccounts>,
     pub(crate) key_counts: RwLock<KeyCounts>,
+    pub(crate) page_counts: PageCounts,
     pub(crate) garbage: RwLock<Garbage>,
     pub(crate) wait_queue_summaries: Arc<WaitQueueSummaries>,
     /// How far cleanup has progressed. Jobs hold this lock while they write to the store, which
@@ -180,6 +182,7 @@ impl Shared {
             auth: ArcSwap::new(auth),
             quota_accounts: RwLock::new(quota_accounts),
             key_counts: RwLock::new(key_counts.at(head.revision, &options)),
+            page_counts: PageCounts::default(),
             garbage: RwLock::new(garbage),
             wait_queue_summaries: Arc::default(),
             cursor: Mutex::new(cursor),

@@ -8,6 +8,7 @@ pub(crate) mod history;
 pub(crate) mod key_counts;
 pub(crate) mod lookup;
 pub(crate) mod page;
+pub(crate) mod page_counts;
 pub(crate) mod range;
 pub(crate) mod read_parts;
 pub(crate) mod reader;

@@ -101,6 +101,8 @@ pub(crate) struct ReadBounds {
     pub(crate) bytes_max: usize,
     /// How many bytes we accumulate between sorts when a sorted range read has a limit.
     pub(crate) sort_bytes: usize,
+    /// The number of keys in the range, if we already know it.
+    pub(crate) known_count: Option<i64>,
 }
 
 impl ReadBounds {
@@ -111,6 +113,7 @@ impl ReadBounds {
             cost_max: usize::MAX,
             bytes_max,
             sort_bytes: SORT_BYTES.min(bytes_max / 4),
+            known_count: None,
         }
     }
 }
@@ -194,6 +197,7 @@ fn find(
         cost_max,
         bytes_max,
         sort_bytes,
+        known_count,
     }: ReadBounds,
 ) -> Result<Option<Found>, ReadError> {
     let mut found = Found::default();
@@ -236,7 +240,10 @@ fn find(
         }
         let is_last = found.kvs.len() + 1 == wanted;
         if is_last {
-            let behind = keys.count(&request.range.starting_at(after(&kv.key)), cost_max)?;
+            let behind = match known_count {
+                Some(count) => Some(count - found.keys_read as i64),
+                None => keys.count(&request.range.starting_at(after(&kv.key)), cost_max)?,
+            };
             let Some(keys_behind) = behind else {
                 return Ok(None);
             };

@@ -138,11 +138,8 @@ impl Reader {
         request: &RangeRequest,
         bytes_max: usize,
     ) -> Result<RangeResponse, ReadError> {
-        let view = self.view();
-        let at = view.resolve(request.revision)?;
-        let bounds = ReadBounds::up_to(bytes_max);
-        let response = range::read(&KeysAt { view: &view, at }, request, view.revision, bounds)?;
-        Ok(response.expect("there is no bound").response)
+        let response = self.bounded_range(request, ReadBounds::up_to(bytes_max))?;
+        Ok(response.expect("there is no bound"))
     }
 
     /// Reads a range of keys, or returns `None` if that would cost more than reading `keys_max`
@@ -160,14 +157,28 @@ impl Reader {
         request: &RangeRequest,
         keys_max: usize,
     ) -> Result<Option<RangeResponse>, ReadError> {
-        let view = self.view();
-        let at = view.resolve(request.revision)?;
         let bounds = ReadBounds {
             cost_max: keys_max,
             ..ReadBounds::up_to(usize::MAX)
         };
-        let response = range::read(&KeysAt { view: &view, at }, request, view.revision, bounds)?;
-        Ok(response.map(|response| response.response))
+        self.bounded_range(request, bounds)
+    }
+
+    fn bounded_range(
+        &self,
+        request: &RangeRequest,
+        bounds: ReadBounds,
+    ) -> Result<Option<RangeResponse>, ReadError> {
+        let view = self.view();
+        let at = view.resolve(request.revision)?;
+        let page_counts = &view.shared.page_counts;
+        let bounds = ReadBounds {
+            known_count: page_counts.get(request),
+            ..bounds
+        };
+        let read = range::read(&KeysAt { view: &view, at }, request, view.revision, bounds)?;
+        let response = read.map(|read| read.response);
+        Ok(response.inspect(|response| page_counts.record(request, response)))
     }
 
     /// Reads the first [`Page`] of `range` at revision `requested`, where zero means the latest.

@@ -125,6 +125,47 @@ fn page_at_past_revision_counts_remaining_keys_without_reading_them() {
     }
 }
 
+/// The keys have all been deleted since, so counting the rest of the range would mean scanning it.
+#[test]
+fn later_pages_at_past_revision_read_only_their_own_keys() {
+    for mut harness in Harness::both() {
+        let keys = (0..300).map(|n| put(&format!("k{n:03}"), "v"));
+        let before = harness.apply(keys).batch.revision;
+        harness.flush();
+        harness.ok(delete("k", "l"));
+        let reader = harness.reader();
+        for (suffix, repeated) in [("\0", 0), ("", 1)] {
+            let page = |start: &str| read(start, "l").with_limit(7).at(before);
+            let mut last = reader.range(&page("k")).unwrap();
+            while last.more {
+                let key = str::from_utf8(&last.kvs[6].key).unwrap();
+                let next = reader.range_within(&page(&format!("{key}{suffix}")), 30);
+                let next = next.unwrap().expect("a cheap page");
+                assert_eq!(next.count, last.count - 7 + repeated);
+                last = next;
+            }
+            assert_eq!(last.count, last.kvs.len() as i64);
+        }
+    }
+}
+
+#[test]
+fn page_count_is_not_reused_for_another_revision_or_range() {
+    let mut harness = Harness::in_memory();
+    let keys = (0..30).map(|n| put(&format!("k{n:02}"), "v"));
+    let before = harness.apply(keys).batch.revision;
+    let after = harness.put("k30", "v");
+    let count = |start, end, at| {
+        let page = read(start, end).with_limit(5).at(at);
+        harness.reader().range(&page).unwrap().count
+    };
+    assert_eq!(count("k", "l", before), 30);
+    assert_eq!(count("k04\0", "l", after), 26);
+    assert_eq!(count("k04\0", "k20", before), 15);
+    assert_eq!(count("k06", "l", before), 24);
+    assert_eq!(count("k04\0", "l", before), 25);
+}
+
 /// A caller that can't block for long should get no response instead of waiting for the count.
 #[test]
 fn bounded_read_gives_up_when_there_are_too_many_historical_keys_to_count() {

@@ -1,0 +1,87 @@
+//! Remembers how many keys are left in the ranges that clients are paging through.
+//!
+//! Every page reports the number of keys in the rest of its range. At an old revision, counting
+//! them can mean scanning them all, which would make a whole listing take quadratic time. The keys
+//! at a given revision never change, though, so each page can work out its count from the last.
+//!
+//! Only readers may use these counts. They differ between members, so they must not affect what it
+//! costs to apply an entry.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use model::{KeyRange, RangeRequest, RangeResponse, Revision, SortOrder, SortTarget};
+use parking_lot::Mutex;
+
+use crate::read::range::after;
+
+/// How many pages we remember. If a listing's last page is pushed out, its next one has to count.
+const PAGES_MAX: usize = 64;
+
+/// The most recent pages that were read at an explicit revision.
+#[derive(Default)]
+pub(crate) struct PageCounts(Mutex<VecDeque<PageEnd>>);
+
+struct PageEnd {
+    revision: Revision,
+    last_key: Bytes,
+    /// The end of the range, in etcd's encoding.
+    range_end: Bytes,
+    /// The number of keys in the range after `last_key`.
+    remaining: i64,
+}
+
+impl PageCounts {
+    /// Returns the number of keys in the request's range, if it continues from a recent page.
+    pub(crate) fn get(&self, request: &RangeRequest) -> Option<i64> {
+        if !is_page(request) {
+            return None;
+        }
+        let (start, range_end) = (request.range.start(), request.range.range_end());
+        let pages = self.0.lock();
+        let mut same_listing = pages
+            .iter()
+            .rev()
+            .filter(|page| page.revision == request.revision && page.range_end == range_end);
+        // Most clients continue right after the last key, but some ask for that key again.
+        same_listing.find_map(|page| {
+            if *start == page.last_key {
+                Some(page.remaining + 1)
+            } else {
+                (*start == after(&page.last_key)).then_some(page.remaining)
+            }
+        })
+    }
+
+    /// Records where a page ended, unless it was the last one.
+    pub(crate) fn record(&self, request: &RangeRequest, response: &RangeResponse) {
+        let Some(last) = response.kvs.last() else {
+            return;
+        };
+        if !response.more || !is_page(request) {
+            return;
+        }
+        // We copy the keys because they may share a buffer with a storage block or a request.
+        let page = PageEnd {
+            revision: request.revision,
+            last_key: Bytes::copy_from_slice(&last.key),
+            range_end: Bytes::copy_from_slice(&request.range.range_end()),
+            remaining: response.count - response.kvs.len() as i64,
+        };
+        let mut pages = self.0.lock();
+        if pages.len() == PAGES_MAX {
+            pages.pop_front();
+        }
+        pages.push_back(page);
+    }
+}
+
+/// Returns whether the request reads the first keys of a range at an explicit revision.
+fn is_page(request: &RangeRequest) -> bool {
+    request.revision > Revision::ZERO
+        && request.limit > 0
+        && !matches!(request.range, KeyRange::Single(_))
+        && request.target == SortTarget::Key
+        && request.order != SortOrder::Descend
+        && !request.has_filters()
+}
