@@ -45,7 +45,10 @@ def relays(cluster):
 def test_locks_survive_partition_of_their_member(
     role, programs, cluster, relays, connect, api, monkeypatch, tmp_path
 ):
-    api.token = cluster.create_token("holder", f"--namespace={api.namespace}")
+    # `lock --raw` writes the lock's keys directly, which takes the admin scope.
+    api.token = cluster.create_token(
+        "holder", f"--namespace={api.namespace}", "--scope=default,locks:admin"
+    )
     token_file = tmp_path / "token"
     token_file.write_text(api.token)
     urls = [relay.url for relay in relays]
@@ -58,7 +61,7 @@ def test_locks_survive_partition_of_their_member(
     clients = {p.name: connect(program=p, ttl=TTL, **options) for p in programs}
     commands = {
         "locks/cli": ["lock", "cli"],
-        "raw/cli": ["lock", "--raw", "raw"],
+        "locks/raw": ["lock", "--raw", f"/{api.namespace}/locks/raw"],
         "elections/cli": ["elect", "cli", "value"],
     }
 
@@ -92,7 +95,7 @@ def test_locks_survive_partition_of_their_member(
             for process in processes:
                 process.assert_running()
             assert not plain_lock.is_lost()
-            for name in [*clients, "cli", "plain"]:
+            for name in [*clients, "cli", "raw", "plain"]:
                 assert api.get(f"locks/{name}")["holder"], name
             assert api.get("elections/cli")["leader"]
             # Releasing fails if the SDK has given up on the lock.
