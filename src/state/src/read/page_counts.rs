@@ -13,8 +13,6 @@ use bytes::Bytes;
 use model::{KeyRange, RangeRequest, RangeResponse, Revision, SortOrder, SortTarget};
 use parking_lot::Mutex;
 
-use crate::read::range::after;
-
 /// How many pages we remember. If a listing's last page is pushed out, its next one has to count.
 const PAGES_MAX: usize = 64;
 
@@ -48,7 +46,7 @@ impl PageCounts {
             if *start == page.last_key {
                 Some(page.remaining + 1)
             } else {
-                (*start == after(&page.last_key)).then_some(page.remaining)
+                (start.strip_suffix(b"\0") == Some(&page.last_key[..])).then_some(page.remaining)
             }
         })
     }
