@@ -116,8 +116,8 @@ pub(crate) fn random() -> u64 {
 fn target(endpoint: &str, config: &Config) -> Result<Target, Error> {
     let dial = config.dial(endpoint, &["h2"])?;
     let origin = dial.origin().clone();
-    // A TLS handshake already proves that the member is running, and with only one endpoint, there's
-    // nowhere else to go.
+    // A TLS handshake already proves that the member is running, and with only one endpoint,
+    // there's nowhere else to go.
     let needs_probe = config.endpoints.len() > 1 && origin.scheme_str() != Some("https");
     let probe_timeout = needs_probe.then_some(config.connect_timeout);
     let mut endpoint = Endpoint::from_shared(format!(

@@ -144,7 +144,8 @@ async fn write_has_unknown_outcome_if_member_needs_snapshot_after_failover() {
     // Open the connection now, so that the next write arrives before the leader notices that it's
     // isolated.
     kv.put(put("before")).await.expect("all are in touch");
-    // A cut would only delay the new leader's first entries, and those prove that the write is lost.
+    // A cut would only delay the new leader's first entries, and those prove that the write is
+    // lost.
     cluster.network.around(old, Condition::Reset);
     let replaced = async {
         let others: Vec<usize> = (0..3).filter(|member| *member != old).collect();

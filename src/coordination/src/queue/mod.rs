@@ -33,8 +33,8 @@ use crate::wait::client_wait::wait_for_clients;
 /// [`model::Rejection::RequestTooLarge`] means that other clients have written more messages or
 /// holds than the members can track. Like any other rejection, it should be reported to the client.
 ///
-/// On [`Error::Unavailable`], retry with backoff. If the outcome is unknown, a message may have been
-/// taken, in which case it's requeued when its lease ends.
+/// On [`Error::Unavailable`], retry with backoff. If the outcome is unknown, a message may have
+/// been taken, in which case it's requeued when its lease ends.
 ///
 /// # Cancel safety
 ///

@@ -53,8 +53,8 @@ impl RequiredLeader {
     ///
     /// # Errors
     ///
-    /// Returns [`Unavailable::NoLeader`] if there's still no leader after [`LeaderTimeout::Stream`], or
-    /// [`Unavailable::Stopped`] if the member stops.
+    /// Returns [`Unavailable::NoLeader`] if there's still no leader after
+    /// [`LeaderTimeout::Stream`], or [`Unavailable::Stopped`] if the member stops.
     pub(crate) async fn awaited(
         handle: Handle,
         leader_timeout: LeaderTimeout,

@@ -228,8 +228,8 @@ impl StreamHandler for KeepAlives {
             let request = tokio::select! {
                 biased;
                 Some(renewed) = self.renewals.next() => return renewed.map(Some),
-                // The renewals in flight can't succeed without a leader, so we don't make the client
-                // wait for them to time out.
+                // The renewals in flight can't succeed without a leader, so we don't make the
+                // client wait for them to time out.
                 () = self.end.leader.lost() => return Err(status(Unavailable::NoLeader)),
                 () = self.end.draining.begun(), if takes_requests => {
                     Err(status(Unavailable::Stopped))

@@ -394,7 +394,8 @@ pub(crate) async fn keep_alive(
     let renewed = tokio::select! {
         biased;
         renewed = renew(&rest, &caller, &namespace, id, ttl) => renewed,
-        // The session is running out, so tell the client to move on instead of using up the timeout.
+        // The session is running out, so tell the client to move on instead of using up the
+        // timeout.
         () = rest.handle().cluster().cut_off_for(node::LeaderTimeout::Keepalive) => {
             Err(Problem::from_read_error(node::Unavailable::NoLeader))
         }

@@ -67,8 +67,8 @@ async fn drain(mut tasks: JoinSet<()>, connections: &Connections, deadline: Dura
         join_all(&mut tasks).await;
         connections.requests_ended().await;
     };
-    // Without a quorum, writes won't finish. We leave a little time to report their unknown outcome,
-    // which tells clients more than a closed connection would.
+    // Without a quorum, writes won't finish. We leave a little time to report their unknown
+    // outcome, which tells clients more than a closed connection would.
     let for_responses = deadline / 6;
     if timeout(deadline.saturating_sub(for_responses), all())
         .await
