@@ -323,7 +323,7 @@ async fn member_with_peers_exits_without_modifying_data_in_an_unknown_format() {
     cluster.start_member(1);
     assert!(!cluster.members[1].ended().await.success());
     let output = cluster.members[1].log_tail();
-    let versions = "unsupported log format 1 (this version reads format 7)";
+    let versions = "unsupported log format 1 (this version reads format 8)";
     let problem = format!("{}: {versions}", segment.display());
     assert!(output.contains(&problem), "{output}");
     assert!(output.contains("Run the version that wrote"), "{output}");

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use crate::{
-    DeleteRequest, KeyRange, Op, PutRequest, RangeRequest, Rejection, Revision, TxnRequest,
+    DeleteRequest, KeyRange, Op, PutRequest, RangeRequest, Rejection, Revision, SortOrder,
+    SortTarget, TxnRequest,
 };
 
 /// The maximum length of a key in bytes, with zero bytes counting twice.
@@ -80,6 +81,22 @@ impl RangeRequest {
             self.max_create_revision,
         ];
         bounds.iter().any(|bound| *bound != Revision::ZERO)
+    }
+
+    /// Returns `true` if the results must be sorted, which is the case for any order other than
+    /// ascending by key.
+    #[must_use]
+    pub fn needs_sorting(&self) -> bool {
+        self.target != SortTarget::Key || self.order == SortOrder::Descend
+    }
+
+    /// Returns `true` if a read can stop as soon as it has found enough keys to reach the limit.
+    ///
+    /// Like etcd, we apply the limit before sorting if the request has a sort target but neither a
+    /// sort order nor a filter.
+    #[must_use]
+    pub fn stops_at_limit(&self) -> bool {
+        !self.needs_sorting() || (self.order == SortOrder::None && !self.has_filters())
     }
 }
 

@@ -98,7 +98,7 @@ pub(crate) const LOG_PARTITION: usize = 2;
 /// The key of the record that identifies a Quorate store.
 pub(crate) const MAGIC_KEY: Bytes = Bytes::from_static(&[0x00]);
 /// The value of the magic record. Its last byte is the format number.
-pub(crate) const MAGIC: Bytes = Bytes::from_static(b"quorate\x06");
+pub(crate) const MAGIC: Bytes = Bytes::from_static(b"quorate\x07");
 pub(crate) const HEAD_KEY: Bytes = Bytes::from_static(&[0x01]);
 pub(crate) const MEMBERSHIP_KEY: Bytes = Bytes::from_static(&[0x02]);
 pub(crate) const HISTORY_BYTES_KEY: Bytes = Bytes::from_static(&[0x03]);

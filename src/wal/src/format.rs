@@ -80,7 +80,7 @@ pub const MAX_BODY: usize = 64 << 20;
 /// The maximum size of an entry's payload, in bytes.
 pub const MAX_PAYLOAD: usize = MAX_BODY - ENTRY_HEADER;
 /// The only format version that this build can read or write.
-pub(crate) const FORMAT: u32 = 7;
+pub(crate) const FORMAT: u32 = 8;
 pub(crate) const SEGMENT_HEADER: usize = 40;
 pub(crate) const FRAME_HEADER: usize = 20;
 pub(crate) const ALIGN: usize = 8;

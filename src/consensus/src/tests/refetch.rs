@@ -13,7 +13,7 @@ use crate::{Error, ProposeError};
 /// Returns a store that has our marker but no head.
 fn corrupted() -> MemoryLocation {
     let storage = MemoryStorage::new();
-    let mark = Bytes::from_static(b"quorate\x06");
+    let mark = Bytes::from_static(b"quorate\x07");
     storage
         .ingest(&mut std::iter::once((Bytes::from_static(&[0]), Some(mark))))
         .unwrap();

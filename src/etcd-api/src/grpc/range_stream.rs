@@ -4,7 +4,7 @@
 //! maximum size. Merging all of the messages gives the same response as `Range`. The last message
 //! carries the fields that describe the whole range.
 
-use model::{RangeRequest, Rejection, SortOrder, SortTarget};
+use model::{RangeRequest, Rejection, SortOrder};
 use node::{RangePart, RangeStream, keys_bytes};
 use proto::etcdserverpb as pb;
 use server::error::status;
@@ -74,22 +74,13 @@ async fn next_part(
 /// Fails if the range is invalid. Returns `Unimplemented` if it can't be streamed, which makes
 /// clients fall back to `Range`.
 pub(crate) fn streamable(wire: pb::RangeRequest) -> Result<RangeRequest, Status> {
-    let bounds = [
-        wire.min_mod_revision,
-        wire.max_mod_revision,
-        wire.min_create_revision,
-        wire.max_create_revision,
-    ];
     let range = convert::range(wire).map_err(|rejection: Rejection| status(rejection))?;
-    match (range.order, range.target) {
-        (SortOrder::None, _) | (SortOrder::Ascend, SortTarget::Key) => {}
-        (SortOrder::Ascend | SortOrder::Descend, _) => {
-            return Err(Status::unimplemented(
-                "RangeStream does not support custom sort orders",
-            ));
-        }
+    if range.order != SortOrder::None && range.needs_sorting() {
+        return Err(Status::unimplemented(
+            "RangeStream does not support custom sort orders",
+        ));
     }
-    if bounds != [0; 4] {
+    if range.has_filters() {
         return Err(Status::unimplemented(
             "RangeStream does not support revision filters",
         ));

@@ -29,7 +29,7 @@ use state::{Export, Fault};
 use thiserror::Error;
 
 const MAGIC: &[u8; 8] = b"quorsnap";
-const FORMAT: u32 = 10;
+const FORMAT: u32 = 11;
 
 /// The maximum size of a piece, in bytes. It's small enough for any gRPC client's message limit,
 /// but large enough to keep the number of pieces low.

@@ -9,7 +9,7 @@ use std::ops::Add;
 
 use model::{
     Command, Compare, Identity, KeyRange, LeaseId, Op, Operand, PermissionKind, PutRequest,
-    RangeRequest, Revision, SortOrder, TxnRequest,
+    RangeRequest, Revision, TxnRequest,
 };
 use recipes::Work;
 use state::{DataSize, Reader, price};
@@ -217,15 +217,14 @@ impl Estimator<'_> {
             return Estimate::from_bytes(bytes_of(range));
         }
         let possible = self.size(range);
-        let is_sorted = request.order != SortOrder::None;
         let limit = if request.count_only {
             0
-        } else if request.limit > 0 && !is_sorted && !request.has_filters() {
+        } else if request.limit > 0 && request.stops_at_limit() && !request.has_filters() {
             request.limit
         } else {
             i64::MAX
         };
-        let passes = if is_sorted { 2 } else { 1 };
+        let passes = if request.needs_sorting() { 2 } else { 1 };
         let mut work = price::read(first_keys(possible, limit)).saturating_mul(passes);
         if range.is_wide() && limit < possible.keys {
             work = work.saturating_add(price::COUNT);

@@ -5,7 +5,6 @@
 
 use model::{RangeRequest, SortTarget};
 
-use crate::read::range::is_in_order;
 use crate::{DataSize, price};
 
 /// The key length we assume when the response omits values.
@@ -37,7 +36,7 @@ pub(crate) fn range_bytes(request: &RangeRequest, within: DataSize) -> usize {
     let all = key_bytes.saturating_mul(keys).saturating_add(EDGES_BYTES);
     // Leave a margin, since the keys on this page may be larger than average. A sorted page also
     // holds extra keys between sorts.
-    let margin = if is_in_order(request) {
+    let margin = if request.stops_at_limit() {
         limit / 4 + 1
     } else {
         limit + 2

@@ -10,7 +10,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use model::{KeyRange, RangeRequest, RangeResponse, Revision, SortOrder, SortTarget};
+use model::{KeyRange, RangeRequest, RangeResponse, Revision};
 use parking_lot::Mutex;
 
 /// How many pages we remember. If a listing's last page is pushed out, its next one has to count.
@@ -79,7 +79,6 @@ fn is_page(request: &RangeRequest) -> bool {
     request.revision > Revision::ZERO
         && request.limit > 0
         && !matches!(request.range, KeyRange::Single(_))
-        && request.target == SortTarget::Key
-        && request.order != SortOrder::Descend
+        && !request.needs_sorting()
         && !request.has_filters()
 }

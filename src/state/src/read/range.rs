@@ -213,9 +213,8 @@ fn find(
     // Read one key past the limit to find out whether there are more. A sorted range can't be
     // truncated until it has been sorted.
     let wanted = limit
-        .filter(|_| is_in_order(request))
+        .filter(|_| request.stops_at_limit())
         .map_or(usize::MAX, |limit| limit.saturating_add(1));
-    let is_sorted = request.target != SortTarget::Key || request.order == SortOrder::Descend;
     let mut has_gaps = false;
     let mut kept_bytes = 0;
     let mut unsorted_bytes = 0;
@@ -230,7 +229,7 @@ fn find(
             has_gaps = true;
             continue;
         }
-        if is_sorted {
+        if request.needs_sorting() {
             found.cost += cost(&kv);
         }
         if request.keys_only && request.target != SortTarget::Value {
@@ -299,13 +298,6 @@ pub(crate) fn after(key: &[u8]) -> Bytes {
     next.freeze()
 }
 
-/// Returns `true` if the response consists of the first keys in the range. When no sort order is
-/// given, the limit applies after filtering but before sorting.
-pub(super) fn is_in_order(request: &RangeRequest) -> bool {
-    request.order == SortOrder::None
-        && (request.target == SortTarget::Key || !request.has_filters())
-}
-
 fn passes_filters(request: &RangeRequest, kv: &KeyValue) -> bool {
     let at_least =
         |bound: Revision, revision: Revision| bound == Revision::ZERO || revision >= bound;
@@ -320,6 +312,9 @@ fn passes_filters(request: &RangeRequest, kv: &KeyValue) -> bool {
 /// Sorts `kvs`, which must be in key order to begin with. The sort is stable, so the result is
 /// deterministic even where etcd leaves the order unspecified.
 fn sort(kvs: &mut [KeyValue], request: &RangeRequest) {
+    if !request.needs_sorting() {
+        return;
+    }
     let by = match request.target {
         SortTarget::Key => |a: &KeyValue, b: &KeyValue| a.key.cmp(&b.key),
         SortTarget::Version => |a: &KeyValue, b: &KeyValue| a.version.cmp(&b.version),
@@ -329,9 +324,8 @@ fn sort(kvs: &mut [KeyValue], request: &RangeRequest) {
         SortTarget::Mod => |a: &KeyValue, b: &KeyValue| a.mod_revision.cmp(&b.mod_revision),
         SortTarget::Value => |a: &KeyValue, b: &KeyValue| -> Ordering { a.value.cmp(&b.value) },
     };
-    match (request.order, request.target) {
-        (SortOrder::None | SortOrder::Ascend, SortTarget::Key) => {}
-        (SortOrder::None | SortOrder::Ascend, _) => kvs.sort_by(by),
-        (SortOrder::Descend, _) => kvs.sort_by(|a, b| by(b, a)),
+    match request.order {
+        SortOrder::None | SortOrder::Ascend => kvs.sort_by(by),
+        SortOrder::Descend => kvs.sort_by(|a, b| by(b, a)),
     }
 }

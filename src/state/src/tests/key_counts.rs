@@ -1,6 +1,6 @@
 //! Tests key counting, including how blocks are split and removed, and counts at older revisions.
 
-use model::{KeyRange, RangeRequest};
+use model::{KeyRange, RangeRequest, SortOrder};
 
 use super::harness::{Harness, delete, put, read};
 use crate::apply::write_batch::WriteBatch;
@@ -146,6 +146,26 @@ fn later_pages_at_past_revision_read_only_their_own_keys() {
             }
             assert_eq!(last.count, last.kvs.len() as i64);
         }
+    }
+}
+
+#[test]
+fn page_in_explicit_ascending_order_reads_only_its_own_keys() {
+    for mut harness in Harness::both() {
+        harness.apply((0..300).map(|n| put(&format!("k{n:03}"), "v")));
+        let reader = harness.reader();
+        let unordered = read("k", "l").with_limit(7);
+        let ascending = RangeRequest {
+            order: SortOrder::Ascend,
+            ..unordered.clone()
+        };
+        let lowest_budget =
+            |request| (1..).find(|&budget| reader.range_within(request, budget).unwrap().is_some());
+        assert_eq!(lowest_budget(&ascending), lowest_budget(&unordered));
+        assert_eq!(
+            reader.range(&ascending).unwrap(),
+            reader.range(&unordered).unwrap()
+        );
     }
 }
 

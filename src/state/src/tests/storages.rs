@@ -426,7 +426,7 @@ fn open_rejects_foreign_store_or_unsupported_cluster_version() {
     ));
     assert!(matches!(
         open(marked(b"quorate\0", newer)),
-        Err(Fault::UnknownFormat { found: 0, known: 6 })
+        Err(Fault::UnknownFormat { found: 0, known: 7 })
     ));
     assert!(matches!(
         open(marked(b"QUORATE", newer)),
