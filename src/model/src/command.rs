@@ -251,7 +251,7 @@ impl Identity {
     #[must_use]
     pub fn owner(&self) -> Cow<'_, str> {
         if self.grant.is_some() {
-            format!("\0{}", self.user).into()
+            ["\0", &self.user].concat().into()
         } else {
             Cow::Borrowed(&self.user)
         }
@@ -262,7 +262,7 @@ impl Identity {
     #[must_use]
     pub fn lease_owner(&self) -> Cow<'_, str> {
         match &self.grant {
-            Some(grant) => format!("{}{}", self.owner(), grant.digest()).into(),
+            Some(grant) => ["\0", &self.user, grant.digest()].concat().into(),
             None => self.owner(),
         }
     }
@@ -276,9 +276,22 @@ impl Identity {
         } else {
             0
         };
-        lease_owner
-            .strip_prefix(&*self.owner())
+        self.after_owner(lease_owner)
             .is_some_and(|digest| digest.len() == digits)
+    }
+
+    /// Returns `true` if `lease_owner` is exactly this identity's [lease owner](Self::lease_owner)
+    /// name. For a subject, the token's tenant and permissions must match too.
+    #[must_use]
+    pub fn is_lease_owner(&self, lease_owner: &str) -> bool {
+        self.after_owner(lease_owner) == Some(self.grant.as_deref().map_or("", Grant::digest))
+    }
+
+    /// Strips [`Self::owner`] from the front of `name`. Every lease check calls this, so we avoid
+    /// building the owner name.
+    fn after_owner<'n>(&self, name: &'n str) -> Option<&'n str> {
+        let marker = if self.grant.is_some() { "\0" } else { "" };
+        name.strip_prefix(marker)?.strip_prefix(&self.user)
     }
 
     /// Extracts the [owner](Self::owner) from a [lease owner](Self::lease_owner) by stripping the

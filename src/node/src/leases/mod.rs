@@ -189,7 +189,7 @@ impl Leases<'_> {
         };
         // For anyone but root or the owner, permission depends on the lease's keys, so we can't
         // skip any entries that haven't been applied yet.
-        let is_owner = |lease: LeaseInfo| *identity.lease_owner() == *lease.owner;
+        let is_owner = |lease: LeaseInfo| identity.is_lease_owner(&lease.owner);
         let may_skip = || self.handle.is_root(identity) || self.info(id).is_some_and(is_owner);
         let caught_up_at = &OnceLock::new();
         let there = |leader| async move {

@@ -96,7 +96,7 @@ impl Caller<'_> {
         } = self;
         // The same subject may hold access tokens for other tenants, and this token must not reveal
         // those tenants' keys.
-        let may_know = *identity.lease_owner() == *lease.owner
+        let may_know = identity.is_lease_owner(&lease.owner)
             || (identity.owns(&lease.owner)
                 && permissions
                     .may_with_any(PermissionKind::Read, &lease.keys)
@@ -160,7 +160,7 @@ impl Check<'_> {
                 .iter()
                 .take(EXEMPT_KEYS_MAX)
                 .inspect(|key| self.examine(key));
-            let is_of_tenant = *identity.lease_owner() == **owner || !first_keys.all(is_notice);
+            let is_of_tenant = identity.is_lease_owner(owner) || !first_keys.all(is_notice);
             is_of_tenant && self.has_permissions(&OWN_KEYS, is_notice)
         } else {
             // A lease without an owner could have been granted by any client that's able to attach
