@@ -51,7 +51,6 @@ impl Proposal {
             Command::Recipe(recipe) => recipe.len(),
             _ => 128,
         };
-        let mut out = BytesMut::with_capacity(96 + payload_bytes);
         let Identity {
             user,
             auth_revision,
@@ -59,6 +58,8 @@ impl Proposal {
             user_tenant: _,
             is_read_only: _,
         } = &self.identity;
+        let grant_bytes = grant.as_ref().map_or(0, |grant| grant.encoded().len());
+        let mut out = BytesMut::with_capacity(96 + user.len() + grant_bytes + payload_bytes);
         let number = if grant.is_some() {
             format::GRANTED
         } else {

@@ -183,11 +183,10 @@ impl Grant {
     pub fn permissions(&self) -> &EffectivePermissions {
         self.permissions.get_or_init(|| {
             let mut ranges = Vec::new();
-            let add = |permissions, prefix: &[u8]| {
-                ranges.push((
-                    permissions,
-                    KeyRange::prefix(Bytes::copy_from_slice(prefix)),
-                ));
+            let mut prefix = Bytes::new();
+            let add = |permissions, shared, rest: &[u8]| {
+                prefix = [&prefix[..shared], rest].concat().into();
+                ranges.push((permissions, KeyRange::prefix(prefix.clone())));
             };
             for_each_part(self.parts(), add).expect("each constructor ensures a valid form");
             EffectivePermissions::new(self.encoded[0] & EVERYTHING != 0, &ranges)
@@ -219,7 +218,7 @@ impl Grant {
                 .map_err(|_| CodecError::new("unexpected end of input"))?;
         }
         match kind & !HAS_TENANT {
-            0 => for_each_part(&from, |_, _| {})?,
+            0 => for_each_part(&from, |_, _, _| {})?,
             EVERYTHING if !from.has_remaining() => {}
             _ => return Err(CodecError::new("unknown grant type")),
         }
@@ -253,12 +252,13 @@ impl GrantCache {
     }
 }
 
-/// Calls `visit` with the permissions and prefix of each part.
+/// Calls `visit` with each part's permissions, the number of bytes that its prefix shares with the
+/// previous one, and the rest of its prefix.
 fn for_each_part(
     mut from: &[u8],
-    mut visit: impl FnMut(PermissionKinds, &[u8]),
+    mut visit: impl FnMut(PermissionKinds, usize, &[u8]),
 ) -> Result<(), CodecError> {
-    let mut prefix = Vec::new();
+    let mut prefix_bytes = 0;
     while !from.is_empty() {
         let Some((&[permissions, shared, low, high], rest)) = from.split_first_chunk() else {
             return Err(CodecError::new("unexpected end of input"));
@@ -266,15 +266,14 @@ fn for_each_part(
         let permissions = PermissionKinds::from_bits(permissions);
         let shared = usize::from(shared);
         let length = usize::from(u16::from_le_bytes([low, high]));
-        if shared > prefix.len() {
+        if shared > prefix_bytes {
             return Err(CodecError::new("shared length exceeds the previous prefix"));
         }
         if length > rest.len() || shared + length > PREFIX_BYTES_MAX {
             return Err(CodecError::new("prefix is too long"));
         }
-        prefix.truncate(shared);
-        prefix.extend_from_slice(&rest[..length]);
-        visit(permissions, &prefix);
+        visit(permissions, shared, &rest[..length]);
+        prefix_bytes = shared + length;
         from = &rest[length..];
     }
     Ok(())

@@ -83,13 +83,16 @@ impl KeySet {
     /// Returns `true` if the set overlaps `range`.
     #[must_use]
     pub fn meets(&self, range: &KeyRange) -> bool {
-        let (start, end) = interval(range);
         let before = self
             .intervals
-            .partition_point(|(_, last)| last.as_ref().is_some_and(|last| *last <= start));
+            .partition_point(|(_, last)| last.as_ref().is_some_and(|last| last <= range.start()));
         self.intervals
             .get(before)
-            .is_some_and(|(first, _)| end.is_none_or(|end| *first < end))
+            .is_some_and(|(first, _)| match range {
+                KeyRange::Single(key) => first <= key,
+                KeyRange::From(_) => true,
+                KeyRange::Span { end, .. } => first < end,
+            })
     }
 
     /// Returns the set as disjoint ranges.

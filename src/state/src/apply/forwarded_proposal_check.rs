@@ -45,7 +45,7 @@ pub fn check_forwarded(encoded: &Bytes) -> Result<(), ForwardError> {
     };
     // These are the commands that a follower legitimately proposes under the cluster's identity. We
     // reject anything else with that identity, since it would run with full permissions.
-    let is_a_followers = match command {
+    let is_a_followers = || match command {
         // These recipes either delete a stored response or withdraw a queue position. We withdraw a
         // position if its client never learned about it or no longer has permission to hold it.
         Command::Recipe(_) => {
@@ -69,7 +69,7 @@ pub fn check_forwarded(encoded: &Bytes) -> Result<(), ForwardError> {
         Command::Cluster(ClusterRecord::RevisionFloor(floor)) => *floor >= Revision::JUMP_LIMIT,
         _ => false,
     };
-    let is_refused = is_dangerous || proposal.identity.is_cluster() && !is_a_followers;
+    let is_refused = is_dangerous || proposal.identity.is_cluster() && !is_a_followers();
     if is_refused {
         Err(ForwardError::OfTheCluster)
     } else {
