@@ -54,7 +54,7 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::apply::wait_queue_summaries::WaitQueueSummaries;
 use crate::flush_limits::FlushLimits;
-use crate::format::{Cursor, HISTORY_PARTITION, Head, LIVE_PARTITION, LOG_PARTITION};
+use crate::format::{self, Cursor, HISTORY_PARTITION, Head, LIVE_PARTITION, LOG_PARTITION};
 use crate::garbage::Garbage;
 use crate::history_bytes::HistoryBytes;
 use crate::memtable::{EventRef, Memtable};
@@ -82,7 +82,7 @@ impl Layers {
             .flatten()
     }
 
-    pub(crate) fn find(&self, key: &Bytes, at: Revision) -> Option<EventRef> {
+    pub(crate) fn find(&self, key: &[u8], at: Revision) -> Option<EventRef> {
         self.memtables().find_map(|memtable| memtable.find(key, at))
     }
 
@@ -409,14 +409,14 @@ impl ReadView {
     /// keep.
     ///
     /// Only the machine may call this, since the machine's revision is never below the ceiling.
-    pub(crate) fn newest_to_keep(&self, key: &Bytes) -> Result<Option<KeyValue>, Fault> {
+    pub(crate) fn newest_to_keep(&self, key: &[u8]) -> Result<Option<KeyValue>, Fault> {
         if let Some(event) = self.layers.find(key, self.revision) {
             return Ok(event.live().cloned());
         }
-        let stored = stored::newest_of(&*self.store, key)?;
-        Ok(stored.map(|kv| KeyValue {
-            value: Bytes::copy_from_slice(&kv.value),
-            ..kv
-        }))
+        let Some(record) = self.store.get(&format::current_key(key))? else {
+            return Ok(None);
+        };
+        format::decode_version(Bytes::copy_from_slice(key), Bytes::copy_from_slice(&record))
+            .map(Some)
     }
 }

@@ -123,7 +123,7 @@ impl Run {
             * self.event_garbage
     }
 
-    fn find(&self, key: &Bytes) -> Option<EventRef> {
+    fn find(&self, key: &[u8]) -> Option<EventRef> {
         let events = &self.events[self.indexes.clone()];
         // Check the bounds first. Most keys fall outside them, and every step of the binary search
         // is a cache miss.
@@ -131,7 +131,7 @@ impl Run {
             return None;
         }
         let at = events
-            .binary_search_by(|event| event.kv.key.cmp(key))
+            .binary_search_by(|event| event.kv.key[..].cmp(key))
             .ok()?;
         Some(EventRef::new(
             Arc::clone(&self.events),
@@ -331,7 +331,7 @@ impl Memtable {
 
     /// Returns the event for the newest version of `key` at or before `at`, searching only this
     /// memtable.
-    pub(crate) fn find(&self, key: &Bytes, at: Revision) -> Option<EventRef> {
+    pub(crate) fn find(&self, key: &[u8], at: Revision) -> Option<EventRef> {
         let in_runs = self.runs(at).filter_map(|run| run.find(key));
         in_runs
             .chain(self.find_single(key, at))
@@ -355,14 +355,14 @@ impl Memtable {
             .sum()
     }
 
-    fn find_single(&self, key: &Bytes, at: Revision) -> Option<EventRef> {
+    fn find_single(&self, key: &[u8], at: Revision) -> Option<EventRef> {
         let newest = self.newest.get(key)?.value().clone();
         if newest.kv.mod_revision <= at {
             return Some(newest);
         }
         let entry = self
             .versions(at)
-            .range(VersionKey::new(key.clone(), at)..)
+            .range(VersionKey::new(newest.kv.key.clone(), at)..)
             .next()?;
         (entry.key().key == *key).then(|| entry.value().clone())
     }

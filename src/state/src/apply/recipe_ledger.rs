@@ -79,7 +79,7 @@ impl Ledger for BatchLedger<'_, '_> {
             .permissions
             .may_with_key(PermissionKind::Read, key)?;
         self.batch.meter().check()?;
-        Ok(self.batch.get(&Bytes::copy_from_slice(key))?)
+        Ok(self.batch.get(key)?)
     }
 
     fn contenders(&mut self, prefix: &Bytes) -> Result<&WaitQueue, ReadError> {

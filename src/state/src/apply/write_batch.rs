@@ -244,7 +244,7 @@ impl<'a> WriteBatch<'a> {
     }
 
     /// Returns a key's current version in a form that's safe to keep.
-    pub(crate) fn get(&self, key: &Bytes) -> Result<Option<KeyValue>, Fault> {
+    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<KeyValue>, Fault> {
         let found = self.get_to_write(key)?;
         self.meter.record(found.as_ref().map_or(price::MISS, cost));
         Ok(found)
@@ -252,7 +252,7 @@ impl<'a> WriteBatch<'a> {
 
     /// Works like [`Self::get`], but for a key that's about to be written. The read is free because
     /// the price of the write covers it.
-    pub(crate) fn get_to_write(&self, key: &Bytes) -> Result<Option<KeyValue>, Fault> {
+    pub(crate) fn get_to_write(&self, key: &[u8]) -> Result<Option<KeyValue>, Fault> {
         match self.find(key) {
             Some(event) => Ok(Some(&event.kv)
                 .filter(|_| event.kind == EventKind::Put)
