@@ -30,7 +30,7 @@ use model::{CodecError, Wire, wire};
 
 use crate::Error;
 use crate::types::{
-    Command, MemberInfo, Membership, Payload, StoredMembership, VotingRole, log_id,
+    Command, MemberInfo, Membership, Payload, StoredMembership, VotingRole, log_id, new_membership,
 };
 
 const BLANK: u8 = 0;
@@ -122,7 +122,7 @@ fn put_membership(membership: &Membership, out: &mut BytesMut) {
     membership.get_joint_config().put(out);
     let nodes: BTreeMap<u64, MemberInfo> = membership
         .nodes()
-        .map(|(id, info)| (*id, info.clone()))
+        .map(|(id, info)| (*id, MemberInfo::clone(info)))
         .collect();
     nodes.put(out);
 }
@@ -139,7 +139,7 @@ pub(crate) fn decode_membership(mut input: Bytes) -> Result<Membership, Error> {
     if configs.is_empty() && nodes.is_empty() {
         return Ok(Membership::default());
     }
-    Membership::new(configs, nodes)
+    new_membership(configs, nodes)
         .map_err(|_| Error::Corrupt("membership lists a voter that is not a member"))
 }
 
@@ -171,7 +171,7 @@ mod tests {
             (2, peer(2)),
             (u64::MAX, MemberInfo::default()),
         ]);
-        Membership::new(vec![BTreeSet::from([1, 2]), BTreeSet::from([2])], nodes).unwrap()
+        new_membership(vec![BTreeSet::from([1, 2]), BTreeSet::from([2])], nodes).unwrap()
     }
 
     fn waiting() -> Membership {
@@ -189,7 +189,7 @@ mod tests {
                 },
             )
         });
-        Membership::new(vec![BTreeSet::from([1])], BTreeMap::from(nodes)).unwrap()
+        new_membership(vec![BTreeSet::from([1])], BTreeMap::from(nodes)).unwrap()
     }
 
     fn payloads() -> [Payload; 5] {

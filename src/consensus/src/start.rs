@@ -54,7 +54,7 @@ use crate::snapshot::receive::SnapshotReceiver;
 use crate::snapshot::{Durable, Flushed};
 use crate::stall::watchdog::Watchdog;
 use crate::tasks::Tasks;
-use crate::types::{MemberInfo, next, raft_log_id};
+use crate::types::{MemberInfo, next, nodes_of, raft_log_id};
 use crate::{Config, Error, Leadership, OpenedLog};
 
 /// Everything a member needs to start, apart from its configuration.
@@ -434,7 +434,7 @@ async fn begin(raft: &Raft, config: &Config, is_new: bool) -> Result<(), Error> 
             .iter()
             .map(|(member, info)| (member.get(), info.clone()))
             .collect();
-        return match raft.initialize(members).await {
+        return match raft.initialize(nodes_of(members)).await {
             // `NotAllowed` is fine: another initial member may have initialized the cluster first,
             // with the same membership.
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),

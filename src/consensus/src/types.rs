@@ -4,13 +4,16 @@
 //! which allows only one, so that a term and an index identify an entry just as they do in the Raft
 //! paper and in etcd.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use model::{ClusterVersion, LogIndex, Term};
 use openraft::alias::{
     CommittedLeaderIdOf, EntryOf, LogIdOf, StoredMembershipOf, VoteOf, WatchReceiverOf,
 };
+use openraft::errors::NodeNotFound;
 use openraft::metrics::{RaftDataMetrics, RaftServerMetrics};
 use openraft::raft::ClientWriteResult;
 use openraft::raft::responder::Responder;
@@ -21,7 +24,7 @@ use crate::propose::admission::Admitted;
 use crate::runtime::Runtime;
 
 pub(crate) type Payload = openraft::impls::EntryPayload<Command, Membership>;
-pub(crate) type Membership = openraft::impls::Membership<u64, MemberInfo>;
+pub(crate) type Membership = openraft::impls::Membership<u64, Arc<MemberInfo>>;
 pub(crate) type Entry = EntryOf<TypeConfig>;
 pub(crate) type RaftLogId = LogIdOf<TypeConfig>;
 pub(crate) type StoredMembership = StoredMembershipOf<TypeConfig>;
@@ -36,12 +39,13 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type D = Command;
     type R = state::Reply;
     type NodeId = u64;
-    type Node = MemberInfo;
+    /// A follower's openraft core clones the leader's node on every iteration, so we share it.
+    type Node = Arc<MemberInfo>;
     type Term = u64;
     type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
     type Membership = Membership;
-    type MembershipEdit = openraft::impls::ChangeMembers<u64, MemberInfo>;
+    type MembershipEdit = openraft::impls::ChangeMembers<u64, Arc<MemberInfo>>;
     type Payload = Payload;
     type Entry = openraft::impls::Entry<
         <Self::LeaderId as openraft::vote::RaftLeaderId>::Committed,
@@ -57,6 +61,24 @@ impl openraft::RaftTypeConfig for TypeConfig {
         T: Send + 'static;
     type AsyncRuntime = Runtime;
     type ErrorSource = openraft::impls::BoxedErrorSource;
+}
+
+/// Builds a membership from its sets of voters and its members.
+///
+/// # Errors
+///
+/// Fails if a voter isn't one of the members.
+pub(crate) fn new_membership(
+    voters: Vec<BTreeSet<u64>>,
+    members: BTreeMap<u64, MemberInfo>,
+) -> Result<Membership, NodeNotFound<u64>> {
+    Membership::new(voters, nodes_of(members))
+}
+
+/// Converts members to the form that openraft takes.
+pub(crate) fn nodes_of(members: BTreeMap<u64, MemberInfo>) -> BTreeMap<u64, Arc<MemberInfo>> {
+    let nodes = members.into_iter().map(|(id, info)| (id, Arc::new(info)));
+    nodes.collect()
 }
 
 /// An encoded state machine command, which is opaque to the consensus layer.

@@ -255,7 +255,7 @@ mod tests {
 
     use super::*;
     use crate::membership::reconfiguration::Reconfiguration;
-    use crate::types::{Membership, log_id};
+    use crate::types::{log_id, new_membership};
 
     fn info(name: &str, url: &str) -> MemberInfo {
         MemberInfo {
@@ -277,7 +277,7 @@ mod tests {
             (3, info("n3", "u3")),
             (4, id),
         ];
-        let membership = Membership::new(vec![BTreeSet::from([1, 2, 3])], BTreeMap::from(members));
+        let membership = new_membership(vec![BTreeSet::from([1, 2, 3])], BTreeMap::from(members));
         StoredMembership::new(Some(log_id(1, 1)), membership.unwrap())
     }
 

@@ -30,7 +30,7 @@ use crate::membership::roster::{Member, members_of};
 use crate::peers::frames::{self, Malformed};
 use crate::peers::time_left;
 use crate::runtime::spawn;
-use crate::types::{MemberInfo, Payload, StoredMembership, TypeConfig, VotingRole};
+use crate::types::{MemberInfo, Payload, StoredMembership, TypeConfig, VotingRole, nodes_of};
 use crate::{Leadership, MemberChange, MembersError};
 
 /// How long to wait before retrying after a conflict with another change.
@@ -290,7 +290,11 @@ impl Handle {
             }
             Step::Infos(infos) => {
                 self.raft
-                    .change_membership_if(ChangeMembers::SetNodes(infos), true, precondition)
+                    .change_membership_if(
+                        ChangeMembers::SetNodes(nodes_of(infos)),
+                        true,
+                        precondition,
+                    )
                     .await
             }
         };

@@ -16,7 +16,9 @@ use openraft::metrics::RaftDataMetrics;
 
 use crate::error::MembersError;
 use crate::membership::roster::Member;
-use crate::types::{MemberInfo, Membership, StoredMembership, TypeConfig, VotingRole};
+use crate::types::{
+    MemberInfo, Membership, StoredMembership, TypeConfig, VotingRole, new_membership,
+};
 
 /// The percentage of the leader's log that a member needs before it may vote. The value comes from
 /// etcd.
@@ -188,7 +190,7 @@ impl Draft {
     pub(crate) fn new(observed: &StoredMembership) -> Self {
         let infos = observed
             .nodes()
-            .map(|(id, info)| (*id, info.clone()))
+            .map(|(id, info)| (*id, MemberInfo::clone(info)))
             .collect();
         Self {
             voters: observed.voter_ids().collect(),
@@ -335,7 +337,7 @@ impl Draft {
     }
 
     pub(crate) fn members(self) -> Step {
-        let membership = Membership::new(vec![self.voters], self.infos);
+        let membership = new_membership(vec![self.voters], self.infos);
         Step::Members(membership.expect("every voter has an entry of its own"))
     }
 }
@@ -380,7 +382,7 @@ mod tests {
                 },
             )
         });
-        let membership = Membership::new(
+        let membership = new_membership(
             vec![voters.iter().copied().collect()],
             infos.collect::<BTreeMap<_, _>>(),
         );

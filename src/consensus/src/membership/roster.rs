@@ -151,9 +151,9 @@ fn has_vote(membership: &StoredMembership, member: u64) -> bool {
 
 /// Returns the members in ascending order of ID.
 pub(crate) fn members_of(membership: &StoredMembership) -> Vec<Member> {
-    let member = |(id, info): (&u64, &MemberInfo)| Member {
+    let member = |(id, info): (&u64, &Arc<MemberInfo>)| Member {
         id: MemberId::new(*id),
-        info: info.clone(),
+        info: MemberInfo::clone(info),
         votes: has_vote(membership, *id),
     };
     membership.nodes().map(member).collect()
@@ -164,7 +164,7 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use super::*;
-    use crate::types::{Membership, log_id};
+    use crate::types::{Membership, log_id, new_membership};
 
     fn membership(index: u64, voters: &[u64], learners: &[u64]) -> StoredMembership {
         let learner = MemberInfo {
@@ -178,7 +178,7 @@ mod tests {
         let voters = BTreeSet::from_iter(voters.iter().copied());
         StoredMembership::new(
             Some(log_id(1, index)),
-            Membership::new(vec![voters], nodes).unwrap(),
+            new_membership(vec![voters], nodes).unwrap(),
         )
     }
 
@@ -205,7 +205,7 @@ mod tests {
         let nodes: BTreeMap<u64, MemberInfo> = (1..=5)
             .map(|member| (member, MemberInfo::default()))
             .collect();
-        Membership::new(configs, nodes).expect("all voters are members")
+        new_membership(configs, nodes).expect("all voters are members")
     }
 
     #[test]

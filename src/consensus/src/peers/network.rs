@@ -92,11 +92,11 @@ impl Network {
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Link;
 
-    async fn new_client(&mut self, target: u64, info: &MemberInfo) -> Link {
+    async fn new_client(&mut self, target: u64, info: &Arc<MemberInfo>) -> Link {
         self.link(target, info, LinkKind::Replication)
     }
 
-    async fn new_heartbeat_client(&mut self, target: u64, info: &MemberInfo) -> Link {
+    async fn new_heartbeat_client(&mut self, target: u64, info: &Arc<MemberInfo>) -> Link {
         self.link(target, info, LinkKind::Heartbeats)
     }
 }

@@ -19,7 +19,7 @@ use crate::format::encode_stored_membership;
 use crate::log::opened_log::check_reach;
 use crate::recovery::first_entry::{self, after, first_revision, make_log};
 use crate::snapshot::Durable;
-use crate::types::{MemberInfo, Membership, StoredMembership, next, raft_log_id};
+use crate::types::{MemberInfo, StoredMembership, new_membership, next, raft_log_id};
 use crate::{Error, LogLocation, OpenedLog, Owner};
 
 /// The chunk size in bytes for copying the state.
@@ -171,7 +171,7 @@ impl RecoveredState {
         let last = after(joined);
         let member = identity.member.get();
         let name = info.name.clone();
-        let alone = Membership::new(
+        let alone = new_membership(
             vec![BTreeSet::from([member])],
             BTreeMap::from([(member, info)]),
         );

@@ -12,7 +12,7 @@ use state::{Import, Machine, StoreLocation};
 
 use crate::format::{decode_stored_membership, encode_stored_membership};
 use crate::recovery::restored::{RestorePlan, Restored};
-use crate::types::{MemberInfo, Membership, StoredMembership, raft_log_id};
+use crate::types::{MemberInfo, StoredMembership, new_membership, raft_log_id};
 use crate::{Error, LogLocation};
 
 /// A restore in progress. Dropping it leaves an empty state and no log.
@@ -43,7 +43,7 @@ impl Restoration {
             .iter()
             .map(|(member, info)| (member.get(), info.clone()))
             .collect();
-        let membership = Membership::new(vec![voters], nodes).map_err(|error| {
+        let membership = new_membership(vec![voters], nodes).map_err(|error| {
             Error::Config(format!("invalid membership for the new cluster: {error}"))
         })?;
         let last = raft_log_id(plan.last);
