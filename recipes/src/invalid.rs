@@ -1,7 +1,6 @@
 //! Defines the errors for commands that are invalid regardless of the current state.
 
-use bytes::Bytes;
-use model::PutRequest;
+use model::{KEY_BYTES_MAX, stored_key_bytes};
 use thiserror::Error;
 
 /// The maximum session TTL in seconds, which is the same as for any other lease.
@@ -70,14 +69,12 @@ pub enum Invalid {
     NeverKept,
 }
 
-pub(crate) fn check_key(key: &Bytes) -> Result<(), Invalid> {
+pub(crate) fn check_key(key: &[u8]) -> Result<(), Invalid> {
     if key.is_empty() {
-        return Err(Invalid::EmptyKey);
+        Err(Invalid::EmptyKey)
+    } else if stored_key_bytes(key) > KEY_BYTES_MAX {
+        Err(Invalid::KeyTooLong)
+    } else {
+        Ok(())
     }
-    PutRequest {
-        key: key.clone(),
-        ..PutRequest::default()
-    }
-    .check()
-    .map_err(|_| Invalid::KeyTooLong)
 }

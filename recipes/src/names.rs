@@ -14,6 +14,7 @@
 //! lock named `a`.
 
 use std::borrow::Cow;
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use model::{LeaseId, NAMESPACE_BYTES_MAX, namespace_of};
@@ -51,11 +52,12 @@ pub struct InvalidName(pub(crate) String);
 
 /// A validated namespace name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Namespace(Cow<'static, str>);
+pub struct Namespace(Arc<str>);
 
 impl Default for Namespace {
     fn default() -> Self {
-        Self(DEFAULT_NAMESPACE.into())
+        static DEFAULT: LazyLock<Arc<str>> = LazyLock::new(|| DEFAULT_NAMESPACE.into());
+        Self(Arc::clone(&DEFAULT))
     }
 }
 
@@ -75,7 +77,7 @@ impl Namespace {
             .is_some_and(|byte| byte.is_ascii_alphanumeric());
         let is_name = starts_well && text.len() <= NAMESPACE_BYTES_MAX && text.bytes().all(is_word);
         if is_name {
-            return Ok(Self(text.to_owned().into()));
+            return Ok(Self(text.into()));
         }
         Err(InvalidName(format!(
             "namespace must be 1 to {NAMESPACE_BYTES_MAX} characters long, start with a letter \
@@ -136,7 +138,7 @@ impl Namespace {
     /// Returns whether this is the default namespace.
     #[must_use]
     pub fn is_default(&self) -> bool {
-        self.0 == DEFAULT_NAMESPACE
+        self.as_str() == DEFAULT_NAMESPACE
     }
 }
 
@@ -172,15 +174,18 @@ pub fn notified_session(key: &[u8], lease: LeaseId) -> Option<Bytes> {
 /// To build a claim's key, use the [claim ID](crate::lock::ClaimId) instead.
 #[must_use]
 pub fn contender_key(prefix: &[u8], lease: LeaseId) -> Bytes {
-    // We build this key about a dozen times per claim, and `format!` would dominate the cost, so we
-    // write the digits by hand.
+    [prefix, lease_digits(lease, &mut [0; 16])].concat().into()
+}
+
+/// Writes the lease ID in lowercase hexadecimal and returns the digits. This runs several times per
+/// claim, and `format!` would dominate the cost.
+pub(crate) fn lease_digits(lease: LeaseId, buffer: &mut [u8; 16]) -> &[u8] {
     let id = lease.get().cast_unsigned();
-    let digits = id.max(1).ilog2() as usize / 4 + 1;
-    let digit = |at: usize| b"0123456789abcdef"[((id >> (4 * at)) & 0xf) as usize];
-    let mut key = Vec::with_capacity(prefix.len() + digits);
-    key.extend_from_slice(prefix);
-    key.extend((0..digits).rev().map(digit));
-    key.into()
+    let digits = &mut buffer[..=id.max(1).ilog2() as usize / 4];
+    for (at, digit) in digits.iter_mut().rev().enumerate() {
+        *digit = b"0123456789abcdef"[((id >> (4 * at)) & 0xf) as usize];
+    }
+    digits
 }
 
 /// Validates a resource name.
@@ -206,11 +211,11 @@ pub fn check_name(name: &str) -> Result<(), InvalidName> {
 
 /// Escapes a name so that it forms a single segment of a key.
 #[must_use]
-pub fn escape(name: &str) -> String {
+pub fn escape(name: &str) -> Cow<'_, str> {
     if !name.contains(['%', '/']) {
-        return name.to_owned();
+        return name.into();
     }
-    name.replace('%', "%25").replace('/', "%2F")
+    name.replace('%', "%25").replace('/', "%2F").into()
 }
 
 const PATH_SEGMENT: &AsciiSet = &NON_ALPHANUMERIC

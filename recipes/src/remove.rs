@@ -71,7 +71,7 @@ impl Remove {
             .map(KeyRange::start)
             .chain(&self.users)
             .chain(&timer)
-            .try_for_each(check_key)
+            .try_for_each(|key| check_key(key))
     }
 
     pub(crate) const fn permission(&self) -> RequiredPermission<'_> {

@@ -140,12 +140,6 @@ impl Claim {
         ClaimId::new(self.session.lease(), self.suffix)
     }
 
-    fn record_key(&self) -> Bytes {
-        self.record
-            .clone()
-            .unwrap_or_else(|| self.target.key(self.id()))
-    }
-
     pub(crate) fn check(&self) -> Result<(), Invalid> {
         self.session.check()?;
         self.target.check(self.id())?;
@@ -166,7 +160,7 @@ impl Claim {
         if !self.meta.is_empty() && serde_json::from_slice::<Value>(&self.meta).is_err() {
             return Err(Invalid::Meta);
         }
-        check_key(&self.record_key())
+        self.record.as_deref().map_or(Ok(()), check_key)
     }
 
     pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
@@ -174,9 +168,10 @@ impl Claim {
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<ClaimOutcome, L::Fault> {
-        match ledger.get(&self.record_key())? {
-            Some(record) => self.present(record, ledger),
-            None => self.make(ledger),
+        let key = self.target.key(self.id());
+        match ledger.get(self.record.as_ref().unwrap_or(&key))? {
+            Some(record) => self.present(key, record, ledger),
+            None => self.make(key, ledger),
         }
     }
 
@@ -184,17 +179,17 @@ impl Claim {
     /// matches the request.
     fn present<L: Ledger>(
         &self,
+        key: Bytes,
         record: KeyValue,
         ledger: &mut L,
     ) -> Result<ClaimOutcome, L::Fault> {
         let lease = self.session.lease();
         let known = ClaimRecord::read(&record.value);
-        if !self.matches(&known) {
+        if !self.matches(&key, &known) {
             return Ok(ClaimOutcome::OtherClaim);
         }
         let target = &self.target;
         ledger.permit_participation(&record.key)?;
-        let key = target.key(self.id());
         let Some(kv) = ledger.get(&key)?.filter(|kv| kv.lease == record.lease) else {
             return Ok(ClaimOutcome::Broken);
         };
@@ -227,15 +222,14 @@ impl Claim {
     }
 
     /// Returns whether an existing record has the same permits and mode as this request.
-    fn matches(&self, known: &ClaimRecord) -> bool {
+    fn matches(&self, key: &[u8], known: &ClaimRecord) -> bool {
         let same_permits = self.permits().is_none() || known.permits == self.permits();
-        let same_key =
-            self.record.is_none() || known.key == Some(listed(&self.target.key(self.id())));
+        let same_key = self.record.is_none() || known.key == Some(listed(key));
         same_permits && same_key
     }
 
     /// Creates the claim if the session and the wait queue allow it.
-    fn make<L: Ledger>(&self, ledger: &mut L) -> Result<ClaimOutcome, L::Fault> {
+    fn make<L: Ledger>(&self, key: Bytes, ledger: &mut L) -> Result<ClaimOutcome, L::Fault> {
         let lease = self.session.lease();
         match (&self.session, ledger.lease_ttl(lease)) {
             (Session::Existing(_), None) => return Ok(ClaimOutcome::SessionExpired),
@@ -243,9 +237,9 @@ impl Claim {
             (Session::Existing(_), Some(_)) | (Session::New(_), None) => {}
         }
         let target = &self.target;
-        let key = target.key(self.id());
         ledger.permit_claim(&key, || kind_of(target).admits(&key))?;
-        if ledger.get(&key)?.is_some() {
+        // A claim without a separate record has already been looked up by this key.
+        if self.record.is_some() && ledger.get(&key)?.is_some() {
             return Ok(ClaimOutcome::OtherClaim);
         }
         if let Some(refusal) = exceeds(target, ledger)? {

@@ -15,9 +15,9 @@
 use std::fmt;
 
 use bytes::{Bytes, BytesMut};
-use model::{CodecError, KeyValue, LeaseId, Wire};
+use model::{CodecError, KeyValue, LeaseId, Wire, put_bytes};
 
-use crate::names::{InvalidName, SessionId, contender_key};
+use crate::names::{InvalidName, SessionId, lease_digits};
 
 /// If two callers on the same session picked the same suffix, they'd both hold the lock. This
 /// minimum length is high enough to nudge clients toward random values rather than a counter or a
@@ -84,11 +84,11 @@ impl ClaimId {
     /// Returns the key for this ID under `prefix`.
     #[must_use]
     pub fn key_in(self, prefix: &[u8]) -> Bytes {
-        let key = contender_key(prefix, self.lease);
-        match self.suffix.as_bytes() {
-            [] => key,
-            suffix => [&key[..], b".", suffix].concat().into(),
-        }
+        let mut buffer = [0; 16];
+        let session = lease_digits(self.lease, &mut buffer);
+        let suffix = self.suffix.as_bytes();
+        let dot: &[u8] = if suffix.is_empty() { b"" } else { b"." };
+        [prefix, session, dot, suffix].concat().into()
     }
 
     /// Returns the lease of the claim's session.
@@ -164,15 +164,16 @@ impl fmt::Debug for Suffix {
 /// Encodes a suffix as a string, which is empty for [`Suffix::NONE`].
 impl Wire for Suffix {
     fn put(&self, out: &mut BytesMut) {
-        Bytes::copy_from_slice(self.as_bytes()).put(out);
+        put_bytes(self.as_bytes(), out);
     }
 
     fn get(from: &mut Bytes) -> Result<Self, CodecError> {
-        let text = <String as Wire>::get(from)?;
+        let text = <Bytes as Wire>::get(from)?;
         if text.is_empty() {
             return Ok(Self::NONE);
         }
-        Self::parse(&text).map_err(|_| CodecError::new("invalid claim ID suffix"))
+        Self::parse(&String::from_utf8_lossy(&text))
+            .map_err(|_| CodecError::new("invalid claim ID suffix"))
     }
 }
 

@@ -147,14 +147,13 @@ impl ClaimTarget {
     }
 
     /// Returns the prefixes of all the keys that determine this target's status.
-    #[must_use]
-    pub fn wait_queues(&self) -> Vec<Bytes> {
-        match self {
-            Self::Mutex { prefix } | Self::Permits { prefix, .. } => vec![prefix.clone()],
-            Self::Writer { prefix } | Self::Reader { prefix } => {
-                vec![prefix.clone(), writers(prefix)]
-            }
-        }
+    pub fn wait_queues(&self) -> impl Iterator<Item = Bytes> + use<> {
+        let prefix = self.wait_queue();
+        let writers = match self {
+            Self::Mutex { .. } | Self::Permits { .. } => None,
+            Self::Writer { .. } | Self::Reader { .. } => Some(writers(prefix)),
+        };
+        std::iter::once(prefix.clone()).chain(writers)
     }
 
     /// Returns the status of the claim with this `key` and `create_revision`. If there's no such

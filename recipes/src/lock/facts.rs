@@ -6,8 +6,7 @@ use super::{CancelClaim, Claim, ClaimTarget, SetLimit, Unlock, Withdraw, Withdra
 use crate::facts::{Facts, Proposer, Records, Work};
 
 fn wait_queues(target: &ClaimTarget) -> Vec<KeyRange> {
-    let prefixes = target.wait_queues().into_iter();
-    prefixes.map(KeyRange::prefix).collect()
+    target.wait_queues().map(KeyRange::prefix).collect()
 }
 
 impl Claim {

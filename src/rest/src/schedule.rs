@@ -208,7 +208,7 @@ pub(crate) async fn set(
     let queue = queue.unwrap_or_else(|| schedule.name.clone());
     let queue = Resource::new(schedule.namespace.clone(), ResourceKind::Queues, &queue)
         .map_err(|reason| Problem::invalid_field("queue", reason))?;
-    let queue = escape(&queue.name);
+    let queue = escape(&queue.name).into_owned();
     let spec = Some(ScheduleSpec {
         cron,
         time_zone,

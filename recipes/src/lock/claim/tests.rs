@@ -14,6 +14,14 @@ const PERMITS: &str = "/ns/semaphores/workers/claims/";
 const LIMIT: &str = "/ns/_meta/semaphores/workers";
 const FOREVER: Enqueue = Enqueue::Enqueue { waiting_max: None };
 
+impl Claim {
+    fn record_key(&self) -> Bytes {
+        self.record
+            .clone()
+            .unwrap_or_else(|| self.target.key(self.id()))
+    }
+}
+
 fn lease(id: i64) -> LeaseId {
     LeaseId::new(id)
 }

@@ -144,7 +144,6 @@ impl LocalContenders {
         };
         let mut wait_queues = target
             .wait_queues()
-            .into_iter()
             .filter_map(|prefix| self.by_prefix.get(&prefix));
         wait_queues.any(|wait_queue| is_older(wait_queue.as_of))
             || limit.is_some_and(|at| is_older(at.as_of))
@@ -157,7 +156,7 @@ impl LocalContenders {
     /// changes that they need to hear about.
     pub(crate) fn watch(&mut self, claim: &WatchedClaim, reader: &Reader) -> Result<(), Error> {
         let WatchedClaim { target, user, .. } = claim;
-        let prefixes = target.wait_queues();
+        let prefixes: Vec<_> = target.wait_queues().collect();
         if !prefixes
             .iter()
             .all(|prefix| self.by_prefix.contains_key(prefix))

@@ -404,7 +404,7 @@ impl Waiters {
         }
         block_in_place(|| {
             let is_excess = |claim: &&Arc<WatchedClaim>| {
-                let mut wait_queues = claim.target.wait_queues().into_iter();
+                let mut wait_queues = claim.target.wait_queues();
                 excess.get(&claim.user).is_some_and(|excess| {
                     wait_queues.any(|wait_queue| excess.contains(&wait_queue))
                 })

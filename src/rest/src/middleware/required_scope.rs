@@ -47,7 +47,7 @@ impl RequiredScope {
         let mut further_keys = Vec::new();
         let keys = match target {
             Target::Resource(kind) => {
-                let name = escape(&operation.segment("{name}", uri));
+                let name = escape(&operation.segment("{name}", uri)).into_owned();
                 further_keys.push(namespace.meta_folder(kind.folder()) + &name);
                 if facts.callers != Callers::Readers {
                     further_keys.push(sessions);

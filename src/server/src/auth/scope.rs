@@ -205,7 +205,7 @@ impl ScopeKind {
         let escaped = if matches!(self, Self::Kv | Self::Config) {
             name.to_owned()
         } else {
-            escape(name)
+            escape(name).into_owned()
         };
         let mut keys = Vec::new();
         for folder in folders {

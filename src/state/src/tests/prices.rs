@@ -152,12 +152,12 @@ fn entry_is_charged_once_per_wait_queue_whether_or_not_it_is_cached() {
             Enqueue::TryOnly,
         ))
     };
-    // A claim also does three point reads.
+    // A claim also does two point reads.
     for (command, price) in [
-        (claim(), 282 + 3),
+        (claim(), 282 + 2),
         (guarded("l/", put("k", "")), 282 + 4),
-        (guarded("l/", claim()), 282 + 3),
-        (guarded("l", claim()), 2 * 282 + 3),
+        (guarded("l/", claim()), 282 + 2),
+        (guarded("l", claim()), 2 * 282 + 2),
     ] {
         harness.flush();
         harness.restart();
@@ -165,7 +165,7 @@ fn entry_is_charged_once_per_wait_queue_whether_or_not_it_is_cached() {
         costs(harness, command, price);
     }
     harness.put("l/39", "");
-    costs(harness, claim(), 280 + 3);
+    costs(harness, claim(), 280 + 2);
 }
 
 #[test]
