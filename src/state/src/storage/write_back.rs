@@ -4,25 +4,20 @@
 //! other sync on the disk then has to wait behind it, including syncs of this member's log and
 //! syncs by other members that share the disk. To avoid this, ingestions and merges report how many
 //! bytes they've written, and we periodically sync the partial table.
-//!
-//! In one measurement, with 32 MiB tables being written at 64 MiB/s, a 3 KB sync took up to 80 ms
-//! twice per second. Syncing the tables every 2 MiB brought that down to at most 8 ms.
 
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use disk::SyncPacer;
 use fjall::Keyspace;
 
 use crate::storage::fjall_internals::tables_dir;
 
-/// How many bytes are written between syncs.
-const STEP_BYTES: usize = 2 * 1024 * 1024;
-
 /// Tracks the writes to a keyspace's new tables.
 pub(crate) struct WriteBack {
     tables: PathBuf,
-    unsynced_bytes: usize,
+    pacer: SyncPacer,
 }
 
 impl WriteBack {
@@ -30,10 +25,10 @@ impl WriteBack {
         Self::into(tables_dir(keyspace))
     }
 
-    const fn into(tables: PathBuf) -> Self {
+    fn into(tables: PathBuf) -> Self {
         Self {
             tables,
-            unsynced_bytes: 0,
+            pacer: SyncPacer::default(),
         }
     }
 
@@ -45,17 +40,13 @@ impl WriteBack {
     /// Fails if the newest table can't be opened or synced. Data may have been lost, so the caller
     /// must fail the write.
     pub(crate) fn wrote(&mut self, bytes: usize) -> io::Result<()> {
-        self.unsynced_bytes += bytes;
-        if self.unsynced_bytes < STEP_BYTES {
-            return Ok(());
-        }
-        self.unsynced_bytes = 0;
-        match newest(&self.tables)?.map(File::open) {
+        let sync = || match newest(&self.tables)?.map(File::open) {
             Some(Ok(table)) => table.sync_data(),
             Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => Err(error),
             // The table has been abandoned.
             Some(Err(_)) | None => Ok(()),
-        }
+        };
+        self.pacer.wrote(bytes, sync)
     }
 }
 
@@ -97,15 +88,13 @@ mod tests {
     /// A missing directory has to be an error, so that we notice if fjall changes where it keeps
     /// its tables.
     #[test]
-    fn tables_are_synced_every_few_megabytes() {
+    fn sync_fails_if_table_directory_is_missing() {
         let directory = tempfile::tempdir().unwrap();
-        let nowhere = directory.path().join("nowhere");
-        let mut write_back = WriteBack::into(nowhere.clone());
-        write_back.wrote(STEP_BYTES - 1).unwrap();
+        let mut write_back = WriteBack::into(directory.path().join("nowhere"));
+        write_back.wrote(1).unwrap();
         assert_eq!(
-            write_back.wrote(1).unwrap_err().kind(),
+            write_back.wrote(4 << 20).unwrap_err().kind(),
             io::ErrorKind::NotFound
         );
-        write_back.wrote(STEP_BYTES - 1).unwrap();
     }
 }
