@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use client::{BoxError, Quorate};
+use client::{BoxError, Builder, Quorate};
 use etcd_client::request::{get, put, watch};
 use serde_json::json;
 use testkit::TIMEOUT;
@@ -169,7 +169,7 @@ async fn start_members(cluster: &mut Cluster) {
 fn sdk(cluster: &Cluster, first: usize) -> Quorate {
     let mut urls = cluster.client_urls();
     urls.rotate_left(first);
-    Quorate::builder()
+    Builder::default()
         .endpoints(urls)
         .endpoints_in_order(true)
         // Use a TTL long enough that a stalled machine can't cost us a lock.
