@@ -314,8 +314,7 @@ fn sdk_builds_without_server_dependencies() {
 }
 
 /// If a test enables an extra feature of a library, Cargo has to compile the library and all its
-/// dependents twice. To fix this, enable the feature for the binary too, provided that doesn't
-/// change the binary.
+/// dependents twice. To fix this, add the feature to `shared-test-build` in `Cargo.toml`.
 #[test]
 fn tests_enable_no_extra_dependency_features() {
     let program = packages_with_features(&["--edges=no-dev"]);
@@ -326,6 +325,21 @@ fn tests_enable_no_extra_dependency_features() {
             rebuilt.is_empty(),
             "`cargo test` with {selection:?} selects other features than these: {rebuilt:#?}"
         );
+    }
+}
+
+#[test]
+fn packaged_binary_has_no_test_dependencies() {
+    let packaged = [
+        "--package=quorate",
+        "--edges=no-dev",
+        "--no-default-features",
+    ];
+    for package in packages_with_features(&packaged) {
+        let is_for_tests = ["test-util", "bolero", "testkit"]
+            .iter()
+            .any(|name| package.contains(name));
+        assert!(!is_for_tests, "the packaged binary includes {package}");
     }
 }
 
