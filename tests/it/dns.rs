@@ -105,7 +105,7 @@ async fn logins_reads_and_shutdown_proceed_when_dns_and_follower_are_down() {
 
 /// Returns `true` if we're inside the namespaces. Otherwise, reruns the current test there and
 /// returns `false`.
-fn is_isolated() -> bool {
+pub(crate) fn is_isolated() -> bool {
     if std::env::var_os(INSIDE).is_some() {
         return true;
     }

@@ -30,6 +30,7 @@ mod fuzz;
 mod generated_histories;
 mod import;
 mod interrupts;
+mod ipv6;
 mod kill;
 mod library;
 mod lost_locks;

@@ -4,13 +4,12 @@
 //! order, and a signal can interrupt any step.
 
 use std::io::IsTerminal;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use backup::Scheduler;
 use coordination::Coordinator;
-use net::socket::{Socket, bind_unix};
+use net::socket::{Socket, bind_tcp, bind_unix};
 use node::Node;
 use sd_notify::NotifyState;
 use server::{Audit, AuditScope, AuditTarget, Counter, Port, ServedApis, Traces};
@@ -368,9 +367,8 @@ fn bind(settings: &Settings) -> Result<Vec<(Bound, String)>> {
     let bound = settings.listen.iter().map(|listen| {
         let (socket, address) = match &listen.address {
             ListenAddress::Address(address) => {
-                let socket = bind_address(*address)?;
-                let address = ListenAddress::Address(socket.local_addr()?);
-                (Bound::Tcp(socket), address)
+                let (socket, address) = bind_tcp(*address)?;
+                (Bound::Tcp(socket), ListenAddress::Address(address))
             }
             ListenAddress::Path(path) => (Bound::Unix(bind_unix(path)?), listen.address.clone()),
         };
@@ -388,17 +386,6 @@ fn bind(settings: &Settings) -> Result<Vec<(Bound, String)>> {
             })
         });
     named.collect()
-}
-
-fn bind_address(address: SocketAddr) -> std::io::Result<TcpSocket> {
-    let socket = if address.is_ipv4() {
-        TcpSocket::new_v4()?
-    } else {
-        TcpSocket::new_v6()?
-    };
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    Ok(socket)
 }
 
 fn open_audit(address: AuditTarget, scope: AuditScope) -> Result<Audit> {

@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use socket2::{Domain, Socket, Type};
 
+use crate::socket::canonical;
+
 const AF_NETLINK: i32 = 16;
 const NETLINK_SOCK_DIAG: i32 = 4;
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
@@ -63,7 +65,9 @@ impl SendQueue {
         let mut kernel = Socket::new(AF_NETLINK.into(), Type::DGRAM, protocol).ok()?;
         // The kernel queues its reply before `send` returns, so we never have to wait for it.
         kernel.set_nonblocking(true).ok()?;
-        kernel.send(&request(local, peer)?).ok()?;
+        kernel
+            .send(&request(canonical(local), canonical(peer))?)
+            .ok()?;
         let mut response = [0; 2048];
         let length = kernel.read(&mut response).ok()?;
         Self::parse(&response[..length])

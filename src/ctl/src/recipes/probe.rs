@@ -12,6 +12,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use net::socket::listen_tcp;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, yield_now};
@@ -46,8 +47,7 @@ impl Probe {
                 "failed to listen on --probe address {address}: {error}"
             ))
         };
-        let listener = TcpListener::bind(address).await.map_err(failed)?;
-        let bound = listener.local_addr().map_err(failed)?;
+        let (listener, bound) = listen_tcp(address).await.map_err(failed)?;
         eprintln!("serving http://{bound}/leader");
         let probe = Self::default();
         tokio::spawn(probe.clone().accept(listener));

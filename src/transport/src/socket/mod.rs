@@ -6,8 +6,7 @@ pub(crate) mod url;
 use std::io;
 use std::time::Duration;
 
-use net::socket::{Socket, Stream, bind_unix};
-use tokio::net::TcpListener;
+use net::socket::{Socket, Stream, bind_unix, listen_tcp};
 
 use crate::socket::url::{PeerUrl, Target};
 
@@ -15,9 +14,8 @@ use crate::socket::url::{PeerUrl, Target};
 pub(crate) async fn bind(url: &PeerUrl) -> io::Result<(Socket, String)> {
     match &url.target {
         Target::Port(port) => {
-            let listener = TcpListener::bind((url.host.as_str(), *port)).await?;
-            let address = listener.local_addr()?.to_string();
-            Ok((Socket::Tcp(listener), address))
+            let (listener, address) = listen_tcp((url.host.as_str(), *port)).await?;
+            Ok((Socket::Tcp(listener), address.to_string()))
         }
         Target::Path(path) => Ok((Socket::Unix(bind_unix(path)?), path.display().to_string())),
     }
