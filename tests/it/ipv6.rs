@@ -8,7 +8,7 @@ use testkit_process::{Outcome, Program, Server, fresh, quorate};
 use crate::dns::is_isolated;
 
 #[tokio::test]
-#[ignore = "needs user namespaces and iproute2"]
+#[ignore = "needs user namespaces and ip"]
 async fn wildcard_address_accepts_both_families_and_logs_ipv4_clients_as_ipv4() {
     if !is_isolated() {
         return;

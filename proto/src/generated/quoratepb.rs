@@ -946,6 +946,9 @@ pub struct ReportResponse {
     /// files.
     #[prost(bool, tag = "39")]
     pub has_unusable_tls_files: bool,
+    /// Whether a live release contains a secret that the member can't decrypt.
+    #[prost(bool, tag = "40")]
+    pub has_unreadable_secrets: bool,
 }
 /// The validity period of the certificates in one file.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use backup::Scheduler;
+use configuration::secret::Vault;
 use coordination::Coordinator;
+use coordination::config::secret_check;
 use net::socket::{Socket, bind_tcp, bind_unix};
 use node::Node;
 use sd_notify::NotifyState;
@@ -186,6 +188,8 @@ async fn run(
         traces: traces.clone(),
         ..settings.api.clone()
     };
+    let keys = options.config_secret_keys.iter().map(|key| *key.bytes());
+    secret_check::start(&mut node, Vault::new(&keys.collect::<Vec<_>>()));
     let coordinator = Coordinator::start(&mut node);
     let server = server::Server::new(coordinator, options, etcd_api::api, rest::api);
     let mut serving = tokio::task::JoinSet::new();

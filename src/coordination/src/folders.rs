@@ -1,6 +1,7 @@
-//! Lists key directories in the local store for the census, without checking permissions.
+//! Lists key directories in the local store for background tasks, without checking permissions.
 
 use bytes::Bytes;
+use consensus::block_in_place;
 use node::privileged::read_folder;
 use node::{Entry, FolderRequest};
 use state::{ReadError, Reader};
@@ -22,4 +23,15 @@ pub(crate) fn folders_below(reader: &Reader, prefix: Bytes) -> Result<Vec<Bytes>
         Entry::Key(_) => None,
     });
     Ok(folders.collect())
+}
+
+/// Returns the names of the immediate subdirectories of `prefix`, skipping any that aren't valid
+/// UTF-8.
+pub(crate) fn names_below(reader: &Reader, prefix: &str) -> Result<Vec<String>, ReadError> {
+    let folders = block_in_place(|| folders_below(reader, prefix.to_owned().into()))?;
+    let name = |folder: &Bytes| {
+        let rest = str::from_utf8(folder).ok()?.strip_prefix(prefix)?;
+        rest.strip_suffix('/').map(str::to_owned)
+    };
+    Ok(folders.iter().filter_map(name).collect())
 }

@@ -11,8 +11,8 @@
 //!
 //! # Tasks
 //!
-//! [`Coordinator::start`] spawns the first four tasks below. If any of those four exits, the member
-//! fails.
+//! [`Coordinator::start`] spawns the first four tasks below, and [`config::secret_check::start`]
+//! spawns the fifth. If any of those five exits, the member fails.
 //!
 //! | Task | State it owns | If its inbox overflows |
 //! |---|---|---|
@@ -20,6 +20,7 @@
 //! | Timers | Schedule and rollout deadlines (leader only) | Rereads all timers |
 //! | History | Lock and election holds | Rereads all claims and reports a gap |
 //! | Census | Latest message and config client counts | Extra requests are coalesced |
+//! | Secret check | The sets whose secrets can't be decrypted | Checks all sets again |
 //! | Due timer job | Its command, until the term ends | |
 //! | Config feed | The latest change | Slow subscribers skip older changes |
 //! | Withdrawal | One abandoned claim | The claim goes away with its session |

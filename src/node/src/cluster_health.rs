@@ -303,6 +303,7 @@ impl ReportSource for Reporter {
             backup_target: self.backup_target.clone(),
             certificates: certificates.collect(),
             has_unusable_tls_files: self.metrics.has_unusable_tls_files.load(Ordering::Relaxed),
+            has_unreadable_secrets: self.metrics.has_unreadable_secrets.load(Ordering::Relaxed),
             issuers_without_keys: issuers.without_keys,
             is_issuers_file_invalid: issuers.is_file_invalid,
             store_bytes: self.reader.size().total,

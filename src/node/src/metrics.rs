@@ -84,6 +84,7 @@ pub struct Metrics {
     pub(crate) backups: Mutex<BackupHealth>,
     pub(crate) certificates: Mutex<Vec<Expiry>>,
     pub(crate) has_unusable_tls_files: AtomicBool,
+    pub(crate) has_unreadable_secrets: AtomicBool,
     pub(crate) issuers: Mutex<IssuerHealth>,
 }
 
@@ -146,6 +147,7 @@ impl Default for Metrics {
             backups: Mutex::default(),
             certificates: Mutex::default(),
             has_unusable_tls_files: AtomicBool::new(false),
+            has_unreadable_secrets: AtomicBool::new(false),
             issuers: Mutex::default(),
             lease_ttls: Durations::doubling(Duration::from_secs(1)),
         }

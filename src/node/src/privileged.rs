@@ -5,6 +5,7 @@
 //! request handler has.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use consensus::Leadership;
 use model::{Command, LeaseId, Revision, Term};
@@ -58,6 +59,14 @@ impl Privileged {
     pub async fn is_renewed_after(&self, id: LeaseId, time: Instant) -> bool {
         let renewed_at = self.0.inner().keeper.renewed_at(id).await;
         renewed_at.is_ok_and(|at| at > Some(time))
+    }
+
+    /// Records whether this member has live secrets that it can't decrypt, for its health reports.
+    pub fn report_unreadable_secrets(&self, has_any: bool) {
+        let metrics = &self.0.context().metrics;
+        metrics
+            .has_unreadable_secrets
+            .store(has_any, Ordering::Relaxed);
     }
 
     /// Returns a copy of `handle` whose writes use `job`'s permits and have no deadline.

@@ -210,6 +210,9 @@ pub(crate) struct MemberDocument {
     /// Whether the member failed to reload its TLS files. Reported as a finding.
     #[serde(skip)]
     has_unusable_tls_files: bool,
+    /// Whether the member can't decrypt a secret in a live release. Reported as a finding.
+    #[serde(skip)]
+    has_unreadable_secrets: bool,
     /// Describes the member's disk and any peer links that are close to their timing limits. Each
     /// is reported as a finding.
     #[serde(skip)]
@@ -416,6 +419,9 @@ pub(crate) async fn show(
             has_unusable_tls_files: report
                 .as_ref()
                 .is_some_and(|report| report.has_unusable_tls_files),
+            has_unreadable_secrets: report
+                .as_ref()
+                .is_some_and(|report| report.has_unreadable_secrets),
             is_issuers_file_invalid: report
                 .as_ref()
                 .is_some_and(|report| report.is_issuers_file_invalid),

@@ -1,4 +1,5 @@
-//! Tests that configuration secrets are never written to disk in plaintext.
+//! Tests that configuration secrets are never written to disk in plaintext, and that a member
+//! reports the ones it can't decrypt.
 
 use std::fs;
 use std::path::Path;
@@ -42,6 +43,56 @@ async fn release_with_secrets_is_published_once_across_failover() {
     for number in [leader, other] {
         assert!(!contains(&cluster.members[number].data, SECRET));
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_names_member_that_cannot_decrypt_live_secrets() {
+    let dir = tempfile::tempdir().expect("a temporary folder");
+    let key = dir.path().join("key");
+    fs::write(&key, "5a".repeat(32)).expect("a file");
+    let flag = format!("--config-secret-key-file={}", key.display());
+    let mut cluster = Cluster::start(3, 0, &[&flag]).await;
+    let release = json!({"changes": {"password": SECRET}, "secret": ["password"]});
+    send(&cluster, 0, "POST", "/releases", &release.to_string()).await;
+    send(&cluster, 2, "GET", "?secrets=reveal", "").await;
+
+    cluster.members[2].kill();
+    fs::write(&key, "6b".repeat(32)).expect("a file");
+    cluster.start_member(2);
+    let warning = format!(
+        "secrets can't be decrypted on {}\"",
+        cluster.members[2].name
+    );
+    let url = &cluster.members[0].client_url;
+    let health = async || {
+        let reply = request(url, "GET", "/v1/cluster", "", "").await.ok()?;
+        Some(reply.body["health"].to_string())
+    };
+    let warned = async || health().await.filter(|text| text.contains(&warning));
+    let text = cluster.until("the warning", warned).await;
+    assert!(!text.contains("shop"), "other tenants can read {text}");
+    let logged = async || {
+        cluster.members[2]
+            .output()
+            .contains("shop/prod in default")
+            .then_some(())
+    };
+    cluster.until("the log entry", logged).await;
+
+    // Older releases still contain the secret, but only the live one matters.
+    let path = format!("{SET}/releases");
+    let delete = async || {
+        let headers = "Idempotency-Key: two\r\n";
+        let reply = request(url, "POST", &path, headers, r#"{"delete": ["password"]}"#).await;
+        reply.ok().filter(|reply| reply.status < 300)
+    };
+    cluster.until("the deletion", delete).await;
+    let cleared = async || {
+        let text = health().await?;
+        let is_clear = !text.contains("decrypted") && !text.contains("unreachable");
+        (is_clear && text.contains("accepting writes")).then_some(())
+    };
+    cluster.until("the warning to clear", cleared).await;
 }
 
 /// Sends a request, retrying until the member is available.

@@ -15,7 +15,7 @@ use recipes::names::Namespace;
 use state::{PageBounds, ReadError, Reader};
 use tokio::task::yield_now;
 
-use crate::folders::folders_below;
+use crate::folders::names_below;
 use crate::metrics::ClientsBehind;
 
 /// The work budget for one count, in bytes of records. This covers about 500,000 typical reports.
@@ -130,15 +130,4 @@ impl Count<'_> {
             }
         }
     }
-}
-
-/// Returns the names of the immediate subdirectories of `prefix`, skipping any that aren't valid
-/// UTF-8.
-fn names_below(reader: &Reader, prefix: &str) -> Result<Vec<String>, ReadError> {
-    let folders = block_in_place(|| folders_below(reader, prefix.to_owned().into()))?;
-    let name = |folder: &Bytes| {
-        let rest = str::from_utf8(folder).ok()?.strip_prefix(prefix)?;
-        rest.strip_suffix('/').map(str::to_owned)
-    };
-    Ok(folders.iter().filter_map(name).collect())
 }

@@ -24,6 +24,7 @@ mod metadata;
 mod publish;
 pub mod release;
 pub mod rollout;
+pub mod secret_check;
 pub mod secrets;
 mod selected;
 pub mod sets;

@@ -101,6 +101,7 @@ impl Observations<'_> {
             let finding = |certificate| certificate_finding(member, certificate, self.now_ms);
             findings.extend(member.certificates.iter().filter_map(finding));
         }
+        findings.extend(self.secrets_finding());
         findings.extend(self.members.iter().filter_map(tls_files_finding));
         findings.extend(self.members.iter().flat_map(issuer_findings));
         findings.extend(store_findings(self.store));
@@ -233,6 +234,28 @@ impl Observations<'_> {
             "Start every member with the same --cluster-secret-file, and use TLS for the peer URLs",
         );
         clients.into_iter().chain(peers)
+    }
+
+    /// Flags the members that can't decrypt a live secret. The affected configurations are only
+    /// named in the log, because any tenant can read the findings.
+    fn secrets_finding(&self) -> Option<Finding> {
+        let affected = self
+            .members
+            .iter()
+            .filter(|member| member.has_unreadable_secrets);
+        let mut names: Vec<_> = affected.map(name_of).collect();
+        names.sort_unstable();
+        (!names.is_empty()).then(|| {
+            Finding::warning(
+                format!(
+                    "Some configuration secrets can't be decrypted on {}",
+                    names.join(", ")
+                ),
+                "Add the key that encrypted them to --config-secret-key-file and restart the \
+                 member. If that key is lost, set the secrets again in the configurations listed \
+                 in the member's log",
+            )
+        })
     }
 
     /// Flags any member that could become the leader but is missing a backup target that another
@@ -589,6 +612,7 @@ mod tests {
             certificate_expires_at: None,
             certificates: Vec::new(),
             has_unusable_tls_files: false,
+            has_unreadable_secrets: false,
             behind: Some(0),
             store_bytes: None,
             disk: None,
@@ -716,6 +740,10 @@ mod tests {
         check("n2 failed to reload its TLS files", |cluster| {
             cluster.members[1].has_unusable_tls_files = true
         });
+        check(
+            "Some configuration secrets can't be decrypted on n2.",
+            |cluster| cluster.members[1].has_unreadable_secrets = true,
+        );
         check("n2 is unreachable", |cluster| {
             cluster.members[1].reachable = false
         });
