@@ -2,7 +2,7 @@
 
 use crate::results::Results;
 use crate::sample::Metric;
-use crate::scenarios::large_store::{LARGER_VALUES, SUSTAINED};
+use crate::scenarios::large_store::{LARGER_VALUES, SUSTAINED, WORST_PERIOD};
 
 /// The cluster size that the targets assume.
 pub(crate) const MEMBERS: usize = 3;
@@ -194,6 +194,13 @@ pub(crate) const LARGE_STORE: &[Target] = &[
     Target {
         name: "their p99 ÷ etcd",
         scenarios: &[SUSTAINED],
+        metric: Metric::P99,
+        against: ETCD,
+        bound: Bound::AtMost(1.0),
+    },
+    Target {
+        name: "p99 in the worst minute, relative to etcd's worst minute",
+        scenarios: &[WORST_PERIOD],
         metric: Metric::P99,
         against: ETCD,
         bound: Bound::AtMost(1.0),

@@ -132,7 +132,15 @@ fn large_store_run_reports_each_stage_and_preserves_other_sections() {
     let text = std::fs::read_to_string(out.join("large-store-results.json")).unwrap();
     let results: serde_json::Value = serde_json::from_str(&text).unwrap();
     let names = [
-        "fill", "period-1", "period-2", "period-3", "put-4k", "get", "range", "put-64k",
+        "fill",
+        "period-1",
+        "period-2",
+        "period-3",
+        "worst-minute",
+        "put-4k",
+        "get",
+        "range",
+        "put-64k",
     ];
     for (index, name) in names.into_iter().enumerate() {
         let stage = &results["scenarios"][index];

@@ -48,6 +48,8 @@ fn introduction(results: &Results) -> String {
         "Clusters of {} hold {} keys with random values of 4 KiB, which clients overwrite for {} \
          periods of {} s. The sustained figures are those of the last {}. Each later stage takes \
          {} s.\n\
+         Quorate runs with its default quota and compaction. etcd has no quota, and a client \
+         compacts it so that it keeps the same 1–2 GiB of history.\n\
          Each server has one trial. Quorate is the `{}` build of commit {}.\n\
          `make bench ARGS=--large-store` writes only this section, and \
          [README.md](README.md#a-large-store) has the method.\n",
@@ -83,10 +85,12 @@ fn ratios(results: &Results, stages: &[&ScenarioResults]) -> String {
 fn figures(results: &Results, stages: &[&ScenarioResults]) -> String {
     let mut heading = vec!["stage"];
     heading.extend(FIGURES.map(Metric::heading));
+    heading.push("p99 ratio");
     let mut table = row(&heading) + &rule(heading.len());
     for stage in stages {
         let mut cells = vec![stage.name.clone()];
         cells.extend(FIGURES.map(|metric| pair(results, &stage.name, metric)));
+        cells.push(ratio(results, &stage.name, "etcd", Metric::P99));
         table += &row(&cells);
     }
     table

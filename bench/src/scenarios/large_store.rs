@@ -5,11 +5,16 @@
 //! which hides most of the cost of a write. This trial therefore runs for minutes on a single
 //! cluster. It fills the store, overwrites random keys, reads, and finally writes larger values.
 //!
+//! Quorate runs with its default quota and compaction. etcd wouldn't survive the run with its own
+//! defaults, so we disable its quota and compact it to keep as much history as Quorate does.
+//!
 //! Each stage is reported as soon as it completes. Memory, disk usage, and bytes written are all
 //! per member.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use proto::etcdserverpb::{CompactionRequest, PutRequest};
 use serde::Serialize;
 
@@ -24,6 +29,8 @@ use crate::servers::{Programs, Server, ServerKind};
 
 /// The name of the summary that covers the last overwrite periods.
 pub(crate) const SUSTAINED: &str = "put-4k";
+/// The name of the summary that repeats the overwrite period with the highest p99.
+pub(crate) const WORST_PERIOD: &str = "worst-minute";
 /// The name of the stage that writes larger values.
 pub(crate) const LARGER_VALUES: &str = "put-64k";
 /// An overwrite period's name is this prefix followed by the period's number.
@@ -34,9 +41,10 @@ const LARGER_VALUE_BYTES: usize = 64 << 10;
 const CLIENTS: usize = 64;
 const RANGE_CLIENTS: usize = 16;
 const LARGER_VALUE_CLIENTS: usize = 8;
-/// Disables the quota and automatic compaction, because the servers differ in how they handle them.
-/// Instead, [`Writer`] requests compactions to keep the store's size bounded.
-const FLAGS: [&str; 2] = ["--quota-backend-bytes=-1", "--auto-compaction-retention=0"];
+/// etcd's quota limits the size of its file, which would outgrow the default of 2 GiB.
+const ETCD_FLAGS: [&str; 1] = ["--quota-backend-bytes=-1"];
+/// How much history Quorate keeps after a default compaction. It compacts at twice this size.
+const RETAINED_BYTES: usize = 1 << 30;
 
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(crate) struct Size {
@@ -49,9 +57,10 @@ pub(crate) struct Size {
 }
 
 impl Size {
-    /// Returns the number of results in a trial: one per period, plus five for the other stages.
+    /// Returns the number of results in a trial: one per period, plus six for the other stages
+    /// and the summaries.
     pub(crate) fn stages(self) -> usize {
-        usize::from(self.periods) + 5
+        usize::from(self.periods) + 6
     }
 
     /// Returns how many periods the summary covers. We use the later half, when the store has
@@ -76,7 +85,11 @@ pub(crate) async fn run(
     mut report: impl FnMut(&str, &'static str, Result<Sample, Failure>),
 ) -> Result<(), Failure> {
     let mut server = Server::start(kind, programs).await?;
-    server.restart_with(&FLAGS).await?;
+    let mut history = None;
+    if kind == ServerKind::Etcd {
+        server.restart_with(&ETCD_FLAGS).await?;
+        history = Some(Arc::default());
+    }
     server.enable_auth().await?;
     let plan = Plan {
         keys: KeySpace::new(size.keys, plan.seed),
@@ -87,17 +100,22 @@ pub(crate) async fn run(
         server,
         plan,
         pickers: size.keys,
+        history,
     };
     let filled = trial.fill().await?;
     report("fill", "the first put of each key", Ok(filled));
 
     let mut periods = Vec::new();
+    let mut samples = Vec::new();
     for number in 1..=size.periods {
         let period = trial.overwrite(VALUE_BYTES, CLIENTS, size.period_s).await;
         let sample = period.as_ref().map(Puts::sample).map_err(Clone::clone);
-        report(&format!("{PERIOD}{number}"), "overwrites", sample);
+        report(&format!("{PERIOD}{number}"), "Overwrites", sample.clone());
+        samples.push(sample);
         periods.push(period);
     }
+    let about = "The minute of overwrites with the highest p99";
+    report(WORST_PERIOD, about, worst(samples));
     let sustained = periods.split_off((size.periods - size.sustained_periods()).into());
     let about = "sustained overwrites of 4 KiB, 64 clients";
     report(SUSTAINED, about, summary(sustained));
@@ -122,12 +140,23 @@ fn window_of(seconds: u64) -> Window {
     }
 }
 
+/// Returns the period with the highest p99, or the first failure if any period failed.
+fn worst(periods: Vec<Result<Sample, Failure>>) -> Result<Sample, Failure> {
+    let periods: Vec<Sample> = periods.into_iter().collect::<Result<_, _>>()?;
+    let p99 = |sample: &Sample| sample.figures[&Metric::P99];
+    periods
+        .into_iter()
+        .max_by(|one, other| p99(one).total_cmp(&p99(other)))
+        .ok_or_else(|| Failure::broken("no periods were measured"))
+}
+
 /// Merges the periods into one sample. This fails if any period did, because leaving that period
 /// out would flatter the server.
 fn summary(periods: Vec<Result<Puts, Failure>>) -> Result<Sample, Failure> {
     let periods: Vec<Puts> = periods.into_iter().collect::<Result<_, _>>()?;
     let all = periods.into_iter().reduce(Puts::followed_by);
-    Ok(all.ok_or_else(|| Failure::broken("no period"))?.sample())
+    all.map(|puts| puts.sample())
+        .ok_or_else(|| Failure::broken("no periods were measured"))
 }
 
 struct Trial {
@@ -136,6 +165,8 @@ struct Trial {
     /// The index of the last picker we used. Each writer gets a new picker, since otherwise every
     /// period would repeat the first period's keys and values.
     pickers: usize,
+    /// `None` if the server compacts automatically.
+    history: Option<Arc<Mutex<History>>>,
 }
 
 impl Trial {
@@ -175,6 +206,7 @@ impl Trial {
                 keys: keys.clone(),
                 picker: keys.picker(self.pickers),
                 value_bytes,
+                history: self.history.clone(),
             });
         }
         let before = server.written_bytes()?;
@@ -258,14 +290,14 @@ impl Footprint {
     }
 }
 
-/// Overwrites random keys. If a compaction is due at the revision of one of its puts, it also
-/// compacts the store.
+/// Overwrites random keys, and compacts the store if one of its puts makes a compaction due.
 struct Writer {
     kv: Kv,
     root: Kv,
     keys: KeySpace,
     picker: Picker,
     value_bytes: usize,
+    history: Option<Arc<Mutex<History>>>,
 }
 
 impl Operation for Writer {
@@ -277,29 +309,44 @@ impl Operation for Writer {
         };
         let header = self.kv.put(request).await?.into_inner().header;
         let header = header.ok_or_else(|| Failure::broken("a response has no header"))?;
-        let Some(revision) = due_compaction(header.revision, self.keys.count() as i64) else {
+        let due = self
+            .history
+            .as_ref()
+            .and_then(|history| history.lock().add(header.revision, self.value_bytes));
+        let Some(revision) = due else {
             return Ok(());
         };
         let request = CompactionRequest {
             revision,
             physical: false,
         };
-        match self.root.compact(request).await {
-            Ok(_) => Ok(()),
-            // A later compaction got there first.
-            Err(status) if status.code() == tonic::Code::OutOfRange => Ok(()),
-            Err(status) => Err(status.into()),
-        }
+        self.root.compact(request).await?;
+        Ok(())
     }
 }
 
-/// If a compaction is due at `revision`, returns the revision to compact to. The writer whose put
-/// reached `revision` must request the compaction.
+/// Decides when to compact etcd, so that its history stays between one and two times
+/// [`RETAINED_BYTES`].
 ///
-/// Like Kubernetes, we drop everything older than the previous compaction. However, the interval is
-/// measured in puts rather than time, so a faster server doesn't have to keep more history.
-fn due_compaction(revision: i64, interval: i64) -> Option<i64> {
-    (revision % interval == 0 && revision > interval).then_some(revision - interval)
+/// etcd's own automatic compaction runs on a timer, which would make the size of its history depend
+/// on how fast the machine is.
+#[derive(Default)]
+struct History {
+    /// The revision that the next compaction will compact to.
+    checkpoint: Option<i64>,
+    bytes_since_checkpoint: usize,
+}
+
+impl History {
+    /// Records a put. If a compaction is now due, returns the revision to compact to.
+    fn add(&mut self, revision: i64, bytes: usize) -> Option<i64> {
+        self.bytes_since_checkpoint += bytes;
+        if self.bytes_since_checkpoint < RETAINED_BYTES {
+            return None;
+        }
+        self.bytes_since_checkpoint = 0;
+        self.checkpoint.replace(revision)
+    }
 }
 
 #[cfg(test)]
@@ -307,10 +354,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn compaction_runs_once_per_interval_and_retains_last_interval() {
-        let compactions: Vec<_> = (1..400)
-            .filter_map(|revision| Some((revision, due_compaction(revision, 100)?)))
+    fn history_is_halved_when_it_reaches_twice_the_retained_size() {
+        let mut history = History::default();
+        let compactions: Vec<_> = (1..16)
+            .filter_map(|revision| Some((revision, history.add(revision, RETAINED_BYTES / 4)?)))
             .collect();
-        assert_eq!(compactions, [(200, 100), (300, 200)]);
+        assert_eq!(compactions, [(8, 4), (12, 8)]);
+    }
+
+    #[test]
+    fn worst_period_has_highest_p99_unless_a_period_failed() {
+        let period = |p99| {
+            let mut sample = Sample::default();
+            sample.set(Metric::P99, p99);
+            Ok(sample)
+        };
+        let sample = worst(vec![period(2.0), period(9.0), period(4.0)]).unwrap();
+        assert_eq!(sample.figures[&Metric::P99], 9.0);
+        assert!(worst(vec![period(2.0), Err(Failure::broken("stalled"))]).is_err());
     }
 }
