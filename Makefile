@@ -184,10 +184,11 @@ stored-data: $(if $(PROGRAM),,debug) ## Record the data that later versions must
 ##@ Benchmarks and packages
 .PHONY: bench bench-sdk dist dist-check
 
-# Building both packages in one command lets them share dependencies.
-bench: ## Benchmark against etcd and write bench/REPORT.md (PROGRAM, ARGS)
-	$(CARGO) build --release -p quorate -p bench
-	"$(TARGET_DIR)/release/bench" --quorate "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" $(ARGS)
+# This measures the same profile and features that the packages use.
+bench: ## Benchmark the dist build against etcd and write bench/REPORT.md (PROGRAM, ARGS)
+	$(if $(PROGRAM),,$(CARGO) build --locked --profile dist --no-default-features -p quorate)
+	$(CARGO) build --locked --release -p bench
+	"$(TARGET_DIR)/release/bench" --quorate "$(or $(PROGRAM),$(TARGET_DIR)/dist/quorate)" $(ARGS)
 
 bench-sdk: $(if $(PROGRAM),,build) ## Benchmark the SDKs and their failover for bench/sdk/REPORT.md (PROGRAM, ARGS, FLEET_ARGS)
 	bench/sdk/run.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" $(ARGS)

@@ -136,7 +136,7 @@ struct RunArguments {
     #[arg(long)]
     etcd: Option<PathBuf>,
     /// Path to the Quorate binary. The build is named after the binary's directory. Repeat this
-    /// flag to get a separate report for each build [default: target/release/quorate in this
+    /// flag to get a separate report for each build [default: target/dist/quorate in this
     /// workspace]
     #[arg(long)]
     quorate: Vec<PathBuf>,
@@ -255,7 +255,7 @@ impl RunArguments {
     fn builds(&self, etcd: &Path) -> anyhow::Result<Vec<Build>> {
         let mut paths = self.quorate.clone();
         if paths.is_empty() {
-            paths.push(in_workspace("target/release/quorate"));
+            paths.push(in_workspace("target/dist/quorate"));
         }
         let data_root = self
             .data_root
