@@ -41,7 +41,7 @@ class Panel:
 
     def show(self, value):
         if self.metric == "throughput":
-            return f"{value:,.0f} /s"
+            return f"{value:,.0f}/s"
         if self.metric == "failed_puts":
             return f"{value:,.2f}" if value else "0"
         millis = value / 1000
@@ -50,24 +50,24 @@ class Panel:
 
 SUMMARY = [
     Panel("Puts, 64 clients", "put-64"),
-    Panel("Time of a put, one client at a follower", "put-1-follower", "p50"),
+    Panel("Put latency, one client at a follower", "put-1-follower", "p50"),
     Panel("Linearizable gets, 64 clients", "get-64"),
-    Panel("Time of a get, one client at a follower", "get-1-follower", "p50"),
+    Panel("Get latency, one client at a follower", "get-1-follower", "p50"),
     Panel("Lock cycles, 64 clients", "own-lock"),
-    Panel("Time without writes after kill -9 of the leader", "leader-killed", "p50"),
+    Panel("Write downtime after the leader is killed", "leader-killed", "p50"),
     Panel("Failed puts per leader kill (mean)", "failed-puts-killed", "failed_puts"),
     Panel("Failed puts per leader freeze (mean)", "failed-puts-frozen", "failed_puts"),
 ]
 CURATOR = [
-    Panel("Lock cycles in Java, one thread", "java-lock-1"),
-    Panel("Lock cycles in Java, 16 threads", "java-lock-16"),
+    Panel("Java lock cycles, one thread", "java-lock-1"),
+    Panel("Java lock cycles, 16 threads", "java-lock-16"),
 ]
 
 
 def latency_panels(rate):
     loads = {
         "put-1-leader": "Put, one client at the leader",
-        "put-rate": f"Put, open loop at {rate:,} a second",
+        "put-rate": f"Put, fixed rate of {rate:,} per second",
         "put-64": "Put, 64 clients",
     }
     return [
@@ -124,21 +124,21 @@ def main():
     settings = results["settings"]
     machine = results["machine"]
     method = (
-        f"with TLS, all on {machine['cores']} cores ({machine['processor']}).\n"
-        f"Median and range of {settings['rounds']} rounds "
+        f"with TLS, sharing {machine['cores']} cores ({machine['processor']}).\n"
+        f"Bars show the median and lines show the range of {settings['rounds']} rounds "
         f"of {settings['duration_s']:g} s."
     )
     quorate = f"Quorate ({results['build']} build)"
     etcd = results["versions"].get("etcd", "etcd").replace(" Version:", "")
-    beside_etcd = f"{quorate} and {etcd}: {settings['members']} members each, {method}"
-    beside_curator = f"{quorate} and ZooKeeper: 3 servers each, {method}"
+    versus_etcd = f"{quorate} and {etcd}: {settings['members']} members each, {method}"
+    versus_curator = f"{quorate} and ZooKeeper: 3 servers each, {method}"
     charts = {
-        "summary": (SUMMARY, "etcd", beside_etcd),
-        "latency": (latency_panels(settings["rate"]), "etcd", beside_etcd),
-        "curator": (CURATOR, "zookeeper", beside_curator),
+        "summary": (SUMMARY, "etcd", versus_etcd),
+        "latency": (latency_panels(settings["rate"]), "etcd", versus_etcd),
+        "curator": (CURATOR, "zookeeper", versus_curator),
     }
     if name not in charts:
-        sys.exit(f"there is no chart called {name}: choose from {', '.join(charts)}")
+        sys.exit(f"unknown chart {name}; choose from {', '.join(charts)}")
 
     path = folder / "charts" / f"{name}.svg"
     path.parent.mkdir(exist_ok=True)

@@ -47,9 +47,9 @@ def measure(contenders, threads, options):
 
 def parse_options():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("program", type=Path, help="the path of quorate")
+    parser.add_argument("program", type=Path, help="the Quorate binary")
     parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--seconds", type=float, default=5, help="of each sample")
+    parser.add_argument("--seconds", type=float, default=5, help="length of a round")
     parser.add_argument(
         "--data-root", type=Path, default="/var/tmp", help="must be on a real disk"
     )

@@ -203,7 +203,7 @@ fn header(revision: i64) -> Option<ResponseHeader> {
 }
 
 fn gone<E>(_: E) -> Status {
-    Status::unavailable("the disk thread has ended")
+    Status::unavailable("the disk thread exited")
 }
 
 #[tonic::async_trait]
@@ -252,24 +252,32 @@ impl Kv for Baseline {
         &self,
         _: Request<RangeRequest>,
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
-        Err(Status::unimplemented("the baseline has only put and range"))
+        Err(Status::unimplemented(
+            "the baseline only supports Put and Range",
+        ))
     }
 
     async fn delete_range(
         &self,
         _: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
-        Err(Status::unimplemented("the baseline has only put and range"))
+        Err(Status::unimplemented(
+            "the baseline only supports Put and Range",
+        ))
     }
 
     async fn txn(&self, _: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
-        Err(Status::unimplemented("the baseline has only put and range"))
+        Err(Status::unimplemented(
+            "the baseline only supports Put and Range",
+        ))
     }
 
     async fn compact(
         &self,
         _: Request<CompactionRequest>,
     ) -> Result<Response<CompactionResponse>, Status> {
-        Err(Status::unimplemented("the baseline has only put and range"))
+        Err(Status::unimplemented(
+            "the baseline only supports Put and Range",
+        ))
     }
 }

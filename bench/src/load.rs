@@ -203,9 +203,9 @@ async fn measure<O: Operation>(
     let errors = tally.errors.lock().clone();
     match &errors.first {
         Some(first) if tally.latencies.count() == 0 => Err(Failure::broken(first)),
-        None if tally.latencies.count() == 0 => {
-            Err(Failure::broken("no operation ended inside the window"))
-        }
+        None if tally.latencies.count() == 0 => Err(Failure::broken(
+            "no operations completed during the measurement",
+        )),
         _ => Ok(Load {
             latencies: tally.latencies.clone(),
             completed: tally.completed.load(Ordering::Relaxed),
@@ -286,7 +286,7 @@ async fn first_failure(running: &mut JoinSet<Result<(), Failure>>) -> Failure {
         match joined {
             Ok(Ok(())) => {}
             Ok(Err(failure)) => return failure,
-            Err(error) => return Failure::broken(format!("a client of the load ended: {error}")),
+            Err(error) => return Failure::broken(format!("a client crashed: {error}")),
         }
     }
     std::future::pending().await
@@ -297,7 +297,7 @@ async fn drain(running: &mut JoinSet<Result<(), Failure>>, tally: &Tally) {
     let all = async { while running.join_next().await.is_some() {} };
     if tokio::time::timeout(DRAIN_LIMIT, all).await.is_err() {
         tally.fail(format!(
-            "{} clients still waited {DRAIN_LIMIT:?} after the end",
+            "{} clients were still waiting for a response {DRAIN_LIMIT:?} after the measurement",
             running.len()
         ));
     }

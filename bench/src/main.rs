@@ -176,8 +176,8 @@ fn run(arguments: &RunArguments) -> anyhow::Result<()> {
         let mut terminate = signal(SignalKind::terminate())?;
         tokio::select! {
             outcome = run.execute() => outcome,
-            _ = tokio::signal::ctrl_c() => anyhow::bail!("given up"),
-            _ = terminate.recv() => anyhow::bail!("given up"),
+            _ = tokio::signal::ctrl_c() => anyhow::bail!("interrupted"),
+            _ = terminate.recv() => anyhow::bail!("interrupted"),
         }
     })?;
     for build in &run.builds {
@@ -218,13 +218,16 @@ impl RunArguments {
             scenarios.retain(|scenario| !scenario.needs_cluster());
             anyhow::ensure!(
                 !scenarios.is_empty(),
-                "this needs --members {CLUSTER_MEMBERS} or more"
+                "the selected scenarios need --members {CLUSTER_MEMBERS} or more"
             );
         }
         let mut servers = chosen_servers(&self.servers)?;
         if self.large_store {
             servers.retain(|server| server.has_members());
-            anyhow::ensure!(!servers.is_empty(), "this needs --servers etcd or quorate");
+            anyhow::ensure!(
+                !servers.is_empty(),
+                "--servers must include etcd or quorate"
+            );
         } else {
             servers.retain(|server| scenarios.iter().any(|scenario| scenario.suits(*server)));
         }
@@ -266,7 +269,7 @@ impl RunArguments {
             let name = build_name(&quorate);
             anyhow::ensure!(
                 builds.iter().all(|build| build.name != name),
-                "two builds are called {name}: put them into folders with different names"
+                "two builds are both named {name}; put them in directories with different names"
             );
             builds.push(Build {
                 out: self.out_of(&name),
@@ -364,7 +367,7 @@ fn chosen_scenarios(patterns: &[impl std::fmt::Display]) -> anyhow::Result<Vec<S
     let mut chosen = Vec::new();
     for pattern in patterns {
         let regex = Regex::new(&format!("^(?:{pattern})$"))
-            .context("--scenario is no regular expression")?;
+            .context("--scenario is not a valid regular expression")?;
         let before = chosen.len();
         chosen.extend(
             Scenario::ALL
@@ -374,7 +377,7 @@ fn chosen_scenarios(patterns: &[impl std::fmt::Display]) -> anyhow::Result<Vec<S
         );
         anyhow::ensure!(
             chosen.len() > before,
-            "no scenario is called {pattern}; `bench list` lists them"
+            "no scenario matches {pattern}; run `bench list` to see them all"
         );
     }
     Ok(chosen)
@@ -384,7 +387,8 @@ fn chosen_servers(names: &[String]) -> anyhow::Result<Vec<ServerKind>> {
     names
         .iter()
         .map(|name| {
-            ServerKind::named(name).with_context(|| format!("there is no server called {name}"))
+            ServerKind::named(name)
+                .with_context(|| format!("unknown server {name}; see --help for the choices"))
         })
         .collect()
 }

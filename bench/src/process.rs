@@ -91,7 +91,7 @@ pub(crate) fn open_files_max() -> u64 {
 
 fn unreadable(pid: u32) -> Failure {
     Failure::broken(format!(
-        "/proc/{pid} has no figures: the process has probably ended"
+        "failed to read resource usage from /proc/{pid}; the process has probably exited"
     ))
 }
 

@@ -63,10 +63,10 @@ fn summary(outcome: &Outcome) -> String {
             let figures = sample
                 .figures
                 .iter()
-                .map(|(metric, value)| format!("{} {}", metric.show(*value), metric.heading()));
+                .map(|(metric, value)| format!("{}: {}", metric.heading(), metric.show(*value)));
             figures.collect::<Vec<_>>().join("; ")
         }
-        Outcome::NotOffered(reason) => format!("not offered: {reason}"),
+        Outcome::NotOffered(reason) => format!("skipped: {reason}"),
         Outcome::Failed(reason) => format!("FAILED: {reason}"),
     }
 }

@@ -44,7 +44,7 @@ impl Redis {
         let mut response = String::new();
         self.0.read_line(&mut response).await?;
         match response.trim_end() {
-            "" => Err(Failure::broken("the connection ended")),
+            "" => Err(Failure::broken("Redis closed the connection")),
             error if error.starts_with('-') => Err(Failure::broken(error)),
             response => Ok(response.to_owned()),
         }

@@ -131,7 +131,7 @@ impl Run {
             };
             let trial = large_store::run(kind, &build.programs, &self.plan, size, &mut record);
             if let Err(failure) = within(timeout, Box::pin(trial)).await {
-                record("trial", "the trial as a whole", Err(failure));
+                record("trial", "The whole trial", Err(failure));
             }
             for (build, results) in self.builds.iter().zip(&reports) {
                 results.write(&build.out.join("large-store-results.json"))?;
@@ -264,5 +264,5 @@ async fn within<T>(
 ) -> Result<T, Failure> {
     tokio::time::timeout(timeout, trial)
         .await
-        .unwrap_or_else(|_| Err(Failure::broken(format!("not done after {timeout:?}"))))
+        .unwrap_or_else(|_| Err(Failure::broken(format!("timed out after {timeout:?}"))))
 }

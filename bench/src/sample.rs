@@ -93,37 +93,37 @@ impl Metric {
     pub(crate) fn heading(self) -> &'static str {
         match self {
             Self::Throughput => "ops/s",
-            Self::P50 => "p50, ms",
-            Self::P99 => "p99, ms",
-            Self::ServerCpu => "server CPU, µs/op",
-            Self::ClientBusy => "load generator busy, %",
-            Self::Rss => "RSS, MiB",
-            Self::Heap => "heap, MiB",
-            Self::PeakRss => "peak RSS, MiB",
-            Self::Written => "written, KB/put",
-            Self::Disk => "disk, MiB",
+            Self::P50 => "p50 (ms)",
+            Self::P99 => "p99 (ms)",
+            Self::ServerCpu => "server CPU (µs/op)",
+            Self::ClientBusy => "load generator CPU (%)",
+            Self::Rss => "RSS (MiB)",
+            Self::Heap => "heap (MiB)",
+            Self::PeakRss => "peak RSS (MiB)",
+            Self::Written => "disk writes (KB/put)",
+            Self::Disk => "disk usage (MiB)",
             Self::Errors => "errors",
             Self::FailedPuts => "failed puts per outage",
-            Self::CycleP50 => "cycle p50, ms",
-            Self::BytesEach => "bytes each",
-            Self::LoadTime => "load, s",
-            Self::RestartAfterKill => "restart after kill -9, s",
-            Self::RestartAfterStop => "restart after SIGTERM, s",
-            Self::StopTime => "stop, s",
-            Self::RestartedRss => "RSS after restart, MiB",
-            Self::WriteGap => "longest write gap, ms",
-            Self::JoinTime => "join, s",
-            Self::Kept => "throughput kept, %",
-            Self::RateError => "difference from the rate, %",
-            Self::P99OfUsual => "p99 ÷ usual",
-            Self::BackupMemory => "backup, MiB",
-            Self::ExportMemory => "export, MiB",
-            Self::ImportMemory => "import, MiB",
-            Self::MigrationPause => "pause, s",
-            Self::ThroughputOfRoot => "throughput ÷ root",
-            Self::CpuOfNoAuth => "CPU ÷ no authentication",
-            Self::Followers => "followers",
-            Self::LeaderCpuOfNoFollowers => "leader CPU ÷ no followers",
+            Self::CycleP50 => "lock cycle p50 (ms)",
+            Self::BytesEach => "memory per client (bytes)",
+            Self::LoadTime => "load time (s)",
+            Self::RestartAfterKill => "restart time after kill -9 (s)",
+            Self::RestartAfterStop => "restart time after SIGTERM (s)",
+            Self::StopTime => "shutdown time (s)",
+            Self::RestartedRss => "RSS after restart (MiB)",
+            Self::WriteGap => "longest gap between writes (ms)",
+            Self::JoinTime => "join time (s)",
+            Self::Kept => "throughput retained (%)",
+            Self::RateError => "deviation from the rate limit (%)",
+            Self::P99OfUsual => "p99 relative to normal operation",
+            Self::BackupMemory => "backup memory (MiB)",
+            Self::ExportMemory => "export memory (MiB)",
+            Self::ImportMemory => "import memory (MiB)",
+            Self::MigrationPause => "write pause (s)",
+            Self::ThroughputOfRoot => "throughput relative to root",
+            Self::CpuOfNoAuth => "CPU relative to running without authentication",
+            Self::Followers => "subscribers",
+            Self::LeaderCpuOfNoFollowers => "leader CPU relative to having no subscribers",
         }
     }
 
@@ -243,7 +243,7 @@ impl From<Result<Sample, Failure>> for Outcome {
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Failure {
     /// The server lacks a feature that the scenario needs.
-    #[error("not offered: {0}")]
+    #[error("skipped: {0}")]
     NotOffered(String),
     /// Any other failure.
     #[error("{0}")]
@@ -286,19 +286,19 @@ impl From<tls::TlsError> for Failure {
 
 impl From<hyper::Error> for Failure {
     fn from(error: hyper::Error) -> Self {
-        Self::Broken(format!("connection: {error}"))
+        Self::Broken(format!("connection error: {error}"))
     }
 }
 
 impl From<h2::Error> for Failure {
     fn from(error: h2::Error) -> Self {
-        Self::Broken(format!("connection: {error}"))
+        Self::Broken(format!("connection error: {error}"))
     }
 }
 
 impl From<std::io::Error> for Failure {
     fn from(error: std::io::Error) -> Self {
-        Self::Broken(format!("input or output: {error}"))
+        Self::Broken(format!("I/O error: {error}"))
     }
 }
 

@@ -13,7 +13,7 @@ use crate::sample::{Metric, Outcome, Sample};
 use crate::servers::Programs;
 
 /// The description of the scenarios that `bench/sdk/curator.sh` runs.
-const JAVA_LOCKS: &str = "lock cycles of Java threads at a follower: the SDK, and Curator";
+const JAVA_LOCKS: &str = "Java threads acquire and release locks through a follower";
 
 /// Each round's lock cycles per second, keyed by scenario and then by server.
 type Rates = BTreeMap<String, BTreeMap<String, Vec<f64>>>;
@@ -31,7 +31,7 @@ pub(crate) fn commit() -> anyhow::Result<String> {
 /// Returns the path to the latest etcd release, building it first if necessary.
 pub(crate) fn newest_etcd() -> anyhow::Result<PathBuf> {
     let path = output(Command::new(in_workspace("scripts/etcd.sh")).arg("newest"))
-        .context("there is no etcd to compare with: name one with --etcd")?;
+        .context("failed to build etcd; use --etcd to specify an existing binary")?;
     Ok(path.trim_end().into())
 }
 

@@ -131,7 +131,7 @@ impl Programs {
                 .next()
                 .unwrap_or("unknown")
                 .to_owned(),
-            Err(error) => format!("cannot be run: {error}"),
+            Err(error) => format!("failed to run: {error}"),
         }
     }
 
@@ -345,7 +345,7 @@ impl Server {
 
     fn pid_of(&self, member: usize) -> Result<u32, Failure> {
         if !self.members[member].is_running() {
-            return Err(self.failed("has ended"));
+            return Err(self.failed("exited unexpectedly"));
         }
         Ok(self.members[member].pid())
     }
@@ -375,10 +375,10 @@ impl Server {
                 }
                 if self.members[member].has_ended() {
                     let status = self.members[member].ended().await;
-                    return Err(self.failed(&format!("ended with {status}")));
+                    return Err(self.failed(&format!("exited with {status}")));
                 }
                 if begun.elapsed() > START_LIMIT {
-                    return Err(self.failed("does not respond"));
+                    return Err(self.failed("isn't responding"));
                 }
                 tokio::time::sleep(PROBE_INTERVAL).await;
             }

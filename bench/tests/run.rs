@@ -27,7 +27,7 @@ fn bench(directory: &Path, arguments: &[&str]) -> Output {
 #[test]
 fn run_reports_results_and_failures_then_removes_data() {
     let directory = tempfile::tempdir().unwrap();
-    let wan = "\n## Slow networks, disks and DNS\n\nA table of `make wan`.\n";
+    let wan = "\n## Slow networks, disks, and DNS\n\nResults from `make wan`.\n";
     std::fs::create_dir(directory.path().join("out")).unwrap();
     std::fs::write(directory.path().join("out/REPORT.md"), wan).unwrap();
     let output = bench(
@@ -59,7 +59,7 @@ fn run_reports_results_and_failures_then_removes_data() {
         servers[1]["rounds"][0]["failed"]
             .as_str()
             .unwrap()
-            .contains("cannot be run"),
+            .contains("could not start"),
         "{text}"
     );
 
@@ -67,7 +67,7 @@ fn run_reports_results_and_failures_then_removes_data() {
     assert!(report.ends_with(wan), "{report}");
     assert!(report.contains("| put-64 | baseline |"), "{report}");
     assert!(
-        report.contains("- put-64, quorate: failed: quorate cannot be run"),
+        report.contains("- put-64, quorate: failed: could not start quorate"),
         "{report}"
     );
     assert_eq!(
@@ -148,7 +148,7 @@ fn large_store_run_reports_each_stage_and_preserves_other_sections() {
         assert!(report.contains(&format!("| {name} |")), "{report}");
         let outcome = &stage["servers"][0]["rounds"][0];
         // A busy machine can stall for the entire second that a stage lasts.
-        if outcome["failed"] == "no operation ended inside the window" {
+        if outcome["failed"] == "no operations completed during the measurement" {
             continue;
         }
         let sample = &outcome["measured"];
@@ -194,7 +194,7 @@ fn run_rejects_duplicate_build_names() {
     ];
     let output = bench(directory.path(), &arguments);
     assert!(!output.status.success());
-    assert!(String::from_utf8_lossy(&output.stderr).contains("two builds are called release"));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("two builds are both named release"));
 }
 
 #[test]
@@ -202,5 +202,5 @@ fn run_rejects_unknown_scenario() {
     let directory = tempfile::tempdir().unwrap();
     let output = bench(directory.path(), &["--scenario", "teleport"]);
     assert!(!output.status.success());
-    assert!(String::from_utf8_lossy(&output.stderr).contains("no scenario is called teleport"));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("no scenario matches teleport"));
 }

@@ -29,14 +29,14 @@ async def holders(members, scale):
     leader, followers = await roles(members)
     leader.signal(signal.SIGSTOP)
     frozen = asyncio.create_task(asyncio.sleep(FREEZE_S * scale))
-    yield "next write, s", await next_write(followers, "after SIGSTOP")
+    yield "next write (s)", await next_write(followers, "after SIGSTOP")
     await frozen
     leader.signal(signal.SIGCONT)
     await asyncio.sleep(AFTER_RETURN_S * scale)
     yield "elections", await term(members) - first_term
 
     if counting.done():
-        raise Failure("the clients' process has ended")
+        raise Failure("the client process exited")
     clients.stdin.close()
     await counting
     await clients.wait()
@@ -67,7 +67,7 @@ async def _start(clients, events, scale):
         await asyncio.sleep(1)
         if events["held"] >= HOLDERS:
             return
-    raise Failure(f"only {events['held']} clients got their locks")
+    raise Failure(f"only {events['held']} clients acquired their locks")
 
 
 async def _count(lines, events):

@@ -33,12 +33,12 @@ async def latency(members, scale):
             ("put", Client.put, clients),
             ("lock", Client.lock_cycle, clients),
             ("get", Client.get, clients),
-            ("hand-off", _hand_off, pairs),
+            ("handoff", _hand_off, pairs),
             ("keepalive", Client.keepalive, clients),
         ):
             p50_s = await _p50(operation, actors, WINDOW_S * scale)
             if await term(members) != first_term:
-                raise Failure("an election changed the roles")
+                raise Failure("the leader changed during the trial")
             yield f"{name} at {place}", 1000 * p50_s
 
 

@@ -24,12 +24,12 @@ def main():
     options = parse_options()
     trials = select_trials(options)
     if not trials:
-        sys.exit("these rows do not run with this number of members")
+        sys.exit("none of the selected rows support this number of members")
     if options.shell:
         sys.exit(trials[0].run(options.output).failure)
 
     commit = subprocess.check_output(ROOT / "bench/commit.sh", text=True).strip()
-    origin = f"the `{Path(options.quorate).parent.name}` build of commit {commit}"
+    origin = f"`{Path(options.quorate).parent.name}` at commit {commit}"
     load_average = os.getloadavg()[0]
     results = run_all(trials, options.output)
     section = report.render(results, origin, load_average)
@@ -45,14 +45,14 @@ def main():
 def parse_options():
     parser = argparse.ArgumentParser(prog="bench/wan/run.sh", description=__doc__)
     add = parser.add_argument
-    add("quorate", type=program, help="the program under test")
-    add("--etcd", type=program, required=True, help="run.sh passes the newest release")
+    add("quorate", type=program, help="the Quorate binary")
+    add("--etcd", type=program, required=True, help="the etcd binary (set by run.sh)")
     add("--rows", nargs="+", choices=ROWS)
     add("--servers", nargs="+", choices=SERVERS)
     add("--members", nargs="+", type=int, choices=SIZES)
-    add("--scale", type=float, default=1, help="multiplies durations and repetitions")
-    add("--output", type=Path, default=ROOT / "target/wan", help="for data and logs")
-    add("--shell", action="store_true", help="opens a shell beside the first cluster")
+    add("--scale", type=float, default=1, help="scale durations and repetitions")
+    add("--output", type=Path, default=ROOT / "target/wan", help="output directory")
+    add("--shell", action="store_true", help="start one cluster and open a shell")
     options = parser.parse_args()
     if options.scale < 0.05:
         parser.error("--scale must be at least 0.05")
@@ -61,7 +61,7 @@ def parse_options():
 
 def program(path):
     if not (os.path.isfile(path) and os.access(path, os.X_OK)):
-        raise argparse.ArgumentTypeError(f"{path} is not a program")
+        raise argparse.ArgumentTypeError(f"{path} is not an executable file")
     return os.path.abspath(path)
 
 
@@ -84,7 +84,7 @@ def run_all(trials, output):
         sys.stderr.write(f"{time.monotonic() - began:4.0f} s  {text}\n")
 
     def run(trial):
-        log(f"{trial.name} begins ({trials.index(trial) + 1} of {len(trials)})")
+        log(f"starting {trial.name} ({trials.index(trial) + 1} of {len(trials)})")
         result = trial.run(output)
         figures = [f"{k} = {report.number(v)}" for k, v in result.figures.items()]
         verdict = f"FAILED: {result.failure}" if result.failure else "ok"

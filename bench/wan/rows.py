@@ -24,17 +24,15 @@ class Row:
 
 # The slowest rows come first, so that they start first.
 ROWS = {
-    "sync-300": Row("syncs of 300 ms", liveness, sync_ms=300),
-    "sync-160": Row("syncs of 160 ms", liveness, sync_ms=160),
-    "dns": Row("DNS of 5 s", liveness, dns_s=5),
+    "sync-300": Row("300 ms disk syncs", liveness, sync_ms=300),
+    "sync-160": Row("160 ms disk syncs", liveness, sync_ms=160),
+    "dns": Row("5 s DNS lookups", liveness, dns_s=5),
     "rtt-300": Row("RTT 300 ms", liveness, Link(300)),
     "rtt-80": Row("RTT 80 ms", liveness, Link(80)),
-    "loss": Row(
-        "RTT 80 ± 20 ms, 1 % loss", liveness, Link(80, jitter_ms=10, loss=0.01)
-    ),
-    "holders": Row("RTT 300 ms, a frozen leader", holders, Link(300)),
+    "loss": Row("RTT 80 ± 20 ms, 1% loss", liveness, Link(80, jitter_ms=10, loss=0.01)),
+    "holders": Row("RTT 300 ms, frozen leader", holders, Link(300)),
     "large-put": Row(
-        "uplinks of 5 Mbit/s, RTT 30 ms", large_put, Link(30, mbit_per_s=5), sizes=(3,)
+        "5 Mbit/s uplinks, RTT 30 ms", large_put, Link(30, mbit_per_s=5), sizes=(3,)
     ),
     "latency": Row("RTT 30 ms, 64 clients", latency, Link(30)),
     "killed": Row("loopback", leader_killed),

@@ -29,9 +29,9 @@ async def liveness(members, scale):
     yield "failed puts", failed_puts
     leader, followers = await roles(members)
     leader.signal(signal.SIGKILL)
-    yield "next write, s", await next_write(followers, "after the leader's kill")
+    yield "next write (s)", await next_write(followers, "after the leader's kill")
     leader.start()
-    yield "return, s", await next_write([leader], "at the restarted member")
+    yield "rejoin (s)", await next_write([leader], "at the restarted member")
     if elections or failed_puts:
         raise Failure(f"{elections} elections and {failed_puts} failed puts")
 
@@ -41,8 +41,8 @@ async def large_put(members, scale):
     first_term = await term(members)
     began = time.monotonic()
     await leader.put(b"large", 1_400_000)
-    yield "put of 1.4 MB, s", time.monotonic() - began
-    yield "next write, s", await next_write([leader], "after the large put")
+    yield "1.4 MB put (s)", time.monotonic() - began
+    yield "next write (s)", await next_write([leader], "after the large put")
     failed_puts = await _light_load(members, 10 * scale)
     yield "failed puts", failed_puts
     yield "elections", await term(members) - first_term

@@ -3,7 +3,7 @@
 //! This section can be measured separately, so it names its own build and machine.
 
 use super::{
-    ABSENT, LARGE_STORE_HEADING, gaps, machine, ratio, row, rule, table_of_targets, versions,
+    ABSENT, LARGE_STORE_HEADING, gaps, header, machine, ratio, row, table_of_targets, versions,
 };
 use crate::results::{Results, ScenarioResults};
 use crate::sample::Metric;
@@ -32,7 +32,8 @@ pub(super) fn render(results: &Results) -> String {
         machine(results) + &versions(results),
         table_of_targets(results, targets::LARGE_STORE),
         ratios(results, &stages),
-        "A pair is Quorate / etcd. Written bytes, disk space and memory are those of one member.\n"
+        "Ratios are Quorate's result divided by etcd's. In the tables below, each cell shows \
+         Quorate / etcd, and the disk and memory figures are per member.\n"
             .to_owned(),
         figures(results, &stages),
         figures(results, &periods),
@@ -45,14 +46,13 @@ pub(super) fn render(results: &Results) -> String {
 fn introduction(results: &Results) -> String {
     let size = results.settings.large_store;
     format!(
-        "Clusters of {} hold {} keys with random values of 4 KiB, which clients overwrite for {} \
-         periods of {} s. The sustained figures are those of the last {}. Each later stage takes \
-         {} s.\n\
-         Quorate runs with its default quota and compaction. etcd has no quota, and a client \
-         compacts it so that it keeps the same 1–2 GiB of history.\n\
-         Each server has one trial. Quorate is the `{}` build of commit {}.\n\
-         `make bench ARGS=--large-store` writes only this section, and \
-         [README.md](README.md#a-large-store) has the method.\n",
+        "Each {}-member cluster holds {} keys with random 4 KiB values, which clients overwrite \
+         for {} periods of {} s. The sustained results cover the last {} periods, and each later \
+         stage lasts {} s. Quorate runs with its default quota and compaction. etcd runs without a \
+         quota, and a client compacts it so that it keeps the same 1–2 GiB of history.\n\n\
+         Each system gets one trial. We measured Quorate's `{}` build at commit {}. To rerun only \
+         this section, use `make bench ARGS=--large-store`. The \
+         [README](README.md#a-large-store) describes the methodology.\n",
         results.settings.members,
         size.keys,
         size.periods,
@@ -67,13 +67,13 @@ fn introduction(results: &Results) -> String {
 fn ratios(results: &Results, stages: &[&ScenarioResults]) -> String {
     let heading = [
         "stage",
-        "load",
-        "throughput ÷ etcd",
-        "p99 ÷ etcd",
-        "bytes written ÷ etcd",
+        "workload",
+        "throughput ratio",
+        "p99 ratio",
+        "disk write ratio",
     ];
     let columns = [Metric::Throughput, Metric::P99, Metric::Written];
-    let mut table = row(&heading) + &rule(heading.len());
+    let mut table = header(&heading);
     for stage in stages {
         let mut cells = vec![stage.name.clone(), stage.about.to_owned()];
         cells.extend(columns.map(|metric| ratio(results, &stage.name, "etcd", metric)));
@@ -86,7 +86,7 @@ fn figures(results: &Results, stages: &[&ScenarioResults]) -> String {
     let mut heading = vec!["stage"];
     heading.extend(FIGURES.map(Metric::heading));
     heading.push("p99 ratio");
-    let mut table = row(&heading) + &rule(heading.len());
+    let mut table = header(&heading);
     for stage in stages {
         let mut cells = vec![stage.name.clone()];
         cells.extend(FIGURES.map(|metric| pair(results, &stage.name, metric)));

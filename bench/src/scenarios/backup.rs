@@ -62,7 +62,7 @@ pub(super) async fn run(server: &mut Server, plan: &Plan) -> Result<Sample, Fail
     sample.set(Metric::ExportMemory, export.peak_kib - idle_kib);
     sample.set(Metric::ImportMemory, import.peak_kib - idle_kib);
     sample.note = Some(format!(
-        "{} keys; backup {backup_time:.1?}, export {:.1?}, import {:.1?}",
+        "with {} keys, the backup took {backup_time:.1?}, the export {:.1?}, and the import {:.1?}",
         plan.bulk_keys, export.time, import.time
     ));
     Ok(sample)
@@ -81,7 +81,7 @@ pub(super) async fn migrate(etcd: &Server, plan: &Plan) -> Result<Sample, Failur
     sample.set(Metric::MigrationPause, migration.time.as_secs_f64());
     sample.set(Metric::ImportMemory, migration.peak_kib);
     sample.note = Some(format!(
-        "{} keys; the whole memory of the command",
+        "{} keys; memory is the total for the migrate command",
         plan.bulk_keys
     ));
     Ok(sample)

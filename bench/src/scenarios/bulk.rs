@@ -73,7 +73,7 @@ async fn check(server: &Server, keys: &KeySpace) -> Result<(), Failure> {
             .is_none_or(|pair| pair.value != keys.value(number))
         {
             return Err(Failure::broken(format!(
-                "key {number} was acknowledged and is lost after the restart"
+                "key {number} was acknowledged but is missing after the restart"
             )));
         }
     }

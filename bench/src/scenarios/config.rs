@@ -54,7 +54,7 @@ pub(super) async fn fan_out(server: &Server, plan: &Plan) -> Result<Sample, Fail
     let routes = vec![Route::Own(endpoint); plan.subscribers];
     publisher.add_subscribers(routes, CONNECTING_MAX).await?;
     let (mut sample, _) = measure(&mut publisher, plan, empty, || server.usage_of(0)).await?;
-    sample.note = Some("an HTTP/1.1 connection for each follower".to_owned());
+    sample.note = Some("one HTTP/1.1 connection per subscriber".to_owned());
     Ok(sample)
 }
 
@@ -73,7 +73,7 @@ pub(super) async fn large(server: &Server, plan: &Plan) -> Result<Sample, Failur
     let connecting = begun.elapsed();
     let (mut sample, _) = measure(&mut publisher, plan, empty, || server.usage_of(0)).await?;
     sample.note = Some(format!(
-        "all connected at once, and had the configuration after {connecting:.1?}"
+        "every subscriber had received the config {connecting:.1?} after they began connecting"
     ));
     Ok(sample)
 }
@@ -108,7 +108,7 @@ pub(super) async fn fleet(server: &mut Server, plan: &Plan) -> Result<Sample, Fa
     repeat(&mut publisher, &releases).await?;
     let without_subscribers = server.usage_of(leader)?.cpu.saturating_sub(before);
     if server.leader().await? != leader {
-        return Err(Failure::broken("the leader has changed"));
+        return Err(Failure::broken("the leader changed during the trial"));
     }
 
     sample.set(
@@ -116,8 +116,8 @@ pub(super) async fn fleet(server: &mut Server, plan: &Plan) -> Result<Sample, Fa
         with_subscribers.div_duration_f64(without_subscribers),
     );
     sample.note = Some(format!(
-        "{REPLICAS} replicas, {connections} HTTP/2 connections; the leader's CPU for a release, \
-         with heartbeats: {:.1?}, and {:.1?} without followers",
+        "{REPLICAS} replicas and {connections} HTTP/2 connections; including heartbeats, the \
+         leader used {:.1?} of CPU per release, compared with {:.1?} without subscribers",
         with_subscribers / releases.count,
         without_subscribers / releases.count,
     ));
@@ -128,13 +128,16 @@ pub(super) async fn fleet(server: &mut Server, plan: &Plan) -> Result<Sample, Fa
 /// connections.
 fn check(server: &Server, connections: usize) -> Result<(), Failure> {
     if server.kind() != ServerKind::Quorate {
-        return Err(Failure::NotOffered("there is no configuration".to_owned()));
+        return Err(Failure::NotOffered(
+            "this server doesn't have the config API".to_owned(),
+        ));
     }
     let needed = connections + OTHER_FILES;
     let possible = process::open_files_max();
     if possible < needed as u64 {
         return Err(Failure::broken(format!(
-            "the followers need {needed} open files, and {possible} are allowed: ulimit -n {needed}"
+            "the subscribers need {needed} open files, but the limit is {possible}; raise it with \
+             `ulimit -n {needed}`"
         )));
     }
     Ok(())

@@ -49,7 +49,7 @@ pub(super) async fn run(server: &Server, plan: &Plan, clients: usize) -> Result<
     let rollout: Value = parse(&rollout)?;
     if rollout["state"] != "running" || rollout["selected"] != clients {
         return Err(Failure::broken(format!(
-            "the rollout lacks clients: {rollout}"
+            "some clients are missing from the rollout: {rollout}"
         )));
     }
     Ok(load.plain_sample())

@@ -23,7 +23,7 @@ pub(super) async fn run(server: &Server, plan: &Plan, items: usize) -> Result<Sa
     let body = release(items).to_string();
     let response = rest.call(Method::POST, RELEASES, None, body.into()).await?;
     if response.0 != StatusCode::CREATED {
-        return Err(unexpected("POST of a release", &response));
+        return Err(unexpected("failed to publish a release", &response));
     }
     let mut clients = Vec::new();
     for endpoint in server.endpoints().iter().cycle().take(CLIENTS) {
@@ -61,7 +61,7 @@ impl Operation for Client {
             .call(Method::POST, FLAG, None, CONTEXT.into())
             .await?;
         if !parse::<Evaluation>(&response.1)?.value {
-            return Err(unexpected("evaluation of a flag", &response));
+            return Err(unexpected("failed to evaluate the flag", &response));
         }
         Ok(())
     }

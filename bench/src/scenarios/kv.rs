@@ -56,7 +56,7 @@ pub(super) async fn one_client(
     let connections = Connections::open(&[server.endpoint_of(member)], 1).await?;
     let sample = run_over(&connections, server, plan, 1, shape).await?;
     if server.leader().await? != leader {
-        return Err(Failure::broken("the leader changed"));
+        return Err(Failure::broken("the leader changed during the trial"));
     }
     Ok(sample)
 }
@@ -211,7 +211,7 @@ impl Client {
             Ok(())
         } else {
             Err(Failure::broken(format!(
-                "{found} keys instead of {expected}"
+                "expected {expected} keys, but got {found}"
             )))
         }
     }
@@ -245,7 +245,7 @@ impl Operation for RestClient {
             .call(Method::GET, &path, None, Bytes::new())
             .await?;
         if response != (StatusCode::OK, self.keys.value(number)) {
-            return Err(unexpected("GET of a key", &response));
+            return Err(unexpected("failed to read a key", &response));
         }
         Ok(())
     }

@@ -103,7 +103,7 @@ pub(crate) async fn run(
         history,
     };
     let filled = trial.fill().await?;
-    report("fill", "the first put of each key", Ok(filled));
+    report("fill", "256 clients write each key once", Ok(filled));
 
     let mut periods = Vec::new();
     let mut samples = Vec::new();
@@ -117,17 +117,17 @@ pub(crate) async fn run(
     let about = "The minute of overwrites with the highest p99";
     report(WORST_PERIOD, about, worst(samples));
     let sustained = periods.split_off((size.periods - size.sustained_periods()).into());
-    let about = "sustained overwrites of 4 KiB, 64 clients";
+    let about = "64 clients overwrite 4 KiB values (sustained)";
     report(SUSTAINED, about, summary(sustained));
 
     let gets = trial.read(Shape::GET, CLIENTS).await;
-    report("get", "linearizable gets of random keys, 64 clients", gets);
+    report("get", "64 clients send linearizable gets", gets);
     let ranges = trial.read(Shape::Range, RANGE_CLIENTS).await;
-    report("range", "ranges of 100 keys, 16 clients", ranges);
+    report("range", "16 clients read 100-key ranges", ranges);
     let larger = trial
         .overwrite(LARGER_VALUE_BYTES, LARGER_VALUE_CLIENTS, size.stage_s)
         .await;
-    let about = "overwrites of 64 KiB, 8 clients";
+    let about = "8 clients overwrite keys with 64 KiB values";
     report(LARGER_VALUES, about, larger.map(|puts| puts.sample()));
     Ok(())
 }
@@ -308,7 +308,7 @@ impl Operation for Writer {
             ..PutRequest::default()
         };
         let header = self.kv.put(request).await?.into_inner().header;
-        let header = header.ok_or_else(|| Failure::broken("a response has no header"))?;
+        let header = header.ok_or_else(|| Failure::broken("the put response has no header"))?;
         let due = self
             .history
             .as_ref()

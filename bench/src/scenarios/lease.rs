@@ -59,7 +59,7 @@ impl Operation for Granter {
             .await?
             .into_inner();
         if response.id == 0 {
-            Err(Failure::broken("a granted lease has no id"))
+            Err(Failure::broken("the server granted a lease without an ID"))
         } else {
             Ok(())
         }
@@ -117,9 +117,9 @@ impl Keeper {
         match response {
             Some(response) if response.id == self.id && response.ttl > 0 => Ok(()),
             Some(response) => Err(Failure::broken(format!(
-                "the lease is not kept alive: {response:?}"
+                "failed to renew the lease: {response:?}"
             ))),
-            None => Err(Failure::broken("the keep-alive stream ended")),
+            None => Err(Failure::broken("the keepalive stream closed unexpectedly")),
         }
     }
 }
@@ -130,7 +130,7 @@ impl Operation for Keeper {
         self.requests
             .send(request)
             .await
-            .map_err(|_| Failure::broken("the keep-alive stream ended"))?;
+            .map_err(|_| Failure::broken("the keepalive stream closed unexpectedly"))?;
         self.receive().await
     }
 }

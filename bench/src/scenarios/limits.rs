@@ -55,11 +55,9 @@ impl LimitedLoad {
     /// Returns a one-line description.
     pub(super) fn about(self) -> &'static str {
         match self {
-            Self::Put => "puts with a rate that is not reached and the audit log, against neither",
-            Self::Lock => {
-                "locks with a rate that is not reached and the audit log, against neither"
-            }
-            Self::Flood => "a tenant holds locks, and sends ten times its rate to all members",
+            Self::Put => "Puts with and without audit logging and a generous rate limit",
+            Self::Lock => "Locks with and without audit logging and a generous rate limit",
+            Self::Flood => "A tenant holds locks while sending ten times its rate limit",
         }
     }
 
@@ -131,7 +129,8 @@ async fn flood(server: &Server, plan: &Plan) -> Result<Sample, Failure> {
     let error = (per_second / f64::from(granted) - 1.0).abs();
     sample.set(Metric::RateError, error * 100.0);
     sample.note = Some(format!(
-        "{per_second:.0} writes a second where all members grant {granted}; no lock was lost"
+        "{per_second:.0} writes per second were accepted with a cluster-wide limit of {granted}, \
+         and no locks were lost"
     ));
     Ok(sample)
 }
@@ -240,7 +239,7 @@ impl Holder {
         send(rest, Method::POST, &keepalive, None).await?;
         let state = send(rest, Method::GET, &format!("/v1/locks/{id}"), None).await?;
         if parse::<Value>(&state)?["holder"].is_null() {
-            return Err(Failure::broken("the tenant has lost a lock"));
+            return Err(Failure::broken("the tenant lost a lock"));
         }
         Ok(())
     }

@@ -133,7 +133,9 @@ impl HandOff {
                 self.latencies.record(since.elapsed());
                 Ok(())
             }
-            State::Held => Err(Failure::broken("two contenders hold the lock at once")),
+            State::Held => Err(Failure::broken(
+                "two clients held the lock at the same time",
+            )),
         }
     }
 
@@ -202,8 +204,8 @@ impl Api {
 
     fn note(self) -> String {
         match self {
-            Self::Grpc => "over the v3lock RPC".to_owned(),
-            Self::Rest => "over REST, an HTTP/1.1 connection per client".to_owned(),
+            Self::Grpc => "uses the v3lock gRPC API".to_owned(),
+            Self::Rest => "uses REST, with one HTTP/1.1 connection per client".to_owned(),
         }
     }
 }
@@ -293,7 +295,7 @@ impl LockHandle {
                 "POST {SESSIONS}: {}",
                 response.0
             ))),
-            _ => Err(unexpected("POST of a session", &response)),
+            _ => Err(unexpected("failed to create a session", &response)),
         }
     }
 
@@ -320,7 +322,7 @@ impl LockHandle {
                         }
                         // We're still in the queue, and the next request will keep our position.
                         StatusCode::ACCEPTED => {}
-                        _ => return Err(unexpected("PUT of a claim", &response)),
+                        _ => return Err(unexpected("failed to acquire the lock", &response)),
                     }
                 }
             }
@@ -345,11 +347,11 @@ impl LockHandle {
                 if response.0.is_success() {
                     Ok(())
                 } else {
-                    Err(unexpected("DELETE of a claim", &response))
+                    Err(unexpected("failed to release the lock", &response))
                 }
             }
             (Self::Grpc { .. }, Held::Claim { .. }) | (Self::Rest { .. }, Held::Key(_)) => Err(
-                Failure::broken("a lock must be released over the API that it was taken over"),
+                Failure::broken("a lock must be released through the API that acquired it"),
             ),
         }
     }

@@ -81,7 +81,7 @@ pub(super) async fn killed(server: &Server, plan: &Plan) -> Result<Sample, Failu
     sample.set(Metric::P50, times.micros_at(0.5));
     sample.set(Metric::P99, times.micros_at(0.99));
     sample.note = Some(format!(
-        "{} hand-offs; TTL {} s",
+        "{} handoffs with a TTL of {} s",
         plan.outages,
         TTL.as_secs()
     ));
@@ -105,11 +105,10 @@ async fn start_holder(
     let output = child
         .stdout
         .as_mut()
-        .ok_or_else(|| Failure::broken("the holder has no output"))?;
-    output
-        .read_u8()
-        .await
-        .map_err(|error| Failure::broken(format!("the holder does not get the lock: {error}")))?;
+        .ok_or_else(|| Failure::broken("failed to capture the lock holder's output"))?;
+    output.read_u8().await.map_err(|error| {
+        Failure::broken(format!("the holder failed to acquire the lock: {error}"))
+    })?;
     Ok(child)
 }
 
@@ -160,9 +159,9 @@ impl Lock {
                 redis.lock(NAME, TTL).await?;
                 Ok(Self::Redis(redis))
             }
-            ServerKind::Baseline(..) => {
-                Err(Failure::NotOffered("the baseline has no locks".to_owned()))
-            }
+            ServerKind::Baseline(..) => Err(Failure::NotOffered(
+                "the baseline doesn't support locks".to_owned(),
+            )),
         }
     }
 
@@ -171,7 +170,7 @@ impl Lock {
         match self {
             Self::Quorate(_, held) => {
                 held.lost().await;
-                Failure::broken("the lock is lost")
+                Failure::broken("the holder lost its lock")
             }
             Self::Etcd(session) => session.lost().await.into(),
             Self::Redis(redis) => redis.keep(NAME, TTL).await,

@@ -81,7 +81,8 @@ pub(super) async fn waiters(server: &Server, plan: &Plan) -> Result<Sample, Fail
     sample.set(Metric::PeakRss, after.peak_rss_kib as f64);
     let [p50, p99] = [0.5, 0.99].map(|quantile| short.micros_at(quantile) / 1_000.0);
     sample.note = Some(format!(
-        "{count} wait; in a wait queue of {HAND_OFFS} a hand-off takes {p50:.3} ms, p99 {p99:.3}"
+        "{count} waiters; with only {HAND_OFFS}, the handoff p50 is {p50:.3} ms and the p99 is \
+         {p99:.3} ms"
     ));
     Ok(sample)
 }
@@ -127,7 +128,7 @@ pub(super) async fn sessions(server: &Server, plan: &Plan) -> Result<Sample, Fai
             .await?;
         if response.0 != StatusCode::OK {
             return Err(unexpected(
-                "GET of a session that is on a stream",
+                "failed to look up a session that has an open stream",
                 &response,
             ));
         }
@@ -139,7 +140,7 @@ pub(super) async fn sessions(server: &Server, plan: &Plan) -> Result<Sample, Fai
     );
     sample.set(Metric::PeakRss, after.peak_rss_kib as f64);
     sample.note = Some(format!(
-        "{count} sessions; at rest they take {:.1} % of a core",
+        "{count} idle sessions use {:.1}% of a core",
         at_rest * 100.0
     ));
     Ok(sample)
@@ -152,7 +153,7 @@ fn growth(before_kib: u64, after_kib: u64, count: usize) -> f64 {
 async fn open(server: &Server, connections: usize) -> Result<Vec<RestStreams>, Failure> {
     if server.kind() != ServerKind::Quorate {
         return Err(Failure::NotOffered(
-            "there is no REST API of sessions and locks".to_owned(),
+            "this server has no REST API for sessions and locks".to_owned(),
         ));
     }
     let mut all = Vec::new();
@@ -190,7 +191,7 @@ async fn bind(rest: &RestStreams) -> Result<(String, Response<Incoming>), Failur
         )
         .await?;
     if response.0 != StatusCode::CREATED {
-        return Err(unexpected("POST of a session", &response));
+        return Err(unexpected("failed to create a session", &response));
     }
     let Session { id } = parse(&response.1)?;
     let stream = rest
@@ -202,7 +203,7 @@ async fn bind(rest: &RestStreams) -> Result<(String, Response<Incoming>), Failur
         .await?;
     if stream.status() != StatusCode::OK {
         return Err(Failure::broken(format!(
-            "GET of the stream of a session: {}",
+            "failed to open a session's event stream: {}",
             stream.status()
         )));
     }
@@ -234,7 +235,7 @@ async fn enqueue_all(
                     )
                     .await?;
                 if !matches!(response.0, StatusCode::CREATED | StatusCode::ACCEPTED) {
-                    return Err(unexpected("POST of a claim", &response));
+                    return Err(unexpected("failed to create a claim", &response));
                 }
                 claims.lock().push(parse::<QueuedClaim>(&response.1)?);
             }
@@ -272,10 +273,13 @@ async fn hand_offs(
         let released = released?;
         let granted = granted?;
         if !released.0.is_success() {
-            return Err(unexpected("DELETE of a claim", &released));
+            return Err(unexpected("failed to release a claim", &released));
         }
         if granted.0 != StatusCode::OK || !granted.1.windows(HELD.len()).any(|part| part == HELD) {
-            return Err(unexpected("GET of a claim whose turn it is", &granted));
+            return Err(unexpected(
+                "the next claim in the queue didn't acquire the lock",
+                &granted,
+            ));
         }
     }
     Ok(latencies)

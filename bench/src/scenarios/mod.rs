@@ -201,91 +201,89 @@ impl Scenario {
     /// Returns a one-line description.
     pub(crate) fn about(self) -> &'static str {
         match self {
-            Self::Idle => "no requests: memory",
-            Self::Put { .. } => "single puts of 256 B to random keys, by this number of clients",
+            Self::Idle => "Memory usage of an idle server",
+            Self::Put { .. } => "Concurrent clients put 256-byte values to random keys",
             Self::Get {
                 consistency: Consistency::Linearizable,
                 ..
-            } => "linearizable gets of random keys, by this number of clients",
+            } => "Concurrent clients read random keys with linearizable gets",
             Self::Get {
                 consistency: Consistency::Serializable,
                 ..
-            } => "serializable gets of random keys, by this number of clients",
-            Self::PutAt(_) => "puts of one client at one member",
-            Self::GetAt(_) => "linearizable gets of one client at one member",
-            Self::PutAtRate => "puts at a fixed rate (open loop)",
-            Self::GetAtRate => "linearizable gets at a fixed rate (open loop)",
-            Self::GetOverGrpc => "linearizable gets over gRPC, a connection per client",
-            Self::GetOverRest => "linearizable gets over REST, an HTTP/1.1 connection per client",
-            Self::Range => "linearizable ranges of 100 keys, 64 clients",
-            Self::Mixed => "80 % linearizable gets, 20 % puts, 64 clients",
-            Self::CompareAndSet => "compare mod_revision and put, a key per client, 64 clients",
-            Self::LeaseGrant => "lease grants, 64 clients",
-            Self::LeaseKeepAlive => "keep-alives, a lease and a stream per client, 64 clients",
+            } => "Concurrent clients read random keys with serializable gets",
+            Self::PutAt(_) => "One client sends puts to one member",
+            Self::GetAt(_) => "One client sends linearizable gets to one member",
+            Self::PutAtRate => "Puts arrive at a fixed rate (open loop)",
+            Self::GetAtRate => "Linearizable gets arrive at a fixed rate (open loop)",
+            Self::GetOverGrpc => "Linearizable gets over gRPC, with one connection per client",
+            Self::GetOverRest => "Linearizable gets over REST, with one connection per client",
+            Self::Range => "64 clients send linearizable reads of 100-key ranges",
+            Self::Mixed => "64 clients send 80% linearizable gets and 20% puts",
+            Self::CompareAndSet => "64 clients each update their own key with compare-and-swap",
+            Self::LeaseGrant => "64 clients create leases",
+            Self::LeaseKeepAlive => "64 clients each renew their own lease on their own stream",
             Self::OwnLock(LockApi::Native) => {
-                "lock and unlock, a lock per client, 64 clients; etcd over v3lock, Quorate over \
-                 REST"
+                "64 clients each acquire and release their own lock, using the native API"
             }
             Self::OwnLock(LockApi::Grpc) => {
-                "lock and unlock, a lock per client, 64 clients, over the v3lock RPC"
+                "64 clients each acquire and release their own lock, using v3lock"
             }
             Self::HotLock(LockApi::Native) => {
-                "one lock, 16 contenders; etcd over v3lock, Quorate over REST"
+                "16 clients compete for one lock, using the native API"
             }
-            Self::HotLock(LockApi::Grpc) => "one lock, 16 contenders, over the v3lock RPC",
-            Self::HotLockNewLease => "one lock, 16 contenders: grant a lease, lock, unlock, revoke",
-            Self::WatchFanOut => "1,000 watchers of one key",
-            Self::WatcherMemory => "10,000 watchers of a key each",
-            Self::Auth => {
-                "80 % gets, 20 % puts, 64 clients, by a user with a role, against the same without \
-                 users"
-            }
+            Self::HotLock(LockApi::Grpc) => "16 clients compete for one lock, using v3lock",
+            Self::HotLockNewLease => "16 clients compete for one lock, with a new lease each time",
+            Self::WatchFanOut => "1,000 watchers on the same key",
+            Self::WatcherMemory => "10,000 watchers, each on its own key",
+            Self::Auth => "64 clients send 80% gets and 20% puts, with and without authentication",
             Self::User(load) => load.about(),
             Self::Limits(load) => load.about(),
             Self::Overload => {
-                "puts of 2,560 clients against those of 256, while leases are kept alive"
+                "Puts from 2,560 clients compared with 256, while leases are being renewed"
             }
             Self::Waiters => {
-                "100,000 sessions in the queue of one lock: memory, and what a hand-off takes"
+                "Memory usage and handoff time with 100,000 sessions waiting for one lock"
             }
-            Self::Sessions => {
-                "50,000 sessions on streams: memory, and that their keepalives keep them"
-            }
-            Self::ConfigFanOut => "10,000 clients follow a configuration over server-sent events",
-            Self::ConfigFleet => "100,000 clients follow a configuration at two read replicas",
+            Self::Sessions => "Memory usage while 50,000 sessions are kept alive over streams",
+            Self::ConfigFanOut => "10,000 clients subscribe to a config over server-sent events",
+            Self::ConfigFleet => "100,000 clients subscribe to a config on two read replicas",
             Self::ConfigLarge => {
-                "1,000 clients connect at once, and follow a configuration of 1 MiB"
+                "1,000 clients connect simultaneously and subscribe to a 1 MiB config"
             }
-            Self::ConfigReports { .. } => "reports to a rollout with this number of clients",
-            Self::Flag { .. } => "evaluations of one flag among this number of items, 16 clients",
-            Self::Bulk => "many keys of 256 B: load, memory, restart",
-            Self::PutDuringHash => "puts of 64 clients while all members hash many keys",
-            Self::Backup => "puts during backups of many keys; memory of backup, export and import",
-            Self::Migration => "migration of many keys from etcd to Quorate: the pause of writes",
+            Self::ConfigReports { .. } => "Clients report their status during a rollout",
+            Self::Flag { .. } => "16 clients evaluate one flag in a config with this many items",
+            Self::Bulk => "Load time, memory usage, and restart time with many keys",
+            Self::PutDuringHash => "64 clients send puts while every member hashes many keys",
+            Self::Backup => {
+                "Puts during backups, and the memory needed to back up, export, and import"
+            }
+            Self::Migration => "How long writes pause while many keys are migrated from etcd",
             Self::HolderKilled => {
-                "kill -9 of a process that holds a lock until the next client holds it"
+                "Time from killing a lock holder until the next client acquires the lock"
             }
             Self::LeaderEnds(Outage::Killed, RequestKind::Put) => {
-                "kill -9 of the leader until the next write"
+                "Time from killing the leader until the next successful write"
             }
             Self::LeaderEnds(Outage::Killed, RequestKind::Lock) => {
-                "kill -9 of the leader until the next lock is granted"
+                "Time from killing the leader until the next lock is acquired"
             }
-            Self::LeaderEnds(Outage::Frozen, _) => "SIGSTOP of the leader until the next write",
+            Self::LeaderEnds(Outage::Frozen, _) => {
+                "Time from freezing the leader until the next successful write"
+            }
             Self::LeaderEnds(Outage::Stopped, RequestKind::Put) => {
-                "SIGTERM of the leader: the longest time without a write"
+                "Longest gap between writes while the leader shuts down gracefully"
             }
             Self::LeaderEnds(Outage::Stopped, RequestKind::Lock) => {
-                "SIGTERM of the leader: the longest time without a granted lock"
+                "Longest gap between lock acquisitions while the leader shuts down gracefully"
             }
             Self::FailedPutsKilled => {
-                "failed puts at surviving members per kill -9 of the leader, 16 writers"
+                "16 clients write to the followers while the leader is repeatedly killed"
             }
             Self::FailedPutsFrozen => {
-                "failed puts at surviving members per SIGSTOP of the leader, 16 writers"
+                "16 clients write to the followers while the leader is repeatedly frozen"
             }
             Self::MemberJoins => {
-                "a member joins a cluster with many keys: the longest time without a write"
+                "Longest gap between writes while a member joins a cluster with many keys"
             }
         }
     }

@@ -102,7 +102,7 @@ pub(super) async fn leader(
     sample.set(Metric::P50, gaps.micros_at(0.5));
     sample.set(Metric::P99, gaps.micros_at(0.99));
     sample.note = Some(format!(
-        "times without a response, of {} outages",
+        "p50 and p99 show the downtime across {} outages per round",
         plan.outages
     ));
     Ok(sample)
@@ -140,8 +140,8 @@ pub(super) async fn join(server: &mut Server, plan: &Plan) -> Result<Sample, Fai
     let at = at.duration_since(begun).as_secs_f64();
     let before = gap_before.as_secs_f64() * 1e3;
     sample.note = Some(format!(
-        "{} keys; memory of all members together; gap after {at:.2} s; {before:.0} ms at most in \
-         the {} s before",
+        "{} keys; memory is the total for all members; the longest gap came {at:.2} s into the \
+         join, and was {before:.0} ms in the {} s before the join",
         keys.count(),
         BEFORE_JOINING.as_secs()
     ));

@@ -81,7 +81,9 @@ impl Operation for Client {
         self.iteration = self.iteration.wrapping_add(1);
         let response = self.kv.txn(self.request()).await?.into_inner();
         if !response.succeeded {
-            return Err(Failure::broken("a key changed that nobody else writes"));
+            return Err(Failure::broken(
+                "the comparison failed even though no other client writes this key",
+            ));
         }
         self.revision = response.header.unwrap_or_default().revision;
         Ok(())

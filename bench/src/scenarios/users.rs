@@ -61,12 +61,14 @@ impl UserLoad {
     /// Returns a one-line description.
     pub(super) fn about(self) -> &'static str {
         match self {
-            Self::IgnoreValue => "a user's puts with ignore_value, against root's",
-            Self::Deletes => "a user's puts with 4 deletes of empty prefixes, against root's",
-            Self::Post => "a user's POSTs with 65,536 stored responses, against root's",
-            Self::Get => "a user's gets, against those without authentication",
-            Self::Watch => "a user's watch events, against those without authentication",
-            Self::LockGet => "a user's GETs of a lock, against those without authentication",
+            Self::IgnoreValue => "Puts with ignore_value, as a regular user and as root",
+            Self::Deletes => {
+                "Puts that also delete four empty prefixes, as a regular user and as root"
+            }
+            Self::Post => "POSTs with 65,536 stored responses, as a regular user and as root",
+            Self::Get => "Gets, with and without authentication",
+            Self::Watch => "Watch events, with and without authentication",
+            Self::LockGet => "Lock lookups, with and without authentication",
         }
     }
 }
@@ -133,7 +135,7 @@ fn summary([open, root, mut user]: [Sample; 3]) -> Sample {
     user.set(Metric::ThroughputOfRoot, speed(&user) / speed(&root));
     user.set(Metric::CpuOfNoAuth, cpu(&user) / cpu(&open));
     user.note = Some(format!(
-        "no authentication: {}; root: {}",
+        "without authentication: {}; as root: {}",
         both(&open),
         both(&root)
     ));

@@ -164,10 +164,10 @@ async fn open_stream(
         let response = responses
             .message()
             .await?
-            .ok_or_else(|| Failure::broken("a watch stream ended"))?;
+            .ok_or_else(|| Failure::broken("a watch stream closed unexpectedly"))?;
         if response.canceled {
             return Err(Failure::broken(format!(
-                "a watcher was cancelled: {}",
+                "the server canceled a watcher: {}",
                 response.cancel_reason
             )));
         }
@@ -255,9 +255,9 @@ impl Operation for Writer {
                 permits.forget();
                 Ok(())
             }
-            Ok(Err(_)) => Err(Failure::broken("a watch stream ended")),
+            Ok(Err(_)) => Err(Failure::broken("a watch stream closed unexpectedly")),
             Err(_) => Err(Failure::broken(format!(
-                "an event is missing after {DELIVERY_LIMIT:?}"
+                "an event wasn't delivered within {DELIVERY_LIMIT:?}"
             ))),
         }
     }

@@ -35,7 +35,7 @@ impl Server {
         };
         self.members[member]
             .spawn(command.args(flags).args(&self.flags))
-            .map_err(|error| Failure::broken(format!("{} cannot be run: {error}", self.kind)))
+            .map_err(|error| Failure::broken(format!("could not start {}: {error}", self.kind)))
     }
 
     /// Builds the command for a cluster member. etcd and Quorate take the same flags.

@@ -106,7 +106,7 @@ impl Server {
             }
             tokio::time::sleep(JOIN_BACKOFF).await;
         }
-        Err(self.failed("has a new member that does not catch up"))
+        Err(self.failed("didn't bring the new member up to date in time"))
     }
 
     /// Adds a read replica, waits until it serves a read, and returns its index.

@@ -113,7 +113,7 @@ impl Publisher {
             .call(Method::POST, RELEASES, None, release.into())
             .await?;
         if response.0 != StatusCode::CREATED {
-            return Err(unexpected("POST of a release", &response));
+            return Err(unexpected("failed to publish a release", &response));
         }
         self.delivered(self.subscribers.len(), DELIVERY_TIMEOUT)
             .await
@@ -133,7 +133,7 @@ impl Publisher {
         let Ok(Ok(permits)) = permits else {
             let missing = count - received.available_permits();
             return Err(Failure::broken(format!(
-                "{missing} followers have received nothing for {limit:?}"
+                "{missing} subscribers received nothing for {limit:?}"
             )));
         };
         permits.forget();

@@ -87,7 +87,9 @@ impl Subscriber {
             self.unread.advance(searched);
             if !self.read().await? {
                 let last = String::from_utf8_lossy(&self.unread);
-                return Err(Failure::broken(format!("a stream of events ended: {last}")));
+                return Err(Failure::broken(format!(
+                    "an event stream closed unexpectedly: {last}"
+                )));
             }
         }
     }

@@ -80,14 +80,15 @@ pub(in crate::scenarios) async fn run(
     let mut sample = Sample::default();
     sample.set(Metric::FailedPuts, f64::from(failed) / outages as f64);
     let mut note = format!(
-        "{failed} failed and {} acknowledged in {outages} outages; at most {} failed in one outage",
+        "{failed} puts failed and {} succeeded across {outages} outages, with at most {} failures \
+         in a single outage",
         total.acknowledged.len(),
         failures.iter().max().unwrap_or(&0),
     );
     if attempts > outages {
         let _ = write!(
             note,
-            "; {} unplanned leader changes not counted",
+            "; this excludes {} unplanned leader changes",
             attempts - outages
         );
     }
