@@ -21,6 +21,7 @@ mod sample;
 mod scenarios;
 mod scripts;
 mod servers;
+mod slow_disk;
 mod streams;
 mod targets;
 mod users;
@@ -35,7 +36,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::keys::KeySpace;
 use crate::load::Window;
-use crate::report::Scope;
+use crate::report::{Scope, Section};
 use crate::results::Settings;
 use crate::runner::{Build, Run};
 use crate::scenarios::{Plan, Scenario, large_store};
@@ -74,17 +75,22 @@ enum Task {
     /// Acquire a lock and hold it until this process is killed.
     #[command(hide = true)]
     Hold(scenarios::HolderArguments),
+    /// Mount an emulated disk on a directory until stdin closes.
+    #[command(hide = true)]
+    EmulateDisk { dir: PathBuf },
 }
 
 #[derive(Debug, clap::Args)]
 struct RunArguments {
     /// Run the scenarios whose entire name matches this regular expression, such as `put-.*|cas`.
-    /// Can be repeated [default: the full report, including the Curator comparison, charts, and the
-    /// large-store test]
-    #[arg(long = "scenario", value_name = "REGEX")]
+    /// Can be repeated [default: the full report]
+    #[arg(long = "scenario", value_name = "REGEX", group = "scope")]
     scenarios: Vec<String>,
+    /// Run only the slow-disk scenarios, leaving the rest of the report unchanged. Requires root
+    #[arg(long, group = "scope")]
+    slow_disk: bool,
     /// Run only the large-store test, leaving the rest of the report unchanged
-    #[arg(long, conflicts_with = "scenarios")]
+    #[arg(long, group = "scope")]
     large_store: bool,
     /// How long to overwrite keys in the large-store test, in minutes. Sustained performance is
     /// measured over the second half
@@ -156,6 +162,10 @@ fn main() -> anyhow::Result<()> {
         None => run(&arguments.run),
         Some(Task::Baseline(options)) => baseline_server::run(options),
         Some(Task::Hold(arguments)) => scenarios::hold(arguments),
+        Some(Task::EmulateDisk { dir }) => {
+            slow_disk::emulate(dir);
+            Ok(())
+        }
         Some(Task::List) => {
             for scenario in Scenario::ALL {
                 println!("{:<20} {}", scenario.to_string(), scenario.about());
@@ -207,14 +217,15 @@ impl RunArguments {
         let scope = self.scope();
         let mut scenarios = match scope {
             Scope::Whole => chosen_scenarios(report::SCENARIOS)?,
-            Scope::LargeStore => Vec::new(),
+            Scope::Only(_) => Vec::new(),
             Scope::Chosen => chosen_scenarios(&self.scenarios)?,
         };
         if self.quick && scope == Scope::Whole {
             // Even a single outage can mean waiting out the server's 7 s request timeout.
             scenarios.retain(|scenario| !scenario.counts_failed_puts());
         }
-        if self.members < CLUSTER_MEMBERS && !self.large_store {
+        let is_one_section = matches!(scope, Scope::Only(_));
+        if self.members < CLUSTER_MEMBERS && !is_one_section {
             scenarios.retain(|scenario| !scenario.needs_cluster());
             anyhow::ensure!(
                 !scenarios.is_empty(),
@@ -222,7 +233,7 @@ impl RunArguments {
             );
         }
         let mut servers = chosen_servers(&self.servers)?;
-        if self.large_store {
+        if is_one_section {
             servers.retain(|server| server.has_members());
             anyhow::ensure!(
                 !servers.is_empty(),
@@ -246,8 +257,10 @@ impl RunArguments {
     }
 
     fn scope(&self) -> Scope {
-        if self.large_store {
-            Scope::LargeStore
+        if self.slow_disk {
+            Scope::Only(Section::SlowDisk)
+        } else if self.large_store {
+            Scope::Only(Section::LargeStore)
         } else if self.scenarios.is_empty() {
             Scope::Whole
         } else {
@@ -289,8 +302,8 @@ impl RunArguments {
         let has_several_builds = self.quorate.len() > 1;
         // We only overwrite the recorded report if this is the same kind of run that produced it.
         let dir = match self.scope() {
-            Scope::Whole | Scope::LargeStore if !self.quick && !has_several_builds => "bench",
-            Scope::Whole | Scope::LargeStore | Scope::Chosen => "target/bench",
+            Scope::Whole | Scope::Only(_) if !self.quick && !has_several_builds => "bench",
+            Scope::Whole | Scope::Only(_) | Scope::Chosen => "target/bench",
         };
         let out = self.out.clone().unwrap_or_else(|| in_workspace(dir));
         if has_several_builds {

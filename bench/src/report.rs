@@ -3,10 +3,12 @@
 //! Every number is the median across rounds, followed by its range. Unsupported and failed
 //! scenarios are listed along with the reason.
 //!
-//! The report has three parts that can be measured independently: the short scenarios, the large
-//! store, and the section from `make wan`. A run only replaces the parts that it measured.
+//! The report starts with the short scenarios, continues with each [`Section`], and ends with the
+//! results of `make wan`. These parts can be measured independently, and a run only replaces the
+//! ones that it measured.
 
 mod large_store;
+mod slow_disk;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -45,7 +47,6 @@ pub(crate) const SCENARIOS: &[&str] = &[
     "config-fleet",
 ];
 
-const LARGE_STORE_HEADING: &str = "\n## A large store\n";
 /// Everything from this heading on is written by `bench/wan/report.py`.
 const WAN_HEADING: &str = "\n## Slow networks, disks, and DNS\n";
 
@@ -79,11 +80,18 @@ const COMMON: [Metric; 8] = [
 /// What a report covers.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
-    /// [`SCENARIOS`], the comparison with Curator, and the large store.
+    /// [`SCENARIOS`], the comparison with Curator, and every [`Section`].
     Whole,
-    LargeStore,
+    Only(Section),
     /// The scenarios that the user named.
     Chosen,
+}
+
+/// A part of the report that can be rerun on its own.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Section {
+    SlowDisk,
+    LargeStore,
 }
 
 /// A chart drawn by `bench/charts/draw.py`.
@@ -97,29 +105,97 @@ impl Scope {
     pub(crate) fn charts(self) -> &'static [Chart] {
         match self {
             Self::Whole => &[SUMMARY_CHART, LATENCY_CHART, CURATOR_CHART],
-            Self::LargeStore | Self::Chosen => &[],
+            Self::Only(_) | Self::Chosen => &[],
         }
+    }
+
+    pub(crate) fn includes(self, section: Section) -> bool {
+        self == Self::Whole || self == Self::Only(section)
+    }
+}
+
+impl Section {
+    /// Every section, in the order they run and appear in the report.
+    pub(crate) const ALL: [Self; 2] = [Self::SlowDisk, Self::LargeStore];
+
+    /// Returns the name used for the section's flag and results file.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::SlowDisk => "slow-disk",
+            Self::LargeStore => "large-store",
+        }
+    }
+
+    /// Returns the section's title, which is the same in the report and the README.
+    fn title(self) -> &'static str {
+        match self {
+            Self::SlowDisk => "A slow disk with a journal",
+            Self::LargeStore => "A large store",
+        }
+    }
+
+    fn heading(self) -> String {
+        format!("\n## {}\n", self.title())
     }
 }
 
 /// Returns `report` with the part about the short scenarios replaced.
 pub(crate) fn with_scenarios(report: &str, results: &Results, scope: Scope) -> String {
-    let [_, large_store, wan] = parts(report);
-    [&render(results, scope), large_store, wan].concat()
+    render(results, scope) + &report[start_of(report, &Section::ALL)..]
 }
 
-/// Returns `report` with the part about the large store replaced.
-pub(crate) fn with_large_store(report: &str, results: &Results) -> String {
-    let [scenarios, _, wan] = parts(report);
-    [scenarios, &large_store::render(results), wan].concat()
+/// Returns `report` with `section` replaced, or inserted if it was missing.
+pub(crate) fn with_section(report: &str, section: Section, results: &Results) -> String {
+    let text = match section {
+        Section::SlowDisk => slow_disk::render(results),
+        Section::LargeStore => large_store::render(results),
+    };
+    let index = section as usize;
+    let before = &report[..start_of(report, &Section::ALL[index..])];
+    let after = &report[start_of(report, &Section::ALL[index + 1..])..];
+    [before, &text, after].concat()
 }
 
-/// Splits a report into its three parts. A missing part is empty.
-fn parts(report: &str) -> [&str; 3] {
-    let (rest, wan) = report.split_at(report.find(WAN_HEADING).unwrap_or(report.len()));
-    let (scenarios, large_store) =
-        rest.split_at(rest.find(LARGE_STORE_HEADING).unwrap_or(rest.len()));
-    [scenarios, large_store, wan]
+/// Returns the offset of the first of `sections` that's in the report. If none is, returns the
+/// offset of the `make wan` results or the end of the report.
+fn start_of(report: &str, sections: &[Section]) -> usize {
+    sections
+        .iter()
+        .find_map(|section| report.find(&section.heading()))
+        .or_else(|| report.find(WAN_HEADING))
+        .unwrap_or(report.len())
+}
+
+/// Assembles a section. It names its own build and machine, since it may come from a separate run.
+fn section(
+    section: Section,
+    results: &Results,
+    introduction: String,
+    targets: &[Target],
+    body: &[String],
+) -> String {
+    let origin = format!(
+        "We measured Quorate's `{}` build at commit {}. To rerun only this section, use \
+         `make bench ARGS=--{}`. The [README](README.md#{}) describes the methodology.\n",
+        results.build,
+        results.commit,
+        section.name(),
+        section.title().to_lowercase().replace(' ', "-"),
+    );
+    let mut parts = vec![
+        section.heading(),
+        introduction,
+        origin,
+        machine(results) + &versions(results),
+        table_of_targets(results, targets),
+    ];
+    parts.extend_from_slice(body);
+    let gaps = gaps(results);
+    if !gaps.is_empty() {
+        parts.push(format!("Some trials failed or were skipped:\n\n{gaps}"));
+    }
+    parts.retain(|part| !part.is_empty());
+    parts.join("\n")
 }
 
 fn render(results: &Results, scope: Scope) -> String {
@@ -149,14 +225,16 @@ fn introduction(results: &Results, scope: Scope) -> String {
         "# Quorate compared with etcd\n\n\
          Each system runs as a {}-member cluster with TLS for clients and mutual TLS between \
          peers, and clients log in as a regular user. The members and the load generator all \
-         share {} cores and one disk. We measured Quorate's `{}` build at commit {}.\n\n\
+         share {} cores and one disk, which is formatted as {}. We measured Quorate's `{}` build \
+         at commit {}.\n\n\
          Each result is the median of {} rounds of {} s, with the range in parentheses. See \
          [Scenarios](#scenarios) for the workloads and the [README](README.md) for the \
          methodology. This file is generated by `make bench`. The sections after \
          [Machine and settings](#machine-and-settings) can be rerun separately, so each one lists \
-         its own build.\n",
+         its own build and targets.\n",
         settings.members,
         results.machine.cores,
+        results.machine.file_system,
         results.build,
         results.commit,
         settings.rounds,
@@ -349,8 +427,14 @@ fn machine(results: &Results) -> String {
     let machine = &results.machine;
     format!(
         "- {} cores, {}, {} MiB of memory, Linux {}\n\
+         - Host file system: {}\n\
          - Load average before the run: {:.2}\n",
-        machine.cores, machine.processor, machine.memory_mib, machine.kernel, machine.load_average,
+        machine.cores,
+        machine.processor,
+        machine.memory_mib,
+        machine.kernel,
+        machine.file_system,
+        machine.load_average,
     )
 }
 
@@ -535,13 +619,17 @@ mod tests {
         };
         let wan = format!("{WAN_HEADING}\nA table.\n");
         let text = with_scenarios(&wan, &of_commit("first"), Scope::Chosen);
-        let text = with_large_store(&text, &of_commit("second"));
-        let text = with_large_store(&text, &of_commit("third"));
+        let text = with_section(&text, Section::LargeStore, &of_commit("second"));
+        let text = with_section(&text, Section::SlowDisk, &of_commit("third"));
+        let text = with_section(&text, Section::SlowDisk, &of_commit("fourth"));
         assert_has(&text, "commit first");
-        let text = with_scenarios(&text, &of_commit("fourth"), Scope::Chosen);
-        assert_has(&text, "commit third");
-        assert_has(&text, "commit fourth");
-        assert_eq!(text.matches("at commit").count(), 2, "{text}");
+        let text = with_scenarios(&text, &of_commit("fifth"), Scope::Chosen);
+        let commits: Vec<_> = text
+            .split("at commit ")
+            .skip(1)
+            .filter_map(|rest| rest.split('.').next())
+            .collect();
+        assert_eq!(commits, ["fifth", "fourth", "second"]);
         assert!(text.ends_with(&wan), "{text}");
     }
 

@@ -17,12 +17,12 @@ use anyhow::Context as _;
 
 use crate::machine::Machine;
 use crate::progress::Progress;
-use crate::report::{self, Scope};
+use crate::report::{self, Scope, Section};
 use crate::results::{Results, Settings};
 use crate::sample::{Failure, Outcome, Sample};
 use crate::scenarios::{Plan, Scenario, large_store};
 use crate::scripts;
-use crate::servers::{Programs, Server, ServerKind};
+use crate::servers::{Programs, Server, ServerKind, Storage};
 
 /// The time limit for one trial. A slow server needs most of this time to load a million keys.
 const ITERATION_TIMEOUT: Duration = Duration::from_secs(900);
@@ -56,6 +56,9 @@ struct Contender<'a> {
     build: &'a Build,
 }
 
+/// Takes the name, description, and result of one step in a long trial.
+type Record<'a> = &'a mut dyn FnMut(&str, &'static str, Result<Sample, Failure>);
+
 impl Run {
     /// Runs the benchmark.
     ///
@@ -75,52 +78,98 @@ impl Run {
             std::fs::create_dir_all(out).with_context(|| format!("--out {}", out.display()))?;
             reports.push(self.empty_results(build, &commit, &machine).await);
         }
-        if self.scope != Scope::LargeStore {
-            self.run_scenarios(reports.clone()).await?;
+        if !matches!(self.scope, Scope::Only(_)) {
+            self.run_short_scenarios(reports.clone()).await?;
         }
-        if self.scope != Scope::Chosen {
-            self.run_large_store(reports).await?;
+        for section in Section::ALL {
+            if self.scope.includes(section) {
+                self.run_section(section, reports.clone()).await?;
+            }
         }
         Ok(())
     }
 
-    async fn run_scenarios(&self, mut reports: Vec<Results>) -> anyhow::Result<()> {
-        let progress = Progress::new(self.iterations());
-        let groups = self
-            .scenarios
-            .chunk_by(|one, next| one.only_reads() && next.only_reads());
-        for group in groups {
-            let contenders = self.contenders(|kind| group.iter().any(|one| one.suits(kind)));
-            for round in 0..group[0].rounds(self.settings.rounds) {
-                for contender in contenders.iter().cycle().skip(round).take(contenders.len()) {
-                    self.run_group(group, *contender, round, &mut reports, &progress)
-                        .await;
-                }
-            }
-            for (build, results) in self.builds.iter().zip(&reports) {
-                self.write(build, results)?;
-            }
-        }
-        progress.finish();
+    async fn run_short_scenarios(&self, mut reports: Vec<Results>) -> anyhow::Result<()> {
+        let write = |build: &Build, results: &Results| {
+            results.write(&build.out.join("results.json"))?;
+            build.update_report(|text| report::with_scenarios(text, results, self.scope))
+        };
+        self.run_rounds(&self.scenarios, &mut reports, write)
+            .await?;
         for (build, results) in self.builds.iter().zip(&mut reports) {
             if self.scope == Scope::Whole {
                 scripts::compare_with_curator(&build.programs, results);
-                self.write(build, results)?;
+                write(build, results)?;
             }
             scripts::draw_charts(&build.out, self.scope.charts())?;
         }
         Ok(())
     }
 
-    /// Runs one large-store trial per server, writing the results after each trial.
-    async fn run_large_store(&self, mut reports: Vec<Results>) -> anyhow::Result<()> {
-        let size = self.settings.large_store;
-        let timeout = ITERATION_TIMEOUT + Duration::from_secs(size.period_s) * size.periods.into();
+    async fn run_section(&self, section: Section, mut reports: Vec<Results>) -> anyhow::Result<()> {
+        let write = |build: &Build, results: &Results| {
+            results.write(&build.out.join(format!("{}-results.json", section.name())))?;
+            build.update_report(|text| report::with_section(text, section, results))
+        };
+        match section {
+            Section::SlowDisk => {
+                let mut scenarios = Scenario::ALL.to_vec();
+                scenarios.retain(|scenario| scenario.storage() == Storage::SlowDisks);
+                self.run_rounds(&scenarios, &mut reports, write).await
+            }
+            Section::LargeStore => {
+                let size = self.settings.large_store;
+                let length = Duration::from_secs(size.period_s) * size.periods.into();
+                let trial = async |Contender { kind, build }: Contender<'_>, record: Record<'_>| {
+                    let run = large_store::run(kind, &build.programs, &self.plan, size, record);
+                    within(ITERATION_TIMEOUT + length, Box::pin(run)).await
+                };
+                self.run_long_trials(section, size.stages(), trial, &mut reports, write)
+                    .await
+            }
+        }
+    }
+
+    /// Runs every round of `scenarios`, calling `write` for each build after each scenario.
+    async fn run_rounds(
+        &self,
+        scenarios: &[Scenario],
+        reports: &mut [Results],
+        write: impl Fn(&Build, &Results) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let progress = Progress::new(self.iterations(scenarios));
+        let groups = scenarios.chunk_by(|one, next| one.only_reads() && next.only_reads());
+        for group in groups {
+            let contenders = self.contenders(|kind| group.iter().any(|one| one.suits(kind)));
+            for round in 0..group[0].rounds(self.settings.rounds) {
+                for contender in contenders.iter().cycle().skip(round).take(contenders.len()) {
+                    self.run_group(group, *contender, round, reports, &progress)
+                        .await;
+                }
+            }
+            for (build, results) in self.builds.iter().zip(&*reports) {
+                write(build, results)?;
+            }
+        }
+        progress.finish();
+        Ok(())
+    }
+
+    /// Runs `trial` once per server, calling `write` for each build after each trial. A trial
+    /// records `steps` results.
+    async fn run_long_trials(
+        &self,
+        section: Section,
+        steps: usize,
+        trial: impl AsyncFn(Contender<'_>, Record<'_>) -> Result<(), Failure>,
+        reports: &mut [Results],
+        write: impl Fn(&Build, &Results) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
         let contenders = self.contenders(ServerKind::has_members);
-        let progress = Progress::new(contenders.len() * size.stages());
+        let progress = Progress::new(contenders.len() * steps);
         for contender in contenders {
-            let Contender { kind, build } = contender;
-            let step = format!("large store, {}", contender.name());
+            let kind = contender.kind;
+            let step = format!("{}, {}", section.name(), contender.name());
             progress.begin(&step);
             let mut record = |stage: &str, about: &'static str, result: Result<Sample, Failure>| {
                 let outcome = Outcome::from(result);
@@ -129,13 +178,11 @@ impl Run {
                     results.add(stage, about, &kind.to_string(), outcome.clone());
                 }
             };
-            let trial = large_store::run(kind, &build.programs, &self.plan, size, &mut record);
-            if let Err(failure) = within(timeout, Box::pin(trial)).await {
+            if let Err(failure) = trial(contender, &mut record).await {
                 record("trial", "The whole trial", Err(failure));
             }
-            for (build, results) in self.builds.iter().zip(&reports) {
-                results.write(&build.out.join("large-store-results.json"))?;
-                build.update_report(|text| report::with_large_store(text, results))?;
+            for (build, results) in self.builds.iter().zip(&*reports) {
+                write(build, results)?;
             }
         }
         progress.finish();
@@ -157,13 +204,8 @@ impl Run {
         }
     }
 
-    fn write(&self, build: &Build, results: &Results) -> anyhow::Result<()> {
-        results.write(&build.out.join("results.json"))?;
-        build.update_report(|text| report::with_scenarios(text, results, self.scope))
-    }
-
-    fn iterations(&self) -> usize {
-        self.scenarios
+    fn iterations(&self, scenarios: &[Scenario]) -> usize {
+        scenarios
             .iter()
             .map(|scenario| {
                 self.contenders(|kind| scenario.suits(kind)).len()
@@ -230,7 +272,7 @@ impl Run {
         if let Some(server) = shared {
             return scenario.run(server, &self.plan).await;
         }
-        let server = shared.insert(Server::start(kind, &build.programs).await?);
+        let server = shared.insert(Server::start(kind, &build.programs, scenario.storage()).await?);
         scenario.prepare(server, &self.plan).await?;
         scenario.run(server, &self.plan).await
     }

@@ -35,6 +35,10 @@ pub(crate) enum Metric {
     Written,
     /// The disk usage per member, in KiB.
     Disk,
+    /// The number of write requests that the members' disks completed per WAL sync.
+    WritesPerSync,
+    /// The median time to overwrite and sync one block on an idle emulated disk, in microseconds.
+    IdleSync,
     /// The number of operations that were rejected or failed during the load.
     Errors,
     /// The mean number of puts that fail at the surviving members per leader outage. The goal is
@@ -102,6 +106,8 @@ impl Metric {
             Self::PeakRss => "peak RSS (MiB)",
             Self::Written => "disk writes (KB/put)",
             Self::Disk => "disk usage (MiB)",
+            Self::WritesPerSync => "device writes per WAL sync",
+            Self::IdleSync => "idle sync (ms)",
             Self::Errors => "errors",
             Self::FailedPuts => "failed puts per outage",
             Self::CycleP50 => "lock cycle p50 (ms)",
@@ -138,7 +144,7 @@ impl Metric {
                 format!("{value:.0}")
             }
             Self::ServerCpu | Self::Kept | Self::RateError => format!("{value:.1}"),
-            Self::P50 | Self::P99 | Self::CycleP50 | Self::WriteGap => {
+            Self::P50 | Self::P99 | Self::CycleP50 | Self::WriteGap | Self::IdleSync => {
                 format!("{:.3}", value / 1_000.0)
             }
             Self::Written => format!("{:.1}", value / 1_000.0),
@@ -156,6 +162,7 @@ impl Metric {
             | Self::StopTime
             | Self::JoinTime
             | Self::FailedPuts
+            | Self::WritesPerSync
             | Self::P99OfUsual
             | Self::MigrationPause
             | Self::ThroughputOfRoot
@@ -223,7 +230,7 @@ pub(crate) fn median(mut values: Vec<f64>) -> Option<f64> {
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Outcome {
     Measured(Sample),
-    /// The server lacks a feature that the scenario needs.
+    /// The server or the machine lacks a feature that the scenario needs.
     NotOffered(String),
     /// The server didn't start, didn't respond, or returned the wrong response.
     Failed(String),
@@ -242,7 +249,7 @@ impl From<Result<Sample, Failure>> for Outcome {
 /// The reason a trial has no measurements.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Failure {
-    /// The server lacks a feature that the scenario needs.
+    /// The server or the machine lacks a feature that the scenario needs.
     #[error("skipped: {0}")]
     NotOffered(String),
     /// Any other failure.

@@ -25,6 +25,7 @@ use crate::connection::{Connections, Endpoint};
 use crate::process::{self, Usage};
 use crate::redis::Redis;
 use crate::sample::Failure;
+use crate::slow_disk::SlowDisk;
 use crate::users;
 
 /// How long a server may take to serve its first read. This is enough for a restart with a million
@@ -147,13 +148,25 @@ impl Programs {
     }
 }
 
+/// Where the members keep their data.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Storage {
+    /// Directly under [`Programs::data_root`].
+    Shared,
+    /// On one emulated disk per member.
+    SlowDisks,
+}
+
 /// A server under test, which is either a single process or a cluster. Dropping it kills the
 /// processes and deletes their data.
 pub(crate) struct Server {
     kind: ServerKind,
-    // This must be declared before `directory`, so that on drop the processes exit before their
-    // files are deleted.
+    // Fields are dropped in order. The processes must exit before `disks` are unmounted, and both
+    // must happen before `directory` is deleted.
     members: Vec<Member>,
+    storage: Storage,
+    /// Each member's disk if we're using [`Storage::SlowDisks`], and empty otherwise.
+    disks: Vec<SlowDisk>,
     /// Each member's endpoint, without a token.
     endpoints: Vec<Endpoint>,
     programs: Programs,
@@ -174,7 +187,11 @@ impl Server {
     ///
     /// Fails if the server can't be run, exits immediately, or doesn't respond in time. The error
     /// includes the last lines of its output.
-    pub(crate) async fn start(kind: ServerKind, programs: &Programs) -> Result<Self, Failure> {
+    pub(crate) async fn start(
+        kind: ServerKind,
+        programs: &Programs,
+        storage: Storage,
+    ) -> Result<Self, Failure> {
         fs::create_dir_all(&programs.data_root)?;
         let directory = tempfile::Builder::new()
             .prefix(&format!("{kind}-"))
@@ -183,6 +200,8 @@ impl Server {
         let mut server = Self {
             kind,
             members: Vec::new(),
+            storage,
+            disks: Vec::new(),
             endpoints: Vec::new(),
             programs: programs.clone(),
             certificate,
@@ -291,6 +310,10 @@ impl Server {
         process::disk_bytes(&self.members[member].data)
     }
 
+    pub(crate) fn disks(&self) -> &[SlowDisk] {
+        &self.disks
+    }
+
     /// Kills every process to simulate a crash.
     pub(crate) fn kill(&mut self) {
         for member in self.members.iter_mut().filter(|member| member.is_running()) {
@@ -354,7 +377,12 @@ impl Server {
     fn add_member(&mut self) -> Result<usize, Failure> {
         let number = self.members.len();
         let name = format!("m{}", number + 1);
-        let mut member = Member::new(&name, self.dir().join(&name));
+        let mut data = self.dir().join(&name);
+        if self.storage == Storage::SlowDisks {
+            self.disks.push(SlowDisk::mount(&data)?);
+            data.push("data");
+        }
+        let mut member = Member::new(&name, data);
         member.use_tls(self.certificate.path(), self.certificate.key_path());
         member.program = self.programs.path(self.kind).map(Path::to_owned);
         let endpoint = Endpoint::new(member.client_address(), &self.certificate)?;

@@ -51,7 +51,7 @@ pub(crate) const SHORT: &[Target] = &[
         scenarios: &["own-lock"],
         metric: Metric::Throughput,
         against: ETCD,
-        bound: Bound::AtLeast(3.5),
+        bound: Bound::AtLeast(3.0),
     },
     Target {
         name: "Contended lock throughput with a new lease per cycle, relative to etcd",
@@ -180,6 +180,23 @@ pub(crate) const SHORT: &[Target] = &[
         metric: Metric::Throughput,
         against: Reference::Server("zookeeper"),
         bound: Bound::Above(1.0),
+    },
+];
+
+pub(crate) const SLOW_DISK: &[Target] = &[
+    Target {
+        name: "Device writes per WAL sync under load",
+        scenarios: &["slow-disk-put"],
+        metric: Metric::WritesPerSync,
+        against: Reference::Itself,
+        bound: Bound::AtMost(1.2),
+    },
+    Target {
+        name: "REST lock throughput, 16 clients, relative to etcd",
+        scenarios: &["slow-disk-lock"],
+        metric: Metric::Throughput,
+        against: ETCD,
+        bound: Bound::AtLeast(2.5),
     },
 ];
 

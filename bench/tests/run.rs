@@ -1,12 +1,15 @@
 //! Tests the bench binary end to end, using short trials.
 //!
-//! Most tests use the baseline, which doesn't need another binary. The large-store and
-//! failover tests need the `quorate` binary that Cargo builds for the workspace's tests.
+//! Some tests use the baseline, which doesn't need another binary. The others need the `quorate`
+//! binary that Cargo builds for the workspace's tests.
 
 use std::path::Path;
 use std::process::{Command, Output};
 
 use testkit_process::Program;
+
+/// The failure we get when a busy machine stalls for the entire second that a measurement lasts.
+const STALLED: &str = "no operations completed during the measurement";
 
 fn bench(directory: &Path, arguments: &[&str]) -> Output {
     let data = directory.join("data");
@@ -147,8 +150,7 @@ fn large_store_run_reports_each_stage_and_preserves_other_sections() {
         assert_eq!(stage["name"], name, "{text}");
         assert!(report.contains(&format!("| {name} |")), "{report}");
         let outcome = &stage["servers"][0]["rounds"][0];
-        // A busy machine can stall for the entire second that a stage lasts.
-        if outcome["failed"] == "no operations completed during the measurement" {
+        if outcome["failed"] == STALLED {
             continue;
         }
         let sample = &outcome["measured"];
@@ -159,6 +161,39 @@ fn large_store_run_reports_each_stage_and_preserves_other_sections() {
         let overwrites = !["fill", "get", "range"].contains(&name);
         assert_eq!(sample["figures"]["written"].is_f64(), overwrites, "{stage}");
     }
+}
+
+#[test]
+fn slow_disk_run_verifies_latency_or_explains_why_it_was_skipped() {
+    let directory = tempfile::tempdir().unwrap();
+    let quorate = format!(
+        "--quorate={}",
+        Program::Quorate.command().get_program().display()
+    );
+    let arguments = [
+        "--scenario=slow-disk-put",
+        "--servers=quorate",
+        "--members=1",
+        &quorate,
+    ];
+    let output = bench(directory.path(), &arguments);
+    assert!(output.status.success(), "{output:?}");
+
+    let report = std::fs::read_to_string(directory.path().join("out/REPORT.md")).unwrap();
+    let text = std::fs::read_to_string(directory.path().join("out/results.json")).unwrap();
+    let results: serde_json::Value = serde_json::from_str(&text).unwrap();
+    let outcome = &results["scenarios"][0]["servers"][0]["rounds"][0];
+    if outcome["not_offered"].is_string() {
+        let reason = "skipped: could not set up the emulated disk: ";
+        assert!(report.contains(reason), "{report}");
+    } else if outcome["failed"] != STALLED {
+        let figures = &outcome["measured"]["figures"];
+        assert!(figures["idle_sync"].as_f64() >= Some(1_000.0), "{text}");
+        assert!(figures["writes_per_sync"].as_f64() > Some(0.5), "{text}");
+    }
+    // A disk that was still mounted would keep its directory from being deleted.
+    let data = std::fs::read_dir(directory.path().join("data")).unwrap();
+    assert_eq!(data.count(), 0);
 }
 
 #[test]

@@ -1,10 +1,6 @@
 //! Renders the report's section on the large store.
-//!
-//! This section can be measured separately, so it names its own build and machine.
 
-use super::{
-    ABSENT, LARGE_STORE_HEADING, gaps, header, machine, ratio, row, table_of_targets, versions,
-};
+use super::{ABSENT, Section, header, ratio, row, section};
 use crate::results::{Results, ScenarioResults};
 use crate::sample::Metric;
 use crate::scenarios::large_store::PERIOD;
@@ -20,27 +16,26 @@ const FIGURES: [Metric; 7] = [
     Metric::PeakRss,
 ];
 
-/// Renders the section, including its heading.
 pub(super) fn render(results: &Results) -> String {
     let (periods, stages): (Vec<_>, Vec<_>) = results
         .scenarios
         .iter()
         .partition(|stage| stage.name.starts_with(PERIOD));
-    let mut parts = vec![
-        LARGE_STORE_HEADING.to_owned(),
-        introduction(results),
-        machine(results) + &versions(results),
-        table_of_targets(results, targets::LARGE_STORE),
+    let body = [
         ratios(results, &stages),
         "Ratios are Quorate's result divided by etcd's. In the tables below, each cell shows \
          Quorate / etcd, and the disk and memory figures are per member.\n"
             .to_owned(),
         figures(results, &stages),
         figures(results, &periods),
-        gaps(results),
     ];
-    parts.retain(|part| !part.is_empty());
-    parts.join("\n")
+    section(
+        Section::LargeStore,
+        results,
+        introduction(results),
+        targets::LARGE_STORE,
+        &body,
+    )
 }
 
 fn introduction(results: &Results) -> String {
@@ -49,18 +44,14 @@ fn introduction(results: &Results) -> String {
         "Each {}-member cluster holds {} keys with random 4 KiB values, which clients overwrite \
          for {} periods of {} s. The sustained results cover the last {} periods, and each later \
          stage lasts {} s. Quorate runs with its default quota and compaction. etcd runs without a \
-         quota, and a client compacts it so that it keeps the same 1–2 GiB of history.\n\n\
-         Each system gets one trial. We measured Quorate's `{}` build at commit {}. To rerun only \
-         this section, use `make bench ARGS=--large-store`. The \
-         [README](README.md#a-large-store) describes the methodology.\n",
+         quota, and a client compacts it so that it keeps the same 1–2 GiB of history. Each \
+         system gets one trial.\n",
         results.settings.members,
         size.keys,
         size.periods,
         size.period_s,
         size.sustained_periods(),
         size.stage_s,
-        results.build,
-        results.commit,
     )
 }
 

@@ -25,7 +25,7 @@ use crate::connection::Connections;
 use crate::keys::{KeySpace, Picker};
 use crate::load::{Load, Operation, Window, drive};
 use crate::sample::{Failure, Metric, Sample};
-use crate::servers::{Programs, Server, ServerKind};
+use crate::servers::{Programs, Server, ServerKind, Storage};
 
 /// The name of the summary that covers the last overwrite periods.
 pub(crate) const SUSTAINED: &str = "put-4k";
@@ -84,7 +84,7 @@ pub(crate) async fn run(
     size: Size,
     mut report: impl FnMut(&str, &'static str, Result<Sample, Failure>),
 ) -> Result<(), Failure> {
-    let mut server = Server::start(kind, programs).await?;
+    let mut server = Server::start(kind, programs, Storage::Shared).await?;
     let mut history = None;
     if kind == ServerKind::Etcd {
         server.restart_with(&ETCD_FLAGS).await?;

@@ -43,10 +43,19 @@ pub(crate) enum LockApi {
 
 /// Measures acquiring and releasing uncontended locks.
 pub(super) async fn own(server: &Server, plan: &Plan, api: LockApi) -> Result<Sample, Failure> {
-    let connections = plan.connect(server, OWNERS).await?;
+    own_with_clients(server, plan, api, OWNERS).await
+}
+
+pub(super) async fn own_with_clients(
+    server: &Server,
+    plan: &Plan,
+    api: LockApi,
+    clients: usize,
+) -> Result<Sample, Failure> {
+    let connections = plan.connect(server, clients).await?;
     let api = Api::new(api, server);
     let mut owners = Vec::new();
-    for client in 0..OWNERS {
+    for client in 0..clients {
         owners.push(Owner(
             LockHandle::open(api, server, &connections, client, &format!("own-{client}")).await?,
         ));

@@ -5,6 +5,7 @@ mod backup;
 mod bulk;
 mod config;
 mod config_reports;
+mod disk;
 mod flag;
 mod hash;
 mod idle;
@@ -25,6 +26,7 @@ mod watch;
 
 use std::fmt;
 
+use disk::DiskLoad;
 use kv::{At, Consistency, Shape};
 use limits::LimitedLoad;
 use lock::LockApi;
@@ -34,7 +36,7 @@ pub(crate) use plan::Plan;
 use users::UserLoad;
 
 use crate::sample::{Failure, Sample};
-use crate::servers::{Server, ServerKind};
+use crate::servers::{Server, ServerKind, Storage};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scenario {
@@ -75,6 +77,8 @@ pub(crate) enum Scenario {
     HotLock(LockApi),
     /// The hot lock, with a new lease for each cycle.
     HotLockNewLease,
+    /// A load on emulated disks with a journal and a fixed write latency.
+    SlowDisk(DiskLoad),
     /// Many watchers on a single key.
     WatchFanOut,
     /// Many watchers, each on its own key.
@@ -161,6 +165,8 @@ impl Scenario {
         Self::HotLock(LockApi::Native),
         Self::HotLock(LockApi::Grpc),
         Self::HotLockNewLease,
+        Self::SlowDisk(DiskLoad::Lock),
+        Self::SlowDisk(DiskLoad::Put),
         Self::WatchFanOut,
         Self::WatcherMemory,
         Self::Auth,
@@ -233,6 +239,7 @@ impl Scenario {
             }
             Self::HotLock(LockApi::Grpc) => "16 clients compete for one lock, using v3lock",
             Self::HotLockNewLease => "16 clients compete for one lock, with a new lease each time",
+            Self::SlowDisk(load) => load.about(),
             Self::WatchFanOut => "1,000 watchers on the same key",
             Self::WatcherMemory => "10,000 watchers, each on its own key",
             Self::Auth => "64 clients send 80% gets and 20% puts, with and without authentication",
@@ -333,6 +340,13 @@ impl Scenario {
         )
     }
 
+    pub(crate) fn storage(self) -> Storage {
+        match self {
+            Self::SlowDisk(_) => Storage::SlowDisks,
+            _ => Storage::Shared,
+        }
+    }
+
     pub(crate) fn counts_failed_puts(self) -> bool {
         matches!(self, Self::FailedPutsKilled | Self::FailedPutsFrozen)
     }
@@ -406,6 +420,7 @@ impl Scenario {
             Self::OwnLock(api) => lock::own(server, plan, api).await,
             Self::HotLock(api) => lock::hot(server, plan, api).await,
             Self::HotLockNewLease => lock::hot_with_new_leases(server, plan).await,
+            Self::SlowDisk(load) => load.run(server, plan).await,
             Self::WatchFanOut => watch::fan_out(server, plan).await,
             Self::WatcherMemory => watch::memory(server, plan).await,
             Self::Auth => auth::cost(server, plan).await,
@@ -469,6 +484,7 @@ impl fmt::Display for Scenario {
             Self::HotLock(LockApi::Native) => formatter.write_str("hot-lock"),
             Self::HotLock(LockApi::Grpc) => formatter.write_str("hot-lock-v3lock"),
             Self::HotLockNewLease => formatter.write_str("hot-lock-new-lease"),
+            Self::SlowDisk(load) => formatter.write_str(load.name()),
             Self::WatchFanOut => formatter.write_str("watch-fan-out"),
             Self::WatcherMemory => formatter.write_str("watchers-10k"),
             Self::Auth => formatter.write_str("auth"),
