@@ -79,6 +79,14 @@ impl Picker {
         self.random.random_range(0..self.count)
     }
 
+    /// Returns the indexes of `amount` different keys, in random order.
+    pub(crate) fn distinct_numbers(
+        &mut self,
+        amount: usize,
+    ) -> impl Iterator<Item = usize> + use<> {
+        rand::seq::index::sample(&mut self.random, self.count, amount).into_iter()
+    }
+
     /// Generates a fresh random value. If we sliced large values from the shared pool, they would
     /// overlap, and the server could compress them.
     pub(crate) fn value(&mut self, bytes: usize) -> Bytes {

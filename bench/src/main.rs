@@ -89,6 +89,9 @@ struct RunArguments {
     /// Run only the slow-disk scenarios, leaving the rest of the report unchanged. Requires root
     #[arg(long, group = "scope")]
     slow_disk: bool,
+    /// Run only the request shapes, leaving the rest of the report unchanged
+    #[arg(long, group = "scope")]
+    request_shapes: bool,
     /// Run only the large-store test, leaving the rest of the report unchanged
     #[arg(long, group = "scope")]
     large_store: bool,
@@ -259,6 +262,8 @@ impl RunArguments {
     fn scope(&self) -> Scope {
         if self.slow_disk {
             Scope::Only(Section::SlowDisk)
+        } else if self.request_shapes {
+            Scope::Only(Section::RequestShapes)
         } else if self.large_store {
             Scope::Only(Section::LargeStore)
         } else if self.scenarios.is_empty() {
@@ -345,6 +350,7 @@ impl RunArguments {
             bulk_keys,
             followers: subscribers,
             rate: self.rate,
+            shape_keys: if self.quick { 200 } else { 60_000 },
             large_store: self.large_store_size(),
             seed,
         }

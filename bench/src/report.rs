@@ -8,6 +8,7 @@
 //! ones that it measured.
 
 mod large_store;
+mod request_shapes;
 mod slow_disk;
 
 use std::collections::BTreeSet;
@@ -91,6 +92,7 @@ pub(crate) enum Scope {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Section {
     SlowDisk,
+    RequestShapes,
     LargeStore,
 }
 
@@ -116,12 +118,13 @@ impl Scope {
 
 impl Section {
     /// Every section, in the order they run and appear in the report.
-    pub(crate) const ALL: [Self; 2] = [Self::SlowDisk, Self::LargeStore];
+    pub(crate) const ALL: [Self; 3] = [Self::SlowDisk, Self::RequestShapes, Self::LargeStore];
 
     /// Returns the name used for the section's flag and results file.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::SlowDisk => "slow-disk",
+            Self::RequestShapes => "request-shapes",
             Self::LargeStore => "large-store",
         }
     }
@@ -130,6 +133,7 @@ impl Section {
     fn title(self) -> &'static str {
         match self {
             Self::SlowDisk => "A slow disk with a journal",
+            Self::RequestShapes => "Request shapes",
             Self::LargeStore => "A large store",
         }
     }
@@ -148,6 +152,7 @@ pub(crate) fn with_scenarios(report: &str, results: &Results, scope: Scope) -> S
 pub(crate) fn with_section(report: &str, section: Section, results: &Results) -> String {
     let text = match section {
         Section::SlowDisk => slow_disk::render(results),
+        Section::RequestShapes => request_shapes::render(results),
         Section::LargeStore => large_store::render(results),
     };
     let index = section as usize;

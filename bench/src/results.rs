@@ -42,6 +42,8 @@ pub(crate) struct Settings {
     pub(crate) followers: usize,
     /// The rate of the open loops, in operations per second.
     pub(crate) rate: u32,
+    /// The number of keys for the request shapes.
+    pub(crate) shape_keys: usize,
     pub(crate) large_store: large_store::Size,
     pub(crate) seed: u64,
 }

@@ -3,8 +3,8 @@
 //! The servers take turns within a scenario so that any drift in the machine's performance affects
 //! them all, and each round starts with a different server. Every trial gets a fresh process and an
 //! empty data directory, except that consecutive read-only scenarios share the same process and
-//! directory. The large store runs last, and since it takes minutes, each server only gets one
-//! trial.
+//! directory. The request shapes and the large store run last, and since they take minutes, each
+//! server only gets one trial.
 //!
 //! Each Quorate build gets its own report, but the other servers' trials are shared between all of
 //! the reports.
@@ -20,7 +20,7 @@ use crate::progress::Progress;
 use crate::report::{self, Scope, Section};
 use crate::results::{Results, Settings};
 use crate::sample::{Failure, Outcome, Sample};
-use crate::scenarios::{Plan, Scenario, large_store};
+use crate::scenarios::{Plan, Scenario, large_store, request_shapes};
 use crate::scripts;
 use crate::servers::{Programs, Server, ServerKind, Storage};
 
@@ -116,6 +116,18 @@ impl Run {
                 let mut scenarios = Scenario::ALL.to_vec();
                 scenarios.retain(|scenario| scenario.storage() == Storage::SlowDisks);
                 self.run_rounds(&scenarios, &mut reports, write).await
+            }
+            Section::RequestShapes => {
+                let (keys, rounds) = (self.settings.shape_keys, self.settings.rounds);
+                let timeout = ITERATION_TIMEOUT * u32::try_from(rounds)?;
+                let trial = async |Contender { kind, build }: Contender<'_>, record: Record<'_>| {
+                    let programs = &build.programs;
+                    let run = request_shapes::run(kind, programs, &self.plan, keys, rounds, record);
+                    within(timeout, Box::pin(run)).await
+                };
+                let steps = request_shapes::steps(rounds);
+                self.run_long_trials(section, steps, trial, &mut reports, write)
+                    .await
             }
             Section::LargeStore => {
                 let size = self.settings.large_store;

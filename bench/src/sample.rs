@@ -22,6 +22,10 @@ pub(crate) enum Metric {
     P99,
     /// The server's user and system CPU time per operation, in microseconds.
     ServerCpu,
+    /// How long one request or series of requests takes, in microseconds.
+    Elapsed,
+    /// The CPU time used by the member that serves those requests, in microseconds.
+    MemberCpu,
     /// The load generator's CPU usage, as a percentage of its single core. A value near 100 means
     /// that the bottleneck is the generator rather than the server.
     ClientBusy,
@@ -100,6 +104,8 @@ impl Metric {
             Self::P50 => "p50 (ms)",
             Self::P99 => "p99 (ms)",
             Self::ServerCpu => "server CPU (µs/op)",
+            Self::Elapsed => "time (ms)",
+            Self::MemberCpu => "member CPU (ms)",
             Self::ClientBusy => "load generator CPU (%)",
             Self::Rss => "RSS (MiB)",
             Self::Heap => "heap (MiB)",
@@ -147,7 +153,7 @@ impl Metric {
             Self::P50 | Self::P99 | Self::CycleP50 | Self::WriteGap | Self::IdleSync => {
                 format!("{:.3}", value / 1_000.0)
             }
-            Self::Written => format!("{:.1}", value / 1_000.0),
+            Self::Written | Self::Elapsed | Self::MemberCpu => format!("{:.1}", value / 1_000.0),
             Self::Rss
             | Self::Disk
             | Self::Heap

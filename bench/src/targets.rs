@@ -200,6 +200,30 @@ pub(crate) const SLOW_DISK: &[Target] = &[
     },
 ];
 
+pub(crate) const REQUEST_SHAPES: &[Target] = &[
+    Target {
+        name: "Time to list all pages at an old revision, relative to etcd",
+        scenarios: &["pages-old"],
+        metric: Metric::Elapsed,
+        against: ETCD,
+        bound: Bound::AtMost(1.0),
+    },
+    Target {
+        name: "CPU for ascending pages of 500 keys, relative to unordered pages",
+        scenarios: &["pages-ascending"],
+        metric: Metric::MemberCpu,
+        against: Reference::Scenario("pages"),
+        bound: Bound::AtMost(1.2),
+    },
+    Target {
+        name: "CPU for ascending pages of 10 keys, relative to unordered pages",
+        scenarios: &["small-pages-ascending"],
+        metric: Metric::MemberCpu,
+        against: Reference::Scenario("small-pages"),
+        bound: Bound::AtMost(1.2),
+    },
+];
+
 pub(crate) const LARGE_STORE: &[Target] = &[
     Target {
         name: "Sustained 4 KiB put throughput, relative to etcd",

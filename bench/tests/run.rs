@@ -197,6 +197,29 @@ fn slow_disk_run_verifies_latency_or_explains_why_it_was_skipped() {
 }
 
 #[test]
+fn request_shapes_run_gets_expected_response_to_every_request() {
+    let directory = tempfile::tempdir().unwrap();
+    let quorate = format!(
+        "--quorate={}",
+        Program::Quorate.command().get_program().display()
+    );
+    let arguments = [
+        "--request-shapes",
+        "--servers=quorate",
+        "--members=1",
+        &quorate,
+    ];
+    let output = bench(directory.path(), &arguments);
+    assert!(output.status.success(), "{output:?}");
+
+    let report = std::fs::read_to_string(directory.path().join("out/REPORT.md")).unwrap();
+    for name in ["pages-old", "pages-ascending", "restart"] {
+        assert!(report.contains(&format!("| {name} |")), "{report}");
+    }
+    assert!(!report.contains("failed"), "{report}");
+}
+
+#[test]
 fn leader_kill_reports_failed_puts_and_passes_verification() {
     let directory = tempfile::tempdir().unwrap();
     let quorate = format!(

@@ -20,6 +20,7 @@ mod outage;
 mod overload;
 mod plan;
 mod preload;
+pub(crate) mod request_shapes;
 mod txn;
 mod users;
 mod watch;
