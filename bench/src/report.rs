@@ -10,13 +10,15 @@
 mod large_store;
 mod request_shapes;
 mod slow_disk;
+mod table;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+use self::table::{ABSENT, figure, header, ratio, row};
 use crate::log_file::RECORD_BYTES;
-use crate::results::{Results, ServerResults};
-use crate::sample::{Metric, Outcome, median};
+use crate::results::Results;
+use crate::sample::{Metric, Outcome};
 use crate::scenarios::Scenario;
 use crate::targets::{self, Target};
 
@@ -64,8 +66,6 @@ const CURATOR_CHART: Chart = Chart {
     title: "The Java SDK compared with Curator",
 };
 
-/// The placeholder for a value that wasn't measured.
-const ABSENT: &str = "–";
 /// The columns of the table that covers all scenarios.
 const COMMON: [Metric; 8] = [
     Metric::Throughput,
@@ -150,11 +150,7 @@ pub(crate) fn with_scenarios(report: &str, results: &Results, scope: Scope) -> S
 
 /// Returns `report` with `section` replaced, or inserted if it was missing.
 pub(crate) fn with_section(report: &str, section: Section, results: &Results) -> String {
-    let text = match section {
-        Section::SlowDisk => slow_disk::render(results),
-        Section::RequestShapes => request_shapes::render(results),
-        Section::LargeStore => large_store::render(results),
-    };
+    let text = render_section(section, results);
     let index = section as usize;
     let before = &report[..start_of(report, &Section::ALL[index..])];
     let after = &report[start_of(report, &Section::ALL[index + 1..])..];
@@ -171,14 +167,25 @@ fn start_of(report: &str, sections: &[Section]) -> usize {
         .unwrap_or(report.len())
 }
 
-/// Assembles a section. It names its own build and machine, since it may come from a separate run.
-fn section(
-    section: Section,
-    results: &Results,
-    introduction: String,
-    targets: &[Target],
-    body: &[String],
-) -> String {
+/// Renders a section. It names its own build and machine, since it may come from a separate run.
+fn render_section(section: Section, results: &Results) -> String {
+    let (introduction, targets, measurements) = match section {
+        Section::SlowDisk => (
+            slow_disk::introduction(results),
+            targets::SLOW_DISK,
+            slow_disk::measurements(results),
+        ),
+        Section::RequestShapes => (
+            request_shapes::introduction(results),
+            targets::REQUEST_SHAPES,
+            request_shapes::measurements(results),
+        ),
+        Section::LargeStore => (
+            large_store::introduction(results),
+            targets::LARGE_STORE,
+            large_store::measurements(results),
+        ),
+    };
     let origin = format!(
         "We measured Quorate's `{}` build at commit {}. To rerun only this section, use \
          `make bench ARGS=--{}`. The [README](README.md#{}) describes the methodology.\n",
@@ -193,8 +200,8 @@ fn section(
         origin,
         machine(results) + &versions(results),
         table_of_targets(results, targets),
+        measurements,
     ];
-    parts.extend_from_slice(body);
     let gaps = gaps(results);
     if !gaps.is_empty() {
         parts.push(format!("Some trials failed or were skipped:\n\n{gaps}"));
@@ -463,53 +470,6 @@ fn versions(results: &Results) -> String {
         let _ = writeln!(list, "- {server}: {version}");
     }
     list
-}
-
-fn row<S: AsRef<str>>(cells: &[S]) -> String {
-    let mut line = String::from("|");
-    for cell in cells {
-        let _ = write!(line, " {} |", cell.as_ref());
-    }
-    line + "\n"
-}
-
-/// Formats a table's header row and the rule below it, capitalizing the headings.
-fn header(headings: &[&str]) -> String {
-    const ALWAYS_LOWERCASE: [&str; 3] = ["etcd", "p50", "p99"];
-    let capitalize = |heading: &&str| {
-        if ALWAYS_LOWERCASE
-            .iter()
-            .any(|word| heading.starts_with(word))
-        {
-            return (*heading).to_owned();
-        }
-        heading[..1].to_uppercase() + &heading[1..]
-    };
-    let cells: Vec<String> = headings.iter().map(capitalize).collect();
-    format!("{}|{}\n", row(&cells), "---|".repeat(cells.len()))
-}
-
-fn ratio(results: &Results, scenario: &str, other: &str, metric: Metric) -> String {
-    let value = results.ratio(scenario, other, metric);
-    let rounds = results.round_ratios(scenario, other, metric);
-    with_range(value, rounds, |ratio| format!("{ratio:.2}"))
-}
-
-fn figure(server: &ServerResults, metric: Metric) -> String {
-    let rounds: Vec<f64> = server.values(metric).flatten().collect();
-    with_range(median(rounds.clone()), rounds, |value| metric.show(value))
-}
-
-/// Formats `value`, followed by its range if there was more than one round.
-fn with_range(value: Option<f64>, mut rounds: Vec<f64>, show: impl Fn(f64) -> String) -> String {
-    let Some(value) = value else {
-        return ABSENT.to_owned();
-    };
-    rounds.sort_by(f64::total_cmp);
-    match rounds[..] {
-        [lowest, .., highest] => format!("{} ({}–{})", show(value), show(lowest), show(highest)),
-        _ => show(value),
-    }
 }
 
 #[cfg(test)]

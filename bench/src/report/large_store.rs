@@ -1,10 +1,9 @@
 //! Renders the report's section on the large store.
 
-use super::{ABSENT, Section, header, ratio, row, section};
+use super::table::{ABSENT, header, ratio, row};
 use crate::results::{Results, ScenarioResults};
 use crate::sample::Metric;
 use crate::scenarios::large_store::PERIOD;
-use crate::targets;
 
 const FIGURES: [Metric; 7] = [
     Metric::Throughput,
@@ -16,12 +15,12 @@ const FIGURES: [Metric; 7] = [
     Metric::PeakRss,
 ];
 
-pub(super) fn render(results: &Results) -> String {
+pub(super) fn measurements(results: &Results) -> String {
     let (periods, stages): (Vec<_>, Vec<_>) = results
         .scenarios
         .iter()
         .partition(|stage| stage.name.starts_with(PERIOD));
-    let body = [
+    let tables = [
         ratios(results, &stages),
         "Ratios are Quorate's result divided by etcd's. In the tables below, each cell shows \
          Quorate / etcd, and the disk and memory figures are per member.\n"
@@ -29,16 +28,10 @@ pub(super) fn render(results: &Results) -> String {
         figures(results, &stages),
         figures(results, &periods),
     ];
-    section(
-        Section::LargeStore,
-        results,
-        introduction(results),
-        targets::LARGE_STORE,
-        &body,
-    )
+    tables.join("\n")
 }
 
-fn introduction(results: &Results) -> String {
+pub(super) fn introduction(results: &Results) -> String {
     let size = results.settings.large_store;
     format!(
         "Each {}-member cluster holds {} keys with random 4 KiB values, which clients overwrite \

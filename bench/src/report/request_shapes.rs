@@ -1,31 +1,22 @@
 //! Renders the report's section on request shapes.
 
-use super::{ABSENT, Section, figure, header, ratio, row, section};
+use super::table::{ABSENT, figure, header, ratio, row};
 use crate::results::Results;
 use crate::sample::Metric;
-use crate::targets;
 
-pub(super) fn render(results: &Results) -> String {
+pub(super) fn introduction(results: &Results) -> String {
     let settings = &results.settings;
-    let introduction = format!(
+    format!(
         "One client sends these requests to the leader, one at a time. Each {}-member cluster \
          holds {} keys with random 4 KiB values, and half of them have been overwritten since the \
          old revision. The table shows the median of {} rounds with the range in parentheses, \
          except for the last four requests, which run once. Lower is better, and a time ratio is \
          in bold if Quorate was slower than etcd.\n",
         settings.members, settings.shape_keys, settings.rounds,
-    );
-    let tables = [measurements(results)];
-    section(
-        Section::RequestShapes,
-        results,
-        introduction,
-        targets::REQUEST_SHAPES,
-        &tables,
     )
 }
 
-fn measurements(results: &Results) -> String {
+pub(super) fn measurements(results: &Results) -> String {
     let mut table = header(&[
         "shape",
         "request",

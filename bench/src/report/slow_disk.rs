@@ -1,10 +1,9 @@
 //! Renders the report's section on the emulated disk.
 
-use super::{ABSENT, Section, figure, header, ratio, row, section};
+use super::table::{ABSENT, figure, header, ratio, row};
 use crate::results::Results;
 use crate::sample::Metric;
 use crate::slow_disk::WRITE_LATENCY;
-use crate::targets;
 
 const COLUMNS: [Metric; 5] = [
     Metric::Throughput,
@@ -14,9 +13,9 @@ const COLUMNS: [Metric; 5] = [
     Metric::IdleSync,
 ];
 
-pub(super) fn render(results: &Results) -> String {
+pub(super) fn introduction(results: &Results) -> String {
     let settings = &results.settings;
-    let introduction = format!(
+    format!(
         "Each member of a {}-member cluster gets its own emulated disk, formatted as ext4 with a \
          journal, where every write takes at least {} ms. In `slow-disk-lock`, 16 clients each \
          acquire and release their own lock, using REST for Quorate and v3lock for etcd. In \
@@ -27,19 +26,11 @@ pub(super) fn render(results: &Results) -> String {
         WRITE_LATENCY.as_millis(),
         settings.rounds,
         settings.duration_s,
-    );
-    let tables = [measurements(results)];
-    section(
-        Section::SlowDisk,
-        results,
-        introduction,
-        targets::SLOW_DISK,
-        &tables,
     )
 }
 
 /// Returns the table, or an empty string if every trial was skipped.
-fn measurements(results: &Results) -> String {
+pub(super) fn measurements(results: &Results) -> String {
     let mut rows = String::new();
     for scenario in &results.scenarios {
         let mut add = |label: &str, values: &[String]| {
