@@ -67,7 +67,8 @@ impl Cli {
                 | Task::Migrate { .. }
                 | Task::Recover { .. }
                 | Task::Completion { .. }
-                | Task::Man { .. },
+                | Task::Man { .. }
+                | Task::TestMember,
             ) => None,
             None => Some(&self.server),
         }
@@ -136,6 +137,9 @@ pub(crate) enum Task {
         /// Output directory, created if it doesn't exist.
         dir: PathBuf,
     },
+    /// Run a disposable member for the SDKs' test helpers until stdin is closed.
+    #[command(hide = true)]
+    TestMember,
 }
 
 /// The subcommands of `quorate wal`.

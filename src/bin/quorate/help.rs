@@ -72,7 +72,8 @@ mod tests {
     #[test]
     fn each_command_belongs_to_one_help_group() {
         let program = command(None);
-        let mut commands: Vec<_> = program.get_subcommands().map(Command::get_name).collect();
+        let visible = program.get_subcommands().filter(|one| !one.is_hide_set());
+        let mut commands: Vec<_> = visible.map(Command::get_name).collect();
         let mut grouped: Vec<_> = GROUPS.iter().flat_map(|group| group.1).copied().collect();
         commands.sort_unstable();
         grouped.sort_unstable();

@@ -24,6 +24,7 @@ mod snapshot_command;
 mod snapshot_sink;
 mod snapshot_source;
 mod telemetry;
+mod test_member;
 
 use std::io::Write;
 use std::path::Path;
@@ -83,7 +84,7 @@ fn error_chain(error: &anyhow::Error) -> String {
 
 fn run(usual: Mode) -> Result<()> {
     let (cli, warnings) = parse()?;
-    if cli.server_flags().is_none() {
+    if cli.server_flags().is_none() && !matches!(cli.task, Some(Task::TestMember)) {
         misspellings::print_warnings();
     }
     match cli.task {
@@ -104,8 +105,9 @@ fn run(usual: Mode) -> Result<()> {
             process_setup::share_files(usual);
             invocation::write_man_pages(&dir)
         }
-        Some(Task::Server(flags)) => serve(&flags.settings()?, warnings),
-        None => serve(&cli.server.settings()?, warnings),
+        Some(Task::TestMember) => test_member::run(),
+        Some(Task::Server(flags)) => serve(&flags.settings()?, warnings, |_| {}),
+        None => serve(&cli.server.settings()?, warnings, |_| {}),
     }
 }
 
@@ -118,7 +120,7 @@ fn parse() -> Result<(Cli, Vec<String>)> {
     )
 }
 
-fn serve(settings: &Settings, warnings: Vec<String>) -> Result<()> {
+fn serve(settings: &Settings, warnings: Vec<String>, on_ready: impl Fn(&str)) -> Result<()> {
     #[cfg(target_os = "linux")]
     allocator::begin_start();
     let (level, log) = telemetry::start(
@@ -135,7 +137,7 @@ fn serve(settings: &Settings, warnings: Vec<String>) -> Result<()> {
         tracing::warn!("{warning}");
     }
     process_setup::raise_open_files();
-    let served = runtime::serve(settings, log.lost(), || reload(&level));
+    let served = runtime::serve(settings, log.lost(), || reload(&level), on_ready);
     log.drain();
     served
 }

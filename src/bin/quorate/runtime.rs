@@ -56,17 +56,32 @@ const RELEASE_BACKOFF: Duration = Duration::from_millis(250);
 /// Runs the member until it receives a stop signal or fails. A member that yields to another
 /// cluster restarts and then waits.
 ///
+/// Once the member is ready, `on_ready` is called inside the runtime with the comma-separated
+/// client URLs.
+///
 /// # Errors
 ///
 /// Returns the reason that the member couldn't start or had to stop.
-pub(crate) fn serve(settings: &Settings, lost_log_lines: Counter, reload: impl Fn()) -> Result<()> {
+pub(crate) fn serve(
+    settings: &Settings,
+    lost_log_lines: Counter,
+    reload: impl Fn(),
+    on_ready: impl Fn(&str),
+) -> Result<()> {
     let mut runtime = new_runtime()?;
     // The signal handlers outlive the runtime, so a signal that arrives between restarts isn't
     // lost.
     let mut signals = runtime.block_on(async { Signals::catch() })?;
     let mut yielded_at: Option<Instant> = None;
     loop {
-        match runtime.block_on(run(settings, lost_log_lines.clone(), &mut signals, &reload)) {
+        let running = run(
+            settings,
+            lost_log_lines.clone(),
+            &mut signals,
+            &reload,
+            &on_ready,
+        );
+        match runtime.block_on(running) {
             Err(error) if error.downcast_ref().is_some_and(node::Failure::is_yield) => {
                 // The next start needs the store and the ports, and tasks may still be holding
                 // them.
@@ -122,6 +137,7 @@ async fn run(
     lost_log_lines: Counter,
     signals: &mut Signals,
     reload: impl Fn(),
+    on_ready: impl Fn(&str),
 ) -> Result<()> {
     let (bound, urls): (Vec<_>, Vec<_>) = bind(settings)?.into_iter().unzip();
     let open = |(address, scope)| open_audit(address, scope);
@@ -244,6 +260,7 @@ async fn run(
             NotifyState::Ready,
             NotifyState::Status(&format!("serving {urls}")),
         ]);
+        on_ready(&urls);
         #[cfg(target_os = "linux")]
         crate::allocator::return_freed_memory().await;
         std::future::pending().await
