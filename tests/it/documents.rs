@@ -99,6 +99,7 @@ const VARIABLES_OF_OTHERS: &[&str] = &[
     "ETCD_WATCH_VALUE",
     // The SDKs
     "QUORATE_ENDPOINTS_IN_ORDER",
+    "QUORATE_PROGRAM",
     // The simulation
     "QUORATE_SIM_SEED",
 ];
