@@ -16,11 +16,12 @@ from base64 import b64decode, b64encode
 from collections.abc import Callable
 from contextlib import aclosing, suppress
 from dataclasses import asdict, dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any, ClassVar
 
 import quorate_client as sdk
+from quorate_client.testing import Member
 
 USES_THREADS = sys.argv[1:] == ["threads"]
 ERRORS: dict[type, str] = {
@@ -115,6 +116,7 @@ def values_of(current: Any) -> dict[str, Any]:
 
 class Command:
     q: ClassVar[Any] = None
+    test_member: ClassVar[Any] = None
     traceparent: ClassVar[str | None] = None
 
     def __init__(self, fields: dict[str, Any]) -> None:
@@ -160,7 +162,11 @@ class Command:
         **options: Any,
     ) -> None:
         Command.traceparent = traceparent
-        Command.q = (sdk.Quorate if USES_THREADS else sdk.AsyncQuorate)(
+        if member := self.test_member:
+            new_client = member.client if USES_THREADS else member.async_client
+        else:
+            new_client = sdk.Quorate if USES_THREADS else sdk.AsyncQuorate
+        Command.q = new_client(
             ca_file=ca,
             token=Path(token_file).read_text if token_file else None,
             on_state=lambda state: self.emit("state", state=state),
@@ -170,6 +176,17 @@ class Command:
 
     async def close(self, **options: Any) -> None:
         await self.emit_after("closed", self.q.close(**options))
+
+    async def start_member(self) -> None:
+        Command.test_member = Member()
+        self.emit("member", url=self.test_member.url)
+
+    async def member(self, action: str, name: str = "", due: int = 0) -> None:
+        arguments = [self.q, name] if name else []
+        if due:
+            arguments.append(datetime.fromtimestamp(due, timezone(timedelta(hours=2))))
+        getattr(self.test_member, action)(*arguments)
+        self.emit("done")
 
     async def cancel(self) -> None:
         task = tasks[self.id][0]

@@ -19,7 +19,7 @@ def test_losing_lock_cancels_the_block_that_holds_it(
 ) -> None:
     async def main() -> None:
         async with q, q.lock("x"):
-            await asyncio.to_thread(quorate_member.lose_lock, "x")
+            await asyncio.to_thread(quorate_member.lose_lock, q, "x")
             await asyncio.sleep(60)
             pytest.fail("the block went on")
 
@@ -71,7 +71,7 @@ def test_block_canceled_by_loss_keeps_its_other_locks(
 
     async def main() -> None:
         async with AsyncQuorate(ttl=600) as q, q.locks(["x", "y"]):
-            await asyncio.to_thread(quorate_member.lose_lock, "x")
+            await asyncio.to_thread(quorate_member.lose_lock, q, "x")
             await asyncio.sleep(60)
 
     with pytest.raises(LockLost):
@@ -168,10 +168,10 @@ def test_schedule_can_be_declared_without_event_loop(
 ) -> None:
     ticks = asyncio.Queue[Message]()
     q.every("nightly", "0 3 * * *")(ticks.put)
-    quorate_member.fire_tick("nightly")
 
     async def main() -> Message:
         async with q:
+            quorate_member.fire_tick(q, "nightly")
             return await asyncio.wait_for(ticks.get(), 60)
 
     assert asyncio.run(main()).attempt == 1

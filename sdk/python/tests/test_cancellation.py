@@ -273,7 +273,7 @@ def test_losing_outer_lock_delays_release_of_another_clients_inner_lock(
 
         async def break_outer_lock() -> None:
             await job.entered.wait()
-            await asyncio.to_thread(quorate_member.lose_lock, "outer")
+            await asyncio.to_thread(quorate_member.lose_lock, q, "outer")
 
         breaking = asyncio.create_task(break_outer_lock())
         with pytest.raises(LockLost):

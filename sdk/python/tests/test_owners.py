@@ -47,7 +47,7 @@ def test_lock_object_cannot_be_reentered_until_block_that_lost_it_exits(
 ) -> None:
     lock = q.lock("x")
     with pytest.raises(LockLost), lock as held:
-        quorate_member.lose_lock("x")
+        quorate_member.lose_lock(q, "x")
         assert held.lost.wait(60)
         with pytest.raises(RuntimeError, match="already in use"), lock:
             pytest.fail("the end of the first block would release this one")

@@ -37,7 +37,7 @@ def test_exiting_block_raises_error_if_lock_was_lost(
     q: Quorate, quorate_member: Member
 ) -> None:
     with pytest.raises(LockLost), q.lock("x") as held:
-        quorate_member.lose_lock("x")
+        quorate_member.lose_lock(q, "x")
         assert held.lost.wait(60)
 
 
@@ -46,21 +46,6 @@ def test_entering_released_handle_raises_lock_lost(q: Quorate) -> None:
     held.release()
     with pytest.raises(LockLost), held:
         pytest.fail("the block ran without the lock")
-
-
-def test_testing_helper_deposes_leader(q: Quorate, quorate_member: Member) -> None:
-    term = q.election("x").campaign("me")
-    quorate_member.lose_leadership("x")
-    assert term.lost.wait(60)
-
-
-def test_testing_helper_fires_schedule_tick(
-    quorate: Quorate, quorate_member: Member
-) -> None:
-    ticks = SimpleQueue[Message]()
-    quorate.every("nightly", "0 3 * * *")(ticks.put)
-    quorate_member.fire_tick("nightly")
-    assert ticks.get(timeout=60).text.endswith("Z")
 
 
 def test_raw_requests_preserve_binary_bodies(q: Quorate) -> None:

@@ -20,6 +20,10 @@ from .raw import Response
 class BaseClient(ABC):
     """The base class that defines the options for `Quorate` and `AsyncQuorate`."""
 
+    @property
+    def _environment(self) -> Mapping[str, str]:
+        return os.environ
+
     def __init__(
         self,
         endpoints: str | Sequence[str] | None = None,
@@ -82,6 +86,7 @@ class BaseClient(ABC):
             OSError: `ca_file` can't be read.
         """
         check_seconds(ttl=ttl, timeout=timeout)
+        environment = self._environment
         if (tls and ca_file) or (token and user):
             raise ValueError(
                 "tls can't be combined with ca_file, and token can't be combined with "
@@ -93,23 +98,23 @@ class BaseClient(ABC):
             )
         if isinstance(token, str):
             token = clean_token(token, "the access token")
-        elif token is None and not user and "QUORATE_TOKEN" in os.environ:
-            token = clean_token(os.environ["QUORATE_TOKEN"], "QUORATE_TOKEN")
+        elif token is None and not user and "QUORATE_TOKEN" in environment:
+            token = clean_token(environment["QUORATE_TOKEN"], "QUORATE_TOKEN")
         if endpoints is None:
-            endpoints = os.environ.get("QUORATE") or "127.0.0.1:2379"
-        in_order = os.environ.get("QUORATE_ENDPOINTS_IN_ORDER") or "false"
+            endpoints = environment.get("QUORATE") or "127.0.0.1:2379"
+        in_order = environment.get("QUORATE_ENDPOINTS_IN_ORDER") or "false"
         if in_order not in ("true", "false"):
             raise ValueError("QUORATE_ENDPOINTS_IN_ORDER must be true or false")
         if endpoints_in_order is None:
             endpoints_in_order = in_order == "true"
-        ca_file = ca_file or os.environ.get("QUORATE_CA_FILE")
+        ca_file = ca_file or environment.get("QUORATE_CA_FILE")
         urls = parse_endpoints(endpoints, has_tls=bool(tls or ca_file))
         if not tls and any(url.scheme == "https" for url in urls):
             tls = ssl.create_default_context(cafile=ca_file)
         options = Options(
             endpoints=urls,
             endpoints_in_order=endpoints_in_order,
-            namespace=namespace or os.environ.get("QUORATE_NAMESPACE"),
+            namespace=namespace or environment.get("QUORATE_NAMESPACE"),
             token=token,
             user=user,
             password=password and password.rstrip("\r\n"),

@@ -4,96 +4,152 @@ The `quorate_member` and `quorate` pytest fixtures are available without any set
 
     def test_job_stops_when_lock_is_lost(quorate_member, quorate):
         held = quorate.lock("job").acquire()
-        quorate_member.lose_lock("job")
+        quorate_member.lose_lock(quorate, "job")
         assert held.lost.wait(30)
 """
 
 import os
-import re
-import shutil
 import subprocess
-import tempfile
-import time
-from contextlib import ExitStack
+import threading
+from collections.abc import Mapping
+from contextlib import suppress
 from datetime import datetime, timezone
-from pathlib import Path
+from importlib import metadata
+from typing import Any
 
 from ._core.base.endpoints import segment
+from .async_client import AsyncQuorate
 from .client import Quorate
+from .errors import Problem
 
 __all__ = ["Member"]
 
-_START_SECONDS = 120
+# This is generous so that a slow machine or a breakpoint doesn't fail a test.
+_TIMEOUT_SECONDS = 120
 
 
 class Member:
-    """A member that runs on a free port on 127.0.0.1, in a temporary directory.
+    """A member that starts with no data and listens on a free port on 127.0.0.1.
+
+    It stops and deletes its data when you close it or your process exits. All of its
+    methods are ordinary blocking calls, even if you pass them an `AsyncQuorate`.
 
     Attributes:
         url: The member's endpoint.
-        namespace: The namespace that all of the methods use. The pytest fixture changes
-            it for each test.
+        namespace: The default namespace for `client` and `async_client`. The pytest
+            fixture changes it for each test.
     """
 
-    def __init__(self, program: str | None = None) -> None:
+    def __init__(self, program: str | os.PathLike[str] | None = None) -> None:
         """Start a member and wait until it's ready.
 
-        The binary is `program` if you pass one. Otherwise, it comes from the
-        `QUORATE_PROGRAM` environment variable, falling back to `quorate` on the `PATH`.
+        The binary is `program` if you pass one, or else the one named by the
+        `QUORATE_PROGRAM` environment variable. Without either, it comes from the
+        server's wheel if that's installed, and from the `PATH` otherwise.
 
         Raises:
             RuntimeError: The binary wasn't found or failed to start.
         """
-        path = shutil.which(program or os.environ.get("QUORATE_PROGRAM", "quorate"))
-        if not path:
+        program = program or os.environ.get("QUORATE_PROGRAM") or _default_program()
+        try:
+            self._process = subprocess.Popen(
+                [program, "test-member"],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.PIPE,
+                bufsize=0,
+            )
+        except OSError as error:
             raise RuntimeError(
-                "quorate binary not found; add it to PATH or set QUORATE_PROGRAM"
-            )
+                f"failed to run {program}: {error.strerror}. Install the server's "
+                "wheel from the release files (see the install guide, "
+                "docs/install.md), add the quorate binary to PATH, or set "
+                "QUORATE_PROGRAM to its location"
+            ) from None
+        self._sending = threading.Lock()
         self.namespace = "default"
-        # Don't let settings meant for a real cluster leak into this member.
-        environment = {
-            name: value
-            for name, value in os.environ.items()
-            if not name.startswith(("QUORATE", "ETCD"))
-        }
-        with ExitStack() as stack:
-            folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-            log = stack.enter_context((folder / "log").open("w"))
-            command = [
-                path,
-                f"--data-dir={folder / 'data'}",
-                "--listen-client-urls=http://127.0.0.1:0",
-            ]
-            process = stack.enter_context(
-                subprocess.Popen(command, stdout=log, stderr=log, env=environment)
-            )
-            stack.callback(process.kill)
-            self.url = _wait_until_ready(process, folder / "log")
-            self._stack = stack.pop_all()
+        try:
+            self.url = self._read_reply()
+        except BaseException:
+            self.close()
+            raise
 
-    def client(self) -> Quorate:
-        """Return a new client for this member. The caller is responsible for closing
-        it.
+    def client(self, **options: Any) -> Quorate:
+        """Return a new client for this member, which you're responsible for closing.
+
+        It takes the same options as `Quorate`, but ignores the `QUORATE_*` environment
+        variables, and its `ttl` and `timeout` default to two minutes.
         """
-        return Quorate(self.url, namespace=self.namespace)
+        return _Client(**self._defaults() | options)
 
-    def lose_lock(self, name: str) -> None:
-        """Force-release a lock, raising `LookupError` if it isn't held."""
-        self._remove(f"locks/{segment(name)}", "holder", "claims/{id}?force=true")
+    def async_client(self, **options: Any) -> AsyncQuorate:
+        """Like `client`, but for asyncio."""
+        return _AsyncClient(**self._defaults() | options)
 
-    def lose_leadership(self, name: str) -> None:
-        """Remove an election's leader, raising `LookupError` if there isn't one."""
-        self._remove(f"elections/{segment(name)}", "leader", "candidates/{id}")
+    def lose_lock(self, client: Quorate | AsyncQuorate, name: str) -> None:
+        """Take a lock in `client`'s namespace away from its holder.
 
-    def fire_tick(self, name: str) -> None:
-        """Trigger a schedule immediately, without waiting for its handler to run."""
-        now = datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.000Z")
-        with self.client() as q:
-            q.queue(name).send(now)
+        Raises:
+            LookupError: The lock isn't held.
+        """
+        path = f"locks/{segment(name)}"
+        with self._client_beside(client) as q:
+            holder = q.request("GET", path).json().get("holder")
+            if not holder:
+                raise LookupError(f"lock {name!r} is not held")
+            q.request("DELETE", f"{path}/claims/{holder['id']}?force=true")
+
+    def lose_leadership(self, client: Quorate | AsyncQuorate, name: str) -> None:
+        """Depose the leader of an election in `client`'s namespace.
+
+        Raises:
+            LookupError: The election has no leader.
+        """
+        path = f"elections/{segment(name)}"
+        with self._client_beside(client) as q:
+            leader = q.request("GET", path).json().get("leader")
+            if not leader:
+                raise LookupError(f"election {name!r} has no leader")
+            q.request("DELETE", f"{path}/candidates/{leader['id']}")
+
+    def fire_tick(
+        self, client: Quorate | AsyncQuorate, name: str, due: datetime | None = None
+    ) -> None:
+        """Fire a schedule in `client`'s namespace, without waiting for its handler.
+
+        The tick is delivered immediately. `due` is the time that the handler sees, and
+        defaults to now.
+
+        Raises:
+            LookupError: The schedule doesn't exist.
+            ValueError: `due` has no time zone.
+        """
+        due = due or datetime.now(timezone.utc)
+        if due.utcoffset() is None:
+            raise ValueError(f"due must have a time zone, but got {due}")
+        tick = due.astimezone(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.000Z")
+        with self._client_beside(client) as q:
+            try:
+                q.request("GET", f"schedules/{segment(name)}")
+            except Problem as problem:
+                if problem.status == 404:
+                    raise LookupError(f"schedule {name!r} does not exist") from None
+                raise
+            q.queue(name).send(tick)
+
+    def start_outage(self) -> None:
+        """Cut every client off from the member until you call `end_outage`."""
+        self._send("start-outage")
+
+    def end_outage(self) -> None:
+        """Let clients reach the member again, at the same URL and with its data."""
+        self._send("end-outage")
 
     def close(self) -> None:
         """Stop the member and delete its data."""
-        self._stack.close()
+        if self._process.returncode is None:
+            # Closing stdin isn't enough if a forked process has inherited the pipe.
+            self._process.communicate(b"stop\n")
 
     def __enter__(self) -> "Member":
         return self
@@ -101,20 +157,53 @@ class Member:
     def __exit__(self, *error: object) -> None:
         self.close()
 
-    def _remove(self, resource: str, role: str, claim: str) -> None:
-        with self.client() as q:
-            holder = q.request("GET", resource).json().get(role)
-            if not holder:
-                raise LookupError(f"{resource} has no {role}")
-            q.request("DELETE", f"{resource}/{claim.format_map(holder)}")
+    def _defaults(self) -> dict[str, Any]:
+        return {
+            "endpoints": self.url,
+            "namespace": self.namespace,
+            "ttl": _TIMEOUT_SECONDS,
+            "timeout": _TIMEOUT_SECONDS,
+        }
+
+    def _client_beside(self, client: Quorate | AsyncQuorate) -> Quorate:
+        # We can't send requests through `client` itself, since it may belong to an
+        # event loop on another thread, as it does under FastAPI's test client.
+        options = client._channel.options
+        return self.client(namespace=options.namespace, timeout=options.timeout)
+
+    def _send(self, command: str) -> None:
+        assert self._process.stdin
+        with self._sending:
+            # If the member has exited, reading the reply will tell us why.
+            with suppress(BrokenPipeError):
+                self._process.stdin.write(f"{command}\n".encode())
+            self._read_reply()
+
+    def _read_reply(self) -> str:
+        assert self._process.stdout and self._process.stderr
+        if reply := self._process.stdout.readline():
+            return reply.decode().strip()
+        reason = self._process.stderr.read().decode(errors="replace").strip()
+        raise RuntimeError(f"the test member exited: {reason}")
 
 
-def _wait_until_ready(process: subprocess.Popen[bytes], log: Path) -> str:
-    deadline = time.monotonic() + _START_SECONDS
-    while process.poll() is None and time.monotonic() < deadline:
-        if ready := re.search(
-            r"ready to serve .*urls=(http[^\s,]+)[\s,]", log.read_text()
-        ):
-            return ready[1]
-        time.sleep(0.02)
-    raise RuntimeError(f"test member failed to start:\n{log.read_text()}")
+class _Client(Quorate):
+    @property
+    def _environment(self) -> Mapping[str, str]:
+        return {}
+
+
+class _AsyncClient(AsyncQuorate):
+    @property
+    def _environment(self) -> Mapping[str, str]:
+        return {}
+
+
+def _default_program() -> str:
+    # The wheel's file list leads to the scripts directory, which isn't on the PATH
+    # unless the virtual environment is activated.
+    with suppress(metadata.PackageNotFoundError):
+        for file in metadata.files("quorate-server") or []:
+            if file.name == "quorate" and os.path.isfile(file.locate()):
+                return str(file.locate())
+    return "quorate"
