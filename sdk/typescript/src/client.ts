@@ -73,9 +73,19 @@ export class Quorate implements AsyncDisposable {
 
     /** Validates the options. The client doesn't connect until it's first used. */
     constructor(options: ClientOptions = {}) {
-        this.#context = new Context(withDefaults(options));
+        const env = new.target.environment();
+        this.#context = new Context(withDefaults(options, env));
         this.#core = new Core(this.#context);
         this.kv = kv(this.#context);
+    }
+
+    /**
+     * Returns the variables that supply the defaults. The test helper overrides this.
+     *
+     * @internal
+     */
+    protected static environment(): NodeJS.ProcessEnv {
+        return process.env;
     }
 
     /**

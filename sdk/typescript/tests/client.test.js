@@ -47,26 +47,8 @@ test("aborting withLock keeps the lock until the function exits", async () => {
 
 test("withLock throws LockLost when the lock is lost", async () => {
   const work = ({ signal }) =>
-    Promise.all([once(signal, "abort"), member.loseLock("b")]);
+    Promise.all([once(signal, "abort"), member.loseLock(q, "b")]);
   await expect(q.withLock("b", work)).rejects.toThrow(LockLost);
-});
-
-test("test helper deposes a leader", async () => {
-  const term = await q.election("e").campaign("me");
-  await Promise.all([once(term.signal, "abort"), member.loseLeadership("e")]);
-  expect(() => term.check()).toThrow(LockLost);
-});
-
-test("test helper fires a schedule tick", async () => {
-  await member.fireTick("nightly");
-  const tick = await new Promise((resolve) =>
-    q.every("nightly", "0 3 * * *", resolve),
-  );
-  expect(Date.parse(tick.text)).toBeGreaterThan(0);
-});
-
-test("test helper reports a missing binary", async () => {
-  await expect(Member.start("no-such-program")).rejects.toThrow("no-such");
 });
 
 test("invalid arguments throw TypeError or RangeError", async () => {

@@ -7,6 +7,7 @@ import { readFile } from "node:fs/promises";
 import { createInterface } from "node:readline";
 import { setTimeout } from "node:timers/promises";
 import { Quorate, QuorateError, toMilliseconds } from "../dist/index.js";
+import { Member } from "../dist/testing.js";
 
 const ERRORS = { WaitTimeout: "Timeout", ConfigError: "Invalid" };
 
@@ -14,6 +15,7 @@ const made = new Map();
 const gates = new Map();
 const running = new Map();
 let q;
+let testMember;
 let traceparent;
 let tracerProvider;
 
@@ -93,7 +95,7 @@ class Command {
       tracerProvider = new tracing.NodeTracerProvider();
       tracerProvider.register();
     }
-    q = new Quorate({
+    const options = {
       endpoints,
       endpointsInOrder: fields.endpoints_in_order,
       namespace,
@@ -105,8 +107,20 @@ class Command {
       ttlMs: ms(fields.ttl),
       timeoutMs: ms(fields.timeout),
       onState: (state) => this.emit("state", { state }),
-    });
+    };
+    q = testMember ? testMember.client(options) : new Quorate(options);
     this.emit("open");
+  }
+
+  async start_member() {
+    testMember = await Member.start();
+    this.emit("member", { url: testMember.url });
+  }
+
+  async member({ action, name, due }) {
+    const method = action.replace(/_(.)/, (_, letter) => letter.toUpperCase());
+    await testMember[method](q, name, due && new Date(ms(due)));
+    this.emit("done");
   }
 
   async close({ drain }) {

@@ -102,7 +102,7 @@ test("locks() acquires in UTF-8 order and gives each lock its own fencing token"
     TypeError,
   );
 
-  await Promise.all([once(both.signal, "abort"), member.loseLock(first)]);
+  await Promise.all([once(both.signal, "abort"), member.loseLock(q, first)]);
   both.get(second).check();
   await expect(both.release()).rejects.toThrow(LockLost);
   await q.withLock(second, () => {});

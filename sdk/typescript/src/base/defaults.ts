@@ -36,7 +36,10 @@ const CLIENT_OPTIONS = [
     "logger",
 ] as const;
 
-export function withDefaults(options: ClientOptions): Options {
+export function withDefaults(
+    options: ClientOptions,
+    env: NodeJS.ProcessEnv = process.env,
+): Options {
     if (typeof options !== "object" || Array.isArray(options)) {
         throw new TypeError(
             "expected an options object, as in new Quorate({ endpoints })",
@@ -53,7 +56,6 @@ export function withDefaults(options: ClientOptions): Options {
     }
     const { ttlMs = 30_000, timeoutMs = 30_000 } = options;
     checkDurations({ ttlMs, timeoutMs });
-    const { env } = process;
     const namespace = options.namespace || env.QUORATE_NAMESPACE;
     const caFile = options.caFile || env.QUORATE_CA_FILE;
     const inOrder = env.QUORATE_ENDPOINTS_IN_ORDER || "false";
@@ -68,7 +70,7 @@ export function withDefaults(options: ClientOptions): Options {
         ),
         endpointsInOrder: options.endpointsInOrder ?? inOrder === "true",
         base: namespace ? `/v1/ns/${segment(namespace)}` : "/v1",
-        token: tokenSource(options),
+        token: tokenSource(options, env),
         password: options.password?.replace(/[\r\n]+$/, ""),
         tls: { ca: caFile ? readFileSync(caFile) : undefined, ...options.tls },
         name: options.name || hostname(),
@@ -78,7 +80,10 @@ export function withDefaults(options: ClientOptions): Options {
     };
 }
 
-function tokenSource({ token, user }: ClientOptions): Options["token"] {
+function tokenSource(
+    { token, user }: ClientOptions,
+    env: NodeJS.ProcessEnv,
+): Options["token"] {
     if (typeof token === "function") {
         return async () =>
             cleanToken(
@@ -86,7 +91,7 @@ function tokenSource({ token, user }: ClientOptions): Options["token"] {
                 "the access token returned by the token function",
             );
     }
-    const text = token ?? (user ? undefined : process.env.QUORATE_TOKEN);
+    const text = token ?? (user ? undefined : env.QUORATE_TOKEN);
     if (text === undefined) return undefined;
     const source = text === token ? "the access token" : "QUORATE_TOKEN";
     const cleaned = cleanToken(text, source);
