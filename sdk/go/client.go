@@ -2,7 +2,6 @@ package quorate
 
 import (
 	"context"
-	"os"
 	"sync"
 	"time"
 )
@@ -49,8 +48,8 @@ func New(options ...Option) (*Client, error) {
 	if o.tokenError != nil && o.user == nil {
 		return nil, o.tokenError
 	}
-	if value := os.Getenv(inOrderVariable); value != "" && value != "true" && value != "false" {
-		return nil, invalid("%s must be true or false", inOrderVariable)
+	if o.inOrderError != nil {
+		return nil, o.inOrderError
 	}
 	observer := &observer{logger: o.logger, onState: o.onState, onError: o.onError, lastHook: new(sync.WaitGroup)}
 	transport, err := newTransport(o, observer)

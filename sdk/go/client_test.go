@@ -98,7 +98,7 @@ func TestBlockedStateHookDoesNotDelayLossSignal(t *testing.T) {
 		}
 	}))
 	held := must(q.Lock(t.Context(), "x"))
-	member.LoseLock("x")
+	member.LoseLock(q, "x")
 	<-held.Context().Done()
 	wantError(t, held.Release(), quorate.ErrLost)
 	<-states
@@ -118,7 +118,7 @@ func TestLockContextIsCanceledWhenParentIsCanceledOrLockIsLost(t *testing.T) {
 	next := must(q.Lock(t.Context(), "x"))
 	wantError(t, held.Release(), nil)
 	wantError(t, next.Check(), nil)
-	member.LoseLock("x")
+	member.LoseLock(q, "x")
 	<-next.Context().Done()
 	wantError(t, context.Cause(next.Context()), quorate.ErrLost)
 	wantError(t, next.Release(), quorate.ErrLost)
@@ -180,7 +180,7 @@ func TestHandlerCanWaitForLockDuringDrain(t *testing.T) {
 		close(began)
 		return must(q.Lock(ctx, "x")).Release()
 	}))
-	member.FireTick("job")
+	member.FireTick(q, "job")
 	<-began
 	var shutdown sync.WaitGroup
 	for _, err := range q.Group("g").Observe(t.Context()) {

@@ -18,6 +18,7 @@ type Option func(*clientOptions)
 type clientOptions struct {
 	endpoints        []string
 	endpointsInOrder bool
+	inOrderError     error // set if using an invalid QUORATE_ENDPOINTS_IN_ORDER
 	namespace        string
 	name             string
 	token            func(context.Context) (string, error)
@@ -44,7 +45,13 @@ func defaultOptions() clientOptions {
 		timeout:   30 * time.Second,
 		logger:    slog.Default(),
 	}
-	o.endpointsInOrder = os.Getenv(inOrderVariable) == "true"
+	switch os.Getenv(inOrderVariable) {
+	case "true":
+		o.endpointsInOrder = true
+	case "false", "":
+	default:
+		o.inOrderError = invalid("%s must be true or false", inOrderVariable)
+	}
 	if token, isSet := os.LookupEnv("QUORATE_TOKEN"); isSet {
 		o.token = func(context.Context) (string, error) { return os.Getenv("QUORATE_TOKEN"), nil }
 		_, o.tokenError = cleanToken(token, "QUORATE_TOKEN")
@@ -87,7 +94,10 @@ func WithEndpoints(endpoints ...string) Option {
 // The default comes from QUORATE_ENDPOINTS_IN_ORDER ("true" or "false"), and is false if that isn't
 // set.
 func WithEndpointsInOrder(inOrder bool) Option {
-	return func(o *clientOptions) { o.endpointsInOrder = inOrder }
+	return func(o *clientOptions) {
+		o.endpointsInOrder = inOrder
+		o.inOrderError = nil
+	}
 }
 
 // WithNamespace sets the namespace for everything except [KV] calls. The default is

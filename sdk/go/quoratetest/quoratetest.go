@@ -1,20 +1,26 @@
 // Package quoratetest starts a real, disposable member for your application's tests.
 //
 //	member := quoratetest.Start(t)
-//	service := NewService(member.Client())
-//	member.FireTick("invoices")
+//	q := member.Client()
+//	startService(q)
+//	member.FireTick(q, "invoices")
 //
 // It runs the binary named by QUORATE_PROGRAM, or else looks for quorate in PATH.
 package quoratetest
 
 import (
+	"bufio"
+	"bytes"
 	"cmp"
-	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
 	"net/url"
 	"os"
 	"os/exec"
-	"path/filepath"
-	"regexp"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -24,49 +30,52 @@ import (
 // timeout is generous so that a slow machine or a breakpoint doesn't fail a test.
 const timeout = 2 * time.Minute
 
-var readyLine = regexp.MustCompile(`ready to serve .*urls=(http[^\s,]+)[\s,]`)
-
 // Member is a running member that starts out with no data. Its methods fail the test if they
 // encounter an error.
 type Member struct {
-	URL string // on the loopback interface
+	URL string // a free port on the loopback interface
 
-	t     testing.TB
-	admin *quorate.Client
+	t        testing.TB
+	mu       sync.Mutex // held from a command to its reply
+	commands io.WriteCloser
+	replies  *bufio.Reader
+	stderr   io.Reader
 }
 
-// Start starts a member, which is stopped when the test ends.
+// Start starts a member. It stops and deletes its data when the test ends or the process exits.
 func Start(t testing.TB) *Member {
 	t.Helper()
 	m := &Member{t: t}
-	dir := t.TempDir()
-	log, err := os.Create(filepath.Join(dir, "log"))
+	program := cmp.Or(os.Getenv("QUORATE_PROGRAM"), "quorate")
+	process := exec.Command(program, "test-member")
+	var err error
+	m.commands, err = process.StdinPipe()
 	m.check(err)
-	defer log.Close()
-	process := exec.Command(cmp.Or(os.Getenv("QUORATE_PROGRAM"), "quorate"),
-		"--data-dir", filepath.Join(dir, "data"), "--listen-client-urls", "http://127.0.0.1:0")
-	process.Env = []string{} // client settings mustn't configure the member
-	process.Stderr = log
-	endWithParent(process)
+	m.stderr, err = process.StderrPipe()
+	m.check(err)
+	replies, err := process.StdoutPipe()
+	m.check(err)
+	m.replies = bufio.NewReader(replies)
 	if err := process.Start(); err != nil {
-		t.Fatalf("quoratetest: failed to start quorate (add it to PATH or set QUORATE_PROGRAM): %v", err)
+		t.Fatalf("quoratetest: failed to run %s: %v. Get the quorate binary from the release files "+
+			"(see the install guide, docs/install.md), then add it to PATH or set QUORATE_PROGRAM "+
+			"to its location", program, err)
 	}
-	running, exited := context.WithCancelCause(context.Background())
-	go func() { exited(process.Wait()) }()
 	t.Cleanup(func() {
-		_ = process.Process.Kill() // it may have exited already
-		<-running.Done()
+		_ = m.commands.Close() // tells the member to stop
+		_ = process.Wait()
 	})
-	m.URL = m.awaitURL(running, log.Name())
-	m.admin = m.Client()
+	m.URL = m.readReply()
 	return m
 }
 
-// Client returns a new client in the default namespace. The client is closed when the test ends.
+// Client returns a new client, which is closed when the test ends. It ignores the QUORATE_*
+// environment variables, and its TTL and timeout default to two minutes.
 func (m *Member) Client(options ...quorate.Option) *quorate.Client {
 	m.t.Helper()
 	client, err := quorate.New(append([]quorate.Option{
 		quorate.WithEndpoints(m.URL),
+		quorate.WithEndpointsInOrder(false),
 		quorate.WithNamespace(""),
 		quorate.WithToken(nil),
 		quorate.WithCAFile(""),
@@ -78,43 +87,92 @@ func (m *Member) Client(options ...quorate.Option) *quorate.Client {
 	return client
 }
 
-// LoseLock forcibly takes the named lock away from its holder. The holder's context is canceled
-// within about 2 seconds.
-func (m *Member) LoseLock(name string) {
+// LoseLock takes a lock in the client's namespace away from its holder, whose context is canceled
+// shortly afterward. It fails the test if the lock isn't held.
+func (m *Member) LoseLock(client *quorate.Client, name string) {
 	m.t.Helper()
 	path := "locks/" + url.PathEscape(name)
-	response, err := m.admin.Request(m.t.Context(), "GET", path, nil, nil)
-	m.check(err)
 	var lock struct{ Holder *quorate.Holder }
-	m.check(response.Decode(&lock))
+	m.check(m.request(client, "GET", path).Decode(&lock))
 	if lock.Holder == nil {
 		m.t.Fatalf("quoratetest: lock %q is not held", name)
 	}
-	_, err = m.admin.Request(m.t.Context(), "DELETE", path+"/claims/"+lock.Holder.ID+"?force=true", nil, nil)
-	m.check(err)
+	m.request(client, "DELETE", path+"/claims/"+lock.Holder.ID+"?force=true")
 }
 
-// FireTick makes a schedule fire immediately. It doesn't wait for the handler to run.
-func (m *Member) FireTick(schedule string) {
+// LoseLeadership deposes the leader of an election in the client's namespace. It fails the test if
+// there's no leader.
+func (m *Member) LoseLeadership(client *quorate.Client, name string) {
 	m.t.Helper()
-	_, err := m.admin.Queue(schedule).Send(m.t.Context(), []byte(time.Now().UTC().Format(time.RFC3339)))
-	m.check(err)
-}
-
-func (m *Member) awaitURL(running context.Context, logFile string) string {
-	m.t.Helper()
-	ctx, cancel := context.WithTimeout(running, timeout)
-	defer cancel()
-	for ; ; time.Sleep(10 * time.Millisecond) {
-		log, err := os.ReadFile(logFile)
-		m.check(err)
-		if match := readyLine.FindSubmatch(log); match != nil {
-			return string(match[1])
-		}
-		if ctx.Err() != nil {
-			m.t.Fatalf("quoratetest: test member failed to start: %v\n%s", context.Cause(ctx), log)
-		}
+	path := "elections/" + url.PathEscape(name)
+	var election struct{ Leader *quorate.Holder }
+	m.check(m.request(client, "GET", path).Decode(&election))
+	if election.Leader == nil {
+		m.t.Fatalf("quoratetest: election %q has no leader", name)
 	}
+	m.request(client, "DELETE", path+"/candidates/"+election.Leader.ID)
+}
+
+// FireTick fires a schedule in the client's namespace, without waiting for the handler to run. It
+// fails the test if the schedule doesn't exist.
+func (m *Member) FireTick(client *quorate.Client, name string) {
+	m.t.Helper()
+	m.FireTickAt(client, name, time.Now())
+}
+
+// FireTickAt is like [Member.FireTick], but tells the handler that the tick was due at the given
+// time. The tick is still delivered immediately.
+func (m *Member) FireTickAt(client *quorate.Client, name string, due time.Time) {
+	m.t.Helper()
+	_, err := client.Request(m.t.Context(), "GET", "schedules/"+url.PathEscape(name), nil, nil)
+	var problem *quorate.Problem
+	if errors.As(err, &problem) && problem.Status == http.StatusNotFound {
+		m.t.Fatalf("quoratetest: schedule %q does not exist", name)
+	}
+	m.check(err)
+	tick := due.UTC().Truncate(time.Second).Format("2006-01-02T15:04:05.000Z")
+	_, err = client.Queue(name).Send(m.t.Context(), []byte(tick))
+	m.check(err)
+}
+
+// StartOutage cuts every client off from the member until you call [Member.EndOutage] or the test
+// ends.
+func (m *Member) StartOutage() {
+	m.t.Helper()
+	m.send("start-outage")
+	// Cleanups run in reverse order, so the clients will be able to delete their sessions.
+	m.t.Cleanup(m.EndOutage)
+}
+
+// EndOutage lets clients reach the member again, at the same URL and with the same data.
+func (m *Member) EndOutage() {
+	m.t.Helper()
+	m.send("end-outage")
+}
+
+func (m *Member) request(client *quorate.Client, method, path string) *quorate.Response {
+	m.t.Helper()
+	response, err := client.Request(m.t.Context(), method, path, nil, nil)
+	m.check(err)
+	return response
+}
+
+func (m *Member) send(command string) {
+	m.t.Helper()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	_, _ = fmt.Fprintln(m.commands, command) // if the member has exited, readReply reports why
+	m.readReply()
+}
+
+func (m *Member) readReply() string {
+	m.t.Helper()
+	reply, err := m.replies.ReadString('\n')
+	if err != nil {
+		reason, _ := io.ReadAll(m.stderr)
+		m.t.Fatalf("quoratetest: the test member exited: %s", bytes.TrimSpace(reason))
+	}
+	return strings.TrimSpace(reply)
 }
 
 func (m *Member) check(err error) {

@@ -15,9 +15,10 @@ var errRejected = errors.New("refused")
 
 func (c *call) open() (err error) {
 	options := []quorate.Option{
-		quorate.WithEndpoints(c.Endpoints...),
-		quorate.WithNamespace(c.Namespace),
 		quorate.WithStateHook(func(state quorate.State) { c.emit("state", fields{"state": state}) }),
+	}
+	if c.Namespace != "" {
+		options = append(options, quorate.WithNamespace(c.Namespace))
 	}
 	if c.Name != "" {
 		options = append(options, quorate.WithName(c.Name))
@@ -43,7 +44,12 @@ func (c *call) open() (err error) {
 			return string(token), err
 		}))
 	}
-	c.q, err = quorate.New(options...)
+	if testMember != nil {
+		defer catchFailure(&err)
+		c.q = testMember.Client(options...)
+	} else {
+		c.q, err = quorate.New(append(options, quorate.WithEndpoints(c.Endpoints...))...)
+	}
 	return c.reply(err, "open", nil)
 }
 

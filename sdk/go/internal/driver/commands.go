@@ -30,6 +30,9 @@ var commands = map[string]func(*call) error{
 		})
 	},
 
+	"start_member": (*call).startMember,
+	"member":       (*call).actOnMember,
+
 	"lock": func(c *call) error {
 		return c.hold(c.q.Lock(c.ctx, c.Name, c.lockOptions()...))
 	},

@@ -28,11 +28,11 @@ type command struct {
 	Namespace, CA, User, Password, Traceparent string
 	Name, Party, Reason, Mode, Method, Path    string
 	Queue, Cron, Set, Cache, Gate              string
-	Key, Prefix, Fence                         string
+	Key, Prefix, Fence, Action                 string
 	Limit, Permits, Count, Workers, Jobs       int
 	Round                                      *int
 	Secrets, Health, Stubborn                  bool
-	By                                         int64
+	By, Due                                    int64
 	Value, Body, Model                         any
 	Data                                       []byte
 	Meta, Values                               map[string]any
