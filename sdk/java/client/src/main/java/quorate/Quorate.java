@@ -51,7 +51,7 @@ public interface Quorate extends AutoCloseable {
 
   /** Returns a builder that takes its defaults from the environment. */
   static Builder builder() {
-    return new DefaultBuilder();
+    return new DefaultBuilder(System.getenv());
   }
 
   /** Acquires a lock, waiting indefinitely. See {@link #lock(String, LockOptions)}. */

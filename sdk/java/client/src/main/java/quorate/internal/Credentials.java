@@ -60,8 +60,8 @@ final class Credentials {
     return (transport, call) -> Tokens.clean(tokens.get(), "the access token");
   }
 
-  static Source fromEnvironment() {
-    String value = System.getenv("QUORATE_TOKEN");
+  static Source fromEnvironment(Map<String, String> environment) {
+    String value = environment.get("QUORATE_TOKEN");
     if (value == null) {
       return NONE;
     }

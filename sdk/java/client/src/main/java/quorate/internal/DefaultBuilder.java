@@ -4,6 +4,7 @@ import java.net.InetAddress;
 import java.net.UnknownHostException;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.function.Consumer;
@@ -18,17 +19,27 @@ import quorate.Quorate;
  * Quorate#builder()}.
  */
 public final class DefaultBuilder implements Quorate.Builder {
-  private String endpoints = variable("QUORATE").orElse("127.0.0.1:2379");
-  private boolean endpointsInOrder = isTrue("QUORATE_ENDPOINTS_IN_ORDER");
-  private String namespace = variable("QUORATE_NAMESPACE").orElse(null);
+  private final Map<String, String> environment;
+  private String endpoints;
+  private boolean endpointsInOrder;
+  private String namespace;
   private Credentials.Source tokens;
-  private Path caFile = variable("QUORATE_CA_FILE").map(Path::of).orElse(null);
+  private Path caFile;
   private SSLContext sslContext;
   private String name;
   private Duration ttl = Duration.ofSeconds(30);
   private Duration timeout = Duration.ofSeconds(30);
   private Consumer<ConnectionState> onState = state -> {};
   private Consumer<Throwable> onError = error -> {};
+
+  /** Creates a builder that takes its defaults from the given environment variables. */
+  public DefaultBuilder(Map<String, String> environment) {
+    this.environment = environment;
+    endpoints = variable("QUORATE").orElse("127.0.0.1:2379");
+    endpointsInOrder = isTrue("QUORATE_ENDPOINTS_IN_ORDER");
+    namespace = variable("QUORATE_NAMESPACE").orElse(null);
+    caFile = variable("QUORATE_CA_FILE").map(Path::of).orElse(null);
+  }
 
   @Override
   public Quorate.Builder endpoints(String... endpoints) {
@@ -106,8 +117,7 @@ public final class DefaultBuilder implements Quorate.Builder {
   @Override
   public Quorate build() {
     var options =
-        new Core.Options(
-            Objects.requireNonNullElseGet(name, DefaultBuilder::hostName), ttl, timeout);
+        new Core.Options(Objects.requireNonNullElseGet(name, this::hostName), ttl, timeout);
     var background = new Background(onState, onError);
     return new DefaultQuorate(
         new Core(
@@ -120,7 +130,9 @@ public final class DefaultBuilder implements Quorate.Builder {
                 InetAddress::getAllByName,
                 background),
             tls(),
-            new Credentials(Objects.requireNonNullElseGet(tokens, Credentials::fromEnvironment)),
+            new Credentials(
+                Objects.requireNonNullElseGet(
+                    tokens, () -> Credentials.fromEnvironment(environment))),
             background));
   }
 
@@ -131,17 +143,17 @@ public final class DefaultBuilder implements Quorate.Builder {
     return caFile == null ? SSLContexts.createSystemDefault() : Tls.trusting(caFile);
   }
 
-  private static Optional<String> variable(String name) {
-    return Optional.ofNullable(System.getenv(name)).filter(value -> !value.isEmpty());
+  private Optional<String> variable(String name) {
+    return Optional.ofNullable(environment.get(name)).filter(value -> !value.isEmpty());
   }
 
-  private static boolean isTrue(String name) {
+  private boolean isTrue(String name) {
     String value = variable(name).orElse("false");
     Arguments.require(value.matches("true|false"), name + " must be true or false");
     return value.equals("true");
   }
 
-  private static String hostName() {
+  private String hostName() {
     try {
       return InetAddress.getLocalHost().getHostName();
     } catch (UnknownHostException e) {

@@ -2,100 +2,72 @@ package quorate.testing;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import java.io.BufferedReader;
 import java.io.IOException;
+import java.io.PrintWriter;
 import java.io.UncheckedIOException;
 import java.net.URLEncoder;
-import java.nio.file.Files;
-import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
-import java.util.ArrayList;
-import java.util.Comparator;
-import java.util.List;
+import java.time.ZoneOffset;
+import java.time.format.DateTimeFormatter;
 import java.util.Map;
-import java.util.concurrent.TimeUnit;
-import java.util.regex.Matcher;
-import java.util.regex.Pattern;
-import java.util.stream.Stream;
+import quorate.ProblemException;
 import quorate.Quorate;
 import quorate.QuorateException;
+import quorate.internal.DefaultBuilder;
 
 /**
- * A real, disposable member for tests, which listens on a free loopback port.
+ * A real, disposable member for tests, which listens on a free loopback port. It stops and deletes
+ * its data when you close it or the JVM exits.
  *
  * <pre>{@code
  * try (TestMember member = TestMember.start();
  *     Quorate quorate = member.builder().build()) {
  *   Held held = quorate.lock("job");
- *   TestMember.loseLock(quorate, "job");
+ *   member.loseLock(quorate, "job");
  *   held.lost().toCompletableFuture().join();
  * }
  * }</pre>
  */
 public final class TestMember implements AutoCloseable {
-  private static final Pattern READY =
-      Pattern.compile("ready to serve .* urls=(http[^\\s,]+)[\\s,]");
-  private static final Duration START_TIMEOUT = Duration.ofMinutes(1);
-  private static final long POLL_MS = 20;
+  /** This is generous so that a slow machine or a breakpoint doesn't fail a test. */
+  private static final Duration TIMEOUT = Duration.ofMinutes(2);
 
-  private final Path folder;
-  private final Thread shutdownHook = new Thread(this::destroy);
-  private Process process;
-  private String url;
+  private static final DateTimeFormatter TICK =
+      DateTimeFormatter.ofPattern("uuuu-MM-dd'T'HH:mm:ss'.000Z'").withZone(ZoneOffset.UTC);
 
-  private TestMember(Path folder) {
-    this.folder = folder;
+  private final Process process;
+  private final PrintWriter commands;
+  private final BufferedReader replies;
+  private final String url;
+
+  private TestMember(Process process) {
+    this.process = process;
+    commands = new PrintWriter(process.outputWriter(UTF_8), true);
+    replies = process.inputReader(UTF_8);
+    url = readReply();
   }
 
   /**
    * Starts a member and waits until it's serving. This runs the binary named by the {@code
    * QUORATE_PROGRAM} environment variable, or else {@code quorate} from the PATH.
    *
-   * @param flags extra flags for the member
-   * @throws QuorateException if the member fails to start. The message includes its log.
+   * @throws QuorateException if the binary is missing or fails to start
    */
-  public static TestMember start(String... flags) {
-    TestMember member;
+  public static TestMember start() {
+    String override = System.getenv("QUORATE_PROGRAM");
+    String program = override == null || override.isEmpty() ? "quorate" : override;
     try {
-      member = new TestMember(Files.createTempDirectory("quorate"));
+      return new TestMember(new ProcessBuilder(program, "test-member").start());
     } catch (IOException e) {
-      throw new UncheckedIOException(e);
-    }
-    Runtime.getRuntime().addShutdownHook(member.shutdownHook);
-    try {
-      member.launch(flags);
-      return member;
-    } catch (IOException | InterruptedException e) {
-      member.close();
-      if (e instanceof InterruptedException) {
-        Thread.currentThread().interrupt();
-      }
       throw new QuorateException(
-          "test member failed to start (check QUORATE_PROGRAM): " + e.getMessage(), e);
+          "failed to run "
+              + program
+              + ". Get the quorate binary from the release files (see the install guide,"
+              + " docs/install.md), then add it to PATH or set QUORATE_PROGRAM to its location",
+          e);
     }
-  }
-
-  /**
-   * Forcibly takes a lock away from its holder, which finds out shortly afterward.
-   *
-   * @param client any client in the lock's namespace
-   * @throws IllegalStateException if the lock isn't held
-   */
-  public static void loseLock(Quorate client, String name) {
-    String path = "locks/" + URLEncoder.encode(name, UTF_8).replace("+", "%20");
-    if (!(client.request("GET", path, null).json().get("holder") instanceof Map<?, ?> holder)) {
-      throw new IllegalStateException("lock " + name + " is not held");
-    }
-    client.request("DELETE", path + "/claims/" + holder.get("id") + "?force=true", null);
-  }
-
-  /**
-   * Runs a schedule's job now.
-   *
-   * @param client any client in the schedule's namespace
-   */
-  public static void fireTick(Quorate client, String name) {
-    client.queue(name).send(Instant.now().toString());
   }
 
   /** Returns the URL that clients use to reach this member. */
@@ -103,55 +75,103 @@ public final class TestMember implements AutoCloseable {
     return url;
   }
 
-  /** Returns a builder for a client that connects to this member. */
+  /**
+   * Returns a builder for a client of this member. It ignores the {@code QUORATE_*} environment
+   * variables, and sets the TTL and timeout to two minutes.
+   */
   public Quorate.Builder builder() {
-    // This member doesn't use TLS, even if QUORATE_CA_FILE is set.
-    return Quorate.builder().endpoints(url).caFile(null);
+    return new DefaultBuilder(Map.of()).endpoints(url).ttl(TIMEOUT).timeout(TIMEOUT);
   }
 
-  /** Kills the member and deletes its data. */
+  /**
+   * Takes a lock away from its holder, which finds out shortly afterward.
+   *
+   * @param client any client in the lock's namespace
+   * @throws IllegalStateException if the lock isn't held
+   */
+  public void loseLock(Quorate client, String name) {
+    String path = path("locks", name);
+    if (!(client.request("GET", path, null).json().get("holder") instanceof Map<?, ?> holder)) {
+      throw new IllegalStateException("lock \"" + name + "\" is not held");
+    }
+    client.request("DELETE", path + "/claims/" + holder.get("id") + "?force=true", null);
+  }
+
+  /**
+   * Deposes an election's leader.
+   *
+   * @param client any client in the election's namespace
+   * @throws IllegalStateException if the election has no leader
+   */
+  public void loseLeadership(Quorate client, String name) {
+    String path = path("elections", name);
+    if (!(client.request("GET", path, null).json().get("leader") instanceof Map<?, ?> leader)) {
+      throw new IllegalStateException("election \"" + name + "\" has no leader");
+    }
+    client.request("DELETE", path + "/candidates/" + leader.get("id"), null);
+  }
+
+  /**
+   * Fires a schedule, without waiting for the handler to run.
+   *
+   * @param client any client in the schedule's namespace
+   * @throws IllegalStateException if the schedule doesn't exist
+   */
+  public void fireTick(Quorate client, String name) {
+    fireTick(client, name, Instant.now());
+  }
+
+  /**
+   * Like {@link #fireTick(Quorate, String)}, but tells the handler that the tick was due at {@code
+   * due}. The tick is still delivered immediately.
+   */
+  public void fireTick(Quorate client, String name, Instant due) {
+    try {
+      client.request("GET", path("schedules", name), null);
+    } catch (ProblemException e) {
+      if (e.status() == 404) {
+        throw new IllegalStateException("schedule \"" + name + "\" does not exist", e);
+      }
+      throw e;
+    }
+    client.queue(name).send(TICK.format(due));
+  }
+
+  /** Cuts every client off from the member until you call {@link #endOutage}. */
+  public void startOutage() {
+    send("start-outage");
+  }
+
+  /** Lets clients reach the member again, at the same URL and with the same data. */
+  public void endOutage() {
+    send("end-outage");
+  }
+
+  /** Stops the member and deletes its data. */
   @Override
   public void close() {
-    if (Runtime.getRuntime().removeShutdownHook(shutdownHook)) {
-      destroy();
-    }
+    commands.close();
+    process.onExit().join();
   }
 
-  private void launch(String... flags) throws IOException, InterruptedException {
-    List<String> command = new ArrayList<>();
-    command.add(System.getenv().getOrDefault("QUORATE_PROGRAM", "quorate"));
-    command.add("--data-dir=" + folder.resolve("data"));
-    command.add("--listen-client-urls=http://127.0.0.1:0");
-    command.add("--listen-peer-urls=http://127.0.0.1:0");
-    command.addAll(List.of(flags));
-    Path log = folder.resolve("log");
-    var builder =
-        new ProcessBuilder(command).redirectErrorStream(true).redirectOutput(log.toFile());
-    // Don't let the settings for the developer's own cluster affect this member.
-    builder
-        .environment()
-        .keySet()
-        .removeIf(name -> name.startsWith("QUORATE") || name.startsWith("ETCD"));
-    process = builder.start();
-    Instant deadline = Instant.now().plus(START_TIMEOUT);
-    while (!process.waitFor(POLL_MS, TimeUnit.MILLISECONDS) && Instant.now().isBefore(deadline)) {
-      Matcher ready = READY.matcher(Files.readString(log));
-      if (ready.find()) {
-        url = ready.group(1);
-        return;
-      }
-    }
-    throw new IOException(Files.readString(log));
+  private static String path(String kind, String name) {
+    return kind + "/" + URLEncoder.encode(name, UTF_8).replace("+", "%20");
   }
 
-  private void destroy() {
-    if (process != null) {
-      process.destroyForcibly().onExit().join();
-    }
-    try (Stream<Path> files = Files.walk(folder)) {
-      for (Path file : files.sorted(Comparator.reverseOrder()).toList()) {
-        Files.delete(file);
+  private synchronized void send(String command) {
+    // This doesn't throw if the member has exited, but reading the reply will tell us why.
+    commands.println(command);
+    readReply();
+  }
+
+  private String readReply() {
+    try {
+      String reply = replies.readLine();
+      if (reply == null) {
+        String reason = new String(process.getErrorStream().readAllBytes(), UTF_8);
+        throw new QuorateException("the test member exited: " + reason.strip(), null);
       }
+      return reply;
     } catch (IOException e) {
       throw new UncheckedIOException(e);
     }

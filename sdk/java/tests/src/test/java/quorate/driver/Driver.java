@@ -15,6 +15,7 @@ import java.io.UncheckedIOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.time.Instant;
 import java.time.ZoneId;
 import java.time.ZoneOffset;
 import java.util.List;
@@ -43,6 +44,7 @@ import quorate.Subscription;
 import quorate.WorkOptions;
 import quorate.Worker;
 import quorate.WriteOptions;
+import quorate.testing.TestMember;
 
 /**
  * Translates the commands of the shared scenarios into SDK calls. See {@code sdk/tests/README.md}.
@@ -55,6 +57,7 @@ public final class Driver {
   private final Map<String, Thread> threads = new ConcurrentHashMap<>();
   private final Map<String, CompletableFuture<Object>> results = new ConcurrentHashMap<>();
   private volatile Quorate client;
+  private volatile TestMember testMember;
   private volatile Context trace = Context.root();
 
   public static void main(String[] args) {
@@ -104,7 +107,33 @@ public final class Driver {
           follow(
               client.events(command.get("path")),
               event -> command.emit("event", "event", event.name(), "body", event.data()));
+      case "start_member" -> {
+        testMember = TestMember.start();
+        command.emit("member", "url", testMember.url());
+      }
+      case "member" -> {
+        actOnMember(command, command.get("action"));
+        command.emit("done");
+      }
       default -> runLocks(command, verb);
+    }
+  }
+
+  private void actOnMember(Command command, String action) {
+    String name = command.name();
+    switch (action) {
+      case "lose_lock" -> testMember.loseLock(client, name);
+      case "lose_leadership" -> testMember.loseLeadership(client, name);
+      case "fire_tick" ->
+          command
+              .integer("due")
+              .ifPresentOrElse(
+                  due -> testMember.fireTick(client, name, Instant.ofEpochSecond(due)),
+                  () -> testMember.fireTick(client, name));
+      case "start_outage" -> testMember.startOutage();
+      case "end_outage" -> testMember.endOutage();
+      case "close" -> testMember.close();
+      default -> throw new IllegalArgumentException("unknown action " + action);
     }
   }
 
@@ -260,7 +289,10 @@ public final class Driver {
 
   private void open(Command command) {
     List<String> endpoints = command.get("endpoints");
-    Quorate.Builder builder = Quorate.builder().endpoints(endpoints.toArray(String[]::new));
+    Quorate.Builder builder =
+        testMember == null
+            ? Quorate.builder().endpoints(endpoints.toArray(String[]::new))
+            : testMember.builder();
     builder.onState(state -> command.emit("state", "state", state.name().toLowerCase(Locale.ROOT)));
     if (command.isTrue("endpoints_in_order")) {
       builder.endpointsInOrder(true);

@@ -32,7 +32,6 @@ import quorate.SendOptions;
 import quorate.Subscription;
 import quorate.WorkOptions;
 import quorate.WriteOptions;
-import quorate.testing.TestMember;
 
 /** Tests Java-specific behavior, and the calls that the shared scenarios don't cover. */
 class ClientTest extends MemberFixture {
@@ -43,7 +42,7 @@ class ClientTest extends MemberFixture {
             IOException.class,
             () -> {
               try (Held held = client.lock("a job/1")) {
-                TestMember.loseLock(client, "a job/1");
+                MEMBER.loseLock(client, "a job/1");
                 held.lost().toCompletableFuture().get();
                 throw new IOException();
               }
@@ -147,7 +146,7 @@ class ClientTest extends MemberFixture {
   void firedTickRunsScheduledJob() throws Exception {
     CompletableFuture<Message> tick = new CompletableFuture<>();
     client.every("job", "@yearly", tick::complete, ZoneId.of("GMT+02:00"), WorkOptions.DEFAULT);
-    TestMember.fireTick(client, "job");
+    MEMBER.fireTick(client, "job");
     assertEquals(1, tick.get().attempt());
   }
 

@@ -19,7 +19,6 @@ import quorate.ClosedException;
 import quorate.LockLostException;
 import quorate.Quorate;
 import quorate.ReentrantLock;
-import quorate.testing.TestMember;
 
 /** Tests the adapter against the contract of {@code java.util.concurrent.locks.Lock}. */
 class ReentrantLockTest extends MemberFixture {
@@ -76,7 +75,7 @@ class ReentrantLockTest extends MemberFixture {
     lock.lock();
     lock.lock();
     long lostToken = lock.held().token();
-    TestMember.loseLock(client, "job");
+    MEMBER.loseLock(client, "job");
     lock.held().lost().toCompletableFuture().get();
     acquisitions.forEach(acquisition -> assertThrows(LockLostException.class, acquisition));
     lock.unlock();
@@ -90,7 +89,7 @@ class ReentrantLockTest extends MemberFixture {
   @Test
   void unlockingLostLockDoesNotAffectNextThread() throws Exception {
     lock.lock();
-    TestMember.loseLock(client, "job");
+    MEMBER.loseLock(client, "job");
     lock.held().lost().toCompletableFuture().get();
     var next = new FutureTask<>(() -> lock.tryLock(1, DAYS) ? lock.held() : null);
     new Thread(next).start();

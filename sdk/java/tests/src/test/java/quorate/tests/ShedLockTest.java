@@ -21,7 +21,6 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 import quorate.Quorate;
 import quorate.shedlock.QuorateLockProvider;
-import quorate.testing.TestMember;
 
 /** Tests what ShedLock expects of a lock provider. */
 class ShedLockTest extends MemberFixture {
@@ -120,7 +119,7 @@ class ShedLockTest extends MemberFixture {
   @Test
   void brokenLockCannotBeExtended() {
     SimpleLock broken = lock(LONG, Duration.ZERO).orElseThrow();
-    TestMember.loseLock(client, "a job");
+    MEMBER.loseLock(client, "a job");
     assertEquals(Optional.empty(), broken.extend(LONG, Duration.ZERO));
   }
 

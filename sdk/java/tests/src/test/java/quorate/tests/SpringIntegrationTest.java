@@ -20,7 +20,6 @@ import org.springframework.integration.support.leader.LockRegistryLeaderInitiato
 import org.springframework.integration.support.locks.LockRegistry;
 import quorate.Quorate;
 import quorate.UnavailableException;
-import quorate.testing.TestMember;
 
 /** Tests Spring Integration's leader election on top of {@link Quorate#reentrantLock}. */
 class SpringIntegrationTest extends MemberFixture {
@@ -34,7 +33,7 @@ class SpringIntegrationTest extends MemberFixture {
       eventually(() -> isOnlyLeader(first, second));
       second.start();
 
-      TestMember.loseLock(client, ROLE);
+      MEMBER.loseLock(client, ROLE);
       eventually(() -> isOnlyLeader(first, second) || isOnlyLeader(second, first));
 
       handOver(second, first);
