@@ -145,7 +145,7 @@ async fn state_hook_that_blocks_does_not_delay_the_lock_loss_signal() {
             .on_state(move |state| _ = sender.blocking_send(state))
             .build()?;
         let held = q.lock("job").await?;
-        member.lose_lock("job").await?;
+        member.lose_lock(&q, "job").await?;
         held.lost().await;
         Ok(())
     })
@@ -158,7 +158,7 @@ async fn lock_is_released_on_drop_and_revoked_by_lose_lock_helper() {
         let first = member.client();
         drop(first.lock("job").await?);
         let held = member.client().lock("job").await?;
-        member.lose_lock("job").await?;
+        member.lose_lock(&first, "job").await?;
         held.lost().await;
         assert!(matches!(held.release().await, Err(Error::LockLost(_))));
         Ok(())
@@ -178,7 +178,7 @@ async fn tick_is_retried_after_panic() {
                 async move { Ok(sender.send(tick.attempt).await?) }
             })
             .await?;
-        member.fire_tick("yearly", "2032-02-29T03:00:00Z").await?;
+        member.fire_tick(&member.client(), "yearly").await?;
         assert_eq!(attempts.recv().await, Some(2));
         Ok(())
     })

@@ -3,6 +3,7 @@
 mod calls;
 mod command;
 mod guard;
+mod member;
 mod models;
 mod workers;
 
@@ -13,6 +14,7 @@ use opentelemetry::propagation::TextMapPropagator;
 use opentelemetry::trace::FutureExt;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::SdkTracerProvider;
+use quorate_client::testing::Member;
 use quorate_client::{BoxError, Builder, Quorate, Token};
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -35,13 +37,25 @@ fn main() -> Result<(), BoxError> {
         .enable_all()
         .build()?;
     let mut client = Builder::default().build()?;
+    let mut test_member: Option<Member> = None;
     let mut trace = Context::new();
     let mut running = HashMap::new();
     let grants = Grants::default();
     for line in std::io::stdin().lines() {
         let command = Command(serde_json::from_str(&line?)?);
         match command.verb() {
-            "open" => match builder(&command).build() {
+            "start_member" => match runtime.block_on(member::start()) {
+                Ok(started) => {
+                    command.emit("member", json!({ "url": started.url() }));
+                    test_member = Some(started);
+                }
+                Err(error) => command.fail(&error),
+            },
+            "member" => match runtime.block_on(member::act(&mut test_member, &client, &command)) {
+                Ok(()) => command.say("done"),
+                Err(error) => command.fail(&error),
+            },
+            "open" => match builder(&command, test_member.as_ref()).build() {
                 Ok(opened) => {
                     client = opened;
                     running.clear();
@@ -77,8 +91,11 @@ fn main() -> Result<(), BoxError> {
     Ok(())
 }
 
-fn builder(command: &Command) -> Builder {
-    let mut builder = Quorate::builder().endpoints(command.texts("endpoints"));
+fn builder(command: &Command, test_member: Option<&Member>) -> Builder {
+    let mut builder = match test_member {
+        Some(member) => member.builder(),
+        None => Quorate::builder().endpoints(command.texts("endpoints")),
+    };
     for field in command.fields() {
         let text = command.text(field);
         builder = match field {
