@@ -672,6 +672,7 @@ fn script_is_terminated_when_lock_is_lost() {
 
 /// nohup(1) makes a program ignore SIGHUP, and the script has to inherit that.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux's /proc")]
 fn script_under_nohup_ignores_sighup() {
     let (_dir, data) = fresh();
     let server = Server::start(&data, &[]);

@@ -15,6 +15,7 @@ const IDLE_KIB_MAX: u64 = 24 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux's /proc")]
 async fn idle_member_uses_little_memory() {
     let (_dir, data) = fresh();
     let server = Server::start(&data, &[]);
@@ -32,6 +33,7 @@ async fn idle_member_uses_little_memory() {
 
 /// Each schema violation copies the long name, for a total of 2 GB.
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux's /proc")]
 async fn member_survives_schema_with_unbounded_memory_use() {
     let (_dir, data) = fresh();
     let server = Server::start(&data, &[]);

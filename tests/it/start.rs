@@ -75,6 +75,7 @@ fn member_files_are_readable_only_by_owner() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux's /proc")]
 fn member_raises_open_file_limit_to_hard_limit() {
     let (_dir, data) = fresh();
     let member = command(&data, &[]);
