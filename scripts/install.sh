@@ -92,13 +92,16 @@ install_tool() { # TOOL
     cargo-deny) rust_program cargo-deny 0.19.0 ;;
     mdbook) rust_program mdbook 0.5.2 ;;
     strace) has "$1" || from_conda "$1" "$1" || from_debian "$1" "$1" || missing "$1" ;;
-    shellcheck) has "$1" || from_conda "$1=0.11.0" "$1" || from_debian "$1" "$1" || missing "$1" ;;
+    shellcheck)
+        cached "$1" || from_conda "$1=0.11.0" "$1" || has "$1" || from_debian "$1" "$1" ||
+            missing "$1"
+        ;;
     helm)
-        has helm || from_conda kubernetes-helm=4.2.0 helm ||
+        cached helm || from_conda kubernetes-helm=4.2.0 helm ||
             from_go helm.sh/helm/v4/cmd/helm@v4.2.0 || missing helm
         ;;
     actionlint)
-        has actionlint || from_conda actionlint=1.7.12 actionlint ||
+        cached actionlint || from_conda actionlint=1.7.12 actionlint ||
             from_go github.com/rhysd/actionlint/cmd/actionlint@v1.7.12 || missing actionlint
         ;;
     grpcurl)
@@ -106,7 +109,7 @@ install_tool() { # TOOL
             from_go github.com/fullstorydev/grpcurl/cmd/grpcurl@v1.9.3 || missing grpcurl
         ;;
     oasdiff)
-        has oasdiff || { need go && from_go github.com/oasdiff/oasdiff@v1.46.0; } ||
+        cached oasdiff || { need go && from_go github.com/oasdiff/oasdiff@v1.46.0; } ||
             missing "Go 1.26 or later, for oasdiff"
         ;;
     promtool) has promtool || from_debian prometheus promtool || missing promtool ;;
@@ -131,6 +134,12 @@ locked() { # NAME COMMAND...
         ! has flock || flock 9
         "${@:2}" 9>&-
     } 9>"$tools/locks/$1"
+}
+
+# Linters disagree from one version to the next, so we install the pinned version even if the
+# machine already has another.
+cached() { # PROGRAM
+    [ -x "$tools/bin/$1" ]
 }
 
 missing() { # WHAT
@@ -225,7 +234,7 @@ install_uwsgi() {
 
 rust_program() { # NAME VERSION
     # Use a debug build, because optimizing would cost more time than it saves.
-    has "$1" || from_conda "$1=$2" "$1" ||
+    cached "$1" || from_conda "$1=$2" "$1" ||
         cargo install --quiet --debug --locked --root "$tools" "$1@$2"
 }
 

@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/tools.sh
 
-need helm actionlint promtool openssl
+need helm actionlint shellcheck promtool openssl
 
 fail() {
     echo "deploy/chart: $*" >&2

@@ -46,7 +46,7 @@ for _ in $(seq 400); do
     grep -q bar3 "$work/watch" && break
     sleep 0.05
 done
-kill "$watcher" && wait "$watcher" 2>/dev/null || true
+{ kill "$watcher" && wait "$watcher" 2>/dev/null; } || true
 [ "$(cat "$work/watch")" = $'PUT\nfoo\nbar\nPUT\nfoo\nbar\nfoo\nbar2\nPUT\nfoo\nbar2\nfoo\nbar3' ] || { cat "$work/watch"; exit 1; }
 
 # For these commands, etcdctl 3.4 sends the endpoint verbatim as the request authority, including
@@ -81,5 +81,5 @@ candidate=$!
 until_leads "$1" theirs
 expect 202 curl -s -o /dev/null -w '%{http_code}' "$1/v1/elections/e/candidates" \
     -H 'content-type: application/json' -d '{"value":"ours","ttl":"60s","keep_position":true}'
-kill "$candidate" && wait "$candidate" 2>/dev/null || true
+{ kill "$candidate" && wait "$candidate" 2>/dev/null; } || true
 until_leads "$1" ours
