@@ -80,20 +80,31 @@ check_packages() { # ARCHITECTURE
 }
 
 # Runs the image the way a container engine would, with the image's own user, environment, root
-# directory, and command.
+# directory, working directory, and command.
 check_image() { # ARCHITECTURE
-    local root=$work/image-$1 layers layer user environment command
-    { read -ra layers; read -r user; read -ra environment; read -ra command; } < <(describe_image "$1")
+    local root=$work/image-$1 layers layer user directory environment command
+    { read -ra layers; read -r user directory; read -ra environment; read -ra command; } < <(describe_image "$1")
     mkdir "$root"
     for layer in "${layers[@]}"; do
         tar -xzf "$work/layout/blobs/sha256/$layer" -C "$root" --same-owner --same-permissions --numeric-owner
     done
     prepare_emulator "$1" "$root"
-    check_health "the image for $1" env --ignore-environment "${environment[@]}" \
-        "$(command -v chroot)" --userspec="$user" --groups= "$root" "${emulator[@]}" "${command[@]}"
+    # chroot(1) can't set the working directory, and Docker doesn't allow unshare(1).
+    check_health "the image for $1" python3 -c '
+import os, sys
+root, directory, user, environment, *command = sys.argv[1:]
+uid, gid = map(int, user.split(":"))
+os.chroot(root)
+os.chdir(directory)
+os.setgroups([])
+os.setgid(gid)
+os.setuid(uid)
+os.execve(command[0], command, dict(entry.split("=", 1) for entry in environment.split()))
+' "$root" "$directory" "$user" "${environment[*]}" "${emulator[@]}" "${command[@]}"
+    [ -d "$root/data/default.quorate" ] || fail "the image for $1 doesn't store its data in /data"
 }
 
-# Prints the image's layer digests, user, environment, and command on four separate lines.
+# Prints four lines: the image's layer digests, user and working directory, environment, and command.
 describe_image() { # ARCHITECTURE
     python3 - "$work/layout" "$1" <<'PYTHON'
 import json, sys
@@ -103,7 +114,7 @@ images = read(json.load(open(f"{layout}/index.json"))["manifests"][0])["manifest
 manifest = read(next(image for image in images if image["platform"]["architecture"] == architecture))
 config = read(manifest["config"])["config"]
 print(*(layer["digest"].removeprefix("sha256:") for layer in manifest["layers"]))
-print(config["User"])
+print(config["User"], config["WorkingDir"])
 print(*config["Env"])
 print(*config["Entrypoint"])
 PYTHON

@@ -6,8 +6,9 @@
 # container engine.
 #
 # The image contains the binary and its licenses, the CA certificates, Debian's libc, and an empty
-# /data owned by user 10001. It has no shell. Timestamps come from SOURCE_DATE_EPOCH, so the same
-# input and the same libc always produce the same digest.
+# /data owned by user 10001. It has no shell, but its paths must match compose/Dockerfile.
+# Timestamps come from SOURCE_DATE_EPOCH, so the same input and the same libc always produce the
+# same digest.
 set -euo pipefail
 shopt -s inherit_errexit
 umask 022
@@ -63,14 +64,16 @@ unpack_libc() { # ARCHITECTURE ROOT
 # Builds the image for one architecture and prints its descriptor.
 image() { # ARCHITECTURE FOLDER
     local root=$work/$1 layer=$work/layer.tar diff_id layer_descriptor config_descriptor
-    mkdir -p "$root/data" "$root/etc/ssl/certs" "$root/usr/share/doc/quorate"
+    mkdir -p "$root"/{data,etc/ssl/certs,usr/local/bin,usr/share/doc/quorate}
     unpack_libc "$1" "$root" >&2
-    cp "$2/quorate" "$root"
+    cp "$2/quorate" "$root/usr/local/bin"
     cp "$2"/*LICENSE* "$root/usr/share/doc/quorate"
     cp "$ca_file" "$root/etc/ssl/certs/ca-certificates.crt"
     pack --create --file="$layer" --owner=0 --group=0 --mode=u=rwX,go=rX --directory="$root" \
-        etc lib lib64 quorate usr var
-    pack --append --file="$layer" --owner=10001 --group=10001 --mode=0700 --directory="$root" data
+        etc lib lib64 usr var
+    mkdir "$root/etc/quorate"
+    pack --append --file="$layer" --owner=10001 --group=10001 --mode=0700 --directory="$root" \
+        data etc/quorate
     diff_id=$(digest "$layer")
     gzip --no-name --best "$layer"
     layer_descriptor=$(blob "$layer.gz" layer.v1.tar+gzip)
@@ -82,11 +85,11 @@ image() { # ARCHITECTURE FOLDER
   "os": "linux",
   "config": {
     "User": "10001:10001",
-    "Env": ["PATH=/", "ETCD_DATA_DIR=/data/quorate"],
-    "Entrypoint": ["/quorate"],
+    "Env": ["PATH=/usr/local/bin"],
+    "Entrypoint": ["/usr/local/bin/quorate"],
     "ExposedPorts": { "2379/tcp": {}, "2380/tcp": {} },
     "Volumes": { "/data": {} },
-    "WorkingDir": "/",
+    "WorkingDir": "/data",
     "Labels": {
       "org.opencontainers.image.title": "Quorate",
       "org.opencontainers.image.version": "$version",

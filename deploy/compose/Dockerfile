@@ -6,14 +6,14 @@
 # binaries, add `--build-arg PROFILE=dist`, which takes most of an hour.
 
 # The runtime environment, without the binary. If you already have a binary, you only need this
-# stage.
+# stage. Keep its paths the same as in deploy/image.sh, so that a volume works with either image.
 FROM debian:bookworm-slim AS base
 # New volumes mounted at these paths inherit their ownership.
-RUN install -d -m 700 -o 10001 -g 10001 /var/lib/quorate /etc/quorate
+RUN install -d -m 700 -o 10001 -g 10001 /data /etc/quorate
 USER 10001:10001
 # Unless you configure a data directory, the member creates one here.
-WORKDIR /var/lib/quorate
-VOLUME /var/lib/quorate
+WORKDIR /data
+VOLUME /data
 EXPOSE 2379 2380
 ENTRYPOINT ["/usr/local/bin/quorate"]
 

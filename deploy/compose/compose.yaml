@@ -39,7 +39,7 @@ services:
   init:
     <<: *container
     build: { context: ../.., dockerfile: deploy/compose/Dockerfile }
-    command: [init, /etc/quorate, --data-dir=/var/lib/quorate/data, --member=n1=n1, --member=n2=n2, --member=n3=n3]
+    command: [init, /etc/quorate, --data-dir=/data/quorate, --member=n1=n1, --member=n2=n2, --member=n3=n3]
     volumes: ["settings:/etc/quorate"]
 
   # Runs a CLI command as the cluster's root user.
@@ -55,21 +55,21 @@ services:
     <<: *member
     ports: ["127.0.0.1:2379:2379"]
     volumes:
-      - n1:/var/lib/quorate
+      - n1:/data
       - { type: volume, source: settings, target: /etc/quorate, read_only: true, volume: { subpath: n1, nocopy: true } }
 
   n2:
     <<: *member
     ports: ["127.0.0.1:2381:2379"]
     volumes:
-      - n2:/var/lib/quorate
+      - n2:/data
       - { type: volume, source: settings, target: /etc/quorate, read_only: true, volume: { subpath: n2, nocopy: true } }
 
   n3:
     <<: *member
     ports: ["127.0.0.1:2383:2379"]
     volumes:
-      - n3:/var/lib/quorate
+      - n3:/data
       - { type: volume, source: settings, target: /etc/quorate, read_only: true, volume: { subpath: n3, nocopy: true } }
 
 volumes:
