@@ -70,9 +70,9 @@ install_tools() {
     cargo install --quiet --debug --locked --root "$tools" "${cargo_packages[@]}"
 }
 
-# Builds all targets in one invocation so that the slow final steps run in parallel.
+# Builds one target at a time, because each one needs about 8 GiB of memory to link.
 compile() {
-    local registry versioned=("${targets[@]/%/.$glibc}")
+    local registry target
     local rust_flags="'--remap-path-prefix=$PWD=/quorate'" c_flags=-ffile-prefix-map=$PWD=/quorate
     rustup --quiet target add "${targets[@]}"
     cargo fetch --locked
@@ -81,8 +81,10 @@ compile() {
         c_flags+=" -ffile-prefix-map=$registry=/crates"
     done
     # --config appends to the flags in .cargo/config.toml, whereas RUSTFLAGS would replace them.
-    TARGET_CFLAGS=$c_flags cargo zigbuild --config "build.rustflags=[$rust_flags]" --locked \
-        --package quorate --profile "$profile" "${versioned[@]/#/--target=}"
+    for target in "${targets[@]}"; do
+        TARGET_CFLAGS=$c_flags cargo zigbuild --config "build.rustflags=[$rust_flags]" --locked \
+            --package quorate --profile "$profile" --target "$target.$glibc"
+    done
 }
 
 compiled() { # ARCHITECTURE
