@@ -83,7 +83,7 @@ compile() {
     # --config appends to the flags in .cargo/config.toml, whereas RUSTFLAGS would replace them.
     for target in "${targets[@]}"; do
         TARGET_CFLAGS=$c_flags cargo zigbuild --config "build.rustflags=[$rust_flags]" --locked \
-            --package quorate --profile "$profile" --target "$target.$glibc"
+            --package quorate --no-default-features --profile "$profile" --target "$target.$glibc"
     done
 }
 
@@ -141,7 +141,8 @@ write_sbom() {
     git ls-files -z | tar --create --null --files-from=- | tar --extract --directory="$work/source"
     (
         cd "$work/source"
-        cargo cyclonedx --quiet --format json --spec-version 1.6 --target "${targets[amd64]}" --no-build-deps --override-filename sbom.cdx
+        cargo cyclonedx --quiet --format json --spec-version 1.6 --target "${targets[amd64]}" \
+            --no-default-features --no-build-deps --override-filename sbom.cdx
     )
     sed "s,$work/source,,g" "$work/source/sbom.cdx.json" >dist/sbom.cdx.json
 }

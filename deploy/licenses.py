@@ -20,7 +20,7 @@ def cargo(*arguments):
 
 def dependencies(targets):
     """Yield the name and metadata of each third-party crate in the binary."""
-    options = ["--package=quorate", "--edges=normal", "--prefix=none"]
+    options = ["--package=quorate", "--no-default-features", "--edges=normal", "--prefix=none"]
     tree = cargo("tree", *options, *(f"--target={target}" for target in targets))
     linked = {" ".join(line.split()[:2]) for line in tree.splitlines()}
     for crate in json.loads(cargo("metadata", "--format-version=1"))["packages"]:

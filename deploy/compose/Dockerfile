@@ -23,7 +23,7 @@ WORKDIR /source
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/source/target \
-    cargo build --profile "$PROFILE" --locked --package quorate \
+    cargo build --profile "$PROFILE" --locked --package quorate --no-default-features \
     && install -D -m 755 --strip "target/$PROFILE/quorate" /out/quorate
 
 FROM base

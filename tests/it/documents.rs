@@ -15,6 +15,7 @@ const OF_OTHERS: &[&str] = &[
     "--lib",
     "--locked",
     "--manifest-path",
+    "--no-default-features",
     "--nocapture",
     "--package",
     "--path",
