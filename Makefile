@@ -195,7 +195,7 @@ bench-sdk: $(if $(PROGRAM),,build) ## Benchmark the SDKs and their failover for 
 	bench/sdk/barrier.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)"
 	bench/sdk/fleet.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" $(FLEET_ARGS)
 
-dist: ## Build archives, packages, an OCI image, and the chart in dist/ (PROGRAM or DIST_PROFILE)
+dist: ## Build archives, system, pip, and npm packages, an OCI image, and the chart in dist/ (PROGRAM or DIST_PROFILE)
 	deploy/dist.sh $(PROGRAM)
 
 dist-check: ## Start each binary in dist/ and check its health (needs root; same PROGRAM as dist)

@@ -2,13 +2,13 @@
 # Verifies the artifacts that deploy/dist.sh wrote to dist/.
 #
 # The script starts the binary from each archive and image on 127.0.0.1 and requests /health. It
-# also compares each deb with the matching archive, installs the client packages into a temporary
-# directory, and loads them. If you pass an argument, the script only expects the artifacts that
-# `dist.sh PROGRAM` produces.
+# does the same after installing this machine's wheel and npm package without a registry. It also
+# compares the other packages with the matching archive, and installs and loads the client packages.
+# If you pass an argument, the script only expects the artifacts that `dist.sh PROGRAM` produces.
 #
 # It must run as root, because each image runs with its own user and root directory. It also needs
-# curl, Python 3, and npm, and it installs Debian's qemu-user-static to run binaries for other
-# architectures.
+# curl, readelf, Python 3, and npm, and it installs Debian's qemu-user-static to run binaries for
+# other architectures.
 set -euo pipefail
 shopt -s inherit_errexit
 . "$(dirname "$0")/../scripts/tools.sh"
@@ -20,6 +20,9 @@ umask 022
 # machine.
 timeout=300
 declare -A machines=([amd64]=x86_64 [arm64]=aarch64)
+declare -A node_architectures=([amd64]=x64 [arm64]=arm64)
+# The oldest glibc that docs/install.md says we support.
+glibc=2.17
 
 fail() {
     echo "dist-check: $*" >&2
@@ -39,8 +42,44 @@ main() { # [PROGRAM]
         check_image "$architecture"
         check_archive "$architecture"
         check_packages "$architecture"
+        check_wheel "$architecture" "$@"
     done
+    check_pip_install
+    check_npm_install
     [ $# != 0 ] || check_clients
+}
+
+check_wheel() { # ARCHITECTURE [PROGRAM]
+    local file needed binary=$work/archive-$1/quorate
+    file=$(echo quorate_server-*_"${machines[$1]}".whl)
+    python3 -m zipfile --extract "$file" "$work/wheel-$1"
+    cmp "$work/wheel-$1"/*.data/scripts/quorate "$binary"
+    needed=$(readelf --version-info "$binary" | grep -oP 'Name: GLIBC_\K[0-9]+\.[0-9]+' | sort -V | tail -n 1)
+    [[ $file =~ manylinux_([0-9]+)_([0-9]+) ]] || fail "$file has no manylinux tag"
+    printf '%s\n' "$needed" "${BASH_REMATCH[1]}.${BASH_REMATCH[2]}" | sort -V -C ||
+        fail "$file contains a binary that needs glibc $needed"
+    [ $# != 1 ] || printf '%s\n' "$needed" "$glibc" | sort -V -C ||
+        fail "the binary for $1 needs glibc $needed, but we promise $glibc"
+}
+
+check_pip_install() {
+    python3 -m venv "$work/venv"
+    "$work/venv/bin/pip" install --quiet --disable-pip-version-check --no-index ./quorate_server-*"$(uname -m)".whl
+    check_health "the wheel" env --chdir="$work/venv" "$work/venv/bin/quorate"
+}
+
+check_npm_install() {
+    local project=$work/npm output
+    local install=(npm install --loglevel=error --offline --cache "$work/npm-cache" --prefix "$project")
+    "${install[@]}" "$PWD"/quorate-server-[0-9]*.tgz
+    output=$("$project/node_modules/.bin/quorate" --version 2>&1 || true)
+    [[ $output == *"isn't installed"* ]] || fail "the npm package doesn't report its missing binary: $output"
+
+    "${install[@]}" --save-optional "$PWD"/quorate-server-*.tgz
+    check_health "the npm package" env --chdir="$project" node_modules/.bin/quorate
+    output=$(cd "$project" && node --input-type=module \
+        --eval 'import { binaryPath } from "quorate-server"; console.log(binaryPath())')
+    cmp "$output" "$work/archive-$(dpkg --print-architecture)/quorate"
 }
 
 check_clients() {
@@ -76,6 +115,7 @@ check_packages() { # ARCHITECTURE
     cmp "$usr/lib/systemd/system/quorate.service" "$archive/systemd/quorate.service"
     cmp "$usr/share/doc/quorate/THIRD-PARTY-LICENSES" "$archive/THIRD-PARTY-LICENSES"
     diff --recursive "$usr/share/man/man1" "$archive/man"
+    tar -xzOf quorate-server-linux-"${node_architectures[$1]}"-*.tgz package/bin/quorate | cmp - "$archive/quorate"
     [ -s "$(echo quorate-*."${machines[$1]}".rpm)" ] || fail "there is no rpm for $1"
 }
 
@@ -104,7 +144,7 @@ os.execve(command[0], command, dict(entry.split("=", 1) for entry in environment
     [ -d "$root/data/default.quorate" ] || fail "the image for $1 doesn't store its data in /data"
 }
 
-# Prints four lines: the image's layer digests, user and working directory, environment, and command.
+# Prints four lines: the image's layers, user and working directory, environment, and command.
 describe_image() { # ARCHITECTURE
     python3 - "$work/layout" "$1" <<'PYTHON'
 import json, sys

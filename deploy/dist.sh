@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Builds the release artifacts in dist/. Usage: dist.sh [PROGRAM]
 #
-# Each architecture gets an archive, a deb, an rpm, and a debug info file. The script also produces
-# an OCI image, a Helm chart, client packages for Python, Node.js, and Java, an SBOM listing every
-# crate in the binary, and checksums. The binaries use glibc, as they do in our tests, and all
-# timestamps are taken from the commit.
+# Each architecture gets an archive, a deb, an rpm, a wheel, an npm package, and a debug info file.
+# The script also produces an OCI image, a Helm chart, client packages for Python, Node.js, and
+# Java, an SBOM listing every crate in the binary, and checksums. The binaries use glibc, as they do
+# in our tests, and all timestamps are taken from the commit.
 #
 # You'll need Debian (the image uses its libc), git, Rust installed through rustup, Go, Python 3,
 # npm, and Maven. The remaining tools are installed into your cache directory.
@@ -19,12 +19,14 @@ umask 022
 . deploy/zig.sh
 . deploy/pack.sh
 
-python_packages=(zstandard==0.26.0 certifi==2026.10.19.post1 setuptools==80.9.0)
+python_packages=(zstandard==0.26.0 certifi==2026.10.19.post1 setuptools==80.9.0
+    hatchling==1.33.0 wheel==0.48.0 auditwheel==6.8.2)
 cargo_packages=(cargo-cyclonedx@0.5.10)
 own_architecture=$(dpkg --print-architecture)
 architectures=(amd64 arm64)
 [ -z "$ready_program" ] || architectures=("$own_architecture")
 declare -A targets=([amd64]=x86_64-unknown-linux-gnu [arm64]=aarch64-unknown-linux-gnu)
+declare -A node_architectures=([amd64]=x64 [arm64]=arm64)
 # Zig links against this glibc version, which is the oldest one Rust supports. The binaries also run
 # on every newer version.
 glibc=2.17
@@ -50,8 +52,11 @@ main() {
         folder=$work/quorate-$version-linux-$architecture
         pack_package deb "$architecture" "$version" "$folder" "$PWD/dist"
         pack_package rpm "$architecture" "$version" "$folder" "$PWD/dist"
+        pack_wheel "$architecture" "$folder"
+        pack_npm_binary "$architecture" "$folder"
         folders+=("$architecture=$folder")
     done
+    pack_npm_server
     deploy/image.sh "dist/quorate-$version-image.tar" "$version" "$(python3 -m certifi)" "${folders[@]}"
     pack_chart
     if [ -z "$ready_program" ]; then
@@ -110,6 +115,41 @@ pack() { # ARCHITECTURE
     python3 -c 'import sys, zstandard; zstandard.ZstdCompressor(level=12).copy_stream(sys.stdin.buffer, sys.stdout.buffer)' \
         <"$work/$name.debug" >"dist/$name.debug.zst"
 }
+
+# auditwheel derives the manylinux tag from the symbols that the binary uses, so pip won't install
+# it on a system whose glibc is too old. A PROGRAM usually needs a newer glibc than our own builds
+# do.
+pack_wheel() ( # ARCHITECTURE FOLDER
+    cp -r deploy/pypi "$work/wheel-$1"
+    cp "$2"/{quorate,*LICENSE*} "$work/wheel-$1"
+    cd "$work/wheel-$1"
+    VERSION=$version hatchling build --target wheel
+    wheel tags --remove --python-tag py3 --platform-tag "linux_${targets[$1]%%-*}" dist/*.whl >/dev/null
+    auditwheel repair --patcher none --wheel-dir "$root/dist" dist/*.whl
+)
+
+pack_npm_binary() ( # ARCHITECTURE FOLDER
+    cpu=${node_architectures[$1]}
+    cp -r deploy/npm/binary "$work/npm-$1"
+    cd "$work/npm-$1"
+    install -D "$2/quorate" bin/quorate
+    cp "$2"/*LICENSE* .
+    npm pkg set "name=quorate-server-linux-$cpu" "version=$version" "cpu[0]=$cpu"
+    npm pack --silent --pack-destination "$root/dist" >/dev/null
+)
+
+# Builds the package that users depend on. npm installs only the optional dependency that matches
+# their machine.
+pack_npm_server() (
+    cp -r deploy/npm/server "$work/npm"
+    cp LICENSE "$work/npm"
+    cd "$work/npm"
+    npm pkg set "version=$version"
+    for architecture in "${architectures[@]}"; do
+        npm pkg set "optionalDependencies.quorate-server-linux-${node_architectures[$architecture]}=$version"
+    done
+    npm pack --silent --pack-destination "$root/dist" >/dev/null
+)
 
 pack_chart() {
     helm package deploy/chart --destination "$work" >/dev/null

@@ -12,7 +12,7 @@ bin=$tools/node/node_modules/.bin
 need node-packages
 "$bin/prettier" "${1:---check}" --log-level warn \
     src/rest/console 'src/rest/src/**/*.html' tests/clients/node 'tests/clients/generated/*.mts' \
-    bench/sdk/contender.mjs bench/sdk/fleet/clients.mjs
+    bench/sdk/contender.mjs bench/sdk/fleet/clients.mjs 'deploy/npm/server/index.*'
 
 # The types are generated from the API, so tsc will notice if the console reads a field that was
 # renamed.
