@@ -160,7 +160,13 @@ pack_chart() {
 # Builds the client packages that are uploaded to registries as files. (The Go and Rust clients are
 # published from the repository.) We build from a copy because the tools write into the source tree.
 pack_clients() {
+    local repository
     cp -r sdk "$work/sdk"
+    cp LICENSE "$work/sdk/python"
+    cp LICENSE "$work/sdk/typescript"
+    # Relative links would be broken on the package's PyPI page.
+    repository=$(sed -n 's/^repository = "\(.*\)"/\1/p' Cargo.toml)
+    sed -i -E "s,\]\(([^):#][^):]*)\),]($repository/blob/v$version/sdk/python/\1),g" "$work/sdk/python/README.md"
     python3 -m pip wheel --quiet --disable-pip-version-check --no-deps --no-build-isolation --wheel-dir dist "$work/sdk/python"
     npm pack --silent --pack-destination dist "$work/sdk/typescript" >/dev/null
     mvn --quiet --file "$work/sdk/java" --activate-profiles release -Dmaven.test.skip \

@@ -92,6 +92,7 @@ image() { # ARCHITECTURE FOLDER
     "WorkingDir": "/data",
     "Labels": {
       "org.opencontainers.image.title": "Quorate",
+      "org.opencontainers.image.source": "https://example.invalid/quorate",
       "org.opencontainers.image.version": "$version",
       "org.opencontainers.image.licenses": "Apache-2.0"
     }

@@ -7,4 +7,6 @@ type: application
 version: 0.1.0
 appVersion: "0.1.0"
 kubeVersion: ">=1.30.0-0"
+home: https://example.invalid/quorate
+sources: [https://example.invalid/quorate]
 keywords: [coordination, etcd, locks, raft]

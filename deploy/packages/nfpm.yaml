@@ -5,6 +5,7 @@ arch: ${ARCHITECTURE}
 version: ${VERSION}
 section: database
 maintainer: The Quorate authors
+homepage: https://example.invalid/quorate
 license: Apache-2.0
 description: |
   Coordination service with REST and etcd v3 APIs

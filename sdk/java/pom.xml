@@ -1,17 +1,32 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<project xmlns="http://maven.apache.org/POM/4.0.0">
+<project xmlns="http://maven.apache.org/POM/4.0.0" child.project.url.inherit.append.path="false">
   <modelVersion>4.0.0</modelVersion>
   <groupId>quorate</groupId>
   <artifactId>quorate-parent</artifactId>
   <version>0.1.0</version>
   <packaging>pom</packaging>
   <name>Quorate for Java</name>
+  <description>Java client and integrations for Quorate, a coordination service</description>
+  <url>https://example.invalid/quorate</url>
   <licenses>
     <license>
       <name>Apache-2.0</name>
       <url>https://www.apache.org/licenses/LICENSE-2.0</url>
     </license>
   </licenses>
+  <developers>
+    <developer>
+      <name>The Quorate authors</name>
+      <url>https://example.invalid/quorate</url>
+    </developer>
+  </developers>
+  <scm child.scm.url.inherit.append.path="false"
+      child.scm.connection.inherit.append.path="false"
+      child.scm.developerConnection.inherit.append.path="false">
+    <url>https://example.invalid/quorate</url>
+    <connection>scm:git:https://example.invalid/quorate.git</connection>
+    <developerConnection>scm:git:https://example.invalid/quorate.git</developerConnection>
+  </scm>
 
   <modules>
     <module>client</module>

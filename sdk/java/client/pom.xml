@@ -8,6 +8,7 @@
     <version>0.1.0</version>
   </parent>
   <artifactId>quorate-client</artifactId>
+  <name>Quorate client</name>
   <description>Java client for Quorate: distributed locks, leader election, barriers, queues,
     schedules, and live configuration</description>
 

@@ -8,6 +8,7 @@
     <version>0.1.0</version>
   </parent>
   <artifactId>quorate-shedlock</artifactId>
+  <name>Quorate for ShedLock</name>
   <description>ShedLock lock provider backed by Quorate</description>
 
   <dependencies>

@@ -8,6 +8,7 @@
     <version>0.1.0</version>
   </parent>
   <artifactId>quorate-spring-boot-starter</artifactId>
+  <name>Quorate Spring Boot starter</name>
   <description>Spring Boot starter for Quorate, with client properties, a health indicator,
     graceful shutdown, and configuration import</description>
 

@@ -8,6 +8,7 @@
     <version>0.1.0</version>
   </parent>
   <artifactId>quorate-testing</artifactId>
+  <name>Quorate test helper</name>
   <description>Runs a temporary Quorate server for your tests</description>
 
   <dependencies>
