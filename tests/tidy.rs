@@ -740,6 +740,7 @@ fn package_versions_match_server_version() {
             "deploy/chart/Chart.yaml",
             format!("\nversion: {version}\nappVersion: \"{version}\"\n"),
         ),
+        ("sdk/go/gocron/go.mod", format!("/sdk/go v{version}\n")),
         (
             "examples/java/pom.xml",
             format!("\n      <version>{version}</version>\n"),
