@@ -182,7 +182,7 @@ stored-data: $(if $(PROGRAM),,debug) ## Record the data that later versions must
 	$(WITH_TOOLS) tests/compatibility/write.py "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)"
 
 ##@ Benchmarks and packages
-.PHONY: bench bench-sdk dist dist-check
+.PHONY: bench bench-sdk dist dist-check address
 
 # This measures the same profile and features that the packages use.
 bench: ## Benchmark the dist build against etcd and write bench/REPORT.md (PROGRAM, ARGS)
@@ -200,3 +200,6 @@ dist: ## Build archives, system, pip, and npm packages, an OCI image, and the ch
 
 dist-check: ## Start each binary in dist/ and check its health (needs root; same PROGRAM as dist)
 	deploy/dist-check.sh $(PROGRAM)
+
+address: ## Set the repository's address everywhere (REPOSITORY=github.com/OWNER/NAME, optionally MAVEN_GROUP)
+	scripts/address.py "$(REPOSITORY)" $(MAVEN_GROUP)
