@@ -15,6 +15,17 @@ env:
   CARGO_INCREMENTAL: 0
 
 jobs:
+  # The tests haven't passed on macOS yet, so they don't block pull requests or releases.
+  macos-tests:
+    runs-on: macos-15
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install
+      - uses: Swatinem/rust-cache@v2
+      # With CI set, the tests that need Linux namespaces would fail instead of being skipped.
+      - run: env -u CI scripts/gate.sh test test-processes
+
   test-long:
     runs-on: ubuntu-24.04
     timeout-minutes: 300

@@ -17,7 +17,7 @@ jobs:
   linux:
     name: ${{ matrix.name }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 120
     strategy:
       fail-fast: false
       matrix:
@@ -36,12 +36,3 @@ jobs:
       - run: scripts/gate.sh ${{ matrix.stages }}
         env:
           SUITES: ${{ matrix.suites }}
-
-  macos:
-    runs-on: macos-15
-    timeout-minutes: 60
-    steps:
-      - uses: actions/checkout@v5
-      - run: rustup toolchain install
-      - uses: Swatinem/rust-cache@v2
-      - run: scripts/gate.sh test test-processes

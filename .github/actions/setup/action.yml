@@ -20,7 +20,7 @@ runs:
         shared-key: ${{ inputs.cache }}
     - uses: taiki-e/install-action@v2
       with: { tool: cargo-nextest }
-    - uses: actions/cache@v4
+    - uses: actions/cache@v5
       with:
         path: |
           ~/.cache/quorate-tools
