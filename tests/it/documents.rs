@@ -61,6 +61,9 @@ const OF_OTHERS: &[&str] = &[
     "--reuse-values",
     "--set",
     "--wait-for-jobs",
+    // npm
+    "--offline",
+    "--save-optional",
     // openapi-generator
     "--git-repo-id",
     "--git-user-id",

@@ -222,6 +222,9 @@ INSTEAD = {
 # each.
 NOT_RUN = {
     "cargo run": "the test has built the program",
+    "cargo install ": "the test has built the program",
+    "pip install dist/": "`make dist-check` installs the packages",
+    "tar -xzf dist/": "`make dist-check` unpacks the archives",
     "curl localhost:8080/": "the suite `services` calls the example services",
     "curl -X POST localhost:8080/": "the suite `services` calls the example services",
     "consul ": "there is no Consul here",
