@@ -172,6 +172,7 @@ fn all_documentation_links_resolve() {
         "ARCHITECTURE.md",
         "CONTRIBUTING.md",
         "CHANGELOG.md",
+        "RELEASING.md",
         "SECURITY.md",
         "examples/README.md",
         "tests/clients/README.md",
