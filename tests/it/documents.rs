@@ -63,6 +63,7 @@ const OF_OTHERS: &[&str] = &[
     "--wait-for-jobs",
     // npm
     "--offline",
+    "--omit",
     "--save-optional",
     // openapi-generator
     "--git-repo-id",

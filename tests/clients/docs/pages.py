@@ -241,7 +241,6 @@ NOT_RUN = {
     "from quorate_client import AuthenticatedClient": "the suite `generated` runs it",
     "pip install pytest DIST/": "needs the release files, and the suite `sdk-python` runs the test",
     "npm install DIST/": "needs the release files, and the suite `sdk-node` runs the test",
-    "npm install -D vitest DIST/": "needs the release files, and the suite `sdk-node` runs the test",
     "quorate check perf": "writes for a minute",
     "quorate member update": "no member moves here",
     "function follow(apply)": "the suite `sse` runs it",
