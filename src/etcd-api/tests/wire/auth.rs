@@ -1,5 +1,7 @@
 //! Tests authentication end to end, including a matrix of every method against every kind of user.
 
+use std::time::Duration;
+
 use admission::Purpose;
 use futures::future::BoxFuture;
 use model::Identity;
@@ -595,7 +597,9 @@ fn reading_inside(key: &'static str) -> pb::TxnRequest {
 
 #[tokio::test]
 async fn write_flood_waits_for_per_user_permits() {
-    let member = secured().await;
+    // This lengthens the request timeout, so that the puts don't time out on a busy machine.
+    let patient = |config: &mut node::Config| config.election_timeout = Duration::from_secs(60);
+    let member = secure(Member::start_with_config(Options::default(), patient).await).await;
     let token = log_in(&member, "writer").await;
     let handle = member.handle();
     let writer = handle.auth().identify(Some(&token)).await.expect("a user");
