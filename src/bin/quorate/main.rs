@@ -136,7 +136,7 @@ fn serve(settings: &Settings, warnings: Vec<String>, on_ready: impl Fn(&str)) ->
     for warning in warnings.iter().chain(&settings.warnings) {
         tracing::warn!("{warning}");
     }
-    process_setup::raise_open_files();
+    server::raise_open_files();
     let served = runtime::serve(settings, log.lost(), || reload(&level), on_ready);
     log.drain();
     served

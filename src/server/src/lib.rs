@@ -89,6 +89,7 @@ pub use metrics::{
 pub use namespace_header::{NAMESPACE, RejectedNamespace, namespace_in_header, namespaced_uri};
 pub use operation::{Callers, Effect, Holds};
 pub use options::{Options, SecretKey};
+pub use process::raise_open_files;
 pub use prometheus_client::metrics::counter::Counter;
 pub use rates::{
     Allowance, NamespaceQuotas, QuotaReport, QuotaSlot, QuotaUsage, RateExceeded, UserRates,

@@ -1,9 +1,13 @@
-//! Reports the process's resource usage and limits. Usage is read from `/proc/self`, so it's only
-//! available on Linux.
+//! Reports the process's resource usage and manages its limits. Usage is read from `/proc/self`, so
+//! it's only available on Linux.
 
 use std::fs;
 
-use rustix::process::{Resource, getrlimit};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+/// The open file limit to ask for when the hard limit is infinite. macOS reports an infinite limit,
+/// but may reject anything higher than this.
+const OPEN_MAX: u64 = 10_240;
 
 /// The tick rate in `/proc/self/stat`, which is 100 on every Linux platform that Rust supports.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -81,6 +85,28 @@ pub(crate) fn open_files() -> Option<usize> {
     match fs::metadata(FILES).ok()?.len() {
         0 => Some(fs::read_dir(FILES).ok()?.count()),
         count => usize::try_from(count).ok(),
+    }
+}
+
+/// Raises the open file limit to the maximum allowed for this process. Even a small cluster has
+/// more clients than the typical limit of 1,024 allows.
+pub fn raise_open_files() {
+    let limit = getrlimit(Resource::Nofile);
+    let wanted = limit.maximum.unwrap_or(OPEN_MAX);
+    if limit.current.is_some_and(|current| current < wanted)
+        && let Err(error) = setrlimit(
+            Resource::Nofile,
+            Rlimit {
+                current: Some(wanted),
+                ..limit
+            },
+        )
+    {
+        tracing::warn!(
+            %error,
+            ?limit,
+            "failed to raise the open file limit; this restricts how many clients can connect"
+        );
     }
 }
 

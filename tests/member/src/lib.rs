@@ -281,6 +281,8 @@ impl Member {
 }
 
 fn config(data: &TempDir, maintenance: MaintenanceConfig) -> Config {
+    // Each test thread runs its own member, and together they can exceed a shell's default limit.
+    server::raise_open_files();
     let data_dir = data.path().join("member");
     // Without this file, the member would get a random ID.
     std::fs::create_dir_all(&data_dir).expect("a directory");
