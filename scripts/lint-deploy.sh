@@ -4,21 +4,31 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/tools.sh
 
-need helm actionlint shellcheck promtool openssl
+need helm actionlint shellcheck promtool
 
 fail() {
     echo "deploy/chart: $*" >&2
     exit 1
 }
 
+# Without a cluster, the chart can't generate its Secrets. The files in ci/ name their own.
+own_secrets() { # FLAG...
+    [[ $* == *deploy/chart/ci/* ]] || echo existingSecret=own,tls.existingSecret=own-tls
+}
+
 render() { # FLAG...
-    helm template test deploy/chart "$@"
+    helm template test deploy/chart --set "$(own_secrets "$@")" "$@"
 }
 
 refuses() { # VALUES ERROR
     local output
     ! output=$(render --set "$1" 2>&1) || fail "accepts $1"
     [[ $output == *"$2"* ]] || fail "refuses $1 with: $output"
+}
+
+# Prints the environment variables in a manifest as NAME=VALUE.
+variables() {
+    sed -n '/- name: QUORATE/ { N; s/.*- name: //; s/\n *value: /=/p }'
 }
 
 pod_template() { # VOTERS
@@ -29,11 +39,12 @@ actionlint .github/workflows/*.yml
 promtool test rules tests/alerts.yaml
 
 for values in deploy/chart/values.yaml deploy/chart/ci/*.yaml; do
-    helm lint --strict --quiet deploy/chart --values "$values"
+    helm lint --strict --quiet deploy/chart --values "$values" --set "$(own_secrets "$values")"
     objects=$(render --values "$values")
+    diff - <(render --values "$values") <<<"$objects" || fail "$values renders differently each time"
     for setting in 'LISTEN_CLIENT_URLS.*https:' 'LISTEN_PEER_URLS.*https:' CLUSTER_SECRET_FILE \
         INITIAL_ROOT_PASSWORD_FILE; do
-        grep -q "name: QUORATE_$setting" <<<"$objects" || fail "$values lacks $setting"
+        variables <<<"$objects" | grep "^QUORATE_$setting" >/dev/null || fail "$values lacks $setting"
     done
 done
 
@@ -45,6 +56,10 @@ diff <(pod_template 3) <(pod_template 5) || fail "scaling restarts the pods"
 refuses voters=4 voters
 refuses bakup.to=/backups bakup
 refuses tls.existingSecret=a,tls.certManager.issuerRef.name=b "only one of"
+refuses existingSecret= "set existingSecret"
+refuses tls.existingSecret= "set tls.existingSecret"
+[ "$(render --set 'extraEnv[0].name=QUORATE_LOG_FORMAT,extraEnv[0].value=console' | variables |
+    grep LOG_FORMAT)" = QUORATE_LOG_FORMAT=console ] || fail "extraEnv can't replace a variable"
 
 # Enabling read replicas must do nothing but add objects, and none of the new objects may select a
 # voter or take backups.
@@ -55,17 +70,9 @@ workloads() { # READ REPLICAS
 added=$(diff --minimal <(workloads 0) <(workloads 2) || true)
 ! grep '^<' <<<"$added" || fail "read replicas change the voters"
 ! grep -E 'component: voter|BACKUP_TO' <<<"$added" || fail "read replicas act as voters"
-for line in 'replicas: 2' 'QUORATE_VOTE, value: "false"' kind:\ {Service,PodDisruptionBudget,PodMonitor}; do
+for line in 'replicas: 2' 'value: "false"' kind:\ {Service,PodDisruptionBudget,PodMonitor}; do
     [[ $added == *"$line"* ]] || fail "read replicas lack $line"
 done
 [[ $(render --set restore.from=/backup,readReplicas.count=2) != *"replicas: 2"* ]] ||
     fail "read replicas run in a restore"
 refuses readReplicas.count=-1 count
-
-# Python 3.13 verifies certificates with these strict rules.
-objects=$(render --show-only templates/tls.yaml)
-pem() { sed -n "s/^  $1: //p" <<<"$objects" | tail -n 1 | base64 --decode; }
-for service in test-quorate test-quorate-replica; do
-    pem tls.crt | openssl verify -x509_strict -purpose sslserver -CAfile <(pem ca.crt) \
-        -verify_hostname "$service" >/dev/null
-done

@@ -53,12 +53,19 @@ tls:
     # issuer must provide ca.crt.
     issuerRef: {}
 
-# Initial password for the root user, generated randomly if left empty. This only applies to a new
-# cluster: upgrading the release won't change the password.
+# Initial password for the root user, generated randomly if left empty. You can't use this to change
+# an existing cluster's password.
 rootPassword: ""
 # Name of an existing Secret containing root-password, cluster-secret, and config-secret-key. If
-# left empty, the chart generates one.
+# left empty, the chart generates one for a new cluster. With Argo CD or `helm template`, you must
+# set this and supply a certificate under `tls`.
 existingSecret: ""
+
+admissionPolicy:
+  # Have Kubernetes reject rollbacks and rendered manifests that would cost the quorum or switch
+  # keys. This requires permission to create ValidatingAdmissionPolicies, which are cluster-wide.
+  # `helm upgrade` runs its own checks either way.
+  enabled: true
 
 # External issuers whose access tokens should be trusted, such as OIDC providers. Uses the same
 # format as the --jwt-issuers file.
@@ -118,7 +125,7 @@ podSecurityContext:
   seccompProfile: { type: RuntimeDefault }
 
 # Additional environment variables. Use these to set any other server flag, for example { name:
-# QUORATE_QUOTA_BACKEND_BYTES, value: 4GiB }.
+# QUORATE_QUOTA_BACKEND_BYTES, value: 4GiB }, or to replace a variable that the chart sets.
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []

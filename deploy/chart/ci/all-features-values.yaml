@@ -14,6 +14,7 @@ tls:
   extraNames: [quorate.example.com]
   certManager:
     issuerRef: { kind: ClusterIssuer, name: internal }
+existingSecret: own
 issuers: [{ issuer: "https://login.example.com", audiences: [quorate] }]
 backup: { to: "s3://backups/quorate", existingSecret: s3 }
 serviceAccount:

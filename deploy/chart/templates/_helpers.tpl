@@ -47,6 +47,43 @@ Service, PodDisruptionBudget, and Prometheus job.
 {{ .Values.tls.existingSecret | default (printf "%s-tls" (include "quorate.fullname" .)) }}
 {{- end }}
 
+{{/*
+Metadata for a generated Secret. Creating it in a hook keeps it out of the release's manifest, so
+Helm won't revert it in a rollback or delete it on uninstall. Helm replaces a hook's object whenever
+the hook is rendered, so only render one that's missing or meant to be replaced. We leave out the
+release's labels so that tools that prune by label won't delete it either.
+*/}}
+{{- define "quorate.generatedMetadata" -}}
+namespace: {{ .Release.Namespace | quote }}
+labels:
+  app.kubernetes.io/name: quorate
+annotations:
+  helm.sh/hook: pre-install,pre-upgrade
+{{- end }}
+
+{{/*
+Returns "true" if lookup can see the cluster, which it can't under `helm template` or Argo CD. A
+real list is never an empty object, even if it has no items or its namespace doesn't exist yet.
+*/}}
+{{- define "quorate.canLookUp" -}}
+{{ if lookup "v1" "PersistentVolumeClaim" .Release.Namespace "" }}true{{ end }}
+{{- end }}
+
+{{/* Returns the name of one of the members' PersistentVolumeClaims, if any exist. */}}
+{{- define "quorate.existingVolume" -}}
+{{- $found := "" }}
+{{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
+  {{- if regexMatch (printf "^data-%s(-replica)?-[0-9]+$" (include "quorate.fullname" $)) .metadata.name }}
+    {{- $found = $found | default .metadata.name }}
+  {{- end }}
+{{- end }}
+{{- $found }}
+{{- end }}
+
+{{- define "quorate.restartCommand" -}}
+kubectl -n {{ .Release.Namespace }} delete pod -l app.kubernetes.io/name=quorate,app.kubernetes.io/instance={{ .Release.Name }}
+{{- end }}
+
 {{/* The members' DNS domain. Each member is reachable at POD_NAME.DOMAIN. */}}
 {{- define "quorate.memberDomain" -}}
 {{ include "quorate.fullname" . }}-members.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
@@ -108,6 +145,24 @@ envFrom:
   value: /data/quorate
 - name: QUORATE_INITIAL_ADVERTISE_PEER_URLS
   value: https://$(QUORATE_NAME).{{ include "quorate.memberDomain" . }}:2380
+{{- end }}
+
+{{/*
+Applies extraEnv to a YAML list of variables. Takes a list of the root context and that YAML. A
+variable with the same name is replaced in place, because later variables may refer to it.
+*/}}
+{{- define "quorate.withExtraEnv" -}}
+{{- $names := list }}
+{{- $variables := dict }}
+{{- range concat (last . | fromYamlArray) (first .).Values.extraEnv }}
+  {{- $names = append $names .name }}
+  {{- $_ := set $variables .name . }}
+{{- end }}
+{{- $env := list }}
+{{- range uniq $names }}
+  {{- $env = append $env (get $variables .) }}
+{{- end }}
+{{- toYaml $env }}
 {{- end }}
 
 {{- define "quorate.volumeClaimSpec" -}}

@@ -30,13 +30,8 @@ spec:
           {{- include "quorate.container" . | nindent 10 }}
           resources: {{- toYaml .Values.resources | nindent 12 }}
           args: [snapshot, restore, {{ .Values.restore.from | quote }}]
-          env:
-            - name: QUORATE_NAME
-              value: {{ $member }}
-            {{- include "quorate.memberEnv" . | nindent 12 }}
-            {{- with .Values.extraEnv }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+          {{- $env := printf "- { name: QUORATE_NAME, value: %s }\n%s" $member (include "quorate.memberEnv" .) }}
+          env: {{- include "quorate.withExtraEnv" (list . $env) | nindent 12 }}
           volumeMounts:
             - { name: data, mountPath: /data }
             {{- with .Values.extraVolumeMounts }}

@@ -1,6 +1,7 @@
-{{- /* Rejects values that conflict with each other or would take down a running cluster. */}}
+{{- /* Rejects values that conflict with each other or that a running cluster can never accept. */}}
 {{- $name := include "quorate.fullname" . }}
-{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "replicas" 0 | int }}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $running := dig "spec" "replicas" 0 $live | int }}
 
 {{- range include "quorate.groups" . | fromYamlArray }}
   {{- if gt (len .name) 52 }}
@@ -16,10 +17,13 @@
 {{- if le (mul .Values.voters 2) $running }}
   {{- fail (printf "cannot scale down to %v of %d voters in one step because the cluster would lose quorum; see docs/operations/kubernetes.md" .Values.voters $running) }}
 {{- end }}
+{{- if dig "status" "readyReplicas" 0 $live }}
+  {{- if not (toJson $live.spec.template | contains (printf "%s:2380" (include "quorate.memberDomain" .))) }}
+    {{- fail (printf "cannot change clusterDomain to %s because the running members' addresses and certificate depend on it" .Values.clusterDomain) }}
+  {{- end }}
+{{- end }}
 {{- if .Values.restore.from }}
-  {{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
-    {{- if regexMatch (printf "^data-%s(-replica)?-[0-9]+$" $name) .metadata.name }}
-      {{- fail (printf "restore.from requires a release with no existing volumes, but found PersistentVolumeClaim %s; see docs/operations/backup.md" .metadata.name) }}
-    {{- end }}
+  {{- with include "quorate.existingVolume" . }}
+    {{- fail (printf "restore.from requires a release with no existing volumes, but found PersistentVolumeClaim %s; see docs/operations/backup.md" .) }}
   {{- end }}
 {{- end }}
