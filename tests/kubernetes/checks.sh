@@ -1,15 +1,23 @@
 #!/usr/bin/env bash
 # Tests deploy/chart, as well as Kubernetes itself with Quorate as its store. These checks run
 # inside the cluster that run.sh starts.
+#
+# Usage: checks.sh [CASE...]
+#
+# If you name cases from bad-days.sh, only those cases run.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 : "${work:?run.sh calls this}" "${binary:?}" "${store_urls:?}"
 . tests/kubernetes/common.sh
 . tests/clients/s3.sh
+. tests/kubernetes/bad-days.sh
 backups=s3://backups/quorate
+values=$work/values.yaml
 
 main() {
     trap '[ $? = 0 ] || describe_cluster' EXIT
+    run_bad_days "$@"
+    [ $# = 0 ] || return 0
     prepare_backups
     install_chart
     check_security
@@ -60,7 +68,7 @@ all_ready() { # NUMBER
 }
 
 release() { # FLAG OF HELM...
-    helm upgrade --install quorate deploy/chart --values "$work/values.yaml" "$@" >>"$logs/helm.log"
+    helm upgrade --install quorate deploy/chart --values "$values" "$@" >>"$logs/helm.log"
 }
 
 prepare_backups() {
@@ -73,7 +81,7 @@ install_chart() {
     kubectl label namespace/default pod-security.kubernetes.io/enforce=restricted >/dev/null
     kubectl get --raw /openid/v1/jwks >"$work/jwks.json"
     kubectl create configmap kubernetes-keys --from-file="$work/jwks.json" >/dev/null
-    cat >"$work/values.yaml" <<END
+    cat >"$values" <<END
 backup: { to: "$backups", every: 10s, existingSecret: s3 }
 issuers:
   - issuer: https://kubernetes.default.svc
@@ -211,7 +219,8 @@ upgrade() {
     kubectl get statefulset/quorate --watch --output 'jsonpath={.status.readyReplicas}{"\n"}' \
         >"$logs/ready" &
     watch=$!
-    release --set image.tag=next
+    # The chart rejects a restart for two minutes after a scale-down.
+    eventually release --set image.tag=next
     all_ready 3
     kill "$watch"
     prints $'2\n3' sort --unique "$logs/ready"
@@ -296,4 +305,4 @@ complaints() { # PHASE
         sort | uniq -c | sort -rn | cut -c1-200 || true
 }
 
-main
+main "$@"

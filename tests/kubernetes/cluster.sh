@@ -140,7 +140,7 @@ END
 # takes a different one.
 volumes() { # NUMBER
     local name
-    for name in "disk-$1"-{a,b,c}; do
+    for name in "disk-$1"-{a..l}; do
         mkdir -p "$work/volumes/$name"
         cat <<END
 ---

@@ -5,18 +5,23 @@
 # Usage: run.sh PROGRAM [COMMAND...]
 #
 # By default, this runs checks.sh in the cluster. Pass a COMMAND to run something else, such as a
-# shell with kubectl and helm available. You'll need Debian, micromamba, and root, since the cluster
-# has its own PID, mount, and network namespaces.
+# shell with kubectl and helm available. You'll need Debian or Ubuntu, a conda client such as
+# micromamba, and root, since the cluster has its own PID, mount, and network namespaces.
 #
 # Set QUORATE_KUBERNETES_STORE=PROGRAM to give Kubernetes a different store. Running it with etcd
 # will show whether a warning is Quorate's fault.
 set -euo pipefail
-[ "$(id -u)" = 0 ] || { echo "containers of a cluster need root" >&2; exit 1; }
+. "$(dirname "$0")/../../scripts/tools.sh"
+need curl openssl ip go helm kubernetes coredns containerd minio
+if [ "$(id -u)" != 0 ]; then
+    echo "Running containers needs root, so this test continues with sudo."
+    exec sudo --preserve-env=CI,HARNESS_TIMEOUT,QUORATE_KUBERNETES_STORE env "PATH=$PATH" \
+        "QUORATE_TOOLS=$tools" PYTHONDONTWRITEBYTECODE=1 "$0" "$@"
+fi
 binary=$(realpath "${1:?usage: run.sh PROGRAM [COMMAND...]}")
 shift
 [ $# -gt 0 ] || set -- tests/kubernetes/checks.sh
 cd "$(dirname "$0")/../.."
-scripts/install.sh curl openssl ip go helm kubernetes coredns containerd minio
 work=$(mktemp -d)
 logs=$work/logs
 mkdir "$logs"
