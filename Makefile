@@ -62,8 +62,8 @@ clean: ## Remove build output
 .PHONY: upgrade scenarios fleet routine macos kubernetes round-trip conformance keycloak deployments advisories
 
 # Keep this list in sync with the jobs in .github/workflows/nightly.yml.
-test-long: CAMPAIGNS = long-clients macos upgrade round-trip conformance keycloak deployments scenarios fleet routine faults kills overload memory soak age wan fuzz sim sim-validated bugs
-test-long: ## Run this group except churn, kubernetes, and advisories (or CAMPAIGNS="kills sim")
+test-long: CAMPAIGNS = long-clients macos upgrade round-trip conformance keycloak deployments kubernetes scenarios fleet routine faults kills overload memory soak age wan fuzz sim sim-validated bugs
+test-long: ## Run this group except churn and advisories (or CAMPAIGNS="kills sim")
 	SEEDS=2000 scripts/gate.sh $(CAMPAIGNS)
 
 long-clients: ## Run the client suites that test-all skips, such as the console and Schemathesis
@@ -145,8 +145,8 @@ routine: $(if $(PROGRAM),,build) ## Perform routine operations while clients run
 macos: ## Check that Quorate compiles for macOS
 	scripts/macos.sh
 
-kubernetes: $(if $(PROGRAM),,build) ## Test the chart on a Kubernetes cluster backed by Quorate (needs root; PROGRAM)
-	tests/kubernetes/run.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)"
+kubernetes: $(if $(PROGRAM),,build) ## Test the chart on a Kubernetes cluster backed by Quorate (needs root; PROGRAM, ONLY=member_down)
+	tests/kubernetes/run.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" tests/kubernetes/checks.sh $(ONLY)
 
 round-trip: $(if $(PROGRAM),,debug) ## Migrate kube-apiserver from etcd to Quorate and back (PROGRAM)
 	tests/kubernetes/round-trip.sh "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)"

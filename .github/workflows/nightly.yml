@@ -40,6 +40,7 @@ jobs:
           - conformance
           - keycloak
           - deployments
+          - kubernetes
           - scenarios
           - fleet
           - routine
