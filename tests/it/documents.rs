@@ -58,7 +58,6 @@ const OF_OTHERS: &[&str] = &[
     "--user-group",
     // helm and skopeo
     "--all",
-    "--reuse-values",
     "--set",
     "--wait-for-jobs",
     // npm
@@ -82,7 +81,6 @@ const OF_OTHERS: &[&str] = &[
     "--force",
     "--from-file",
     "--from-literal",
-    "--replicas",
     "--wait",
     // The schema checker's child process (this flag is hidden from the help)
     "--schema-check",
