@@ -219,13 +219,16 @@ impl Estimator<'_> {
         let possible = self.size(range);
         let limit = if request.count_only {
             0
-        } else if request.limit > 0 && request.stops_at_limit() && !request.has_filters() {
+        } else if request.limit > 0 && request.stops_at_limit() {
             request.limit
         } else {
             i64::MAX
         };
+        // A filter may reject any number of keys before the limit is reached.
+        let is_filtered = request.has_filters() && !request.count_only;
+        let read = first_keys(possible, if is_filtered { i64::MAX } else { limit });
         let passes = if request.needs_sorting() { 2 } else { 1 };
-        let mut work = price::read(first_keys(possible, limit)).saturating_mul(passes);
+        let mut work = price::read(read).saturating_mul(passes);
         if range.is_wide() && limit < possible.keys {
             work = work.saturating_add(price::COUNT);
         }
