@@ -8,7 +8,7 @@ use model::{
     EffectivePermissions, Identity, KeyRange, KeyValue, PermissionKind, RangeRequest,
     RangeResponse, Revision,
 };
-use state::{PageBounds, ReadError, Reader};
+use state::{PageBounds, PageEnd, ReadError, Reader};
 
 use crate::auth::authentication::ReadPermission;
 use crate::error::Error;
@@ -138,24 +138,23 @@ impl Handle {
         } = request.clone();
         self.read_part(identity, &request, move |reader| {
             let page = reader.page(&range, revision, bounds)?;
-            let behind = match page.next {
-                Some(next) => {
-                    let rest = RangeRequest::new(range.starting_at(next)).at(page.at);
-                    reader
-                        .range(&RangeRequest {
-                            count_only: true,
-                            ..rest
-                        })?
-                        .count
+            let keys = i64::try_from(page.kvs.len()).unwrap_or(i64::MAX);
+            let behind = match page.kvs.last().filter(|_| page.next.is_some()) {
+                Some(last) => {
+                    let end = PageEnd {
+                        range: &range,
+                        last_key: &last.key,
+                        keys,
+                    };
+                    reader.count_after(end, page.at)?
                 }
                 None => 0,
             };
-            let count = behind + i64::try_from(page.kvs.len()).unwrap_or(i64::MAX);
             Ok(RangeResponse {
                 revision: page.revision,
                 kvs: page.kvs,
                 more: behind > 0,
-                count,
+                count: keys + behind,
             })
         })
         .await

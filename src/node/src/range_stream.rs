@@ -4,8 +4,9 @@
 
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, Revision};
-use state::{Page, PageBounds};
+use state::{Page, PageBounds, PageEnd};
 
 use crate::error::Error;
 use crate::handle::{Handle, KEYS_AT_ONCE};
@@ -125,14 +126,13 @@ impl RangeStream {
                 more: false,
                 count: self.sent,
             }),
-            Some(key) if self.request.limit > 0 && self.sent >= self.request.limit => {
-                let unsent = self
-                    .count(self.request.range.starting_at(key), page.at)
-                    .await?;
+            Some(_) if self.request.limit > 0 && self.sent >= self.request.limit => {
+                let last = page.kvs.last().expect("only the last page can be empty");
+                let unsent = self.count_after(last.key.clone()).await?;
                 Some(RangeEnd {
                     revision: self.revision,
                     more: true,
-                    count: self.sent + unsent.count,
+                    count: self.sent + unsent,
                 })
             }
             Some(key) => {
@@ -179,6 +179,21 @@ impl RangeStream {
         if bytes < self.bytes_max / 2 {
             self.keys_max = self.keys_max.saturating_mul(2);
         }
+    }
+
+    /// Counts the keys that the limit left out.
+    async fn count_after(&self, last_key: Bytes) -> Result<i64, Error> {
+        let (range, at, keys) = (self.request.range.clone(), self.request.revision, self.sent);
+        self.handle
+            .read_blocking(&self.identity, move |reader| {
+                let page = PageEnd {
+                    range: &range,
+                    last_key: &last_key,
+                    keys,
+                };
+                reader.count_after(page, at)
+            })
+            .await
     }
 
     async fn count(&self, range: KeyRange, at: Revision) -> Result<RangeEnd, Error> {

@@ -10,17 +10,17 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use model::{KeyRange, RangeRequest, RangeResponse, Revision};
+use model::{KeyRange, Revision};
 use parking_lot::Mutex;
 
 /// How many pages we remember. If a listing's last page is pushed out, its next one has to count.
 const PAGES_MAX: usize = 64;
 
-/// The most recent pages that were read at an explicit revision.
+/// The most recent pages that were read at an old revision.
 #[derive(Default)]
-pub(crate) struct PageCounts(Mutex<VecDeque<PageEnd>>);
+pub(crate) struct PageCounts(Mutex<VecDeque<PageCount>>);
 
-struct PageEnd {
+struct PageCount {
     revision: Revision,
     last_key: Bytes,
     /// The end of the range, in etcd's encoding.
@@ -30,17 +30,15 @@ struct PageEnd {
 }
 
 impl PageCounts {
-    /// Returns the number of keys in the request's range, if it continues from a recent page.
-    pub(crate) fn get(&self, request: &RangeRequest) -> Option<i64> {
-        if !is_page(request) {
-            return None;
-        }
-        let (start, range_end) = (request.range.start(), request.range.range_end());
+    /// Returns the number of keys in `range` at revision `at`, if the range continues from a recent
+    /// page.
+    pub(crate) fn get(&self, range: &KeyRange, at: Revision) -> Option<i64> {
+        let (start, range_end) = (range.start(), range.range_end());
         let pages = self.0.lock();
         let mut same_listing = pages
             .iter()
             .rev()
-            .filter(|page| page.revision == request.revision && page.range_end == range_end);
+            .filter(|page| page.revision == at && page.range_end == range_end);
         // Most clients continue right after the last key, but some ask for that key again.
         same_listing.find_map(|page| {
             if *start == page.last_key {
@@ -51,20 +49,14 @@ impl PageCounts {
         })
     }
 
-    /// Records where a page ended, unless it was the last one.
-    pub(crate) fn record(&self, request: &RangeRequest, response: &RangeResponse) {
-        let Some(last) = response.kvs.last() else {
-            return;
-        };
-        if !response.more || !is_page(request) {
-            return;
-        }
+    /// Records that `range` has `remaining` keys after `last_key` at revision `at`.
+    pub(crate) fn record(&self, range: &KeyRange, at: Revision, last_key: &[u8], remaining: i64) {
         // We copy the keys because they may share a buffer with a storage block or a request.
-        let page = PageEnd {
-            revision: request.revision,
-            last_key: Bytes::copy_from_slice(&last.key),
-            range_end: Bytes::copy_from_slice(&request.range.range_end()),
-            remaining: response.count - response.kvs.len() as i64,
+        let page = PageCount {
+            revision: at,
+            last_key: Bytes::copy_from_slice(last_key),
+            range_end: Bytes::copy_from_slice(&range.range_end()),
+            remaining,
         };
         let mut pages = self.0.lock();
         if pages.len() == PAGES_MAX {
@@ -72,13 +64,4 @@ impl PageCounts {
         }
         pages.push_back(page);
     }
-}
-
-/// Returns whether the request reads the first keys of a range at an explicit revision.
-fn is_page(request: &RangeRequest) -> bool {
-    request.revision > Revision::ZERO
-        && request.limit > 0
-        && !matches!(request.range, KeyRange::Single(_))
-        && !request.needs_sorting()
-        && !request.has_filters()
 }

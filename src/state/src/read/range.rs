@@ -32,6 +32,23 @@ const SORT_BYTES: usize = 16 * 1024 * 1024;
 /// storage block.
 const SMALL_VALUE_BYTES: usize = 8 * 1024;
 
+/// Where a read of the first keys in a range stopped.
+#[derive(Clone, Copy, Debug)]
+pub struct PageEnd<'a> {
+    /// The whole range, including the page.
+    pub range: &'a KeyRange,
+    /// The last key on the page.
+    pub last_key: &'a [u8],
+    /// The number of keys in the range up to and including `last_key`.
+    pub keys: i64,
+}
+
+impl PageEnd<'_> {
+    fn rest(self) -> KeyRange {
+        self.range.starting_at(after(self.last_key))
+    }
+}
+
 /// The key space at a single revision.
 pub(crate) trait Keys {
     fn get(&self, key: &Bytes) -> Result<Option<KeyValue>, Fault>;
@@ -42,6 +59,11 @@ pub(crate) trait Keys {
     /// Counts the keys in `range`, or returns `None` if that would mean reading far more than
     /// `visits_max` keys and events.
     fn count(&self, range: &KeyRange, visits_max: usize) -> Result<Option<i64>, Fault>;
+
+    /// Works like [`Self::count`], but only counts the keys after `page`.
+    fn count_after(&self, page: PageEnd<'_>, visits_max: usize) -> Result<Option<i64>, Fault> {
+        self.count(&page.rest(), visits_max)
+    }
 }
 
 pub(crate) struct KeysAt<'a> {
@@ -80,6 +102,18 @@ impl Keys for KeysAt<'_> {
             None => count::count(self.view, range, self.at, visits_max),
         }
     }
+
+    fn count_after(&self, page: PageEnd<'_>, visits_max: usize) -> Result<Option<i64>, Fault> {
+        if self.at == self.view.revision {
+            return self.count(&page.rest(), visits_max);
+        }
+        let page_counts = &self.view.shared.page_counts;
+        let remaining = match page_counts.get(page.range, self.at) {
+            Some(count) => Some(count - page.keys),
+            None => self.count(&page.rest(), visits_max)?,
+        };
+        Ok(remaining.inspect(|keys| page_counts.record(page.range, self.at, page.last_key, *keys)))
+    }
 }
 
 pub(crate) struct CostedResponse {
@@ -101,8 +135,6 @@ pub(crate) struct ReadBounds {
     pub(crate) bytes_max: usize,
     /// How many bytes we accumulate between sorts when a sorted range read has a limit.
     pub(crate) sort_bytes: usize,
-    /// The number of keys in the range, if we already know it.
-    pub(crate) known_count: Option<i64>,
 }
 
 impl ReadBounds {
@@ -113,7 +145,6 @@ impl ReadBounds {
             cost_max: usize::MAX,
             bytes_max,
             sort_bytes: SORT_BYTES.min(bytes_max / 4),
-            known_count: None,
         }
     }
 }
@@ -197,7 +228,6 @@ fn find(
         cost_max,
         bytes_max,
         sort_bytes,
-        known_count,
     }: ReadBounds,
 ) -> Result<Option<Found>, ReadError> {
     let mut found = Found::default();
@@ -216,6 +246,8 @@ fn find(
         .filter(|_| request.stops_at_limit())
         .map_or(usize::MAX, |limit| limit.saturating_add(1));
     let mut has_gaps = false;
+    // The value of `keys_read` when we last kept a key.
+    let mut read_until_kept = 0;
     let mut kept_bytes = 0;
     let mut unsorted_bytes = 0;
     for next in keys.scan(&request.range) {
@@ -238,16 +270,18 @@ fn find(
             detach_from_block(&mut kv);
         }
         let is_last = found.kvs.len() + 1 == wanted;
-        if is_last {
-            let behind = match known_count {
-                Some(count) => Some(count - found.keys_read as i64),
-                None => keys.count(&request.range.starting_at(after(&kv.key)), cost_max)?,
+        if is_last && let Some(last_on_page) = found.kvs.last() {
+            let page = PageEnd {
+                range: &request.range,
+                last_key: &last_on_page.key,
+                keys: read_until_kept,
             };
-            let Some(keys_behind) = behind else {
+            let Some(remaining) = keys.count_after(page, cost_max)? else {
                 return Ok(None);
             };
-            found.keys_behind = keys_behind;
+            found.keys_behind = page.keys + remaining - found.keys_read as i64;
         }
+        read_until_kept = found.keys_read as i64;
         kept_bytes += response_bytes(&kv);
         unsorted_bytes += response_bytes(&kv);
         if kept_bytes > bytes_max {

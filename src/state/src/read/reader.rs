@@ -33,7 +33,7 @@ use crate::read::estimate;
 use crate::read::hash::{self, HashKv};
 use crate::read::history;
 use crate::read::page::{self, Page, PageBounds};
-use crate::read::range::{self, KeysAt, ReadBounds};
+use crate::read::range::{self, Keys, KeysAt, PageEnd, ReadBounds};
 use crate::snapshot::export::Export;
 use crate::{DataSize, Fault, ReadError, TableCounts};
 
@@ -171,14 +171,8 @@ impl Reader {
     ) -> Result<Option<RangeResponse>, ReadError> {
         let view = self.view();
         let at = view.resolve(request.revision)?;
-        let page_counts = &view.shared.page_counts;
-        let bounds = ReadBounds {
-            known_count: page_counts.get(request),
-            ..bounds
-        };
         let read = range::read(&KeysAt { view: &view, at }, request, view.revision, bounds)?;
-        let response = read.map(|read| read.response);
-        Ok(response.inspect(|response| page_counts.record(request, response)))
+        Ok(read.map(|read| read.response))
     }
 
     /// Reads the first [`Page`] of `range` at revision `requested`, where zero means the latest.
@@ -195,6 +189,21 @@ impl Reader {
         bounds: PageBounds,
     ) -> Result<Page, ReadError> {
         page::page(&self.view(), range, requested, bounds)
+    }
+
+    /// Counts the keys that follow a page at revision `at`. This is cheap if the page continues
+    /// from another one that was counted here, however old the revision is.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Rejection::FutureRevision`] or [`Rejection::Compacted`] if the revision isn't
+    /// available, in which case the caller should ask for a different one. A fault means that the
+    /// store is unreadable and the process must exit.
+    pub fn count_after(&self, page: PageEnd<'_>, at: Revision) -> Result<i64, ReadError> {
+        let view = self.view();
+        let at = view.resolve(at)?;
+        let count = KeysAt { view: &view, at }.count_after(page, usize::MAX)?;
+        Ok(count.expect("there is no bound"))
     }
 
     /// Estimates how many bytes a range read will retain. The estimate is zero for ranges of up to

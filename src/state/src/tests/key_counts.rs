@@ -3,6 +3,7 @@
 use model::{KeyRange, RangeRequest, SortOrder};
 
 use super::harness::{Harness, delete, put, read};
+use crate::PageEnd;
 use crate::apply::write_batch::WriteBatch;
 use crate::layers::ReadView;
 use crate::meter::Meter;
@@ -147,6 +148,44 @@ fn later_pages_at_past_revision_read_only_their_own_keys() {
             assert_eq!(last.count, last.kvs.len() as i64);
         }
     }
+}
+
+/// REST listings and streamed ranges read their pages first and count afterward.
+#[test]
+fn counting_after_a_page_makes_the_next_page_cheap() {
+    let mut harness = Harness::in_memory();
+    let keys = (0..300).map(|n| put(&format!("k{n:03}"), "v"));
+    let before = harness.apply(keys).batch.revision;
+    harness.flush();
+    harness.ok(delete("k", "l"));
+    let reader = harness.reader();
+    let next = read("k006\0", "l").with_limit(7).at(before);
+    assert_eq!(reader.range_within(&next, 30).unwrap(), None);
+    let page = PageEnd {
+        range: &read("k", "l").range,
+        last_key: b"k006",
+        keys: 7,
+    };
+    assert_eq!(reader.count_after(page, before).unwrap(), 293);
+    let next = reader.range_within(&next, 30).unwrap();
+    assert_eq!(next.expect("a cheap page").count, 293);
+}
+
+#[test]
+fn filtered_pages_at_past_revision_count_the_keys_they_skip() {
+    let mut harness = Harness::in_memory();
+    let old = harness.apply((0..30).map(|n| put(&format!("k{n:02}"), "v")));
+    let every_third = (0..30).step_by(3).map(|n| put(&format!("k{n:02}"), "w"));
+    let before = harness.apply(every_third).batch.revision;
+    harness.ok(delete("k", "l"));
+    let count = |start| {
+        let page = RangeRequest {
+            min_mod_revision: old.batch.revision.next(),
+            ..read(start, "l").with_limit(2).at(before)
+        };
+        harness.reader().range(&page).unwrap().count
+    };
+    assert_eq!(["k", "k03\0", "k09"].map(count), [30, 26, 21]);
 }
 
 #[test]
