@@ -149,6 +149,10 @@ struct RunArguments {
     /// workspace]
     #[arg(long)]
     quorate: Vec<PathBuf>,
+    /// Stop the servers with SIGTERM after each trial instead of killing them. Use this with builds
+    /// that write a profile when they exit
+    #[arg(long)]
+    graceful_stop: bool,
     /// Directory for server data, which must be on a real disk. Each run deletes the data it wrote
     /// [default: target/bench in this workspace]
     #[arg(long)]
@@ -297,6 +301,7 @@ impl RunArguments {
                     quorate,
                     data_root: data_root.clone(),
                     members: self.members.into(),
+                    graceful_stop: self.graceful_stop,
                 },
             });
         }

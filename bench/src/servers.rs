@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use http::HeaderValue;
 use proto::etcdserverpb::{AuthEnableRequest, RangeRequest};
+use rustix::process::Signal;
 use tempfile::TempDir;
 use testkit_process::Member;
 use tokio::process::Command;
@@ -112,6 +113,8 @@ pub(crate) struct Programs {
     pub(crate) data_root: PathBuf,
     /// The cluster size for etcd and Quorate.
     pub(crate) members: usize,
+    /// Whether a server gets a chance to exit on SIGTERM when its trial is over.
+    pub(crate) graceful_stop: bool,
 }
 
 impl Programs {
@@ -451,5 +454,22 @@ impl Server {
             tail += &lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join(" | ");
         }
         Failure::broken(format!("{} {what}: {tail}", self.kind))
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        if !self.programs.graceful_stop {
+            return;
+        }
+        let deadline = Instant::now() + STOP_LIMIT;
+        for member in self.members.iter_mut().filter(|member| member.is_running()) {
+            if !member.has_ended() {
+                member.signal(Signal::TERM);
+            }
+            while !member.has_ended() && Instant::now() < deadline {
+                std::thread::sleep(PROBE_INTERVAL);
+            }
+        }
     }
 }
