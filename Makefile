@@ -182,11 +182,16 @@ stored-data: $(if $(PROGRAM),,debug) ## Record the data that later versions must
 	$(WITH_TOOLS) tests/compatibility/write.py "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)"
 
 ##@ Benchmarks and packages
-.PHONY: bench bench-sdk dist dist-check address
+.PHONY: dist-binary bench bench-sdk dist dist-check address
 
-# This measures the same profile and features that the packages use.
-bench: ## Benchmark the dist build against etcd and write bench/REPORT.md (PROGRAM, ARGS)
-	$(if $(PROGRAM),,$(CARGO) build --locked --profile dist --no-default-features -p quorate)
+# Builds target/dist/quorate with the same optimizations and features as the packages.
+dist-binary: HOST = $(shell rustc --print host-tuple)
+dist-binary:
+	profile=$$(deploy/pgo.sh) && $(CARGO) build --config "build.rustflags=['-Cprofile-use=$$profile']" \
+		--locked --package quorate --no-default-features --profile dist --target $(HOST)
+	install -D "$(TARGET_DIR)/$(HOST)/dist/quorate" "$(TARGET_DIR)/dist/quorate"
+
+bench: $(if $(PROGRAM),,dist-binary) ## Benchmark the dist build against etcd and write bench/REPORT.md (PROGRAM, ARGS)
 	$(CARGO) build --locked --release -p bench
 	"$(TARGET_DIR)/release/bench" --quorate "$(or $(PROGRAM),$(TARGET_DIR)/dist/quorate)" $(ARGS)
 

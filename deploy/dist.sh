@@ -9,7 +9,7 @@
 # You'll need Debian (the image uses its libc), git, Rust installed through rustup, Go, Python 3,
 # npm, and Maven. The remaining tools are installed into your cache directory.
 #
-# Set DIST_PROFILE=release to build in minutes instead of most of an hour. If you pass PROGRAM, the
+# Set DIST_PROFILE=release to build in minutes instead of about an hour. If you pass PROGRAM, the
 # script packages that binary for the native architecture only, and skips the clients and the SBOM.
 set -euo pipefail
 shopt -s inherit_errexit
@@ -77,7 +77,7 @@ install_tools() {
 
 # Builds one target at a time, because each one needs about 8 GiB of memory to link.
 compile() {
-    local registry target
+    local registry target pgo_flag
     local rust_flags="'--remap-path-prefix=$PWD=/quorate'" c_flags=-ffile-prefix-map=$PWD=/quorate
     rustup --quiet target add "${targets[@]}"
     cargo fetch --locked
@@ -87,8 +87,14 @@ compile() {
     done
     # --config appends to the flags in .cargo/config.toml, whereas RUSTFLAGS would replace them.
     for target in "${targets[@]}"; do
-        TARGET_CFLAGS=$c_flags cargo zigbuild --config "build.rustflags=[$rust_flags]" --locked \
-            --package quorate --no-default-features --profile "$profile" --target "$target.$glibc"
+        pgo_flag=
+        # Collecting a profile means running the binary, so we can't do it for a cross build.
+        if [ "$profile" = dist ] && [ "$target" = "${targets[$own_architecture]}" ]; then
+            pgo_flag="'-Cprofile-use=$(deploy/pgo.sh)'"
+        fi
+        TARGET_CFLAGS=$c_flags cargo zigbuild --config "build.rustflags=[$rust_flags, $pgo_flag]" \
+            --locked --package quorate --no-default-features --profile "$profile" \
+            --target "$target.$glibc"
     done
 }
 
