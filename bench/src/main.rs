@@ -149,8 +149,8 @@ struct RunArguments {
     /// workspace]
     #[arg(long)]
     quorate: Vec<PathBuf>,
-    /// Stop the servers with SIGTERM after each trial instead of killing them. Use this with builds
-    /// that write a profile when they exit
+    /// Stop the servers with SIGTERM instead of killing them, except in the failover scenarios. Use
+    /// this with builds that write a profile when they exit
     #[arg(long)]
     graceful_stop: bool,
     /// Directory for server data, which must be on a real disk. Each run deletes the data it wrote

@@ -209,7 +209,11 @@ async fn send(shape: Shape, store: &mut Store, server: &mut Server) -> Result<()
         Shape::Delete => store.delete_one_percent().await,
         Shape::Compact => store.compact().await,
         Shape::Restart => {
-            server.kill();
+            if server.programs().graceful_stop {
+                server.stop().await;
+            } else {
+                server.kill();
+            }
             server.restart().await.map(drop)
         }
     }
