@@ -187,7 +187,8 @@ stored-data: $(if $(PROGRAM),,debug) ## Record the data that later versions must
 # Builds target/dist/quorate with the same optimizations and features as the packages.
 dist-binary: HOST = $(shell rustc --print host-tuple)
 dist-binary:
-	profile=$$(deploy/pgo.sh) && $(CARGO) build --config "build.rustflags=['-Cprofile-use=$$profile']" \
+	profile=$$(deploy/pgo.sh build $(HOST)) && \
+		$(CARGO) build --config "build.rustflags=['-Cprofile-use=$$profile']" \
 		--locked --package quorate --no-default-features --profile dist --target $(HOST)
 	install -D "$(TARGET_DIR)/$(HOST)/dist/quorate" "$(TARGET_DIR)/dist/quorate"
 

@@ -90,7 +90,7 @@ compile() {
         pgo_flag=
         # Collecting a profile means running the binary, so we can't do it for a cross build.
         if [ "$profile" = dist ] && [ "$target" = "${targets[$own_architecture]}" ]; then
-            pgo_flag="'-Cprofile-use=$(deploy/pgo.sh)'"
+            pgo_flag="'-Cprofile-use=$(deploy/pgo.sh zigbuild "$target.$glibc")'"
         fi
         TARGET_CFLAGS=$c_flags cargo zigbuild --config "build.rustflags=[$rust_flags, $pgo_flag]" \
             --locked --package quorate --no-default-features --profile "$profile" \
