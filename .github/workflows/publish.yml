@@ -100,7 +100,11 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - run: rustup toolchain install
-      - run: cargo publish --locked -p quorate-tls -p quorate-dial -p quorate-client
+      # Skip any crates that an earlier attempt already uploaded.
+      - run: |
+          for crate in quorate-tls quorate-dial quorate-client; do
+            cargo info --registry crates-io "$crate@${TAG#v}" || cargo publish --locked -p "$crate"
+          done
         env:
           CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
 
