@@ -85,8 +85,8 @@ check_npm_install() {
 check_clients() {
     python3 -m pip install --quiet --disable-pip-version-check --root-user-action=ignore --no-index --no-deps --target "$work/python" quorate_client-*.whl
     PYTHONPATH=$work/python python3 -c 'import quorate_client; quorate_client.Quorate()'
-    npm install --silent --no-audit --no-fund --prefix "$work/node" "$PWD"/quorate-[0-9]*.tgz
-    (cd "$work/node" && node --input-type=module --eval 'import { Quorate } from "quorate"; new Quorate()')
+    npm install --silent --no-audit --no-fund --prefix "$work/node" "$PWD"/quorate-client-*.tgz
+    (cd "$work/node" && node --input-type=module --eval 'import { Quorate } from "quorate-client"; new Quorate()')
     for kind in "" -sources -javadoc; do
         python3 -m zipfile --test quorate-client-*[0-9]"$kind".jar >/dev/null || fail "the package for Java has no $kind.jar"
     done

@@ -159,7 +159,7 @@ pack_npm_server() (
 
 pack_chart() {
     helm package deploy/chart --destination "$work" >/dev/null
-    # Rename the chart, since Helm and npm give their packages the same file name.
+    # Rename the chart so that it isn't mistaken for an npm package or the binary's archive.
     mv "$work/quorate-$version.tgz" "dist/quorate-chart-$version.tgz"
 }
 

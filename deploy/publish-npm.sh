@@ -8,7 +8,7 @@ cd "${1:?usage: publish-npm.sh DIRECTORY}"
 
 # The binaries go first. If someone else owns one of their names, we have to stop before publishing
 # a package that depends on it.
-for file in quorate-server-linux-*.tgz quorate-server-[0-9]*.tgz quorate-[0-9]*.tgz; do
+for file in quorate-server-linux-*.tgz quorate-server-[0-9]*.tgz quorate-client-*.tgz; do
     package=$(tar -xzOf "$file" package/package.json |
         node --print 'const { name, version } = JSON.parse(fs.readFileSync(0)); name + "@" + version')
     published=$(npm view "$package" dist.integrity 2>/dev/null || true)

@@ -11,7 +11,7 @@ import {
     Problem,
     Quorate,
     QuorateError,
-} from "quorate";
+} from "quorate-client";
 
 const port = Number(process.env.PORT ?? 8080);
 const ttlMs = Number(process.env.SESSION_TTL ?? 30) * 1000;

@@ -10,7 +10,7 @@ const { promisify } = require("node:util");
 const { build, stop } = require("esbuild");
 
 const CALL = `
-  import { Quorate } from "quorate";
+  import { Quorate } from "quorate-client";
   const call = () => new Quorate().counter("x").get();`;
 const PLAIN = `${CALL} call();`;
 const TRACED = `${CALL}
@@ -28,7 +28,7 @@ beforeEach(async () => {
   // Copy the package instead of symlinking it. If it were linked, it would find OpenTelemetry in
   // its own dev dependencies.
   for (const name of ["package.json", "dist"]) {
-    const copy = join(project, "node_modules/quorate", name);
+    const copy = join(project, "node_modules/quorate-client", name);
     await cp(join(__dirname, "..", name), copy, { recursive: true });
   }
   headers = undefined;

@@ -69,8 +69,8 @@ describe("the example in the guide", () => {
   const [, example] = /```ts\n(.*?)```/s.exec(readFileSync(guide, "utf8"));
   const { code } = transformSync(example, { loader: "ts", format: "cjs" });
   const modules = {
-    quorate: require(".."),
-    "quorate/testing": require("../dist/testing.js"),
+    "quorate-client": require(".."),
+    "quorate-client/testing": require("../dist/testing.js"),
     // Use our own time limit, which allows for a busy machine.
     vitest: {
       afterAll,

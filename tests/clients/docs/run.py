@@ -98,7 +98,7 @@ class Shell:
         (work / "target/release").mkdir(parents=True)
         (work / "bin").mkdir()
         (work / "node_modules").mkdir()
-        (work / "node_modules/quorate").symlink_to(ROOT / "sdk/typescript")
+        (work / "node_modules/quorate-client").symlink_to(ROOT / "sdk/typescript")
         (work / "node_modules/@openfeature").symlink_to(Path(os.environ["NODE_PACKAGES"], "node_modules/@openfeature"))
         for name in ("target/release/quorate", "bin/quorate", "bin/etcdctl"):
             (work / name).symlink_to(program)
