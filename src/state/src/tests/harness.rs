@@ -14,6 +14,7 @@ use recipes::Idempotent;
 use recipes::lock::{Claim, Enqueue, Suffix, contender_key};
 use recipes::queue::Take;
 use recipes::session::{OpenSession, Session, SessionRecord};
+use rustix::process::{Resource, getrlimit, setrlimit};
 use tempfile::TempDir;
 
 use crate::{
@@ -37,6 +38,14 @@ pub(super) struct Harness {
     log: Vec<Entry>,
 }
 
+/// Tests that run in parallel keep more table files open than macOS's default limit of 256 allows.
+fn raise_open_file_limit() {
+    let mut limit = getrlimit(Resource::Nofile);
+    // macOS reports an infinite hard limit, but may reject anything above 10,240.
+    limit.current = limit.maximum.or(Some(10_240));
+    setrlimit(Resource::Nofile, limit).unwrap();
+}
+
 impl Harness {
     pub(super) fn in_memory() -> Self {
         Self::over(Arc::new(MemoryLocation::new()), Disk(None))
@@ -54,6 +63,7 @@ impl Harness {
     }
 
     fn over(location: Arc<dyn StoreLocation>, disk: Disk) -> Self {
+        raise_open_file_limit();
         let machine = Machine::open(Arc::clone(&location), OPTIONS).unwrap();
         Self {
             machine: Some(machine),
