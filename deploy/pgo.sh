@@ -11,8 +11,8 @@
 # path whose speed matters.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-subcommand=$1
 target=${2:?usage: pgo.sh build|zigbuild TARGET}
+subcommand=$1
 
 scenarios=(put-1-follower put-64 cas get-1-follower get-64 get-rest-64 range-100 lease-keepalive
     own-lock hot-lock hot-lock-new-lease limits-lock watch-fan-out flag-10 config-reports-100
