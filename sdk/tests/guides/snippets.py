@@ -57,7 +57,7 @@ def updated(page):
 def updated_readme(language):
     """Return the README's text with its service brought up to date."""
     code = (SDK / language / FOLLOWERS[language]).read_text()
-    code = code.replace("../dist/index.js", "quorate")
+    code = code.replace("../dist/index.js", "quorate-client")
     readme = (SDK / language / "README.md").read_text()
     readme, count = _SERVICE.subn(lambda section: section[1] + code, readme)
     assert count == 1
