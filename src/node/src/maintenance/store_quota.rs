@@ -139,12 +139,12 @@ impl Maintenance<'_> {
 }
 
 /// Returns `true` if the voters that have free disk space don't make up a majority.
+///
+/// `voters` is empty until the first membership is committed, which happens just after a new
+/// cluster elects its first leader.
 pub(super) fn is_short(voters: &[MemberId], has_capacity: impl Fn(MemberId) -> bool) -> bool {
-    voters
-        .iter()
-        .filter(|member| has_capacity(**member))
-        .count()
-        <= voters.len() / 2
+    let with_capacity = voters.iter().filter(|member| has_capacity(**member));
+    !voters.is_empty() && with_capacity.count() <= voters.len() / 2
 }
 
 /// A task that runs on every member to check the quota and disk space.
@@ -380,6 +380,18 @@ mod tests {
             member,
             cause,
         }
+    }
+
+    #[test]
+    fn cluster_is_short_of_disk_unless_a_majority_has_space() {
+        assert!(!is_short(&[ME], |_| true));
+        assert!(is_short(&[ME], |_| false));
+        assert!(is_short(&[ME, OTHER], |member| member == ME));
+    }
+
+    #[test]
+    fn new_cluster_without_committed_membership_is_not_short_of_disk() {
+        assert!(!is_short(&[], |_| true));
     }
 
     #[test]
