@@ -4,7 +4,7 @@
 use std::process::Command;
 
 use proto::etcdserverpb::kv_client::KvClient;
-use proto::etcdserverpb::{MemberRemoveRequest, PutRequest};
+use proto::etcdserverpb::{MemberRemoveRequest, PutRequest, RangeRequest};
 use testkit_process::{Cluster, Condition, LONG_ELECTION_TIMEOUT};
 use tokio::task::spawn_blocking;
 
@@ -24,7 +24,7 @@ async fn leader_that_is_shutting_down_hands_over_to_the_highest_priority_member(
         }
         cluster.hand_over(near[0]).await;
         for (leader, next) in [(near[0], near[1]), (near[1], near[0])] {
-            write_through_all(&cluster).await;
+            wait_for_reconnect(&cluster, leader, next).await;
             stop(&mut cluster, leader).await;
             assert_eq!(cluster.leader().await, next);
             start(&mut cluster).await;
@@ -77,6 +77,21 @@ async fn start(cluster: &mut Cluster) {
 
 async fn stop(cluster: &mut Cluster, number: usize) {
     assert!(cluster.members[number].stop().await.success());
+}
+
+/// Waits until the leader can replicate to `member` and query it. A member that has just restarted
+/// can forward writes before the leader's reconnect backoff is over, but it can't take over yet.
+async fn wait_for_reconnect(cluster: &Cluster, leader: usize, member: usize) {
+    write(cluster, leader, 1).await;
+    let range = RangeRequest {
+        key: "k".into(),
+        ..RangeRequest::default()
+    };
+    let mut kv = KvClient::new(cluster.channel(member));
+    cluster
+        .until("a read", async || kv.range(range.clone()).await.ok())
+        .await;
+    wait_for_status(cluster, leader, &["can tolerate one member failure"]).await;
 }
 
 async fn write_through_all(cluster: &Cluster) {
