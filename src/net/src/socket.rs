@@ -104,13 +104,13 @@ pub async fn listen_tcp(host: impl ToSocketAddrs) -> io::Result<(TcpListener, So
 /// Binds a TCP socket without listening on it. Also returns `address`, with the port filled in if
 /// the kernel chose it.
 ///
-/// As in etcd, `0.0.0.0` covers IPv6 too, unless the host doesn't support IPv6.
+/// As in etcd, `0.0.0.0` and `::` both cover IPv4 and IPv6, or just IPv4 on a host without IPv6.
 ///
 /// # Errors
 ///
 /// Returns an error if the address is in use, isn't local, or requires privileges.
 pub fn bind_tcp(mut address: SocketAddr) -> io::Result<(TcpSocket, SocketAddr)> {
-    let socket = if address.ip() == Ipv4Addr::UNSPECIFIED {
+    let socket = if address.ip().is_unspecified() {
         bind_wildcard(address.port(), dual_stack_socket())?
     } else if address.is_ipv4() {
         bind(TcpSocket::new_v4()?, address)?
