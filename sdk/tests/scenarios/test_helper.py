@@ -141,8 +141,7 @@ def test_member_exits_with_its_parent(helper, tmp_path, ending):
     if ending == "returns":
         parent.stdin.close()
     else:
-        # This signals only the driver, and not the rest of its process group.
-        parent.send_signal(signal.SIGKILL)
+        os.killpg(parent.pid, signal.SIGKILL)
     eventually(lambda: parent.poll() is not None, "the driver to exit")
     eventually(lambda: not data_directories(tmp_path), "the data to be deleted")
     assert not helper.is_listening()

@@ -9,7 +9,7 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 
 use anyhow::{Context, Result, bail};
-use rustix::process::{Signal, getpid, kill_process};
+use rustix::process::{Signal, getpid, kill_process, setsid};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -23,6 +23,9 @@ use crate::config_sources;
 ///
 /// Returns an error if the member fails or receives an unknown command.
 pub(crate) fn run() -> Result<()> {
+    // Leave the test runner's process group, so that Ctrl-C doesn't stop us before its teardown and
+    // killing the group doesn't leave our data behind. This only fails if we already lead a group.
+    let _ = setsid();
     let dir = tempfile::Builder::new()
         .prefix("quorate-test-")
         .tempdir()
