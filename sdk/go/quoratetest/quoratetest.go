@@ -12,6 +12,7 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -124,14 +125,14 @@ func (m *Member) FireTick(client *quorate.Client, name string) {
 // time. The tick is still delivered immediately.
 func (m *Member) FireTickAt(client *quorate.Client, name string, due time.Time) {
 	m.t.Helper()
-	_, err := client.Request(m.t.Context(), "GET", "schedules/"+url.PathEscape(name), nil, nil)
+	_, err := client.Request(m.context(), "GET", "schedules/"+url.PathEscape(name), nil, nil)
 	var problem *quorate.Problem
 	if errors.As(err, &problem) && problem.Status == http.StatusNotFound {
 		m.t.Fatalf("quoratetest: schedule %q does not exist", name)
 	}
 	m.check(err)
 	tick := due.UTC().Truncate(time.Second).Format("2006-01-02T15:04:05.000Z")
-	_, err = client.Queue(name).Send(m.t.Context(), []byte(tick))
+	_, err = client.Queue(name).Send(m.context(), []byte(tick))
 	m.check(err)
 }
 
@@ -152,9 +153,14 @@ func (m *Member) EndOutage() {
 
 func (m *Member) request(client *quorate.Client, method, path string) *quorate.Response {
 	m.t.Helper()
-	response, err := client.Request(m.t.Context(), method, path, nil, nil)
+	response, err := client.Request(m.context(), method, path, nil, nil)
 	m.check(err)
 	return response
+}
+
+// context returns a context that still works in cleanup functions, unlike the test's own.
+func (m *Member) context() context.Context {
+	return context.WithoutCancel(m.t.Context())
 }
 
 func (m *Member) send(command string) {
