@@ -66,6 +66,10 @@ def test_binary_comes_from_argument_then_variable_then_wheel_then_path(
     with pytest.raises(RuntimeError, match="exited: wheel"):
         Member()
     in_wheel.unlink()
+    in_target = write_binary(tmp_path / "lib/bin", "target")
+    with pytest.raises(RuntimeError, match="exited: target"):
+        Member()
+    in_target.unlink()
     with pytest.raises(RuntimeError, match="exited: path"):
         Member()
 

@@ -201,9 +201,12 @@ class _AsyncClient(AsyncQuorate):
 
 def _default_program() -> str:
     # The wheel's file list leads to the scripts directory, which isn't on the PATH
-    # unless the virtual environment is activated.
+    # unless the virtual environment is activated. `pip install --target` moves the
+    # scripts to bin/ without updating that list.
     with suppress(metadata.PackageNotFoundError):
-        for file in metadata.files("quorate-server") or []:
-            if file.name == "quorate" and os.path.isfile(file.locate()):
-                return str(file.locate())
+        wheel = metadata.distribution("quorate-server")
+        listed = [str(file) for file in wheel.files or [] if file.name == "quorate"]
+        for name in [*listed, "bin/quorate"]:
+            if os.path.isfile(path := str(wheel.locate_file(name))):
+                return path
     return "quorate"
