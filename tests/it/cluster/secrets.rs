@@ -95,6 +95,43 @@ async fn status_names_member_that_cannot_decrypt_live_secrets() {
     cluster.until("the warning to clear", cleared).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn member_checks_secrets_in_release_that_is_rolling_out() {
+    let dir = tempfile::tempdir().expect("a temporary folder");
+    let key = dir.path().join("key");
+    fs::write(&key, "5a".repeat(32)).expect("a file");
+    let flag = format!("--config-secret-key-file={}", key.display());
+    let mut cluster = Cluster::start(3, 0, &[&flag]).await;
+    cluster.members[2].kill();
+    fs::write(&key, "6b".repeat(32)).expect("a file");
+    cluster.start_member(2);
+
+    // A rollout needs a client that has reported its status.
+    let url = &cluster.members[0].client_url;
+    let post = async |path: &str, body: &str| {
+        let attempt = async || {
+            let reply = request(url, "POST", path, "", body).await;
+            reply.ok().filter(|reply| reply.status < 300)
+        };
+        cluster.until(path, attempt).await.body
+    };
+    let first = post(&format!("{SET}/releases"), r#"{"changes": {"a": 1}}"#).await;
+    let session = post("/v1/sessions", r#"{"ttl": "1h"}"#).await;
+    let report =
+        json!({"session": session["id"], "version": first["version"], "status": "applied"});
+    send(&cluster, 0, "PUT", "/clients/web-1", &report.to_string()).await;
+
+    let release = json!({
+        "changes": {"password": SECRET},
+        "secret": ["password"],
+        "rollout": {"canaries": ["web-1"], "bake": "24h"},
+    });
+    let published = send(&cluster, 0, "POST", "/releases", &release.to_string()).await;
+    let rollout = send(&cluster, 0, "GET", "/rollout", "").await;
+    assert_eq!(rollout["state"], "running", "{published}");
+    cluster.wait_for_log(2, "shop/prod in default").await;
+}
+
 /// Sends a request, retrying until the member is available.
 async fn send(cluster: &Cluster, member: usize, method: &str, path: &str, body: &str) -> Value {
     let url = &cluster.members[member].client_url;

@@ -1,8 +1,8 @@
-//! Checks that this member can decrypt the secrets in every live release.
+//! Checks that this member can decrypt the secrets in every release that's live or rolling out.
 //!
 //! A member with the wrong encryption key works normally until a client asks for a secret, which
-//! may be long after the key was replaced. We therefore check at startup and whenever a release
-//! goes live, and include the result in the member's health report.
+//! may be long after the key was replaced. We therefore check at startup and whenever those
+//! releases change, and include the result in the member's health report.
 
 use std::time::Duration;
 
@@ -12,7 +12,9 @@ use consensus::block_in_place;
 use model::{AppliedBatch, Revision};
 use node::Node;
 use node::privileged::{ApplyEventReceiver, Privileged};
-use recipes::config::{Content, all_sets, app_prefix, is_config_key, number, part, release_key};
+use recipes::config::{
+    Content, Rollout, RolloutState, all_sets, app_prefix, is_config_key, number, part, release_key,
+};
 use recipes::names::Namespace;
 use state::{PageBounds, ReadError, Reader};
 use tokio::task::yield_now;
@@ -40,15 +42,18 @@ pub fn start(node: &mut Node, vault: Vault) {
     let task = run(
         node.privileged(),
         vault,
-        node.subscribe(changes_live_release),
+        node.subscribe(changes_served_releases),
     );
     node.spawn("secret check", task);
 }
 
-fn changes_live_release(batch: &AppliedBatch) -> bool {
-    let events = batch.changes.iter().flat_map(|change| change.events.iter());
-    let mut keys = events.map(|event| &event.kv.key);
-    keys.any(|key| key.ends_with(part::LIVE.as_bytes()) && is_config_key(key))
+fn changes_served_releases(batch: &AppliedBatch) -> bool {
+    let mut events = batch.changes.iter().flat_map(|change| change.events.iter());
+    events.any(|event| {
+        let key = &event.kv.key;
+        (key.ends_with(part::LIVE.as_bytes()) || RolloutState::reached_by(event).is_some())
+            && is_config_key(key)
+    })
 }
 
 async fn run(member: Privileged, vault: Vault, mut changes: ApplyEventReceiver) {
@@ -89,7 +94,7 @@ async fn run(member: Privileged, vault: Vault, mut changes: ApplyEventReceiver) 
     }
 }
 
-/// Describes the sets whose live release has a secret that `vault` can't decrypt.
+/// Describes the sets that serve a secret that `vault` can't decrypt.
 ///
 /// [`names_below`] returns a limited number of names, so a very large store is only sampled.
 async fn unreadable_sets(reader: &Reader, vault: &Vault) -> Result<Vec<String>, ReadError> {
@@ -122,21 +127,28 @@ fn is_readable(reader: &Reader, vault: &Vault, set: &ConfigSet) -> Result<bool, 
     if markers.kvs.is_empty() {
         return Ok(true);
     }
-    let items = live_content(reader, set, at)?.unwrap_or_default().items;
-    Ok(items
-        .iter()
-        .all(|(key, item)| vault.open(set, key, item).is_ok()))
+    for version in served_versions(reader, set, at)? {
+        let release = reader.get_at(&release_key(&set.prefix(), version), at)?;
+        let content = release.and_then(|kv| Content::read(&kv.value));
+        let items = content.unwrap_or_default().items;
+        if items
+            .iter()
+            .any(|(key, item)| vault.open(set, key, item).is_err())
+        {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
-fn live_content(
-    reader: &Reader,
-    set: &ConfigSet,
-    at: Revision,
-) -> Result<Option<Content>, ReadError> {
+/// Returns the versions of the live release and the one that's rolling out, if they exist.
+fn served_versions(reader: &Reader, set: &ConfigSet, at: Revision) -> Result<Vec<u64>, ReadError> {
     let live = reader.get_at(&set.key(part::LIVE), at)?;
-    let Some(version) = live.and_then(|kv| number(&kv.value)) else {
-        return Ok(None);
-    };
-    let release = reader.get_at(&release_key(&set.prefix(), version), at)?;
-    Ok(release.and_then(|kv| Content::read(&kv.value)))
+    let live = live.and_then(|kv| number(&kv.value));
+    let rollout = reader.get_at(&set.key(part::ROLLOUT), at)?;
+    let rolling_out = rollout
+        .and_then(|kv| Rollout::parse(&kv.value))
+        .filter(|rollout| rollout.state.is_active())
+        .map(|rollout| rollout.version);
+    Ok(live.into_iter().chain(rolling_out).collect())
 }
