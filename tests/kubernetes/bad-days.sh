@@ -119,6 +119,9 @@ generated_keys() {
     rejects "doesn't contain the keys" release --set voters=1,existingSecret=other
     rejects "rootPassword doesn't match" release --set voters=1,rootPassword=changed
     rejects "cannot change clusterDomain" release --set voters=1,clusterDomain=typo.local
+    rejects "check tls.existingSecret" release --set voters=1,tls.existingSecret=other
+    rejects "check extraEnv" release \
+        --set 'voters=1,extraEnv[0].name=QUORATE_CONFIG_SECRET_KEY_FILE,extraEnv[0].value=/key'
     copy_secret quorate own
     copy_secret quorate-tls own-tls
     start 1 --set existingSecret=own,tls.existingSecret=own-tls
@@ -136,6 +139,8 @@ lost_secrets() {
     copy_secret quorate-ca saved-ca
     kubectl delete secret/quorate >/dev/null
     rejects "Secret quorate is missing" release --set voters=1
+    create_keys fresh
+    rejects "only copy of their keys" release --set voters=1,existingSecret=fresh
     helm uninstall quorate --wait >>"$logs/helm.log"
     rejects "Secret quorate is missing" release --set voters=1
     copy_secret saved quorate
@@ -144,8 +149,10 @@ lost_secrets() {
     prints swordfish read_secret
     kubectl delete secret/quorate-{ca,tls} >/dev/null
     rejects "Secret quorate-ca is missing" release --set voters=1
+    helm uninstall quorate --wait >>"$logs/helm.log"
+    rejects "Secret quorate-ca is missing" release --set voters=1
     copy_secret saved-ca quorate-ca
-    release --set voters=1
+    start 1
     prints "$(key saved-ca 'tls\.crt')" key quorate-tls 'ca\.crt'
     passed "the chart asks for a lost Secret instead of generating new keys"
 
@@ -246,10 +253,17 @@ member_down() {
 scale_down() {
     local alone three token holder
     start 1
+    kubectl get nodes --output name | xargs kubectl cordon >/dev/null
+    release --set voters=3
+    eventually kubectl get pod/quorate-2
+    start 1
+    kubectl get nodes --output name | xargs kubectl uncordon >/dev/null
     alone=$(revision)
     start 3
     eventually prints 3 voters
     three=$(revision)
+    rejects "would lose quorum" release --set voters=1
+    rejects "lower voters" kubectl scale statefulset/quorate --replicas=1
     rejects "would lose quorum" rollback "$alone"
     [[ $(field configmap/quorate '{.data.initial-cluster}') == *quorate-2* ]] ||
         fail "the rejected rollback changed the member list"

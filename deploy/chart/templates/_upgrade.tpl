@@ -1,6 +1,7 @@
 {{/*
 Fails an upgrade that would cost the running cluster its quorum or switch it to different keys,
-before Helm changes anything. Takes a list of the root context and the new pod template's checksum.
+before Helm changes anything. Takes a list of the root context, the new pod template, and its
+checksum.
 
 These checks can see individual pods, so they're more precise than the ones in admissionpolicy.yaml.
 If a disruptive change passes them, we return an annotation that exempts it from that policy. The
@@ -8,13 +9,14 @@ annotation names the StatefulSet's current generation, so a later rollback can't
 */}}
 {{- define "quorate.checkUpgrade" -}}
 {{- $ := first . }}
+{{- $template := index . 1 }}
 {{- $checksum := last . }}
 {{- with $live := lookup "apps/v1" "StatefulSet" $.Release.Namespace (include "quorate.fullname" $) }}
   {{- $generation := toString $live.metadata.generation }}
   {{- $restarts := ne $checksum (dig "metadata" "annotations" "checksum/pod-template" "" $live) }}
   {{- $shrinks := lt (int $.Values.voters) (int $live.spec.replicas) }}
   {{- if or $restarts $shrinks }}
-    {{- $risk := include "quorate.keyRisk" (list $ $live) | default (include "quorate.quorumRisk" (list $ $live $restarts)) }}
+    {{- $risk := include "quorate.keyRisk" (list $ $live $template) | default (include "quorate.quorumRisk" (list $ $live $restarts)) }}
     {{- if and $risk (ne $generation (dig "metadata" "annotations" "quorate/skip-checks" "" $live)) }}
       {{- fail (printf "%s. %s%s" $risk (include "quorate.skipHint" $) $generation) }}
     {{- end }}
@@ -32,11 +34,15 @@ annotation names the StatefulSet's current generation, so a later rollback can't
 To accept the risk for one change, run: kubectl -n {{ .Release.Namespace }} annotate --overwrite statefulset/{{ include "quorate.fullname" . }} quorate/skip-checks=
 {{- end }}
 
-{{/* Says why the members can't switch to the Secrets in the new values, or returns nothing. */}}
+{{/*
+Says how the upgrade could separate the members from their keys or data, or returns nothing. Takes a
+list of the root context, the live StatefulSet, and the new pod template.
+*/}}
 {{- define "quorate.keyRisk" -}}
 {{- $ := first . }}
+{{- $live := index . 1 }}
 {{- $mounted := dict }}
-{{- range (last .).spec.template.spec.volumes }}
+{{- range $live.spec.template.spec.volumes }}
   {{- $_ := set $mounted .name (dig "secret" "secretName" "" .) }}
 {{- end }}
 {{- $name := include "quorate.secretName" $ }}
@@ -47,11 +53,31 @@ To accept the risk for one change, run: kubectl -n {{ .Release.Namespace }} anno
   {{- $keepsKeys = and $keepsKeys (contains (get $old . | b64dec | trim) (get $new . | b64dec)) }}
 {{- end }}
 {{- $generatesTls := not (or $.Values.tls.existingSecret $.Values.tls.certManager.issuerRef) }}
-{{- if not $keepsKeys -}}
+{{- $tlsName := include "quorate.tlsSecretName" $ }}
+{{- $oldCa := lookup "v1" "Secret" $.Release.Namespace $mounted.tls | dig "data" "ca.crt" "" | b64dec }}
+{{- $newCa := lookup "v1" "Secret" $.Release.Namespace $tlsName | dig "data" "ca.crt" "" | b64dec }}
+{{- $oldPaths := include "quorate.criticalPaths" $live.spec.template }}
+{{- $newPaths := include "quorate.criticalPaths" (last .) }}
+{{- if and (not $old) (dig "status" "readyReplicas" 0 $live) -}}
+  Secret {{ $mounted.secrets }} is missing, so the running members may have the only copy of their keys; recreate it from your copy first
+{{- else if not $keepsKeys -}}
   Secret {{ $name }} doesn't contain the keys that the members are using; copy them from Secret {{ $mounted.secrets }}, or check existingSecret
-{{- else if and $generatesTls (ne $mounted.tls (include "quorate.tlsSecretName" $)) -}}
+{{- else if and (ne $mounted.tls $tlsName) (or $generatesTls (not (contains (trim $oldCa) $newCa))) -}}
   the members would switch from the certificate in Secret {{ $mounted.tls }} to one that clients may not trust; check tls.existingSecret
+{{- else if ne $oldPaths $newPaths -}}
+  the members would look for their keys or data in a different place, changing {{ $oldPaths }} to {{ $newPaths }}; check extraEnv
 {{- end }}
+{{- end }}
+
+{{/* Lists the variables in a pod template that say where a member's keys and data are. */}}
+{{- define "quorate.criticalPaths" -}}
+{{- $paths := list }}
+{{- range (first .spec.containers).env }}
+  {{- if regexMatch "^(QUORATE|ETCD)_(DATA_DIR|WAL_DIR|CLUSTER_SECRET_FILE|CONFIG_SECRET_KEY_FILE)$" .name }}
+    {{- $paths = append $paths (printf "%s=%v" .name .value) }}
+  {{- end }}
+{{- end }}
+{{- sortAlpha $paths | join " " }}
 {{- end }}
 
 {{/*
@@ -73,9 +99,13 @@ that's down is therefore only a problem if a ready pod has a higher ordinal.
 {{- $overlooked := list }}
 {{- $ready := 0 }}
 {{- $readyAfter := 0 }}
+{{- $stopsRunningPod := false }}
 {{- range $ordinal := until $before }}
   {{- $podName := printf "%s-%d" $live.metadata.name $ordinal }}
   {{- $pod := lookup "v1" "Pod" $.Release.Namespace $podName }}
+  {{- if and (ge $ordinal $after) (ne (dig "status" "phase" "Pending" $pod) "Pending") }}
+    {{- $stopsRunningPod = true }}
+  {{- end }}
   {{- $isReady := false }}
   {{- range dig "status" "conditions" list $pod }}
     {{- if and (eq .type "Ready") (eq .status "True") (not $pod.metadata.deletionTimestamp) }}
@@ -94,9 +124,11 @@ that's down is therefore only a problem if a ready pod has a higher ordinal.
 {{- end }}
 
 {{- $quorum := div $before 2 | add1 }}
+{{- /* Readiness requires a quorum, so ready pods don't depend on the ones that haven't started. */}}
+{{- $keepsQuorum := or (ge $readyAfter $quorum) (and (eq $readyAfter $after) (not $stopsRunningPod)) }}
 {{- if and (lt $after $before) $restarts $ready -}}
   lowering voters from {{ $before }} to {{ $after }} while restarting the pods would lose quorum; keep voters at {{ $before }} for this upgrade, and scale down separately
-{{- else if and (lt $after $before) (lt $readyAfter $quorum) -}}
+{{- else if and (lt $after $before) (not $keepsQuorum) -}}
   lowering voters from {{ $before }} to {{ $after }} would lose quorum while these pods aren't ready: {{ join ", " $down }}; repair them first
 {{- else if and $overlooked $restarts (le $ready $quorum) -}}
   restarting the pods would lose quorum while these pods aren't ready: {{ join ", " $overlooked }}; repair them first

@@ -97,9 +97,23 @@ spec:
         'switching to another Secret could replace the keys that the members are using' +
         variables.hint
 ---
+# `kubectl scale` and autoscalers use a subresource that doesn't show which pods are ready. Scaling
+# to zero is allowed, since whoever does that means to stop the cluster.
+{{ include "quorate.policy" (list . "scale" "Deny" "apps" "statefulsets/scale") }}
+  validations:
+    - expression: >-
+        object.spec.?replicas.orValue(0) == 0 ||
+        object.spec.replicas >= oldObject.spec.?replicas.orValue(0)
+      message: scaling down directly could lose quorum; lower voters in the chart's values instead
+---
 # Helm updates the ConfigMap even if the StatefulSet is rejected. If the first member were the only
 # one listed there, it would start a second cluster after losing its volume.
 {{ include "quorate.policy" (list . "members" "Deny" "" "configmaps") }}
+  matchConditions:
+    - name: not-checked-by-helm
+      expression: >-
+        object.metadata.?annotations[?'quorate/checked-version'].orValue('') !=
+        oldObject.metadata.resourceVersion
   validations:
     - expression: >-
         object.data['initial-cluster'].contains(',') ||

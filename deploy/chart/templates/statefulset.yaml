@@ -12,7 +12,7 @@ metadata:
   {{- $checksum := fromYaml $podTemplate | toJson | sha256sum }}
   annotations:
     checksum/pod-template: {{ $checksum | quote }}
-    {{- with include "quorate.checkUpgrade" (list $ $checksum) }}
+    {{- with include "quorate.checkUpgrade" (list $ (fromYaml $podTemplate) $checksum) }}
     {{- . | nindent 4 }}
     {{- end }}
   {{- end }}

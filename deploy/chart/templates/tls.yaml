@@ -26,7 +26,7 @@ spec:
 {{- with (lookup "v1" "Secret" .Release.Namespace (printf "%s-ca" $name)).data }}
   {{- $ca = buildCustomCert (get . "tls.crt") (get . "tls.key") }}
 {{- else }}
-  {{- if lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+  {{- if or (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) (include "quorate.existingVolume" .) }}
     {{- fail (printf "cannot issue a certificate because Secret %s-ca is missing, and clients wouldn't trust a new CA; recreate it from your copy, or set tls.existingSecret or tls.certManager.issuerRef" $name) }}
   {{- end }}
   {{- $ca = genCAWithKey (printf "%s CA" $name) 3650 (genPrivateKey "ecdsa") }}

@@ -14,10 +14,12 @@
 {{- if and .Values.existingSecret .Values.rootPassword }}
   {{- fail "set only one of existingSecret and rootPassword" }}
 {{- end }}
-{{- if le (mul .Values.voters 2) $running }}
+{{- $ready := dig "status" "readyReplicas" 0 $live | int }}
+{{- /* We allow undoing a scale-up whose pods never started, which _upgrade.tpl checks. */}}
+{{- if and (le (mul .Values.voters 2) $running) (ne $ready (int .Values.voters)) }}
   {{- fail (printf "cannot scale down to %v of %d voters in one step because the cluster would lose quorum; see docs/operations/kubernetes.md" .Values.voters $running) }}
 {{- end }}
-{{- if dig "status" "readyReplicas" 0 $live }}
+{{- if $ready }}
   {{- if not (toJson $live.spec.template | contains (printf "%s:2380" (include "quorate.memberDomain" .))) }}
     {{- fail (printf "cannot change clusterDomain to %s because the running members' addresses and certificate depend on it" .Values.clusterDomain) }}
   {{- end }}
