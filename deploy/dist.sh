@@ -174,6 +174,9 @@ pack_clients() {
     repository=$(sed -n 's/^repository = "\(.*\)"/\1/p' Cargo.toml)
     sed -i -E "s,\]\(([^):#][^):]*)\),]($repository/blob/v$version/sdk/python/\1),g" "$work/sdk/python/README.md"
     python3 -m pip wheel --quiet --disable-pip-version-check --no-deps --no-build-isolation --wheel-dir dist "$work/sdk/python"
+    # npm warns users about any package that has a `prepare` script, even one that's already built.
+    npm run --silent --prefix "$work/sdk/typescript" prepare
+    npm pkg delete --prefix "$work/sdk/typescript" scripts
     npm pack --silent --pack-destination dist "$work/sdk/typescript" >/dev/null
     mvn --quiet --file "$work/sdk/java" --activate-profiles release -Dmaven.test.skip \
         -Dproject.build.outputTimestamp="$SOURCE_DATE_EPOCH" clean package
