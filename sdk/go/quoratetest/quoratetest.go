@@ -22,6 +22,7 @@ import (
 	"os/exec"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -37,6 +38,7 @@ type Member struct {
 	URL string // a free port on the loopback interface
 
 	t        testing.TB
+	inOutage atomic.Bool
 	mu       sync.Mutex // held from a command to its reply
 	commands io.WriteCloser
 	replies  *bufio.Reader
@@ -92,11 +94,12 @@ func (m *Member) Client(options ...quorate.Option) *quorate.Client {
 // shortly afterward. It fails the test if the lock isn't held.
 func (m *Member) LoseLock(client *quorate.Client, name string) {
 	m.t.Helper()
+	m.checkReachable()
 	path := "locks/" + url.PathEscape(name)
 	var lock struct{ Holder *quorate.Holder }
 	m.check(m.request(client, "GET", path).Decode(&lock))
 	if lock.Holder == nil {
-		m.t.Fatalf("quoratetest: lock %q is not held", name)
+		m.t.Fatalf("quoratetest: lock %q is not held in this namespace", name)
 	}
 	m.request(client, "DELETE", path+"/claims/"+lock.Holder.ID+"?force=true")
 }
@@ -105,11 +108,12 @@ func (m *Member) LoseLock(client *quorate.Client, name string) {
 // there's no leader.
 func (m *Member) LoseLeadership(client *quorate.Client, name string) {
 	m.t.Helper()
+	m.checkReachable()
 	path := "elections/" + url.PathEscape(name)
 	var election struct{ Leader *quorate.Holder }
 	m.check(m.request(client, "GET", path).Decode(&election))
 	if election.Leader == nil {
-		m.t.Fatalf("quoratetest: election %q has no leader", name)
+		m.t.Fatalf("quoratetest: election %q has no leader in this namespace", name)
 	}
 	m.request(client, "DELETE", path+"/candidates/"+election.Leader.ID)
 }
@@ -125,10 +129,11 @@ func (m *Member) FireTick(client *quorate.Client, name string) {
 // time. The tick is still delivered immediately.
 func (m *Member) FireTickAt(client *quorate.Client, name string, due time.Time) {
 	m.t.Helper()
+	m.checkReachable()
 	_, err := client.Request(m.context(), "GET", "schedules/"+url.PathEscape(name), nil, nil)
 	var problem *quorate.Problem
 	if errors.As(err, &problem) && problem.Status == http.StatusNotFound {
-		m.t.Fatalf("quoratetest: schedule %q does not exist", name)
+		m.t.Fatalf("quoratetest: schedule %q does not exist in this namespace", name)
 	}
 	m.check(err)
 	tick := due.UTC().Truncate(time.Second).Format("2006-01-02T15:04:05.000Z")
@@ -137,10 +142,11 @@ func (m *Member) FireTickAt(client *quorate.Client, name string, due time.Time) 
 }
 
 // StartOutage cuts every client off from the member until you call [Member.EndOutage] or the test
-// ends.
+// ends. In the meantime, the methods that take a client fail the test.
 func (m *Member) StartOutage() {
 	m.t.Helper()
 	m.send("start-outage")
+	m.inOutage.Store(true)
 	// Cleanups run in reverse order, so the clients will be able to delete their sessions.
 	m.t.Cleanup(m.EndOutage)
 }
@@ -149,6 +155,14 @@ func (m *Member) StartOutage() {
 func (m *Member) EndOutage() {
 	m.t.Helper()
 	m.send("end-outage")
+	m.inOutage.Store(false)
+}
+
+func (m *Member) checkReachable() {
+	m.t.Helper()
+	if m.inOutage.Load() {
+		m.t.Fatalf("quoratetest: can't reach the member during an outage; call EndOutage first")
+	}
 }
 
 func (m *Member) request(client *quorate.Client, method, path string) *quorate.Response {

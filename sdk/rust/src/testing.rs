@@ -3,6 +3,7 @@
 use std::ffi::OsStr;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::process::{Child, ChildStdout, Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use http::Method;
@@ -22,6 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 pub struct Member {
     url: String,
     process: Mutex<Process>,
+    is_in_outage: AtomicBool,
 }
 
 impl Member {
@@ -47,6 +49,7 @@ impl Member {
             Ok(Self {
                 url: process.read_reply()?,
                 process: Mutex::new(process),
+                is_in_outage: AtomicBool::new(false),
             })
         };
         tokio::task::spawn_blocking(start).await?
@@ -80,10 +83,11 @@ impl Member {
     ///
     /// Returns [`Error::Invalid`] if the lock isn't held.
     pub async fn lose_lock(&self, client: &Quorate, name: &str) -> Result<()> {
+        self.check_reachable()?;
         let lock = Remote::new(client, "locks", name);
-        let id = claim_id(&lock, "holder")
-            .await?
-            .ok_or_else(|| Error::Invalid(format!("lock {name:?} is not held")))?;
+        let id = claim_id(&lock, "holder").await?.ok_or_else(|| {
+            Error::Invalid(format!("lock {name:?} is not held in this namespace"))
+        })?;
         let release = lock.resource.claim_request(Method::DELETE, &id);
         lock.call(release.query("force", "true")).await.map(drop)
     }
@@ -94,10 +98,11 @@ impl Member {
     ///
     /// Returns [`Error::Invalid`] if the election has no leader.
     pub async fn lose_leadership(&self, client: &Quorate, name: &str) -> Result<()> {
+        self.check_reachable()?;
         let election = Remote::new(client, "elections", name);
-        let id = claim_id(&election, "leader")
-            .await?
-            .ok_or_else(|| Error::Invalid(format!("election {name:?} has no leader")))?;
+        let id = claim_id(&election, "leader").await?.ok_or_else(|| {
+            Error::Invalid(format!("election {name:?} has no leader in this namespace"))
+        })?;
         let resign = election.resource.claim_request(Method::DELETE, &id);
         election.call(resign).await.map(drop)
     }
@@ -122,10 +127,13 @@ impl Member {
     ///
     /// Panics unless `due` is between the years 1970 and 9999.
     pub async fn fire_tick_at(&self, client: &Quorate, name: &str, due: SystemTime) -> Result<()> {
+        self.check_reachable()?;
         match Remote::new(client, "schedules", name).get().await {
             Ok(_) => {}
             Err(Error::Problem(problem)) if problem.status == 404 => {
-                return Err(Error::Invalid(format!("schedule {name:?} does not exist")));
+                return Err(Error::Invalid(format!(
+                    "schedule {name:?} does not exist in this namespace"
+                )));
             }
             Err(error) => return Err(error),
         }
@@ -134,12 +142,14 @@ impl Member {
         client.queue(name).send(tick).await.map(drop)
     }
 
-    /// Cuts every client off from the member until you call [`Self::end_outage`].
+    /// Cuts every client off from the member until you call [`Self::end_outage`]. In the meantime,
+    /// the methods that take a client return [`Error::Invalid`].
     ///
     /// # Errors
     ///
     /// Fails if the member has exited.
     pub fn start_outage(&self) -> io::Result<()> {
+        self.is_in_outage.store(true, Ordering::Relaxed);
         self.process.lock().send("start-outage")
     }
 
@@ -149,7 +159,16 @@ impl Member {
     ///
     /// Fails if the member has exited.
     pub fn end_outage(&self) -> io::Result<()> {
+        self.is_in_outage.store(false, Ordering::Relaxed);
         self.process.lock().send("end-outage")
+    }
+
+    fn check_reachable(&self) -> Result<()> {
+        if self.is_in_outage.load(Ordering::Relaxed) {
+            let message = "can't reach the member during an outage; call end_outage first";
+            return Err(Error::Invalid(message.to_owned()));
+        }
+        Ok(())
     }
 }
 

@@ -101,7 +101,7 @@ def test_unknown_names_are_errors(helper):
         ("fire_tick", "does not exist"),
     ]:
         message = helper.do(action, name="typo").fails("Invalid")["message"]
-        assert re.search(f"typo. {reason}", message)
+        assert re.search(f"typo. {reason} in this namespace", message)
     queues = client.do("request", method="GET", path="queues").expect("response")
     assert queues["body"]["items"] == []
 
@@ -114,6 +114,9 @@ def test_outage_cuts_clients_off_until_it_ends(helper):
     for _ in range(2):
         helper.do("start_outage").expect("done")
     client.do("lock", name="other", wait=0).fails("Unavailable")
+    for action in ("lose_lock", "lose_leadership", "fire_tick"):
+        error = helper.do(action, name="job").fails("Invalid")
+        assert "during an outage" in error["message"]
     pending = client.do("counter_get", name="n")
 
     for _ in range(2):

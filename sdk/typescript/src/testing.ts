@@ -72,17 +72,23 @@ export class Member implements AsyncDisposable {
 
     /** Takes a lock in `client`'s namespace away from its holder. Throws if it isn't held. */
     async loseLock(client: Quorate, name: string): Promise<void> {
+        this.#checkReachable();
         const path = `locks/${segment(name)}`;
         const id = await claimId(client, path, "holder");
-        if (!id) throw new Error(`lock "${name}" is not held`);
+        if (!id)
+            throw new Error(`lock "${name}" is not held in this namespace`);
         await client.request("DELETE", `${path}/claims/${id}?force=true`);
     }
 
     /** Deposes the leader of an election in `client`'s namespace. Throws if there isn't one. */
     async loseLeadership(client: Quorate, name: string): Promise<void> {
+        this.#checkReachable();
         const path = `elections/${segment(name)}`;
         const id = await claimId(client, path, "leader");
-        if (!id) throw new Error(`election "${name}" has no leader`);
+        if (!id)
+            throw new Error(
+                `election "${name}" has no leader in this namespace`,
+            );
         await client.request("DELETE", `${path}/candidates/${id}`);
     }
 
@@ -97,21 +103,26 @@ export class Member implements AsyncDisposable {
         name: string,
         due: Date = new Date(),
     ): Promise<void> {
+        this.#checkReachable();
         try {
             await client.request("GET", `schedules/${segment(name)}`);
         } catch (error) {
             if (!(error instanceof Problem && error.status === 404))
                 throw error;
-            throw new Error(`schedule "${name}" does not exist`, {
-                cause: error,
-            });
+            throw new Error(
+                `schedule "${name}" does not exist in this namespace`,
+                { cause: error },
+            );
         }
         await client
             .queue(name)
             .send(due.toISOString().replace(/\d+Z$/, "000Z"));
     }
 
-    /** Cuts every client off from the member until you call {@link endOutage}. */
+    /**
+     * Cuts every client off from the member until you call {@link endOutage}. In the meantime, the
+     * methods that take a client throw an error.
+     */
     async startOutage(): Promise<void> {
         this.#isInOutage = true;
         await this.#server.send("start-outage");
@@ -139,6 +150,13 @@ export class Member implements AsyncDisposable {
     /** Calls {@link close}. */
     [Symbol.asyncDispose](): Promise<void> {
         return this.close();
+    }
+
+    #checkReachable(): void {
+        if (this.#isInOutage)
+            throw new Error(
+                "can't reach the member during an outage; call endOutage first",
+            );
     }
 }
 

@@ -67,6 +67,7 @@ class Member:
                 "QUORATE_PROGRAM to its location"
             ) from None
         self._sending = threading.Lock()
+        self._is_in_outage = False
         self.namespace = "default"
         try:
             self.url = self._read_reply()
@@ -96,7 +97,7 @@ class Member:
         with self._client_beside(client) as q:
             holder = q.request("GET", path).json().get("holder")
             if not holder:
-                raise LookupError(f"lock {name!r} is not held")
+                raise LookupError(f"lock {name!r} is not held in this namespace")
             q.request("DELETE", f"{path}/claims/{holder['id']}?force=true")
 
     def lose_leadership(self, client: Quorate | AsyncQuorate, name: str) -> None:
@@ -109,7 +110,7 @@ class Member:
         with self._client_beside(client) as q:
             leader = q.request("GET", path).json().get("leader")
             if not leader:
-                raise LookupError(f"election {name!r} has no leader")
+                raise LookupError(f"election {name!r} has no leader in this namespace")
             q.request("DELETE", f"{path}/candidates/{leader['id']}")
 
     def fire_tick(
@@ -133,17 +134,24 @@ class Member:
                 q.request("GET", f"schedules/{segment(name)}")
             except Problem as problem:
                 if problem.status == 404:
-                    raise LookupError(f"schedule {name!r} does not exist") from None
+                    raise LookupError(
+                        f"schedule {name!r} does not exist in this namespace"
+                    ) from None
                 raise
             q.queue(name).send(tick)
 
     def start_outage(self) -> None:
-        """Cut every client off from the member until you call `end_outage`."""
+        """Cut every client off from the member until you call `end_outage`.
+
+        In the meantime, the methods that take a client raise `RuntimeError`.
+        """
         self._send("start-outage")
+        self._is_in_outage = True
 
     def end_outage(self) -> None:
         """Let clients reach the member again, at the same URL and with its data."""
         self._send("end-outage")
+        self._is_in_outage = False
 
     def close(self) -> None:
         """Stop the member and delete its data."""
@@ -166,6 +174,10 @@ class Member:
         }
 
     def _client_beside(self, client: Quorate | AsyncQuorate) -> Quorate:
+        if self._is_in_outage:
+            raise RuntimeError(
+                "can't reach the member during an outage; call end_outage first"
+            )
         # We can't send requests through `client` itself, since it may belong to an
         # event loop on another thread, as it does under FastAPI's test client.
         options = client._channel.options

@@ -41,6 +41,7 @@ public final class TestMember implements AutoCloseable {
   private final PrintWriter commands;
   private final BufferedReader replies;
   private final String url;
+  private volatile boolean inOutage;
 
   private TestMember(Process process) {
     this.process = process;
@@ -90,9 +91,10 @@ public final class TestMember implements AutoCloseable {
    * @throws IllegalStateException if the lock isn't held
    */
   public void loseLock(Quorate client, String name) {
+    checkReachable();
     String path = path("locks", name);
     if (!(client.request("GET", path, null).json().get("holder") instanceof Map<?, ?> holder)) {
-      throw new IllegalStateException("lock \"" + name + "\" is not held");
+      throw new IllegalStateException("lock \"" + name + "\" is not held in this namespace");
     }
     client.request("DELETE", path + "/claims/" + holder.get("id") + "?force=true", null);
   }
@@ -104,9 +106,10 @@ public final class TestMember implements AutoCloseable {
    * @throws IllegalStateException if the election has no leader
    */
   public void loseLeadership(Quorate client, String name) {
+    checkReachable();
     String path = path("elections", name);
     if (!(client.request("GET", path, null).json().get("leader") instanceof Map<?, ?> leader)) {
-      throw new IllegalStateException("election \"" + name + "\" has no leader");
+      throw new IllegalStateException("election \"" + name + "\" has no leader in this namespace");
     }
     client.request("DELETE", path + "/candidates/" + leader.get("id"), null);
   }
@@ -126,25 +129,32 @@ public final class TestMember implements AutoCloseable {
    * due}. The tick is still delivered immediately.
    */
   public void fireTick(Quorate client, String name, Instant due) {
+    checkReachable();
     try {
       client.request("GET", path("schedules", name), null);
     } catch (ProblemException e) {
       if (e.status() == 404) {
-        throw new IllegalStateException("schedule \"" + name + "\" does not exist", e);
+        throw new IllegalStateException(
+            "schedule \"" + name + "\" does not exist in this namespace", e);
       }
       throw e;
     }
     client.queue(name).send(TICK.format(due));
   }
 
-  /** Cuts every client off from the member until you call {@link #endOutage}. */
+  /**
+   * Cuts every client off from the member until you call {@link #endOutage}. In the meantime, the
+   * methods that take a client throw {@link IllegalStateException}.
+   */
   public void startOutage() {
     send("start-outage");
+    inOutage = true;
   }
 
   /** Lets clients reach the member again, at the same URL and with the same data. */
   public void endOutage() {
     send("end-outage");
+    inOutage = false;
   }
 
   /** Stops the member and deletes its data. */
@@ -152,6 +162,13 @@ public final class TestMember implements AutoCloseable {
   public void close() {
     commands.close();
     process.onExit().join();
+  }
+
+  private void checkReachable() {
+    if (inOutage) {
+      throw new IllegalStateException(
+          "can't reach the member during an outage; call endOutage first");
+    }
   }
 
   private static String path(String kind, String name) {
