@@ -63,19 +63,20 @@ test.each(["dist", "dist/esm"])(
   },
 );
 
-// The example is written for vitest, but only uses functions that Jest has too.
+// The example is written for vitest, so we stand in for it with Jest's functions.
 describe("the example in the guide", () => {
   const guide = join(__dirname, "../../../docs/clients/sdks.md");
   const [, example] = /```ts\n(.*?)```/s.exec(readFileSync(guide, "utf8"));
   const { code } = transformSync(example, { loader: "ts", format: "cjs" });
+  let cleanUp;
+  afterEach(() => cleanUp?.());
   const modules = {
     "quorate-client": require(".."),
     "quorate-client/testing": require("../dist/testing.js"),
     // Use our own time limit, which allows for a busy machine.
     vitest: {
-      afterAll,
-      beforeAll,
       expect,
+      onTestFinished: (callback) => (cleanUp = callback),
       test: (name, run) => test(name, run),
     },
   };
