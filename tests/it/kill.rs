@@ -217,6 +217,9 @@ async fn write_until_killed(
                 }
                 done.send_modify(|written| *written += 1);
             }
+            // A member that reports a timeout is still running. Hundreds of kills in a row can
+            // abort so many merges that it has to delay writes until one completes.
+            Err(status) if status.message() == "etcdserver: request timed out" => {}
             Err(status) => {
                 let expected = [
                     Code::Unavailable,
