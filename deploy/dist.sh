@@ -75,7 +75,7 @@ install_tools() {
     cargo install --quiet --debug --locked --root "$tools" "${cargo_packages[@]}"
 }
 
-# Builds one target at a time, because each one needs about 8 GiB of memory to link.
+# Builds one target at a time, because each one needs about 13 GiB of memory to link.
 compile() {
     local registry target pgo_flag
     local rust_flags="'--remap-path-prefix=$PWD=/quorate'" c_flags=-ffile-prefix-map=$PWD=/quorate

@@ -3,7 +3,7 @@
 #     docker build -f deploy/compose/Dockerfile -t quorate .
 #
 # The default `release` profile builds in a few minutes. For a faster binary, add
-# `--build-arg PROFILE=dist`, which takes much longer to build and needs 8 GiB of memory.
+# `--build-arg PROFILE=dist`, which takes much longer to build and needs 13 GiB of memory.
 
 # The runtime environment, without the binary. If you already have a binary, you only need this
 # stage. Keep its paths the same as in deploy/image.sh, so that a volume works with either image.
