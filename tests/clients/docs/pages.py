@@ -239,7 +239,7 @@ NOT_RUN = {
     "openapi-python-client ": "the suite `generated` runs it",
     "npx openapi-typescript ": "the suite `generated` runs it",
     "from quorate_client import AuthenticatedClient": "the suite `generated` runs it",
-    "pip install pytest DIST/": "needs the release files, and the suite `sdk-python` runs the test",
+    "python3 -m venv ": "needs the release files, and the suite `sdk-python` runs the test",
     "npm install DIST/": "needs the release files, and the suite `sdk-node` runs the test",
     "quorate check perf": "writes for a minute",
     "quorate member update": "no member moves here",
