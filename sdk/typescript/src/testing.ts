@@ -70,7 +70,10 @@ export class Member implements AsyncDisposable {
         return client;
     }
 
-    /** Takes a lock in `client`'s namespace away from its holder. Throws if it isn't held. */
+    /**
+     * Takes a lock in `client`'s namespace away from its holder, whose signal is aborted shortly
+     * afterward. Throws if the lock isn't held.
+     */
     async loseLock(client: Quorate, name: string): Promise<void> {
         this.#checkReachable();
         const path = `locks/${segment(name)}`;

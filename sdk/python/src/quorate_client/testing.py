@@ -90,6 +90,8 @@ class Member:
     def lose_lock(self, client: Quorate | AsyncQuorate, name: str) -> None:
         """Take a lock in `client`'s namespace away from its holder.
 
+        The holder finds out shortly afterward, so wait for its `lost` event.
+
         Raises:
             LookupError: The lock isn't held.
         """
