@@ -47,27 +47,9 @@ with open(sys.argv[1], "rb") as document:
 PYTHON
 }
 
-# Prints the document without the operations that are marked provisional. With those operations
-# removed from the baseline, oasdiff treats them as new, no matter how they've changed.
-without_provisional() { # DOCUMENT
-    python3 - "$1" <<'PYTHON'
-import json, sys
-
-with open(sys.argv[1], "rb") as file:
-    document = json.load(file)
-provisional = {tag["name"] for tag in document["tags"] if tag.get("x-provisional")}
-for operations in document["paths"].values():
-    for method, operation in list(operations.items()):
-        if "tags" in operation and provisional.intersection(operation["tags"]):
-            del operations[method]
-print(json.dumps(document))
-PYTHON
-}
-
 work=$(mktemp -d)
 trap 'rm -r "$work"' EXIT
-without_provisional tests/compatibility/openapi.json >"$work/promised.json"
-with_events_as_fields "$work/promised.json" >"$work/released.json"
+with_events_as_fields tests/compatibility/openapi.json >"$work/released.json"
 with_events_as_fields "${1:-openapi/openapi.json}" >"$work/current.json"
 
 status=0
@@ -79,6 +61,5 @@ oasdiff breaking "$work/released.json" "$work/current.json" \
 [ "$status" != 1 ] || cat >&2 <<'TEXT'
 These changes can break a client of /v1, so docs/reference/compatibility.md forbids them. Keep the old field,
 event, parameter or operation, add the new one beside it, and run `make openapi` again.
-Only if no published release has what you changed, accept the change with `make api-baseline`.
 TEXT
 exit "$status"
