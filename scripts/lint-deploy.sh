@@ -76,3 +76,30 @@ done
 [[ $(render --set restore.from=/backup,readReplicas.count=2) != *"replicas: 2"* ]] ||
     fail "read replicas run in a restore"
 refuses readReplicas.count=-1 count
+
+# OpenShift assigns the IDs itself.
+objects=$(render --set "$(printf 'podSecurityContext.%s=null,' runAsUser runAsGroup fsGroup)")
+! grep -E '(runAsUser|runAsGroup|fsGroup):' <<<"$objects" || fail "keeps the fixed IDs"
+
+# A parent chart passes its own `enabled` and `global` values down to this one.
+parent=$(mktemp -d)
+trap 'rm -rf "$parent"' EXIT
+mkdir "$parent/charts"
+cp -R deploy/chart "$parent/charts/quorate"
+cat >"$parent/Chart.yaml" <<END
+apiVersion: v2
+name: parent
+version: 1.0.0
+dependencies: [{ name: quorate, version: "*", condition: quorate.enabled }]
+END
+cat >"$parent/values.yaml" <<END
+global: { environment: test }
+quorate: { existingSecret: own, tls: { existingSecret: own-tls } }
+END
+as_subchart() { # ENABLED
+    helm template test "$parent" --set "quorate.enabled=$1" | sed '/^# Source: /d'
+}
+diff <(render | sed '/^# Source: /d') <(as_subchart true) || fail "renders differently as a subchart"
+disabled=$(as_subchart false)
+[ -z "$disabled" ] || fail "renders as a disabled subchart"
+refuses enabled=false "condition: quorate.enabled"

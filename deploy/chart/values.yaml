@@ -1,5 +1,8 @@
 # Default values for the Quorate chart. See docs/operations/kubernetes.md for a walkthrough.
 
+# For a parent chart that lists this one as a dependency with `condition: quorate.enabled`.
+enabled: true
+
 image:
   # Build the image with `make dist`, push it to your registry, and set its repository here.
   repository: localhost/quorate
@@ -84,8 +87,8 @@ backup:
   every: 1h
   keep: 24
   keepDaily: 14
-  # Name of a Secret containing the AWS_* environment variables to use for backups and restores. You
-  # don't need one if you use workload identity.
+  # Name of a Secret containing the AWS_* environment variables to use for backups and restores. If
+  # the members use an AWS role, they only need AWS_REGION, which you can also set in extraEnv.
   existingSecret: ""
 
 restore:
@@ -95,7 +98,7 @@ restore:
   from: ""
 
 serviceAccount:
-  # Use these to set up workload identity, for example with eks.amazonaws.com/role-arn.
+  # Use these to give the members an AWS role, for example with eks.amazonaws.com/role-arn.
   annotations: {}
 
 # podMonitor and prometheusRule require the Prometheus Operator. Set their labels to match your

@@ -8,6 +8,9 @@
     {{- fail (printf "StatefulSet name %s exceeds the Kubernetes limit of 52 characters; use a shorter release name" .name) }}
   {{- end }}
 {{- end }}
+{{- if eq (toString .Values.enabled) "false" }}
+  {{- fail "enabled is false, which only works if a parent chart lists this dependency with `condition: quorate.enabled`" }}
+{{- end }}
 {{- if and .Values.tls.existingSecret .Values.tls.certManager.issuerRef }}
   {{- fail "set only one of tls.existingSecret and tls.certManager.issuerRef" }}
 {{- end }}
