@@ -8,7 +8,7 @@
 //! doesn't write any keys doesn't consume a revision.
 
 use bytes::Bytes;
-use model::{KeyRange, KeyValue, LeaseId, Revision};
+use model::{ClusterVersion, KeyRange, KeyValue, LeaseId, Revision};
 
 use crate::{Owner, WaitQueue};
 
@@ -24,6 +24,12 @@ pub trait Ledger {
     /// Returns the revision for this command's writes, which is higher than the revision of any
     /// existing key.
     fn revision(&self) -> Revision;
+
+    /// Returns the cluster version at this point in the log.
+    ///
+    /// A change to what a command writes, rejects, or reads (since reads are priced) must check
+    /// this, and keep the old behavior below the version that introduces the change.
+    fn cluster_version(&self) -> ClusterVersion;
 
     /// Returns when the command was proposed according to the proposer's clock, in milliseconds
     /// since the Unix epoch.

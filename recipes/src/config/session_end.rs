@@ -25,9 +25,6 @@ const REPORTS_MAX: usize = 1000;
 /// We stop examining reports once we've read this many bytes of records.
 const READ_BYTES_MAX: usize = 4 << 20;
 
-/// The error we record for a client that closed its session while its status was `applying`.
-const INTERRUPTED: &str = "the client stopped while it was applying the release";
-
 /// The changes to rollouts that result from a session ending.
 #[derive(Debug, Default)]
 pub struct SessionEnd {
@@ -137,14 +134,17 @@ impl SessionEnd {
         // A client that never picked up the release can't have been harmed by it. But if the client
         // picked up the release and then closed its session cleanly without a result, we count that
         // as a failure, because that's what happens when a liveness probe stops a hung client.
-        let (failure, error) = match client.progress {
-            Some(_) if cause.is_lost() => (Failure::Lost, None),
-            Some(Progress::Applying) => (Failure::Reported, Some(INTERRUPTED)),
+        let (failure, value) = match client.progress {
+            Some(_) if cause.is_lost() => (Failure::Lost, Failure::Lost.value(None)),
+            Some(Progress::Applying) => (
+                Failure::Reported,
+                Failure::interrupted_value(ledger.cluster_version()),
+            ),
             #[cfg(feature = "seeded-bugs")]
             None if cause.is_lost()
                 && model::seeded_bug("rollout that blames an earlier crash") =>
             {
-                (Failure::Lost, None)
+                (Failure::Lost, Failure::Lost.value(None))
             }
             Some(Progress::Applied | Progress::Failed) | None => return Ok(()),
         };
@@ -152,7 +152,7 @@ impl SessionEnd {
         let key = below(&folder, name);
         if check_name(&folder, name).is_ok() && self.get(ledger, &key)?.is_none() {
             rollout.tally.add_failure(failure);
-            self.failures.push((key, failure.value(error)));
+            self.failures.push((key, value));
         }
         Ok(())
     }

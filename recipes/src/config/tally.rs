@@ -5,12 +5,20 @@
 //! arithmetic saturates.
 
 use bytes::Bytes;
+use model::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
 use super::report::Progress;
 
 /// The text that precedes the client's error message in the value of a failure key.
 const ERROR_PREFIX: &[u8] = b"failed: ";
+
+/// The value of a failure key for a client that closed its session before it had a result.
+const INTERRUPTED: &[u8] = b"interrupted";
+
+/// What cluster version 1 stores instead of [`INTERRUPTED`]. Don't reword it.
+const INTERRUPTED_IN_VERSION_1: &[u8] =
+    b"failed: the client stopped while it was applying the release";
 
 /// The longest error message we keep for each client.
 const KEPT_ERROR_BYTES_MAX: usize = 1024;
@@ -125,18 +133,29 @@ impl Failure {
     pub fn parse(value: &[u8]) -> Option<Self> {
         match value {
             b"lost" => Some(Self::Lost),
-            b"failed" => Some(Self::Reported),
+            b"failed" | INTERRUPTED => Some(Self::Reported),
             _ => value.starts_with(ERROR_PREFIX).then_some(Self::Reported),
         }
     }
 
-    /// Extracts the client's error message from the value of a failure key, truncated to 1024
-    /// bytes.
+    /// Returns the error message for the value of a failure key, truncated to 1024 bytes.
     #[must_use]
     pub fn error(value: &[u8]) -> Option<&str> {
+        if value == INTERRUPTED {
+            return Some("the client stopped while it was applying the release");
+        }
         str::from_utf8(value.strip_prefix(ERROR_PREFIX)?)
             .ok()
             .map(truncate)
+    }
+
+    /// Returns the value for a client that closed its session while its status was `applying`.
+    pub(super) fn interrupted_value(cluster_version: ClusterVersion) -> Bytes {
+        if cluster_version >= ClusterVersion::V2 {
+            INTERRUPTED.into()
+        } else {
+            INTERRUPTED_IN_VERSION_1.into()
+        }
     }
 
     pub(super) fn value(self, error: Option<&str>) -> Bytes {

@@ -10,13 +10,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 
 use bytes::Bytes;
-use model::{KeyRange, KeyValue, LeaseId, Revision};
+use model::{ClusterVersion, KeyRange, KeyValue, LeaseId, Revision};
 
 use crate::{Command, Ledger, Outcome, Recipe, WaitQueue, apply};
 
 /// An in-memory ledger for tests. Equality only compares the replicated state.
 #[derive(Clone, Debug)]
 pub struct MemoryLedger {
+    /// The cluster version that commands see. It starts as the newest one.
+    pub cluster_version: ClusterVersion,
     keys: BTreeMap<Bytes, KeyValue>,
     leases: BTreeMap<LeaseId, i64>,
     revision: Revision,
@@ -33,6 +35,7 @@ pub struct MemoryLedger {
 impl Default for MemoryLedger {
     fn default() -> Self {
         Self {
+            cluster_version: ClusterVersion::NEWEST,
             keys: BTreeMap::new(),
             leases: BTreeMap::new(),
             revision: Revision::FIRST,
@@ -178,6 +181,10 @@ impl Ledger for MemoryLedger {
 
     fn revision(&self) -> Revision {
         self.revision.next()
+    }
+
+    fn cluster_version(&self) -> ClusterVersion {
+        self.cluster_version
     }
 
     fn time_ms(&self) -> u64 {

@@ -231,6 +231,12 @@ mod tests {
     }
 
     #[test]
+    fn membership_format_number_matches_release_0_1() {
+        let stored = StoredMembership::new(None, membership());
+        assert_eq!(encode_stored_membership(&stored)[0], 1);
+    }
+
+    #[test]
     fn decode_rejects_truncated_oversized_and_unknown_encodings() {
         let payload = encode_payload(&Payload::Membership(membership()));
         let stored =

@@ -1,6 +1,7 @@
 //! Provides disk utilities for checking free space (`disk_space.rs`), tracking a writer's progress
 //! (`activity.rs`), abstracting the WAL's file system (`file_system.rs`), pacing the syncs of large
-//! files (`sync_pacer.rs`), and deleting large files incrementally.
+//! files (`sync_pacer.rs`), recognizing stray dotfiles (`incidental.rs`), and deleting large files
+//! incrementally.
 //!
 //! # Incremental deletion
 //!
@@ -25,11 +26,13 @@ use std::time::{Duration, Instant};
 
 pub use activity::{Activity, Step, Work};
 pub use disk_space::{Space, has_free_space, space};
+pub use incidental::is_incidental;
 pub use sync_pacer::SyncPacer;
 
 mod activity;
 mod disk_space;
 pub mod file_system;
+mod incidental;
 mod sync_pacer;
 
 /// The number of bytes to free in each step.

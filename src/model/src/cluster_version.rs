@@ -1,35 +1,31 @@
 //! Defines the cluster versions that this build supports, and the error returned for unsupported
 //! versions.
 //!
-//! Release 0.N introduces cluster version N and also supports version N-1, which makes rolling
-//! upgrades possible. Every running release supports the current cluster version, and the version
-//! is raised once all members support the next one. New commands, records, and messages are gated
-//! on the cluster version that introduces them.
+//! The cluster version is the format level that every member supports. Anything that changes what
+//! an entry writes, rejects, or costs waits for the version that introduces it, so that a log means
+//! the same thing to every release. A build supports all the versions before its own.
+//!
+//! | Version | First release |
+//! |---|---|
+//! | 1 | 0.1 |
+//! | 2 | 0.2 |
+//!
+//! A new cluster is at version 0 until all of its members have started, and behaves like version 1.
 
 use thiserror::Error;
 
 use crate::ClusterVersion;
 
-const RELEASE: u32 = match u32::from_str_radix(env!("CARGO_PKG_VERSION_MINOR"), 10) {
-    Ok(minor) => minor,
-    Err(_) => panic!("a minor version is a decimal number"),
-};
-
 impl ClusterVersion {
-    /// The newest cluster version that this build supports. Tests enable the `next-release` feature
-    /// to build the following release.
-    pub const NEWEST: Self = Self::new(if cfg!(feature = "next-release") {
-        RELEASE + 1
-    } else {
-        RELEASE
-    });
+    /// The first cluster version. Every later build must keep supporting it.
+    pub const OLDEST: Self = Self::new(1);
 
-    /// The oldest cluster version that this build supports.
-    pub const OLDEST: Self = Self::new(if Self::NEWEST.get() > 1 {
-        Self::NEWEST.get() - 1
-    } else {
-        1
-    });
+    /// The version that Quorate 0.2 introduces.
+    pub const V2: Self = Self::new(2);
+
+    /// The newest cluster version that this build supports. Once it has been released, the next
+    /// format change needs a new one.
+    pub const NEWEST: Self = Self::V2;
 
     /// Returns the cluster version after this one.
     #[must_use]
@@ -41,8 +37,7 @@ impl ClusterVersion {
     ///
     /// # Errors
     ///
-    /// Returns [`UnsupportedClusterVersion`] if it doesn't. The message names the release to run
-    /// instead.
+    /// Returns [`UnsupportedClusterVersion`] if the version belongs to a later release.
     pub fn check_data(self) -> Result<(), UnsupportedClusterVersion> {
         self.check("the data is")
     }
@@ -51,15 +46,13 @@ impl ClusterVersion {
     ///
     /// # Errors
     ///
-    /// Returns [`UnsupportedClusterVersion`] if it doesn't. The message names the release to run
-    /// instead.
+    /// Returns [`UnsupportedClusterVersion`] if the version belongs to a later release.
     pub fn check_cluster(self) -> Result<(), UnsupportedClusterVersion> {
         self.check("the cluster is")
     }
 
     fn check(self, subject: &'static str) -> Result<(), UnsupportedClusterVersion> {
-        let is_supported = self == Self::default() || (Self::OLDEST..=Self::NEWEST).contains(&self);
-        if is_supported {
+        if self <= Self::NEWEST {
             Ok(())
         } else {
             Err(UnsupportedClusterVersion {
@@ -70,12 +63,11 @@ impl ClusterVersion {
     }
 }
 
-/// The error returned when the data or the cluster is at a version that this build doesn't support.
-/// The message names the release to run instead.
+/// The error returned when the data or the cluster is at a version that's newer than this build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error(
     "{subject} at version {cluster_version}, but this build ({build}) supports versions {oldest} \
-     to {newest}; use Quorate 0.{cluster_version}",
+     to {newest}; use a newer release of Quorate",
     build = env!("CARGO_PKG_VERSION"),
     oldest = ClusterVersion::OLDEST,
     newest = ClusterVersion::NEWEST
@@ -90,22 +82,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn error_for_unsupported_cluster_version_suggests_compatible_release() {
-        let newer = ClusterVersion::NEWEST.next();
-        let build = env!("CARGO_PKG_VERSION");
-        for supported in [
-            ClusterVersion::default(),
-            ClusterVersion::OLDEST,
-            ClusterVersion::NEWEST,
-        ] {
-            assert_eq!(supported.check_data(), Ok(()));
+    fn every_earlier_cluster_version_stays_supported() {
+        assert_eq!(ClusterVersion::OLDEST.get(), 1);
+        for version in (0..=ClusterVersion::NEWEST.get()).map(ClusterVersion::new) {
+            assert_eq!(version.check_data(), Ok(()));
+            assert_eq!(version.check_cluster(), Ok(()));
         }
-        let range = format!("{} to {}", ClusterVersion::OLDEST, ClusterVersion::NEWEST);
+    }
+
+    #[test]
+    fn error_for_unsupported_cluster_version_suggests_newer_release() {
+        let (newest, newer) = (ClusterVersion::NEWEST, ClusterVersion::NEWEST.next());
+        let build = env!("CARGO_PKG_VERSION");
         assert_eq!(
             newer.check_data().unwrap_err().to_string(),
             format!(
-                "the data is at version {newer}, but this build ({build}) supports versions \
-                 {range}; use Quorate 0.{newer}"
+                "the data is at version {newer}, but this build ({build}) supports versions 1 to \
+                 {newest}; use a newer release of Quorate"
             )
         );
         assert!(

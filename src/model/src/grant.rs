@@ -382,6 +382,17 @@ mod tests {
         );
     }
 
+    /// Leases store this name, so a token would lose its sessions if the name changed.
+    #[test]
+    fn lease_owner_matches_release_0_1() {
+        let grant = Grant::everything().with_tenant("issuer", "pay");
+        let identity = Identity::from_subject("billing".to_owned(), Arc::new(grant));
+        assert_eq!(
+            identity.lease_owner(),
+            "\0billing20301b5de894607baa683dc5f27de5bc"
+        );
+    }
+
     #[test]
     fn oversized_grant_is_rejected() {
         let part = |number: usize| (READ, Bytes::from(format!("{number:040}{number:040}")));

@@ -9,6 +9,7 @@
 //! ```
 
 use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use bytes::{Buf, BufMut, Bytes};
@@ -28,11 +29,22 @@ impl ProposalLog {
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../cluster-versions")
     }
 
+    /// Returns the path of the log for this build's minor release.
+    pub fn of_this_release() -> PathBuf {
+        Self::dir().join(concat!(
+            env!("CARGO_PKG_VERSION_MAJOR"),
+            ".",
+            env!("CARGO_PKG_VERSION_MINOR"),
+            ".log"
+        ))
+    }
+
     /// Returns the paths of all the logs, in sorted order.
     pub fn paths() -> Vec<PathBuf> {
         let entries = fs::read_dir(Self::dir()).expect("a folder");
         let mut paths: Vec<_> = entries
             .map(|entry| entry.expect("an entry").path())
+            .filter(|path| path.extension().is_some_and(|extension| extension == "log"))
             .collect();
         paths.sort();
         paths
@@ -53,7 +65,7 @@ impl ProposalLog {
         }
     }
 
-    /// Writes the log to `path`.
+    /// Writes the log to `path`, which must not exist yet.
     pub fn write(&self, path: &Path) {
         let mut file = Vec::new();
         file.put_u32(self.checksum);
@@ -61,6 +73,8 @@ impl ProposalLog {
             file.put_u32(u32::try_from(proposal.len()).expect("a short proposal"));
             file.put_slice(proposal);
         }
-        fs::write(path, file).expect("a written file");
+        fs::File::create_new(path)
+            .and_then(|mut new| new.write_all(&file))
+            .unwrap_or_else(|error| panic!("can't create {}: {error}", path.display()));
     }
 }

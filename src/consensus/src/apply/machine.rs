@@ -346,8 +346,8 @@ impl StateMachine {
         let before = self.roster.set_cluster_version(cluster_version);
         if before != cluster_version && before != ClusterVersion::default() {
             tracing::info!(
-                "cluster version is now {cluster_version}; this data directory can no longer be \
-                 opened by Quorate versions older than 0.{cluster_version}.0"
+                "cluster version is now {cluster_version}; this member can no longer be \
+                 rolled back to a release that only supports version {before}"
             );
             self.flush();
         }

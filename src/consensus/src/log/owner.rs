@@ -90,6 +90,11 @@ mod tests {
     }
 
     #[test]
+    fn owner_format_number_matches_release_0_1() {
+        assert_eq!(MINE.encode(), b"\x01\x11\0\0\0\0\0\0\0\x22\0\0\0\0\0\0\0");
+    }
+
+    #[test]
     fn owner_mismatch_error_identifies_both_members() {
         let error = MINE
             .check(Owner {

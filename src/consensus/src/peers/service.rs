@@ -68,16 +68,14 @@ impl Service {
         Ok(header)
     }
 
-    /// Rejects a sender if this build doesn't support its cluster version. If that version is
-    /// newer, the cluster has moved on without this member, so the member stops.
+    /// Rejects a sender if this build doesn't support its cluster version. In that case, the
+    /// cluster has moved on without this member, so the member stops.
     fn check_cluster_version(&self, header: &Header) -> Result<(), CallError> {
         let cluster_version = ClusterVersion::new(header.version);
         let Err(unsupported) = cluster_version.check_cluster() else {
             return Ok(());
         };
-        if cluster_version > ClusterVersion::NEWEST {
-            self.fault.report(unsupported.into());
-        }
+        self.fault.report(unsupported.into());
         let receiver = Some(self.handle.peers.header(header.from));
         Err(CallError::Refused(pb::Refusal {
             reason: Reason::VersionUnsupported.into(),

@@ -1,4 +1,4 @@
-//! Raises the cluster version once every member has supported the next version for an hour.
+//! Raises the cluster version to the highest one that every member has supported for an hour.
 //!
 //! Until then, any member can roll back to the previous release. Each time a member starts, it
 //! announces the highest cluster version it supports (see `announcement`). The leader is
@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::context::Context;
 
-/// How long every member must have supported the next version. Upgrade tests use a shorter time.
-const SUPPORTED_FOR: Duration = Duration::from_secs(if cfg!(feature = "next-release") {
+/// How long every member must have supported the new version. Upgrade tests use a shorter time.
+const SUPPORTED_FOR: Duration = Duration::from_secs(if cfg!(feature = "short-rollback-window") {
     20
 } else {
     60 * 60
@@ -56,7 +56,7 @@ pub(crate) async fn run(context: Context) {
     }
 }
 
-/// The term, the next cluster version, and when all members began supporting that version.
+/// The term, the new cluster version, and when all members began supporting that version.
 #[derive(Debug, Default)]
 struct Wait(Option<(Term, ClusterVersion, Instant)>);
 
@@ -78,13 +78,12 @@ impl Wait {
         if cluster_version == ClusterVersion::default() {
             return Some(supported);
         }
-        let next = cluster_version.next();
         let known = self
             .0
-            .filter(|(known_term, known_next, _)| (*known_term, *known_next) == (term, next));
+            .filter(|(known_term, known, _)| (*known_term, *known) == (term, supported));
         let since = known.map_or(now, |(.., since)| since);
-        self.0 = Some((term, next, since));
-        (now - since >= SUPPORTED_FOR).then_some(next)
+        self.0 = Some((term, supported, since));
+        (now - since >= SUPPORTED_FOR).then_some(supported)
     }
 }
 
@@ -109,8 +108,8 @@ mod tests {
         assert_eq!(inspect(1, 5, SUPPORTED_FOR - CHECK_INTERVAL), None);
         assert_eq!(
             inspect(1, 5, SUPPORTED_FOR),
-            Some(4),
-            "one version at a time"
+            Some(5),
+            "straight to the highest version"
         );
         assert_eq!(
             inspect(2, 5, SUPPORTED_FOR),
@@ -124,6 +123,11 @@ mod tests {
         );
         assert_eq!(inspect(2, 4, 2 * SUPPORTED_FOR), None, "and came again");
         assert_eq!(inspect(2, 4, 3 * SUPPORTED_FOR), Some(4));
+        assert_eq!(
+            inspect(2, 5, 3 * SUPPORTED_FOR),
+            None,
+            "another upgrade gets its own hour"
+        );
     }
 
     #[test]

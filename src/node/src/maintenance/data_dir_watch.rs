@@ -63,8 +63,11 @@ fn inode(path: &Path) -> io::Result<Inode> {
     fs::metadata(path).map(|metadata| (metadata.dev(), metadata.ino()))
 }
 
+/// Dotfiles don't count, since `rm DIR/*` skips them and NFS turns deleted open files into them.
 fn is_empty(path: &Path) -> bool {
-    fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none())
+    fs::read_dir(path).is_ok_and(|mut entries| {
+        entries.all(|entry| entry.is_ok_and(|entry| disk::is_incidental(entry.file_name())))
+    })
 }
 
 #[cfg(test)]
@@ -81,6 +84,8 @@ mod tests {
         let watch = DataDirWatch::open(dir.path());
         assert_eq!(watch.gone(), None);
         fs::remove_dir(state.join("content")).unwrap();
+        assert_eq!(watch.gone().as_ref(), Some(&state));
+        fs::write(state.join(".nfs01"), "").unwrap();
         assert_eq!(watch.gone(), Some(state));
         fs::rename(&log, dir.path().join("moved")).unwrap();
         assert_eq!(watch.gone().as_ref(), Some(&log));

@@ -2,27 +2,20 @@
 //!
 //! `tests/cluster-versions/` holds a log and a state checksum for each release. The current
 //! release's log is recorded while `callers.rs` runs every operation against a member, so it
-//! contains most kinds of commands. The rest, such as timers, are covered by the data in
-//! `tests/compatibility`.
+//! contains most kinds of commands. The `state` crate's `released_logs` tests cover the rest.
 //!
-//! Run `make cluster-version-log` to write the log. Once a release is published, its log must not
-//! change.
+//! `make cluster-version-log` adds a new release's log.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::{ClusterVersion, LogId, LogIndex, Term};
+use model::{LogId, LogIndex, Term};
 use state::{Entry, Machine, MemoryLocation, Options, Payload};
 use testkit::ProposalLog;
 
 /// The first byte of a log entry that holds a command. See `src/consensus/src/format.rs`.
 const COMMAND: u8 = 1;
-
-/// Returns the path of the current release's log.
-fn own() -> PathBuf {
-    ProposalLog::dir().join(format!("0.{}.log", ClusterVersion::NEWEST))
-}
 
 /// If `QUORATE_WRITE_CLUSTER_VERSION_LOG` is set, saves the log in `dir` as the current release's
 /// file. The member must be stopped first.
@@ -46,7 +39,7 @@ pub(crate) fn keep(dir: &Path) {
         checksum,
         proposals,
     }
-    .write(&own());
+    .write(&ProposalLog::of_this_release());
 }
 
 /// Applies the proposals and returns the checksum of the resulting state.
@@ -73,7 +66,7 @@ fn replay(proposals: &[Bytes]) -> u32 {
 #[test]
 fn log_from_each_release_replays_to_same_state() {
     assert!(
-        own().exists(),
+        ProposalLog::of_this_release().exists(),
         "tests/cluster-versions has no log of this release: run `make cluster-version-log`"
     );
     for path in ProposalLog::paths() {

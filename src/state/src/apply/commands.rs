@@ -238,6 +238,7 @@ impl Machine {
         let mut ledger = BatchLedger {
             batch: &mut batch,
             wait_queues: &mut self.wait_queues,
+            cluster_version: self.head.cluster_version,
             auth: &self.auth,
             caller,
             permission_kind: PermissionKind::Write,
@@ -380,10 +381,12 @@ impl Machine {
         };
         let required = recipe.permission();
         let is_space_used_up = self.alarms.is_space_used_up();
+        let cluster_version = self.head.cluster_version;
         self.write(group, caller, Some(recipe), |batch, wait_queues| {
             let mut ledger = BatchLedger {
                 batch,
                 wait_queues,
+                cluster_version,
                 auth: &auth,
                 caller,
                 permission_kind: required.permission_kind,
@@ -457,9 +460,6 @@ impl Machine {
     /// Raises the cluster version. A build that doesn't support the new version faults here, since
     /// it might not understand later entries.
     fn raise_cluster_version(&mut self, cluster_version: ClusterVersion) -> Result<Outcome, Fault> {
-        // An old log may contain a version that this build no longer supports. Replaying it must
-        // not fault, so we clamp to the oldest supported version.
-        let cluster_version = cluster_version.max(ClusterVersion::OLDEST);
         cluster_version.check_data()?;
         self.head.cluster_version = self.head.cluster_version.max(cluster_version);
         Ok(Outcome::Nothing)
@@ -600,11 +600,13 @@ impl Machine {
             permissions: EffectivePermissions::all(),
         };
         let auth = Arc::clone(&self.auth);
+        let cluster_version = self.head.cluster_version;
         let (outcome, written) = self.write(group, cluster, None, |batch, wait_queues| {
             batch.end_lease(id);
             let mut ledger = BatchLedger {
                 batch,
                 wait_queues,
+                cluster_version,
                 auth: &auth,
                 caller: cluster,
                 permission_kind: PermissionKind::Write,

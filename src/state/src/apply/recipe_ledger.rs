@@ -15,8 +15,8 @@
 
 use bytes::Bytes;
 use model::{
-    EffectivePermissions, FixedBound, Identity, KeyRange, KeyValue, LeaseId, PermissionKind,
-    PutRequest, Rejection, Revision,
+    ClusterVersion, EffectivePermissions, FixedBound, Identity, KeyRange, KeyValue, LeaseId,
+    PermissionKind, PutRequest, Rejection, Revision,
 };
 use recipes::{Ledger, Owner, WaitQueue};
 
@@ -32,6 +32,7 @@ const WAIT_QUEUE_TOO_LARGE: Rejection = Rejection::TooLarge(FixedBound::WaitQueu
 pub(crate) struct BatchLedger<'a, 'd> {
     pub(crate) batch: &'a mut WriteBatch<'d>,
     pub(crate) wait_queues: &'a mut WaitQueues,
+    pub(crate) cluster_version: ClusterVersion,
     pub(crate) auth: &'a Auth,
     pub(crate) caller: Caller<'a>,
     /// The permission that's sufficient for writing keys.
@@ -68,6 +69,10 @@ impl Ledger for BatchLedger<'_, '_> {
 
     fn revision(&self) -> Revision {
         self.batch.revision()
+    }
+
+    fn cluster_version(&self) -> ClusterVersion {
+        self.cluster_version
     }
 
     fn time_ms(&self) -> u64 {

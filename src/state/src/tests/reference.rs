@@ -479,6 +479,10 @@ impl Ledger for Reference {
         self.next()
     }
 
+    fn cluster_version(&self) -> model::ClusterVersion {
+        model::ClusterVersion::default()
+    }
+
     fn get(&self, key: &[u8]) -> ReferenceResult<Option<KeyValue>> {
         Ok(self.now(key))
     }
