@@ -8,10 +8,6 @@ use utoipa::openapi::tag::TagBuilder;
 /// The most popular groups, in display order.
 const FIRST: [&str; 4] = ["locks", "elections", "configuration", "sessions"];
 
-/// The groups that aren't covered by the compatibility guarantee yet. `scripts/lint-api.sh`
-/// recognizes them by `x-provisional`.
-const PROVISIONAL: [&str; 4] = ["queues", "schedules", "groups", "counters"];
-
 /// Adds a description to each recipe's group, then sorts all of the groups and gives them titles.
 /// Recipes are ordered by kind, and each kind's tag is its directory name.
 pub(crate) fn add_tags(api: &mut OpenApi) {
@@ -29,11 +25,6 @@ pub(crate) fn add_tags(api: &mut OpenApi) {
     for tag in &mut tags {
         let extensions = tag.extensions.get_or_insert_default();
         extensions.insert("x-displayName".to_owned(), title(&tag.name).into());
-        if PROVISIONAL.contains(&tag.name.as_str()) {
-            extensions.insert("x-provisional".to_owned(), true.into());
-            *tag.description.get_or_insert_default() +=
-                " **Provisional:** these operations may change in a minor release of Quorate.";
-        }
     }
     api.tags = Some(tags);
 }
@@ -86,23 +77,6 @@ mod tests {
             "docs/recipes.md",
             &[before, head, &rows.concat(), "\n", after].concat(),
         );
-    }
-
-    #[test]
-    fn docs_and_spec_agree_on_provisional_recipes() {
-        let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
-        let promise = std::fs::read_to_string(docs.join("reference/compatibility.md")).unwrap();
-        let (_, section) = promise.split_once("## Provisional recipes\n\n").unwrap();
-        let (list, _) = section.split_once(" are provisional").unwrap();
-        let api = serde_json::to_value(document()).unwrap();
-        for tag in api["tags"].as_array().unwrap() {
-            let name = tag["name"].as_str().unwrap();
-            let is_provisional = tag["x-provisional"] == true;
-            let page = format!("recipes/{}.md", name.trim_end_matches('s'));
-            let guide = std::fs::read_to_string(docs.join(&page)).unwrap_or_default();
-            assert_eq!(list.contains(&page), is_provisional, "the promise: {name}");
-            assert_eq!(guide.contains("[provisional]"), is_provisional, "{page}");
-        }
     }
 
     #[test]
