@@ -125,10 +125,8 @@ fuzz: FUZZ_SECONDS ?= 20
 fuzz: ## Fuzz every decoder (FUZZ_SECONDS=n each)
 	BOLERO_RANDOM_TEST_TIME_MS=$(FUZZ_SECONDS)000 $(CARGO) test $(WORKSPACE) --lib --bins --test '*' _fuzzed
 
-upgrade: debug ## Upgrade a cluster under load, roll it back, and upgrade it again
-	cp "$(TARGET_DIR)/debug/quorate" "$(TARGET_DIR)/previous-release"
-	QUORATE_PREVIOUS="$(TARGET_DIR)/previous-release" \
-		$(CARGO) test $(WORKSPACE) --features next-release --test it cluster::upgrades:: -- --nocapture
+upgrade: ## Test this build against the previous release (ONLY="rolling mixed docs sdk")
+	CARGO="$(CARGO)" tests/upgrade/run.sh $(ONLY)
 
 scenarios: debug ## Run every shared SDK scenario with every SDK
 	tests/clients/run.sh --install sdk
@@ -172,13 +170,14 @@ proto: ## Regenerate proto/src/generated after editing a .proto file
 limits: ## Regenerate the table in docs/reference/limits.md
 	QUORATE_WRITE_LIMITS=1 $(CARGO) test $(WORKSPACE) --lib table_on_limits_page
 
-cluster-version-log: ## Record the log that later versions must replay (only before this version ships)
-	QUORATE_WRITE_CLUSTER_VERSION_LOG=1 $(CARGO) test $(WORKSPACE) --test http every_operation_admits
+cluster-version-log: ## Add a new release's command logs, which later versions must replay (never overwrites)
+	tests/cluster-versions/record.sh
 
-api-baseline: ## Make the current API the baseline for compatibility checks (run at each release)
+api-baseline: ## Make the current API the baseline, unless it breaks the old one (run at each release)
+	scripts/lint-api.sh
 	cp openapi/openapi.json tests/compatibility/openapi.json
 
-stored-data: $(if $(PROGRAM),,debug) ## Record the data that later versions must open (only before this version ships; PROGRAM)
+stored-data: $(if $(PROGRAM),,debug) ## Add a new release's data, which later versions must open (never overwrites; PROGRAM)
 	$(WITH_TOOLS) tests/compatibility/write.py "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)"
 
 ##@ Benchmarks and packages

@@ -60,6 +60,9 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache: ${{ matrix.campaign }}
+      - name: Fetch the previous release, which the checkout leaves out
+        if: matrix.campaign == 'upgrade'
+        run: git fetch --depth=1 origin "$(cat tests/upgrade/baseline)"
       - run: make test-long CAMPAIGNS=${{ matrix.campaign }}
 
   advisories:
