@@ -4,7 +4,6 @@
 //! This module only performs the lookup. The caller decides what to do with the answer and what to
 //! do if there's no answer.
 
-mod packet;
 mod resolver;
 mod service;
 

@@ -1,52 +1,51 @@
-//! Sends SRV queries to the system's name servers or to a specific one.
+//! Looks up SRV records, which the operating system's host lookup doesn't support.
 //!
-//! We have to do this ourselves because the operating system's host lookup doesn't support SRV
-//! records.
+//! hickory reads the system's DNS settings and talks to the name servers. We decide which name and
+//! which server to try next, because its own order differs from etcd's in ways that can hide a
+//! cluster (see WORKAROUNDS.md).
 
-use std::io::{self, ErrorKind};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
+use hickory_resolver::TokioResolver;
+use hickory_resolver::config::{
+    NameServerConfig, ProtocolConfig, ResolveHosts, ResolverConfig, ResolverOpts,
+};
+use hickory_resolver::net::NetError;
+use hickory_resolver::net::runtime::TokioRuntimeProvider;
+use hickory_resolver::proto::rr::rdata::SRV;
+use hickory_resolver::proto::rr::{Name, RData};
+use hickory_resolver::system_conf::read_system_conf;
 use thiserror::Error;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, UdpSocket};
-use tokio::time::timeout;
 
 use crate::race::first_success;
-use crate::srv::packet::{DnsResponse, Target, question, read};
 use crate::srv::{Scheme, Service};
-
-const SETTINGS: &str = "/etc/resolv.conf";
-
-const PORT: u16 = 53;
-
-/// The upper limit on the `attempts` option, according to resolv.conf(5).
-const ROUNDS_MAX: u32 = 5;
-
-/// The largest size that fits in the two-byte length field.
-const RESPONSE_BYTES_MAX: usize = 65_535;
 
 /// An error from an SRV lookup.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("lookup {name}: {reason}")]
-pub struct LookupError {
-    /// The name we were looking up, or the path to the system's configuration if we couldn't read
-    /// it.
-    pub name: String,
-    /// Why the lookup failed.
-    pub reason: String,
+pub enum LookupError {
+    /// The system's DNS settings can't be read, or they list no name server.
+    #[error("failed to read the system's DNS settings (/etc/resolv.conf): {0}")]
+    Settings(String),
+    /// There are no records, or no name server gave an answer.
+    #[error("lookup {name}: {reason}")]
+    Lookup {
+        /// The name we were looking up.
+        name: String,
+        /// Why the lookup failed.
+        reason: String,
+    },
 }
 
-/// The name servers and timeouts to use for SRV lookups.
+/// The name servers, search domains, and timeouts to use for SRV lookups.
 ///
 /// Lookups must run within a tokio runtime.
 #[derive(Clone, Debug)]
 pub struct Resolver {
-    servers: Vec<SocketAddr>,
-    /// The suffixes to try if a name has no records.
-    search: Vec<String>,
-    timeout: Duration,
-    rounds: u32,
+    /// The servers in the order we ask them. Each one appears a second time with TCP only.
+    servers: Vec<NameServerConfig>,
+    search: Vec<Name>,
+    options: ResolverOpts,
 }
 
 impl Resolver {
@@ -54,39 +53,37 @@ impl Resolver {
     ///
     /// # Errors
     ///
-    /// Fails if the system's DNS configuration can't be read.
+    /// Fails if the system's DNS settings can't be read or list no name server.
     pub fn from_system() -> Result<Self, LookupError> {
-        let failed = |reason: String| LookupError {
-            name: SETTINGS.to_owned(),
-            reason,
-        };
-        let text = match std::fs::read(SETTINGS) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-            read => read.map_err(|error| failed(error.to_string()))?,
-        };
-        let settings =
-            resolv_conf::Config::parse(text).map_err(|error| failed(error.to_string()))?;
-        let address = |server: resolv_conf::ScopedIp| SocketAddr::new(server.into(), PORT);
-        Ok(Self {
-            servers: settings
-                .get_nameservers_or_local()
-                .into_iter()
-                .map(address)
-                .collect(),
-            search: settings.get_last_search_or_domain().cloned().collect(),
-            timeout: Duration::from_secs(settings.timeout.max(1).into()),
-            rounds: settings.attempts.clamp(1, ROUNDS_MAX),
-        })
+        let (config, options) =
+            read_system_conf().map_err(|error| LookupError::Settings(error.to_string()))?;
+        Ok(Self::new(config, options))
     }
 
     /// Creates a resolver that uses only the name server at `address`.
     #[must_use]
     pub fn at(address: SocketAddr) -> Self {
+        let config = ResolverConfig::from_name_servers(vec![server_at(address)]);
+        Self::new(config, ResolverOpts::default())
+    }
+
+    pub(super) fn new(config: ResolverConfig, mut options: ResolverOpts) -> Self {
+        let (_, search, mut servers) = config.into_parts();
+        // hickory drops a UDP response that's truncated in the middle of a record, so silence may
+        // also mean that we need TCP.
+        for mut server in servers.clone() {
+            let connections = &mut server.connections;
+            connections.retain(|connection| matches!(connection.protocol, ProtocolConfig::Tcp));
+            servers.push(server);
+        }
+        // resolv.conf counts the first attempt, but hickory only counts the retries.
+        options.attempts = options.attempts.saturating_sub(1);
+        options.timeout = options.timeout.max(Duration::from_secs(1));
+        options.use_hosts_file = ResolveHosts::Never;
         Self {
-            servers: vec![address],
-            search: Vec::new(),
-            timeout: Duration::from_secs(5),
-            rounds: 2,
+            servers,
+            search,
+            options,
         }
     }
 
@@ -102,93 +99,76 @@ impl Resolver {
         scheme: Scheme,
     ) -> Result<Vec<String>, LookupError> {
         let name = service.record(scheme);
-        let mut targets = self
-            .targets(&name)
-            .await
-            .map_err(|reason| LookupError { name, reason })?;
+        let records = self.records(&name).await;
+        let mut records = records.map_err(|reason| LookupError::Lookup { name, reason })?;
+        records.retain(|record| !record.target.is_root());
+        let mut targets: Vec<_> = records
+            .iter()
+            .map(|record| {
+                let host = record.target.to_lowercase().to_ascii();
+                let host = host.trim_end_matches('.').to_owned();
+                (record.priority, host, record.port)
+            })
+            .collect();
         targets.sort();
-        let there = targets.into_iter().filter(|target| !target.host.is_empty());
-        Ok(there
-            .map(|Target { host, port, .. }| format!("{}://{host}:{port}", scheme.text()))
-            .collect())
+        let url = |(_, host, port)| format!("{}://{host}:{port}", scheme.text());
+        Ok(targets.into_iter().map(url).collect())
     }
 
-    async fn targets(&self, name: &str) -> Result<Vec<Target>, String> {
-        if let Some(targets) = self.query(name.trim_end_matches('.')).await? {
-            return Ok(targets);
-        }
-        let search = self.search.iter().filter(|_| !name.ends_with('.'));
-        for domain in search
-            .map(|domain| domain.trim_matches('.'))
-            .filter(|domain| !domain.is_empty())
-        {
-            if let Some(targets) = self.query(&format!("{name}.{domain}")).await? {
-                return Ok(targets);
+    /// Returns the records of the first candidate name that has any. Like etcd, we keep searching
+    /// after an error.
+    async fn records(&self, name: &str) -> Result<Vec<SRV>, String> {
+        let name = Name::from_ascii(name).map_err(|error| format!("invalid DNS name: {error}"))?;
+        let mut failure = None;
+        for name in self.candidates(name) {
+            let attempts = self.servers.iter().map(|server| self.ask(server, &name));
+            match first_success(attempts.collect(), self.options.timeout).await {
+                Ok(records) if records.is_empty() => {}
+                Ok(records) => return Ok(records),
+                Err(reasons) => failure = failure.or(reasons.into_iter().next()),
             }
         }
-        Err("no such host".to_owned())
+        Err(failure.unwrap_or_else(|| "no such host".to_owned()))
     }
 
-    /// Returns the first answer we get from any server, or `None` if there are no such records.
-    ///
-    /// After each timeout we move on to the next server, but we'll still accept a late answer from
-    /// an earlier one.
-    async fn query(&self, name: &str) -> Result<Option<Vec<Target>>, String> {
-        let servers = self.servers.repeat(self.rounds as usize);
-        let mut limit = Duration::ZERO;
-        let mut attempts = Vec::new();
-        for server in servers.into_iter().rev() {
-            limit += self.timeout;
-            attempts.push(async move {
-                timeout(limit, exchange(server, name))
-                    .await
-                    .map_err(|_| format!("{server}: no response within {limit:?}"))?
-                    .map_err(|error| format!("{server}: {error}"))
-            });
+    /// Returns the fully qualified names to try, in the order that resolv.conf(5) describes.
+    fn candidates(&self, mut name: Name) -> Vec<Name> {
+        if name.is_fqdn() {
+            return vec![name];
         }
-        attempts.reverse();
-        first_success(attempts, self.timeout)
-            .await
-            .map_err(|mut reasons| {
-                let last = reasons.pop();
-                last.unwrap_or_else(|| "no name servers configured".to_owned())
-            })
+        let within = |domain| name.clone().append_domain(domain).ok();
+        let mut names: Vec<_> = self.search.iter().filter_map(within).collect();
+        let has_enough_dots = usize::from(name.num_labels()) > self.options.ndots;
+        name.set_fqdn(true);
+        names.insert(if has_enough_dots { 0 } else { names.len() }, name);
+        names
+    }
+
+    /// Asks one server. The list is empty if the server says that there are no such records.
+    async fn ask(&self, server: &NameServerConfig, name: &Name) -> Result<Vec<SRV>, String> {
+        let failed = |error: NetError| format!("{}: {error}", server.ip);
+        let config = ResolverConfig::from_name_servers(vec![server.clone()]);
+        let resolver = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default())
+            .with_options(self.options.clone())
+            .build()
+            .map_err(failed)?;
+        let lookup = match Box::pin(resolver.srv_lookup(name.clone())).await {
+            Err(error) if error.is_no_records_found() => return Ok(Vec::new()),
+            lookup => lookup.map_err(failed)?,
+        };
+        let answers = lookup.answers().iter();
+        let records = answers.filter_map(|record| match &record.data {
+            RData::SRV(record) => Some(record.clone()),
+            _ => None,
+        });
+        Ok(records.collect())
     }
 }
 
-/// Queries a single server, falling back to TCP if the response is truncated.
-async fn exchange(server: SocketAddr, name: &str) -> io::Result<Option<Vec<Target>>> {
-    // An off-path attacker would have to guess both this ID and the port.
-    let id = rand::random();
-    let question = question(id, name)?;
-    let own: IpAddr = if server.is_ipv4() {
-        Ipv4Addr::UNSPECIFIED.into()
-    } else {
-        Ipv6Addr::UNSPECIFIED.into()
-    };
-    let socket = UdpSocket::bind((own, 0)).await?;
-    socket.connect(server).await?;
-    socket.send(&question).await?;
-    let mut response = vec![0; RESPONSE_BYTES_MAX];
-    loop {
-        let length = socket.recv(&mut response).await?;
-        match read(&response[..length], id)? {
-            DnsResponse::Targets(targets) => return Ok(targets),
-            DnsResponse::Truncated => break,
-            DnsResponse::Unrelated => {}
-        }
+pub(super) fn server_at(address: SocketAddr) -> NameServerConfig {
+    let mut server = NameServerConfig::udp_and_tcp(address.ip());
+    for connection in &mut server.connections {
+        connection.port = address.port();
     }
-    let mut stream = TcpStream::connect(server).await?;
-    let length = u16::try_from(question.len()).map_err(io::Error::other)?;
-    stream
-        .write_all(&[&length.to_be_bytes()[..], &question].concat())
-        .await?;
-    let length = stream.read_u16().await?.into();
-    stream.read_exact(&mut response[..length]).await?;
-    match read(&response[..length], id)? {
-        DnsResponse::Targets(targets) => Ok(targets),
-        DnsResponse::Truncated | DnsResponse::Unrelated => {
-            Err(io::Error::other("DNS response doesn't match the query"))
-        }
-    }
+    server
 }

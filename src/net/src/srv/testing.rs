@@ -4,8 +4,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use simple_dns::rdata::{RData, SRV};
-use simple_dns::{CLASS, Name, Packet, PacketFlag, RCODE, ResourceRecord, TYPE};
+use hickory_resolver::proto::op::{Message, Query, ResponseCode};
+use hickory_resolver::proto::rr::rdata::SRV;
+use hickory_resolver::proto::rr::{self, Name, RData, RecordType};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;
@@ -25,10 +26,35 @@ pub type Record<'a> = (&'a str, u16, &'a str, u16);
 ///
 /// Panics if there's no free port.
 pub async fn name_server(records: &[Record<'_>]) -> SocketAddr {
-    let own = |(name, priority, host, port): &Record<'_>| {
-        ((*name).to_owned(), *priority, (*host).to_owned(), *port)
+    name_server_with(records, Quirk::None).await
+}
+
+/// A way in which a name server departs from the usual behavior.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Quirk {
+    /// The server behaves as usual.
+    None,
+    /// The server answers SERVFAIL for names that it doesn't know.
+    FailsUnknownNames,
+    /// The server answers REFUSED for names that it doesn't know.
+    RefusesUnknownNames,
+    /// The server cuts a long UDP response at the size limit, even in the middle of a record.
+    TruncatesMidRecord,
+}
+
+/// Like [`name_server`], but the server has a quirk.
+///
+/// # Panics
+///
+/// Panics if there's no free port.
+pub async fn name_server_with(records: &[Record<'_>], quirk: Quirk) -> SocketAddr {
+    let record = |&(name, priority, host, port): &Record<'_>| {
+        let [name, host] =
+            [name, host].map(|name| Name::from_ascii(format!("{name}.")).expect("a valid name"));
+        let data = RData::SRV(SRV::new(priority, 0, port, host));
+        rr::Record::from_rdata(name, TTL_SECS, data)
     };
-    let records: Arc<[_]> = records.iter().map(own).collect();
+    let records: Arc<[_]> = records.iter().map(record).collect();
     let (listener, socket) = loop {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
             .await
@@ -43,24 +69,19 @@ pub async fn name_server(records: &[Record<'_>]) -> SocketAddr {
     tokio::spawn(async move {
         let mut question = [0; DATAGRAM_BYTES_MAX];
         while let Ok((length, from)) = socket.recv_from(&mut question).await {
-            let Some(whole) = response_to(&question[..length], &known, false) else {
-                continue;
-            };
-            let is_too_long = whole.len() > DATAGRAM_BYTES_MAX;
-            let sent = if is_too_long {
-                response_to(&question[..length], &known, true)
-            } else {
-                Some(whole)
-            };
-            // The client may have gone away.
-            let _ = socket.send_to(&sent.unwrap_or_default(), from).await;
+            let response = response_to(&question[..length], &known, quirk);
+            if let Some(datagram) = response.and_then(|response| datagram(response, quirk)) {
+                // The client may have gone away.
+                let _ = socket.send_to(&datagram, from).await;
+            }
         }
     });
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut question = vec![0; stream.read_u16().await.unwrap_or_default().into()];
             let _ = stream.read_exact(&mut question).await;
-            let Some(response) = response_to(&question, &records, false) else {
+            let response = response_to(&question, &records, quirk);
+            let Some(response) = response.and_then(|response| response.to_vec().ok()) else {
                 continue;
             };
             let length = u16::try_from(response.len()).expect("few records");
@@ -96,45 +117,45 @@ pub async fn loopback_name_server(delay: watch::Receiver<Duration>) {
 }
 
 fn loopback_response(question: &[u8]) -> Option<Vec<u8>> {
-    let mut packet = Packet::parse(question).ok()?.into_reply();
-    packet.set_flags(PacketFlag::AUTHORITATIVE_ANSWER);
-    let question = packet.questions.first()?.clone();
-    if question.qtype == TYPE::A.into() {
+    let (query, mut response) = empty_response(question)?;
+    if query.query_type() == RecordType::A {
         let address = RData::A(Ipv4Addr::LOCALHOST.into());
-        let record = ResourceRecord::new(question.qname, CLASS::IN, TTL_SECS, address);
-        packet.answers.push(record);
+        let record = rr::Record::from_rdata(query.name().clone(), TTL_SECS, address);
+        response.add_answer(record);
     }
-    packet.build_bytes_vec().ok()
+    response.to_vec().ok()
 }
 
-fn response_to(
-    question: &[u8],
-    records: &[(String, u16, String, u16)],
-    is_cut: bool,
-) -> Option<Vec<u8>> {
-    let mut packet = Packet::parse(question).ok()?.into_reply();
-    let query = packet.questions.first()?.qname.to_string();
-    let named = records.iter().filter(|(name, ..)| *name == query);
-    for (name, priority, host, port) in named.clone().filter(|_| !is_cut) {
-        let srv = SRV {
-            priority: *priority,
-            weight: 0,
-            port: *port,
-            target: Name::new_unchecked(host),
+fn response_to(question: &[u8], records: &[rr::Record], quirk: Quirk) -> Option<Message> {
+    let (query, mut response) = empty_response(question)?;
+    let named = records.iter().filter(|record| record.name == *query.name());
+    response.add_answers(named.cloned());
+    if response.answers.is_empty() {
+        response.metadata.response_code = match quirk {
+            Quirk::FailsUnknownNames => ResponseCode::ServFail,
+            Quirk::RefusesUnknownNames => ResponseCode::Refused,
+            Quirk::None | Quirk::TruncatesMidRecord => ResponseCode::NXDomain,
         };
-        let name = Name::new_unchecked(name);
-        packet.answers.push(ResourceRecord::new(
-            name,
-            CLASS::IN,
-            TTL_SECS,
-            RData::SRV(srv),
-        ));
     }
-    if is_cut {
-        packet.set_flags(PacketFlag::TRUNCATION);
+    Some(response)
+}
+
+fn empty_response(question: &[u8]) -> Option<(Query, Message)> {
+    let mut response = Message::from_vec(question).ok()?.into_response();
+    response.metadata.authoritative = true;
+    response.edns = None;
+    Some((response.queries.first()?.clone(), response))
+}
+
+/// Encodes a response for UDP, truncating it if it's too long.
+fn datagram(mut response: Message, quirk: Quirk) -> Option<Vec<u8>> {
+    if response.to_vec().ok()?.len() > DATAGRAM_BYTES_MAX {
+        response.metadata.truncation = true;
+        if quirk != Quirk::TruncatesMidRecord {
+            response.answers.clear();
+        }
     }
-    if named.count() == 0 {
-        *packet.rcode_mut() = RCODE::NameError;
-    }
-    packet.build_bytes_vec().ok()
+    let mut bytes = response.to_vec().ok()?;
+    bytes.truncate(DATAGRAM_BYTES_MAX);
+    Some(bytes)
 }
