@@ -25,7 +25,7 @@ all_tests=("${workspace[@]}" --lib --bins --test '*')
 slow_tests=(--locked -p quorate -p sim -p testkit -p bench -p age --lib --bins --test it --test run)
 # `make faults` runs these in an optimized build.
 skip_long=(--skip ::long::)
-campaign_features=(--features "seeded-bugs,next-release")
+campaign_features=(--features "seeded-bugs,short-rollback-window")
 
 # Status 77 means that a tool is missing. In CI, the installer fails with a different status.
 or_skip() {
@@ -93,10 +93,12 @@ stage_lint_rustdoc() {
 }
 
 stage_lint_other() {
-    scripts/deny.sh bans licenses sources
-    for lint in api web shell deploy; do
-        or_skip "scripts/lint-$lint.sh"
+    local lint status=0
+    scripts/deny.sh bans licenses sources || status=1
+    for lint in api openapi fixtures shell deploy coverage python go java javascript; do
+        or_skip "scripts/lint-$lint.sh" || { echo "FAILED   scripts/lint-$lint.sh" && status=1; }
     done
+    return "$status"
 }
 
 # The tests run one suite at a time, because on two cores the Rust tests' clusters would starve the

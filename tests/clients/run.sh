@@ -58,15 +58,15 @@ auth           | quick | auth.sh            | etcd-3.4                          
 etcdctl-3.5    | quick | etcdctl_35.sh      | etcd-3.5                             | etcdctl 3.5
 examples       | quick | @examples.sh       | python node                          | examples/
 reference      | quick | !reference.sh      | python                               | the generated pages in docs/reference
-stored-data    | quick | !stored_data.sh    | python                               | the committed data directories and backups
-sdk            | quick | !sdk.sh all        | $drivers ruff libfaketime            | the shared scenarios, with mixed SDKs
+stored-data    | quick | !stored_data.sh    | python                               | the files that past releases stored
+sdk            | quick | !sdk.sh all        | $drivers libfaketime                 | the shared scenarios, with mixed SDKs
 services       | long  | !sdk.sh services   | $drivers nginx                       | rolling restarts of the example services
 guides         | quick | !sdk.sh guides     | $drivers                             | the code of the guides, with each SDK
 routine        | quick | !../routine/run.sh quick | python-sdk go-client prometheus | clients through routine work
-sdk-java       | quick | !sdk.sh java       | maven google-java-format             | the SDK for Java, its own tests
+sdk-java       | quick | !sdk.sh java       | maven                                | the SDK for Java, its own tests
 sdk-go         | quick | !sdk.sh go         | go-sdk                               | the SDK for Go, its own tests
 sdk-node       | quick | !sdk.sh typescript | node                                 | the SDK for TypeScript, its own tests
-sdk-python     | quick | !sdk.sh python     | python-sdk mypy ruff uwsgi           | the SDK for Python, its own tests
+sdk-python     | quick | !sdk.sh python     | python-sdk uwsgi                     | the SDK for Python, its own tests
 fleet          | quick | !sdk.sh fleet      | $drivers nginx node-packages chromium | a fleet through bad releases and outages
 "
 at_once=3

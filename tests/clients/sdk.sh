@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests the SDKs in sdk/. Usage:
 #
-#     sdk.sh LANGUAGE PROGRAM   lints and tests one SDK and its adapters
+#     sdk.sh LANGUAGE PROGRAM   tests one SDK and its adapters
 #     sdk.sh all PROGRAM        runs each scenario of sdk/tests once, with mixed SDKs
 #     sdk.sh each PROGRAM       runs each scenario with each SDK
 #     sdk.sh services PROGRAM   restarts the replicas of each example service
@@ -20,10 +20,6 @@ drivers=("${languages[@]}" python-threads)
 
 case $1 in
 all)
-    ruff format --check --no-cache sdk/tests tests/harness tests/routine bench
-    (cd sdk/tests && ruff check --no-cache)
-    (cd tests/routine && ruff check --no-cache)
-    ruff check --no-cache tests/harness
     sdk/tests/run.sh --quiet --sdk "$(IFS=+ && echo "${drivers[*]}")"
     ;;
 each)
@@ -42,12 +38,7 @@ fleet | full-fleet)
     ;;
 python)
     python=$tools/python-sdk/bin/python
-    example=$PWD/examples/python
     cd sdk/python
-    ruff format --check --no-cache src tests "$example"
-    ruff check --no-cache src tests
-    ruff check --no-cache --isolated "$example"
-    mypy --cache-dir "$work/mypy" --python-executable "$python" src tests "$example"
     # The tests run against the installed package. We install from a copy because pip writes into
     # the source tree, and we skip __pycache__ because other suites may be creating and renaming
     # files there.
@@ -62,24 +53,16 @@ python)
 typescript)
     scripts/typescript_build.sh
     cd sdk/typescript/tests
-    npm run --silent lint
     npm run --silent docs -- --out "$work/reference"
     npm test --silent
     ;;
 go)
-    gofmt -d sdk/go examples/go bench/sdk/{go,fleet} tests/clients/generated tests/conformance |
-        diff /dev/null -
-    go -C examples/go vet ./...
     for module in sdk/go sdk/go/gocron; do
-        go -C "$module" vet ./...
         go -C "$module" doc -all >"$work/reference"
         CGO_ENABLED=1 go -C "$module" test -race -count=1 ./...
     done
     ;;
 java)
-    # Skip the target directories, since another suite may be building in them.
-    find sdk/java examples/java bench/sdk tests/clients/generated tests/routine -name target -prune \
-        -o -name '*.java' -exec google-java-format --dry-run --set-exit-if-changed {} +
     scripts/java_build.sh
     cd sdk/java/tests/target
     # These tests start their own member with the SDK's helper.
