@@ -6,44 +6,55 @@ Usage: check.py PROGRAM
 For each release, write.py saved a data directory, a backup, and that release's
 responses. The binary must return the same responses from both the data directory and
 the backup, and must still do so after a write and a restart. Responses are allowed to
-have new fields.
+have new fields. The binary must also be able to use the release's `quorate init` and
+`config follow --to` directories.
 """
 
 import json
 import sys
-import tarfile
+from functools import partial
 from pathlib import Path
 
+import follow_directory
+import init_directory
+from fixtures import extract
 from member import Member, encode, minor_release
 from quorate_harness import Failure, work_directory
 
 HERE = Path(__file__).resolve().parent
 ADVICE = """\
-This build cannot use the data of release {}. Keep the old format readable: see "How to change an
-on-disk or wire format" in CONTRIBUTING.md. Only if that release is not published yet, you may write
-its data again with `make stored-data`."""
+This build can't use the data of release {}. Users still have data like it, so fix the code and
+leave the fixture as it is. See "How to change an on-disk or wire format" in CONTRIBUTING.md."""
 
 
 def main(program):
     own = minor_release(program)
     if not (HERE / own).is_dir():
         sys.exit(f"tests/compatibility has no data of release {own}: run `make stored-data`")
+    checks = {
+        "data directory": partial(check_store, unpack),
+        "backup": partial(check_store, restore),
+        "init directory": init_directory.check,
+        "follow directory": follow_directory.check,
+    }
     for release in sorted(HERE.glob("[0-9]*")):
-        for name, prepare in [("data directory", unpack), ("backup", restore)]:
-            with work_directory() as folder, Member(program, folder) as member:
+        for name, run in checks.items():
+            with work_directory() as folder:
                 try:
-                    check(member, prepare(member, release))
+                    run(program, release, folder)
                 except Failure as failure:
                     sys.exit(f"FAILED the {name}: {failure}\n{ADVICE.format(release.name)}")
             print(f"ok the {name} of release {release.name}")
 
 
+def check_store(prepare, program, release, folder):
+    with Member(program, folder) as member:
+        check(member, prepare(member, release))
+
+
 def unpack(member, release):
     """Create the member's data directory and return the reads that apply to it."""
-    with tarfile.open(release / "data.tar.xz") as archive:
-        # Python warns if there's no filter, but filters have only existed since 3.11.4.
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)
-        archive.extractall(member.directory)
+    extract(release / "data.tar.xz", member.directory)
     return reads_of(release)
 
 

@@ -1,7 +1,11 @@
 #!/usr/bin/env python3
-"""Generate the data for check.py, in a directory named after the binary's release.
+"""Record what a release stores, in a directory named after the binary's release.
 
 Usage: write.py PROGRAM
+
+Only the fixtures that the release doesn't have yet are recorded, and their hashes are
+added to SHA256SUMS. This file records the data directory and the backup, and each other
+kind of fixture has its own module.
 
 We write every kind of record twice. The records in the `flushed` namespace end up in
 the store's tables, and their log entries are purged. Those in `logged` exist only in
@@ -21,9 +25,12 @@ import json
 import re
 import shutil
 import sys
-import tarfile
 from pathlib import Path
 
+import follow_directory
+import init_directory
+import sdk_caches
+from fixtures import freeze, is_frozen, pack
 from member import ROOT_PASSWORD, Member, encode, minor_release
 from quorate_harness import Failure, work_directory
 
@@ -66,7 +73,33 @@ class Recorder:
 
 
 def main(program):
-    with work_directory() as folder, Member(program, folder) as member:
+    program = str(Path(program).resolve())
+    release = HERE / minor_release(program)
+    recorders = [
+        (["data.tar.xz", "backup.snapshot", "responses.json"], record),
+        *((kind.FILES, kind.record) for kind in [init_directory, follow_directory, sdk_caches]),
+    ]
+    missing = [
+        (names, recorder)
+        for names, recorder in recorders
+        if not any(is_frozen(release / name) for name in names)
+    ]
+    if not missing:
+        sys.exit(
+            f"release {release.name} is already recorded, and its fixtures must never change; "
+            "if a build can't read them, fix the code"
+        )
+    for names, recorder in missing:
+        with work_directory() as folder:
+            recorder(program, folder)
+            for path in (folder / name for name in names):
+                for file in sorted(path.iterdir()) if path.is_dir() else [path]:
+                    freeze(release / file.relative_to(folder), file.read_bytes())
+        print(f"recorded {', '.join(names)} for release {release.name}")
+
+
+def record(program, folder):
+    with Member(program, folder) as member:
         data = Recorder(member)
         member.start()
         recover(data)
@@ -92,11 +125,7 @@ def main(program):
         member.start()
         member.log_in()
         save(member, "backup.snapshot")
-        release = HERE / minor_release(program)
-        release.mkdir(exist_ok=True)
-        for name in ["data.tar.xz", "backup.snapshot"]:
-            shutil.copyfile(member.directory / name, release / name)
-        (release / "responses.json").write_text(f"[\n{lines}\n]\n")
+        (folder / "responses.json").write_text(f"[\n{lines}\n]\n")
 
 
 def recover(data):
@@ -428,20 +457,6 @@ def check_log(member, flushed):
     last = {name: int(index) for name, index in re.findall(r"(snapshot|purge) +index=(\d+)", dump)}
     if last != {"snapshot": flushed, "purge": flushed - 1}:
         raise Failure(f"the store should end at the index {flushed}, but the log has {last}")
-
-
-def pack(folder, file):
-    """Archive the data directory. It's mostly preallocated zeros, so it compresses
-    well.
-    """
-
-    def anonymous(entry):
-        entry.uid = entry.gid = entry.mtime = 0
-        entry.uname = entry.gname = ""
-        return entry
-
-    with tarfile.open(file, "w:xz") as archive:
-        archive.add(folder, folder.name, filter=anonymous)
 
 
 def stable(value):
