@@ -4,17 +4,18 @@ The check needs every SDK's toolchain, so it's a scenario in sdk/tests instead. 
 test_stored_caches.py.
 """
 
-import os
 import subprocess
-import sys
 
 from fixtures import ROOT
 
 FILES = ["sdk-caches"]
+SCRIPT = """
+. scripts/tools.sh
+tests/clients/run.sh --install sdk
+QUORATE_TOOLS=$tools QUORATE_PROGRAM=$1 python3 sdk/tests/record_caches.py "$2"
+"""
 
 
 def record(program, folder):
-    subprocess.run([ROOT / "tests/clients/run.sh", "--install", "sdk"], check=True)
-    command = [sys.executable, ROOT / "sdk/tests/record_caches.py", folder / FILES[0]]
-    env = os.environ | {"QUORATE_PROGRAM": program}
-    subprocess.run(command, env=env, check=True)
+    command = ["bash", "-ec", SCRIPT, "bash", program, folder / "sdk-caches"]
+    subprocess.run(command, cwd=ROOT, check=True)
