@@ -8,7 +8,6 @@ use std::error::Error;
 
 use bytes::Bytes;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
-use reqwest::header::ACCEPT;
 use reqwest::{Client, StatusCode, redirect};
 use tls::Connector;
 
@@ -54,9 +53,9 @@ impl Url {
     /// too large. The caller should keep the previous document and retry later.
     pub(crate) async fn fetch(&self, connector: &Connector) -> Result<Bytes, String> {
         let client = self.client(connector).await.map_err(with_causes)?;
-        let request = client
-            .get(self.0.clone())
-            .header(ACCEPT, "application/json");
+        // We accept any media type, because Kubernetes only serves its keys as
+        // `application/jwk-set+json` and other issuers only as `application/json`.
+        let request = client.get(self.0.clone());
         let mut response = request.send().await.map_err(with_causes)?;
         if response.status() != StatusCode::OK {
             return Err(format!("{self} returned {}", response.status()));

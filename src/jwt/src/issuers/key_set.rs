@@ -17,6 +17,10 @@ const KEYS_MAX: usize = 100;
 /// The minimum size of an RSA modulus, in bytes (RFC 7518).
 const RSA_BYTES_MIN: usize = 256;
 
+/// The `use` of a token signing key in a SPIFFE bundle. The bundle's `x509-svid` keys sign
+/// certificates, so we must not accept them.
+const SPIFFE_USE: &str = "jwt-svid";
+
 #[derive(Debug, Default)]
 pub(crate) struct KeySet {
     /// The document that the keys were parsed from.
@@ -109,10 +113,11 @@ impl Key {
         let text = value.to_string();
         let jwk: Jwk = serde_json::from_value(value).ok()?;
         let common = &jwk.common;
-        let is_for_signatures = common
-            .public_key_use
-            .as_ref()
-            .is_none_or(|usage| *usage == PublicKeyUse::Signature);
+        let is_for_signatures = match &common.public_key_use {
+            None | Some(PublicKeyUse::Signature) => true,
+            Some(PublicKeyUse::Other(usage)) => usage == SPIFFE_USE,
+            Some(PublicKeyUse::Encryption) => false,
+        };
         let verifies = common
             .key_operations
             .as_ref()

@@ -1,10 +1,9 @@
 //! The settings for trusted issuers, which are listed in a YAML or JSON file.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::{Algorithm, AlgorithmFamily};
-use serde::de::{Error as _, IgnoredAny};
+use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use thiserror::Error;
 
@@ -70,23 +69,6 @@ pub struct Settings {
     pub rules: Option<Vec<Rule>>,
 }
 
-/// Checks whether a file that failed to parse uses `subjects` or `claims`, and if so, returns a
-/// hint on how to write rules instead.
-fn advice_for_old_keys(text: &str) -> Option<String> {
-    let issuers: Vec<BTreeMap<String, IgnoredAny>> = serde_saphyr::from_str(text).ok()?;
-    let mut keys = issuers.iter().flat_map(BTreeMap::keys);
-    let key = keys.find(|key| matches!(key.as_str(), "subjects" | "claims"))?;
-    Some(format!(
-        "`{key}` has been replaced by `rules`, where all the claims in a rule must match:
-  rules:
-    - match: {{sub: billing}}
-      namespace: payments
-    - match: {{repository: example/shop, ref: refs/heads/main}}
-      namespace: shop
-      scopes: [\"config:publish\"]"
-    ))
-}
-
 /// Rejects an empty list, which could mean either no namespaces or all of them.
 fn not_empty<'de, D: Deserializer<'de>>(field: D) -> Result<Vec<String>, D::Error> {
     let namespaces = Vec::deserialize(field)?;
@@ -148,10 +130,8 @@ impl Settings {
         // We forbid merge keys because the merge is shallow. Adding a claim to a merged rule would
         // silently drop the rule's other claims.
         let options = serde_saphyr::options! { merge_keys: serde_saphyr::MergeKeyPolicy::Error };
-        let mut issuers: Vec<Self> =
-            serde_saphyr::from_str_with_options(&text, options).map_err(|error| {
-                form(advice_for_old_keys(&text).unwrap_or_else(|| error.to_string()))
-            })?;
+        let mut issuers: Vec<Self> = serde_saphyr::from_str_with_options(&text, options)
+            .map_err(|error| form(error.to_string()))?;
         if issuers.is_empty() || issuers.len() > ISSUERS_MAX {
             return Err(form(format!(
                 "expected between 1 and {ISSUERS_MAX} issuers"

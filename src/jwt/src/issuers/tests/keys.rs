@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use crate::Algorithm;
 use bytes::Bytes;
+use http::header::ACCEPT;
 use http::{Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -25,6 +26,8 @@ use super::issuer::{
 };
 use crate::issuers::key_set::KeySet;
 use crate::issuers::{AccessToken, Issuers, Settings, TokenRejection};
+
+const KUBERNETES_KEYS: &str = "/openid/v1/jwks";
 
 /// An issuer's web server, listening on a free port. It serves pages by path and records which
 /// paths are requested.
@@ -51,7 +54,15 @@ impl Web {
                 .iter()
                 .find(|(at, _)| *at == path)
                 .map(|(_, text)| text.clone());
-            let status = if page.is_some() {
+            // Kubernetes rejects a request that doesn't accept this media type.
+            let is_acceptable = path != KUBERNETES_KEYS
+                || request.headers().get(ACCEPT).is_none_or(|accepted| {
+                    let accepted = accepted.to_str().unwrap();
+                    accepted.contains("*/*") || accepted.contains("application/jwk-set+json")
+                });
+            let status = if !is_acceptable {
+                StatusCode::NOT_ACCEPTABLE
+            } else if page.is_some() {
                 StatusCode::OK
             } else {
                 StatusCode::NOT_FOUND
@@ -134,6 +145,42 @@ async fn issuer_keys_are_fetched_through_discovery() {
         verify(&trusting(settings), &token).await,
         Err(TokenRejection::KeysUnavailable),
         "the document is another issuer's"
+    );
+}
+
+#[tokio::test]
+async fn keys_are_fetched_from_kubernetes_api_server() {
+    let web = Web::start().await;
+    let key = Key::new("a", Algorithm::RS256);
+    web.show(KUBERNETES_KEYS, document(&[&key]));
+    let issuers = trusting(at(format!("{}{KUBERNETES_KEYS}", web.url)));
+    let token = verify(&issuers, &key.sign(&claims())).await;
+    assert_eq!(token.unwrap().subject, "billing");
+}
+
+#[tokio::test]
+async fn spiffe_bundle_verifies_tokens_only_with_its_jwt_keys() {
+    let web = Web::start().await;
+    let keys = ["jwt-svid", "x509-svid"].map(|usage| Key::new(usage, Algorithm::ES256));
+    let published = keys.each_ref().map(|key| {
+        let mut jwk = key.jwk();
+        jwk["use"] = key.id.into();
+        jwk.as_object_mut().unwrap().remove("alg");
+        jwk
+    });
+    let bundle = json!({"keys": published, "spiffe_sequence": 1, "spiffe_refresh_hint": 300});
+    web.show("/bundle", bundle.to_string());
+    let issuers = trusting(at(format!("{}/bundle", web.url)));
+    let workload = "spiffe://example.org/billing";
+    let claims = claims_with(&json!({"sub": workload, "aud": ["quorate"]}));
+    let [by_jwt_key, by_x509_key] = keys.map(|key| key.sign(&claims));
+    assert_eq!(
+        verify(&issuers, &by_jwt_key).await.unwrap().subject,
+        workload
+    );
+    assert_eq!(
+        verify(&issuers, &by_x509_key).await,
+        Err(TokenRejection::UnknownKey)
     );
 }
 

@@ -77,7 +77,7 @@ fn invalid_issuer_settings_report_specific_errors() {
             "can't be used together",
         ),
         (one("jwks_file: d, ca_file: e"), "ca_file"),
-        (one("secret: d"), "secret"),
+        (one("secret: d"), "unknown field `secret`"),
         (
             "[{issuer: \"https://a\", audiences: [b]}, {issuer: \"https://a\", audiences: [b]}]"
                 .to_owned(),
@@ -157,14 +157,6 @@ fn rules_that_could_match_by_accident_are_rejected() {
     ] {
         let error = with(&format!("rules: [{{namespace: a, {rule}}}]")).expect_err(rule);
         assert!(error.contains(reason), "{rule}: {error}");
-    }
-}
-
-#[test]
-fn error_for_legacy_field_shows_syntax_of_rules() {
-    for field in ["subjects: {a: {namespace: b}}", "claims: null"] {
-        let error = with(field).unwrap_err();
-        assert!(error.contains("rules:\n    - match: {sub:"), "{error}");
     }
 }
 
