@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
-# Fails if a file could escape the language lints, either through a new exemption or because its name
-# doesn't reveal its language.
+# Fails if a file could escape the language lints, either through a new exemption or its name.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/sources.sh
@@ -31,3 +30,6 @@ suffixed=(':!*.'{py,js,mjs,cjs,ts,mts,cts})
 { git grep --untracked -I -n -E '^#!.*[/ ](python|node)' -- "${suffixed[@]}" || [ $? = 1 ]; } |
     sed -n 's/:1:#!.*//p' |
     reject "Give these scripts their language's file extension, so that the lints can find them"
+
+repository_files '*[._-]min.'{,'*.'}{,m,c}{js,ts}{,x} |
+    reject "Rename these files, because Oxlint assumes that they're minified and skips them"
