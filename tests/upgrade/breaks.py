@@ -41,6 +41,8 @@ def read(source: Path) -> list[Break]:
             )
         if not entry.fails:
             sys.exit(f"{LIST}: {words!r} lists nothing that fails")
+        if not entry.replace and any(name.endswith("(setup)") for name in entry.fails):
+            sys.exit(f"{LIST}: {words!r} lists a setup, so it needs `replace`")
     return breaks
 
 

@@ -8,74 +8,99 @@ and check its pages. The runner's own loop skips the rest of a block after a fai
 we use a loop that keeps going. That way, a deliberate break only hides one example.
 """
 
+import copy
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
 import breaks
 import run as runner
 
-# An example runs when it's called. The argument rewrites the example's text first.
-Rewrite = Callable[[str], str]
-Example = Callable[[Rewrite], None]
+# Pairs of old and new text.
+Replacements = list[list[str]]
+# Maps the name of each example that's listed in breaks.toml to its replacements.
+Listed = dict[str, Replacements]
+
+
+@dataclass
+class Result:
+    """The outcome of an example or a setup."""
+
+    name: str
+    # The output, if it failed as written.
+    failure: str | None = None
+    # A problem that no entry in breaks.toml can excuse.
+    error: str | None = None
 
 
 def main(source: Path, program: Path) -> None:
-    listed = [
-        (name, entry)
-        for entry in breaks.read(source)
-        for name in entry.fails
-        if not breaks.is_sdk_test(name)
-    ]
+    listed: Listed = {}
+    for entry in breaks.read(source):
+        for name in entry.fails:
+            if not breaks.is_sdk_test(name):
+                replacements = listed.setdefault(name, [])
+                replacements += [entry.replace] if entry.replace else []
+
     scenes = [scene for page in runner.PAGES for scene in runner.scenes(page)]
-    readers = [Reader(scene, program, listed) for scene in scenes]
     # Scenes spend most of their time waiting, so we run them in parallel.
     with ThreadPoolExecutor(6) as pool:
-        list(pool.map(Reader.read, readers))
+        done = pool.map(partial(run_scene, program, listed), scenes)
+        results = [result for scene in done for result in scene]
 
-    print(f"{sum(reader.passed for reader in readers)} doc examples passed")
-    if errors := [error for reader in readers for error in reader.errors]:
-        print("\n\n".join(f"FAILED {error}" for error in errors), end="\n\n")
-    failures = {name: text for each in readers for name, text in each.failures.items()}
-    breaks.check({name for name, _ in listed}, failures)
+    print(f"ran {len(results)} doc examples")
+    errors = [f"FAILED {each.name}: {each.error}\n" for each in results if each.error]
+    for error in errors:
+        print(error)
+    failures = {each.name: each.failure for each in results if each.failure}
+    breaks.check(set(listed), failures)
     sys.exit(bool(errors))
 
 
-class Reader:
-    """Runs a scene, which is a group of a page's examples that share a shell."""
+def run_scene(program: Path, listed: Listed, scene: runner.Scene) -> list[Result]:
+    """Run a scene, which is a group of a page's examples that share a setup."""
+    reader = Reader(program, listed, scene)
+    if not listed.get(reader.setup):
+        return list(reader.read([]))
 
-    def __init__(
-        self,
-        scene: runner.Scene,
-        program: Path,
-        listed: list[tuple[str, breaks.Break]],
-    ) -> None:
-        self.scene = scene
+    # A broken setup often exits with 0, and only shows in the examples that follow it.
+    with closing(Reader(program, listed, scene).read([])) as as_written:
+        problems = (
+            each.failure or each.error
+            for each in as_written
+            if each.error or (each.failure and each.name not in listed)
+        )
+        problem = next(problems, None)
+    return [Result(reader.setup, problem), *reader.read(listed[reader.setup])]
+
+
+class Reader:
+    """Runs a scene's examples in a shell of its own."""
+
+    def __init__(self, program: Path, listed: Listed, scene: runner.Scene) -> None:
         self.program = program
         self.listed = listed
-        self.shell: runner.Shell = None
-        self.passed = 0
-        # The output of each example that failed as written.
-        self.failures: dict[str, str] = {}
-        # The problems that no entry in breaks.toml can excuse.
-        self.errors: list[str] = []
+        # A scene remembers the IDs and the programs that it has seen.
+        self.scene = copy.deepcopy(scene)
+        self.setup = f"{scene.page}:{scene.blocks[0][0]} (setup)"
 
-    def read(self) -> None:
-        setup = f"{self.scene.page}:{self.scene.blocks[0][0]} (setup)"
-        try:
-            can_go_on = self.attempt(setup, self.set_up)
+    def read(self, for_setup: Replacements) -> Generator[Result, None, None]:
+        with closing(runner.Shell(self.program, self.scene.page)) as self.shell:
+            try:
+                self.run_command(*self.scene.setting, for_setup)
+            except runner.Failure as failure:
+                yield Result(self.setup, error=str(failure))
+                return
             for name, example in self.examples():
-                if not can_go_on or self.shell.process.returncode is not None:
-                    self.errors.append(f"{name} and the examples after it couldn't run")
+                if self.shell.process.returncode is not None:
+                    yield Result(name, error="an earlier example ended the shell")
                     return
-                self.passed += self.attempt(name, example)
-        finally:
-            if self.shell:
-                self.shell.close()
+                yield self.attempt(name, example)
 
-    def examples(self) -> Iterator[tuple[str, Example]]:
+    def examples(self) -> Iterator[tuple[str, Callable[[Replacements], None]]]:
         page = self.scene.page
         for first, language, lines in self.scene.blocks:
             if language in runner.PROGRAMS:
@@ -87,53 +112,39 @@ class Reader:
                     example = partial(self.run_command, command, shown)
                     yield f"{page}:{first + offset}", example
 
-    def attempt(self, name: str, example: Example) -> bool:
-        """Return whether the example passes, either as written or once it's upgraded."""
+    def attempt(self, name: str, example: Callable[[Replacements], None]) -> Result:
+        """Run an example as written and, if that fails, with its replacements."""
+        result = Result(name)
         try:
-            example(lambda text: text)
-            return True
+            example([])
         except runner.Failure as failure:
-            self.failures[name] = str(failure)
+            result.failure = f"{failure}\n--- after {self.setup}"
+        replacements = self.listed.get(name)
+        if result.failure and replacements and self.shell.process.returncode is None:
+            try:
+                example(replacements)
+            except runner.Failure as failure:
+                result.error = f"it still fails with {replacements}\n{failure}"
+        return result
 
-        steps = [
-            entry.replace
-            for listed, entry in self.listed
-            if listed == name and entry.replace
-        ]
-        if not steps or self.shell.process.returncode is not None:
-            return False
+    def run_command(self, command: str, shown: str | None, pairs: Replacements) -> None:
+        shown = shown and replace(shown, pairs)
+        self.scene.expect(self.shell, replace(command, pairs), shown)
 
-        def upgrade(text: str) -> str:
-            for old, new in steps:
-                text = text.replace(old, new)
-            return text
-
-        try:
-            example(upgrade)
-            return True
-        except runner.Failure as failure:
-            self.errors.append(f"{name}, even with the replacement {steps}\n{failure}")
-            return False
-
-    def set_up(self, rewrite: Rewrite) -> None:
-        # A failed setup may have left files and members behind.
-        if self.shell:
-            self.shell.close()
-        self.shell = runner.Shell(self.program, self.scene.page)
-        command, shown = self.scene.setting
-        self.run_command(command, shown, rewrite)
-
-    def run_command(self, command: str, shown: str | None, rewrite: Rewrite) -> None:
-        self.scene.expect(self.shell, rewrite(command), shown and rewrite(shown))
-
-    def run_program(self, language: str, text: str, rewrite: Rewrite) -> None:
+    def run_program(self, language: str, text: str, pairs: Replacements) -> None:
         # Each program starts with the earlier ones, so a failed one must be left out.
         earlier = dict(self.scene.programs)
         try:
-            self.scene.run_program(self.shell, language, rewrite(text))
+            self.scene.run_program(self.shell, language, replace(text, pairs))
         except runner.Failure:
             self.scene.programs = earlier
             raise
+
+
+def replace(text: str, pairs: Replacements) -> str:
+    for old, new in pairs:
+        text = text.replace(old, new)
+    return text
 
 
 if __name__ == "__main__":
