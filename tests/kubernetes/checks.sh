@@ -21,6 +21,7 @@ main() {
     prepare_backups
     install_chart
     check_security
+    authenticate_pod
     start_traffic
     delete_volume
     drain_nodes
@@ -79,20 +80,20 @@ prepare_backups() {
 
 install_chart() {
     kubectl label namespace/default pod-security.kubernetes.io/enforce=restricted >/dev/null
-    kubectl get --raw /openid/v1/jwks >"$work/jwks.json"
-    kubectl create configmap kubernetes-keys --from-file="$work/jwks.json" >/dev/null
+    kubectl create clusterrolebinding key-discovery --group=system:unauthenticated \
+        --clusterrole=system:service-account-issuer-discovery >/dev/null
     cat >"$values" <<END
 backup: { to: "$backups", every: 10s, existingSecret: s3 }
 issuers:
   - issuer: https://kubernetes.default.svc
     audiences: [quorate]
     plain_jwt: true
-    jwks_file: /etc/kubernetes-keys/jwks.json
+    ca_file: /etc/kubernetes-ca/ca.crt
     rules:
       - match: { sub: "system:serviceaccount:default:default" }
         namespace: default
-extraVolumes: [{ name: keys, configMap: { name: kubernetes-keys } }]
-extraVolumeMounts: [{ name: keys, mountPath: /etc/kubernetes-keys }]
+extraVolumes: [{ name: kubernetes-ca, configMap: { name: kube-root-ca.crt } }]
+extraVolumeMounts: [{ name: kubernetes-ca, mountPath: /etc/kubernetes-ca }]
 END
     release
     all_ready 3
@@ -113,6 +114,41 @@ check_security() {
     client lock job -- true
     passed "TLS verifies; anonymous clients get 401; a service account and a token take a lock"
 }
+
+# Follows docs/security/tokens.md. The members can only get the signing keys from the API server.
+authenticate_pod() {
+    kubectl create --filename - >/dev/null <<END
+apiVersion: v1
+kind: Pod
+metadata: { name: application }
+spec:
+  restartPolicy: Never
+  enableServiceLinks: false
+  securityContext: { runAsNonRoot: true, runAsUser: 10001, seccompProfile: { type: RuntimeDefault } }
+  containers:
+    - name: application
+      image: localhost/quorate:next
+      args: [lock, pod-job, --token-file, /etc/application/token, --, quorate, --version]
+      securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
+      env:
+        - { name: QUORATE, value: "https://quorate-members.default.svc.cluster.local:2379" }
+        - { name: QUORATE_CA_FILE, value: /etc/application/ca.crt }
+        - { name: QUORATE_NAMESPACE, value: default }
+      volumeMounts: [{ name: credentials, mountPath: /etc/application }]
+  volumes:
+    - name: credentials
+      projected:
+        sources:
+          - serviceAccountToken: { path: token, audience: quorate, expirationSeconds: 3600 }
+          - secret: { name: quorate-tls, items: [{ key: ca.crt, path: ca.crt }] }
+END
+    eventually has_finished pod/application
+    prints Succeeded field pod/application '{.status.phase}' || fail "$(kubectl logs application)"
+    kubectl delete pod/application >/dev/null
+    passed "a pod acquires a lock with its service account token, verified through key discovery"
+}
+
+has_finished() { [[ $(field "$1" '{.status.phase}') =~ Succeeded|Failed ]]; } # POD
 
 # Holds the lock briefly, logging the fencing token at the start and at the end.
 hold_lock() {

@@ -44,8 +44,9 @@ store() {
 control_plane() {
     create_credentials 6443
     # By default, kube-apiserver compacts its store and measures the store's size every few minutes.
-    # The test needs shorter intervals.
-    start_apiserver --etcd-servers="$store_urls" \
+    # The test needs shorter intervals. Pods also have to reach it through the `kubernetes` Service,
+    # so it listens on every address in our network namespace.
+    start_apiserver --etcd-servers="$store_urls" --bind-address=0.0.0.0 --endpoint-reconciler-type=lease \
         --etcd-compaction-interval=30s --etcd-count-metric-poll-period=10s --etcd-db-metric-poll-interval=10s \
         --kubelet-preferred-address-types=InternalIP
     # These components exit if they lose their leases, and a heavily loaded machine can stall them.

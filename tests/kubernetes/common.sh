@@ -38,7 +38,7 @@ create_credentials() { # PORT
     local token
     openssl req -x509 -newkey rsa:2048 -nodes -days 2 -subj /CN=kubernetes \
         -keyout "$work/key.pem" -out "$work/certificate.pem" \
-        -addext subjectAltName=IP:127.0.0.1 2>/dev/null
+        -addext subjectAltName=IP:127.0.0.1,IP:10.99.0.1,DNS:kubernetes.default.svc 2>/dev/null
     token=$(openssl rand -hex 16)
     echo "$token,admin,admin,system:masters" >"$work/tokens.csv"
     kubectl config set-cluster test --server="https://127.0.0.1:$1" \
