@@ -1,6 +1,9 @@
 //! Tests scheduled and manual backups to a directory and to a real S3 server, and restoring from
 //! those backups.
 
+mod faulty_bucket;
+mod storage_faults;
+
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Stdio};

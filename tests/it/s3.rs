@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tempfile::TempDir;
-use testkit::{Poller, free_port};
-use testkit_process::{Process, http};
+use testkit::{Ca, Poller, free_port};
+use testkit_process::Process;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -24,7 +24,22 @@ pub(crate) struct S3 {
 
 impl S3 {
     pub(crate) async fn start() -> Self {
+        Self::start_in(tempfile::tempdir().expect("a temporary folder"), "http").await
+    }
+
+    /// Starts a server whose certificate is signed by `ca`.
+    pub(crate) async fn start_with_tls(ca: &Ca) -> Self {
         let dir = tempfile::tempdir().expect("a temporary folder");
+        let certs = dir.path().join("certs");
+        std::fs::create_dir(&certs).expect("a folder");
+        ca.sign_for_host("minio", "127.0.0.1");
+        for (from, to) in [("minio.pem", "public.crt"), ("minio.key", "private.key")] {
+            std::fs::copy(ca.path(from), certs.join(to)).expect("a copy");
+        }
+        Self::start_in(dir, "https").await
+    }
+
+    async fn start_in(dir: TempDir, scheme: &str) -> Self {
         std::fs::create_dir_all(dir.path().join("data/backups")).expect("a folder");
         let address = format!("127.0.0.1:{}", free_port());
         let proxy = TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -40,14 +55,16 @@ impl S3 {
             .expect("`make test-all` puts minio on the PATH");
         let server = Self {
             _process: process,
-            proxy_url: format!("http://{}", proxy.local_addr().expect("an address")),
+            proxy_url: format!("{scheme}://{}", proxy.local_addr().expect("an address")),
             is_broken: Arc::default(),
             _dir: dir,
         };
-        let url = format!("http://{address}");
-        let health = || http::request(&url, "GET", "/minio/health/cluster", "", "");
+        let mut health = Command::new("curl");
+        health
+            .args(["--silent", "--fail", "--insecure", "--noproxy", "*"])
+            .arg(format!("{scheme}://{address}/minio/health/cluster"));
         let poller = Poller::start();
-        while !health().await.is_ok_and(|reply| reply.status == 200) {
+        while !health.status().expect("curl runs").success() {
             poller.wait("MinIO does not start").await;
         }
         let is_broken = Arc::clone(&server.is_broken);

@@ -1,24 +1,23 @@
-//! Reads and writes S3 objects, using the endpoint and credentials from the `AWS_*` environment
-//! variables.
+//! Reads and writes S3 objects.
+//!
+//! A request can take effect even though it fails, because its reply may be lost. So when a write
+//! or a delete fails, we look at the object before reporting the error.
 
 use std::sync::Arc;
 
-use anyhow::{Result, anyhow};
-use bytes::BytesMut;
+use anyhow::Result;
+use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, TryStreamExt, stream};
-use object_store::aws::{AmazonS3, AmazonS3Builder};
-use object_store::client::{DnsFuture, DnsResolver, HttpClient, HttpConnector, ReqwestConnector};
+use object_store::aws::AmazonS3;
 use object_store::path::Path;
-use object_store::{ClientOptions, MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig};
+use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt};
 
-use crate::Parts;
+use crate::bucket_error::describe;
+use crate::{Parts, bucket_client};
 
 /// How many bytes to transfer in each request. Every request has its own timeout, and S3 allows up
 /// to 10,000 parts per object.
 const REQUEST_BYTES: usize = 8 * 1024 * 1024;
-
-/// We only retry a few times so that the operator sees an error soon.
-const RETRIES_MAX: usize = 4;
 
 /// An S3 object or prefix.
 #[derive(Clone)]
@@ -28,45 +27,11 @@ pub(crate) struct Object {
     key: Path,
 }
 
-/// Resolves names through the process's DNS cache.
-///
-/// By default, `object_store` would use tokio's blocking pool, and discard any lookup that outlasts
-/// its connect timeout.
-#[derive(Debug)]
-struct CachedDns;
-
-// We install the resolver from a connector because the builder can only replace the client options
-// wholesale, which would discard the options that came from environment variables.
-impl HttpConnector for CachedDns {
-    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        ReqwestConnector::default().connect(&options.clone().with_dns_resolver(Arc::new(Self)))
-    }
-}
-
-impl DnsResolver for CachedDns {
-    fn resolve(&self, host: &str) -> DnsFuture {
-        let name = net::dns::Cache::default().name(host);
-        Box::pin(async move {
-            let addresses = name.fresh_addresses().await?;
-            Ok(addresses.iter().map(|address| address.ip()).collect())
-        })
-    }
-}
-
 impl Object {
     /// Configures a client from the environment variables, without sending any requests.
     pub(crate) fn new(bucket: &str, key: &str) -> Result<Self> {
-        let store = AmazonS3Builder::from_env()
-            .with_bucket_name(bucket)
-            .with_http_connector(CachedDns)
-            .with_retry(RetryConfig {
-                max_retries: RETRIES_MAX,
-                ..RetryConfig::default()
-            })
-            .build()
-            .map_err(describe)?;
         Ok(Self {
-            store: Arc::new(store),
+            store: Arc::new(bucket_client::from_env(bucket)?),
             bucket: bucket.to_owned(),
             key: Path::parse(key)?,
         })
@@ -90,18 +55,62 @@ impl Object {
     }
 
     /// Uploads the object, which only becomes visible once it's complete.
-    pub(crate) async fn write(&self, parts: Parts<'_>) -> Result<()> {
-        let mut upload = self
-            .store
-            .put_multipart(&self.key)
-            .await
-            .map_err(describe)?;
-        let sent = send(&mut *upload, parts).await;
+    pub(crate) async fn write(&self, mut parts: Parts<'_>) -> Result<()> {
+        let mut buffer = BytesMut::new();
+        let Some(first) = next_full_part(&mut parts, &mut buffer).await? else {
+            // Unlike completing a multipart upload, a single PUT is safe to repeat.
+            let content = buffer.freeze();
+            let put = self.store.put(&self.key, content.clone().into()).await;
+            return self.confirm(put.map(drop), 0, &content).await;
+        };
+        let upload = self.store.put_multipart(&self.key).await;
+        let mut upload = upload.map_err(describe)?;
+        let sent = self.send(&mut *upload, first, buffer, parts).await;
         if sent.is_err() {
             // Ignore any cleanup error, since the original error is more informative.
             let _ = upload.abort().await;
         }
         sent
+    }
+
+    async fn send(
+        &self,
+        upload: &mut dyn MultipartUpload,
+        first: Bytes,
+        mut buffer: BytesMut,
+        mut parts: Parts<'_>,
+    ) -> Result<()> {
+        let mut offset = 0;
+        let mut next = Some(first);
+        while let Some(full) = next {
+            offset += full.len() as u64;
+            upload.put_part(full.into()).await.map_err(describe)?;
+            next = next_full_part(&mut parts, &mut buffer).await?;
+        }
+        let last = buffer.freeze();
+        let sent = upload.put_part(last.clone().into()).await;
+        sent.map_err(describe)?;
+        let completed = upload.complete().await;
+        self.confirm(completed.map(drop), offset, &last).await
+    }
+
+    /// Returns the `outcome` of a write's final request, unless the object shows that the write
+    /// succeeded. A backup ends with its checksum, so its `last` part identifies it.
+    async fn confirm(
+        &self,
+        outcome: object_store::Result<()>,
+        offset: u64,
+        last: &Bytes,
+    ) -> Result<()> {
+        let Err(error) = outcome else {
+            return Ok(());
+        };
+        // Ask for an extra byte, so that a longer object doesn't match.
+        let range = offset..offset + last.len() as u64 + 1;
+        match self.store.get_range(&self.key, range).await {
+            Ok(stored) if stored == last => Ok(()),
+            _ => Err(describe(error)),
+        }
     }
 
     pub(crate) async fn read(&self) -> Result<Parts<'static>> {
@@ -127,8 +136,12 @@ impl Object {
             .collect())
     }
 
+    /// Deletes the object. It's not an error if it's already gone.
     pub(crate) async fn delete(&self) -> Result<()> {
-        self.store.delete(&self.key).await.map_err(describe)
+        match self.store.delete(&self.key).await {
+            Err(error) if self.exists().await.unwrap_or(true) => Err(describe(error)),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -138,60 +151,14 @@ impl std::fmt::Display for Object {
     }
 }
 
-async fn send(upload: &mut dyn MultipartUpload, mut parts: Parts<'_>) -> Result<()> {
-    let mut buffer = BytesMut::new();
-    while let Some(part) = parts.try_next().await? {
+/// Returns the next part to upload, or `None` once `buffer` holds the last part. Some servers
+/// require all the other parts to be the same size.
+async fn next_full_part(parts: &mut Parts<'_>, buffer: &mut BytesMut) -> Result<Option<Bytes>> {
+    while buffer.len() <= REQUEST_BYTES {
+        let Some(part) = parts.try_next().await? else {
+            return Ok(None);
+        };
         buffer.extend_from_slice(&part);
-        // Some servers require the parts to be the same size.
-        while buffer.len() > REQUEST_BYTES {
-            let full = buffer.split_to(REQUEST_BYTES).freeze();
-            upload.put_part(full.into()).await.map_err(describe)?;
-        }
     }
-    upload
-        .put_part(buffer.freeze().into())
-        .await
-        .map_err(describe)?;
-    upload.complete().await.map_err(describe)?;
-    Ok(())
-}
-
-/// Turns an error into a one-line message that includes its root cause.
-fn describe(error: object_store::Error) -> anyhow::Error {
-    let error = anyhow::Error::new(error);
-    let mut text = error.to_string();
-    let cause = error.root_cause().to_string();
-    if !text.contains(&cause) {
-        text = format!("{text}: {cause}");
-    }
-    if cause == "URL scheme is not allowed" {
-        text.push_str("; set AWS_ALLOW_HTTP=true to use an http:// endpoint");
-    }
-    anyhow!(redact(&text))
-}
-
-/// Strips URL query strings, and everything in the server's response except its error code.
-///
-/// Both may contain credentials, and the text is visible to anyone who reads the cluster's status.
-fn redact(text: &str) -> String {
-    let (request, response) = text.split_once('<').unwrap_or((text, ""));
-    let code = response
-        .split_once("<Code>")
-        .and_then(|(_, rest)| rest.split('<').next());
-    let words = request
-        .split_whitespace()
-        .filter_map(|word| word.split('?').next());
-    words.chain(code).collect::<Vec<_>>().join(" ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn error_messages_redact_credentials() {
-        let text = "POST https://sts/?WebIdentityToken=secret failed: <?xml?>\n<Error>\
-                    <Code>ExpiredToken</Code><Token-0>secret</Token-0></Error>";
-        assert_eq!(redact(text), "POST https://sts/ failed: ExpiredToken");
-    }
+    Ok(Some(buffer.split_to(REQUEST_BYTES).freeze()))
 }

@@ -12,13 +12,17 @@
 //!
 //! We never delete a complete file that has no manifest, since an operator may have copied it from
 //! another target.
+//!
+//! A manifest that's corrupt or unreadable only affects its own backup, which we neither list nor
+//! delete. Its file name still gives its sequence number, so we can tell when it's the newest.
 
+use std::fmt;
 use std::time::UNIX_EPOCH;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use futures::{StreamExt, TryStreamExt, stream};
 use model::{ClusterId, Revision};
-use node::rfc3339;
+use node::{BackupStatus, rfc3339};
 
 use crate::manifest::hexadecimal;
 use crate::{Location, Manifest, Parts, local_dir};
@@ -31,6 +35,22 @@ const MANIFEST_SUFFIX: &str = ".json";
 /// A file larger than this isn't a manifest.
 const MANIFEST_BYTES_MAX: usize = 64 * 1024;
 
+/// Why a listing leaves out a backup or a cluster's directory. The text names the file.
+#[derive(Debug)]
+pub enum Skipped {
+    /// The manifest is corrupt, or its backup is missing.
+    Invalid(String),
+    /// The disk or server failed or denied access, so the backups may well be intact.
+    Unreadable(String),
+}
+
+impl fmt::Display for Skipped {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::Invalid(reason) | Self::Unreadable(reason)) = self;
+        f.write_str(reason)
+    }
+}
+
 /// A point-in-time listing of a cluster's directory.
 #[derive(Debug)]
 pub(crate) struct ClusterDir {
@@ -38,6 +58,8 @@ pub(crate) struct ClusterDir {
     /// The names of all the files and subdirectories.
     names: Vec<String>,
     backups: Vec<Manifest>,
+    /// The manifests that aren't in `backups`, by name.
+    skipped: Vec<(String, Skipped)>,
 }
 
 impl ClusterDir {
@@ -49,11 +71,19 @@ impl ClusterDir {
     pub(crate) async fn read(location: Location) -> Result<Self> {
         let mut names = location.list().await?;
         names.sort();
-        let mut backups = Vec::new();
-        for name in names.iter().filter(|name| is_backup(name)) {
-            let manifest = manifest_name(name);
-            if names.binary_search(&manifest).is_ok() {
-                backups.extend(read_manifest(&location.join(&manifest), name).await?);
+        let (mut backups, mut skipped) = (Vec::new(), Vec::new());
+        for (name, backup) in manifests(&names) {
+            let file = location.join(name);
+            match read_manifest(&file, backup).await {
+                Ok(None) => {}
+                Ok(Some(manifest)) if names.binary_search(&manifest.file).is_ok() => {
+                    backups.push(manifest);
+                }
+                Ok(Some(_)) => {
+                    let reason = format!("manifest {file} exists, but its backup is missing");
+                    skipped.push((name.to_owned(), Skipped::Invalid(reason)));
+                }
+                Err(reason) => skipped.push((name.to_owned(), reason)),
             }
         }
         backups.sort_by_key(|backup| (backup.sequence, backup.revision));
@@ -61,6 +91,7 @@ impl ClusterDir {
             location,
             names,
             backups,
+            skipped,
         })
     }
 
@@ -76,28 +107,53 @@ impl ClusterDir {
         &self.backups
     }
 
-    /// Returns the time of the first backup ever made in this directory, in Unix milliseconds.
-    pub(crate) fn first_time_ms(&self) -> Option<u64> {
-        let oldest = self.backups.first()?;
-        Some(oldest.first_time_ms.unwrap_or(oldest.time_ms))
+    pub(crate) fn skipped(&self) -> impl Iterator<Item = &Skipped> {
+        self.skipped.iter().map(|(_, reason)| reason)
     }
 
-    /// Returns the newest backup, or an error if it's broken. Only an operator may choose to fall
-    /// back to an older one.
+    /// Returns the sequence number and name of the newest manifest, even if it's unusable.
+    pub(crate) fn last_manifest(&self) -> Option<(u64, &str)> {
+        let numbered = |(name, _)| Some((sequence_of(name)?, name));
+        manifests(&self.names).filter_map(numbered).max()
+    }
+
+    /// Returns the time of the first backup ever made in this directory, in Unix milliseconds.
+    pub(crate) fn first_time_ms(&self) -> Option<u64> {
+        // A backup that was made while the earlier manifests were unreadable doesn't have the time.
+        let carried = self.backups.iter().find_map(|backup| backup.first_time_ms);
+        carried.or(self.backups.first().map(|oldest| oldest.time_ms))
+    }
+
+    /// Returns the newest backup, or an error if its manifest is unusable. Only an operator may
+    /// choose to fall back to an older one.
     pub(crate) fn newest(&self) -> Result<Option<&Manifest>> {
         let newest = self.backups.last();
-        let next = prefix_of(newest.map_or(0, |newest| newest.sequence.saturating_add(1)));
-        let is_newer = |name: &&String| {
-            **name > next && name.strip_suffix(MANIFEST_SUFFIX).is_some_and(is_backup)
+        match self.last_manifest() {
+            Some((last, name)) if newest.is_none_or(|newest| newest.sequence < last) => {
+                match self.skipped.iter().find(|(skipped, _)| skipped == name) {
+                    Some((_, reason)) => bail!("the latest backup is unusable: {reason}"),
+                    None => bail!("the latest manifest ({}) is gone", self.location.join(name)),
+                }
+            }
+            _ => Ok(newest),
+        }
+    }
+
+    /// Returns the backup that a restore should use.
+    pub(crate) fn restorable(&self) -> Result<Option<&Manifest>> {
+        let Some(newest) = self.newest()? else {
+            return Ok(None);
         };
-        if let Some(broken) = self.names.iter().rfind(is_newer) {
+        if let Some(earlier) = self.ahead_of(&newest.cluster, newest.revision) {
             bail!(
-                "either the latest manifest ({}) is corrupt or its backup is missing; choose a \
-                 specific file from `quorate snapshot list`",
-                self.location.join(broken)
+                "the latest backup is at revision {}, but the earlier backup {} is at revision \
+                 {}, so the cluster lost data in between",
+                newest.revision,
+                self.file_of(earlier),
+                earlier.revision
             );
         }
-        Ok(newest)
+        Ok(Some(newest))
     }
 
     /// Returns a one-line summary that helps an operator identify the cluster.
@@ -119,19 +175,29 @@ impl ClusterDir {
         self.location.join(&backup.file)
     }
 
-    /// Returns an error if the cluster's `revision` is behind its newest backup.
+    /// Returns an error if the cluster's `revision` is behind one of its backups.
     ///
     /// A cluster can lose its data but keep its ID. If that happens, it mustn't rotate out the
     /// backups that still hold the data.
-    pub(crate) fn check_revision(&self, revision: Revision) -> Result<()> {
-        let saved = self.backups.last().map_or(0, |newest| newest.revision);
-        ensure!(
-            saved <= revision.get(),
-            "the latest backup in {} is at revision {saved}, but this cluster is only at \
-             revision {revision}; restore that backup or move the directory elsewhere",
-            self.location
-        );
+    pub(crate) fn check_revision(&self, cluster: ClusterId, revision: Revision) -> Result<()> {
+        if let Some(backup) = self.ahead_of(&hexadecimal(cluster), revision.get()) {
+            bail!(
+                "backup {} is at revision {}, but this cluster is only at revision {revision}; \
+                 restore that backup or move its directory elsewhere",
+                self.file_of(backup),
+                backup.revision
+            );
+        }
         Ok(())
+    }
+
+    /// Returns the backup that's furthest ahead of `revision`. It isn't always the newest, because
+    /// backups continue while its manifest is unreadable.
+    fn ahead_of(&self, cluster: &str, revision: i64) -> Option<&Manifest> {
+        let own = self.backups.iter().filter(|one| one.cluster == cluster);
+        let candidates = own.chain(self.backups.last());
+        let highest = candidates.max_by_key(|backup| backup.revision)?;
+        (highest.revision > revision).then_some(highest)
     }
 
     /// Writes a backup, reads it back to verify it, and then writes its manifest. If this fails,
@@ -145,8 +211,8 @@ impl ClusterDir {
                 .map(move |part| local_dir::check_space(&path).and(part))
                 .boxed();
         }
-        let newest = self.backups.last().map_or(0, |newest| newest.sequence);
-        let sequence = newest.saturating_add(1);
+        let last = self.last_manifest().map_or(0, |(sequence, _)| sequence);
+        let sequence = last.saturating_add(1);
         let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() * 1000;
         let name = format!(
             "{}{}-{:08x}{BACKUP_SUFFIX}",
@@ -155,27 +221,35 @@ impl ClusterDir {
             rand::random::<u32>()
         );
         let file = self.location.join(&name);
-        file.write(parts).await?;
-        let published = self.publish(name, sequence, is_scheduled).await;
-        if published.is_err() {
+        let status = self.write_verified(&file, parts).await;
+        if status.is_err() {
             // Ignore any cleanup error, since the original error is more informative.
             let _ = file.delete().await;
         }
-        published
-    }
-
-    async fn publish(&self, name: String, sequence: u64, is_scheduled: bool) -> Result<Manifest> {
-        let status = self.location.join(&name).verify().await?;
         let manifest = Manifest {
             first_time_ms: self.first_time_ms(),
-            ..Manifest::new(name, sequence, is_scheduled, &status)
+            ..Manifest::new(name, sequence, is_scheduled, &status?)
         };
-        self.check_revision(status.state.revision)?;
-        let content = serde_json::to_vec_pretty(&manifest)?;
-        let file = self.location.join(&manifest_name(&manifest.file));
-        file.write(stream::iter([Ok(content.into())]).boxed())
-            .await?;
+        // Even if this fails, the manifest may exist or appear later, so the backup has to stay.
+        self.publish(&manifest).await.with_context(|| {
+            format!(
+                "saved and verified {file}, but without a manifest it won't be listed or pruned"
+            )
+        })?;
         Ok(manifest)
+    }
+
+    async fn write_verified(&self, file: &Location, parts: Parts<'_>) -> Result<BackupStatus> {
+        file.write(parts).await?;
+        let status = file.verify().await?;
+        self.check_revision(status.origin.cluster, status.state.revision)?;
+        Ok(status)
+    }
+
+    async fn publish(&self, manifest: &Manifest) -> Result<()> {
+        let content = serde_json::to_vec_pretty(manifest)?;
+        let file = self.location.join(&manifest_name(&manifest.file));
+        file.write(stream::iter([Ok(content.into())]).boxed()).await
     }
 
     /// Deletes a backup, along with any temporary files left by the attempts that preceded it.
@@ -205,27 +279,29 @@ impl ClusterDir {
 pub async fn manifest_beside(backup: &str) -> Result<Option<Manifest>> {
     let name = backup.rsplit_once('/').map_or(backup, |(_, name)| name);
     let file = Location::parse(&manifest_name(backup))?;
-    if !is_backup(name) || !file.exists().await? {
+    if !is_backup(name) {
         return Ok(None);
     }
-    let manifest = read_manifest(&file, name).await?;
-    ensure!(
-        manifest.is_some(),
-        "manifest {file} is corrupt; to use the backup anyway, copy it to another directory"
-    );
-    Ok(manifest)
+    read_manifest(&file, name)
+        .await
+        .or_else(|reason| bail!("{reason}; to use the backup anyway, copy it to another directory"))
 }
 
-/// Reads a manifest. Returns `None` if it's corrupt or a member has just deleted it.
-async fn read_manifest(file: &Location, backup: &str) -> Result<Option<Manifest>> {
+/// Reads a manifest. Returns `None` if it doesn't exist, as when a member has just pruned it.
+async fn read_manifest(file: &Location, backup: &str) -> Result<Option<Manifest>, Skipped> {
     let content = match read_start(file).await {
-        Err(_) if !file.exists().await? => return Ok(None),
-        content => content?,
+        Ok(content) => content,
+        Err(_) if matches!(file.exists().await, Ok(false)) => return Ok(None),
+        Err(error) => return Err(Skipped::Unreadable(format!("{error:#}"))),
     };
-    let manifest = serde_json::from_slice::<Manifest>(&content).ok();
-    Ok(manifest.filter(|manifest| {
-        manifest.file == backup && backup.starts_with(&prefix_of(manifest.sequence))
-    }))
+    match serde_json::from_slice::<Manifest>(&content) {
+        Ok(manifest)
+            if manifest.file == backup && sequence_of(backup) == Some(manifest.sequence) =>
+        {
+            Ok(Some(manifest))
+        }
+        _ => Err(Skipped::Invalid(format!("manifest {file} is corrupt"))),
+    }
 }
 
 async fn read_start(file: &Location) -> Result<Vec<u8>> {
@@ -239,12 +315,26 @@ async fn read_start(file: &Location) -> Result<Vec<u8>> {
     Ok(content)
 }
 
+/// Returns the name of each manifest, along with the name of its backup.
+fn manifests(names: &[String]) -> impl Iterator<Item = (&str, &str)> {
+    names.iter().filter_map(|name| {
+        let backup = name.strip_suffix(MANIFEST_SUFFIX)?;
+        is_backup(backup).then_some((name.as_str(), backup))
+    })
+}
+
 fn is_backup(name: &str) -> bool {
     name.starts_with(PREFIX) && name.ends_with(BACKUP_SUFFIX)
 }
 
 fn prefix_of(sequence: u64) -> String {
     format!("{PREFIX}{sequence:08}-")
+}
+
+fn sequence_of(name: &str) -> Option<u64> {
+    let (digits, _) = name.strip_prefix(PREFIX)?.split_once('-')?;
+    let sequence = digits.parse().ok()?;
+    name.starts_with(&prefix_of(sequence)).then_some(sequence)
 }
 
 fn manifest_name(backup: &str) -> String {

@@ -8,6 +8,8 @@
 //! and the restore code are both in `node`.
 
 mod bucket;
+mod bucket_client;
+mod bucket_error;
 mod cluster_dir;
 mod local_dir;
 mod location;
@@ -16,7 +18,7 @@ mod retention;
 mod scheduler;
 mod target;
 
-pub use cluster_dir::manifest_beside;
+pub use cluster_dir::{Skipped, manifest_beside};
 pub use location::Location;
 pub use manifest::Manifest;
 pub use retention::Retention;

@@ -88,7 +88,7 @@ impl Location {
     /// # Errors
     ///
     /// Returns an error if `parts`, the disk, or the server fails. No partial file is left behind,
-    /// and it's safe to retry.
+    /// but the complete file may have been written. It's safe to retry.
     pub async fn write(&self, parts: Parts<'_>) -> Result<()> {
         let written = match &self.0 {
             Kind::Local(path) => local_dir::write(path, parts).await,
@@ -129,7 +129,11 @@ impl Location {
             Kind::Local(path) => local_dir::read(path).await,
             Kind::S3(object) => object.read().await,
         };
-        parts.with_context(|| format!("failed to read {self}"))
+        let failure = format!("failed to read {self}");
+        let parts = parts.with_context(|| failure.clone())?;
+        Ok(parts
+            .map(move |part| part.with_context(|| failure.clone()))
+            .boxed())
     }
 
     pub(crate) async fn list(&self) -> Result<Vec<String>> {
@@ -181,7 +185,7 @@ impl Read for BlockingReader {
         while self.part.is_empty()
             && let Some(part) = self.receiver.blocking_recv()
         {
-            self.part = part.map_err(io::Error::other)?;
+            self.part = part.map_err(|error| io::Error::other(format!("{error:#}")))?;
         }
         (&mut self.part).reader().read(buffer)
     }

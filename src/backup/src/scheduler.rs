@@ -14,7 +14,7 @@ use tokio::runtime::{self, Runtime};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::cluster_dir::ClusterDir;
-use crate::{Location, Parts, Retention, Target};
+use crate::{Location, Manifest, Parts, Retention, Target};
 
 /// How often to check whether this member has gained or lost leadership.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -117,8 +117,9 @@ impl Task {
 
     async fn run_while_responsible(&self, mut health: BackupHealth) {
         let mut backoff = BACKOFF_MIN;
+        let mut saved = None;
         while self.is_responsible() {
-            let pause = match self.watched_round(&mut health).await {
+            let pause = match self.watched_round(&mut health, &mut saved).await {
                 Ok(pause) => {
                     health.error = None;
                     backoff = BACKOFF_MIN;
@@ -146,9 +147,13 @@ impl Task {
 
     /// Runs a round, and reports a problem if the round takes longer than the interval. The round
     /// is allowed to continue, since it may still succeed.
-    async fn watched_round(&self, health: &mut BackupHealth) -> Result<Duration> {
+    async fn watched_round(
+        &self,
+        health: &mut BackupHealth,
+        saved: &mut Option<Manifest>,
+    ) -> Result<Duration> {
         let mut late = health.clone();
-        let mut round = pin!(self.round(health));
+        let mut round = pin!(self.round(health, saved));
         if let Ok(result) = timeout(self.schedule.interval, &mut round).await {
             return result;
         }
@@ -160,13 +165,20 @@ impl Task {
     }
 
     /// Prunes old backups and takes a new one if it's due. Returns how long to wait before the next
-    /// round.
-    async fn round(&self, health: &mut BackupHealth) -> Result<Duration> {
+    /// round. `saved` is the last backup that this member took.
+    async fn round(
+        &self,
+        health: &mut BackupHealth,
+        saved: &mut Option<Manifest>,
+    ) -> Result<Duration> {
         let cluster = self.member.header().cluster_id;
         let dir = ClusterDir::of(&self.schedule.target, cluster).await?;
+        for reason in dir.skipped() {
+            tracing::warn!(%reason, "skipping a backup, which won't be pruned");
+        }
         // Read the revision after the directory, so that no backup in the listing can have a higher
         // revision.
-        dir.check_revision(self.confirmed_revision().await?)?;
+        dir.check_revision(cluster, self.confirmed_revision().await?)?;
         match self.unrestored(&dir, cluster).await {
             Ok(unrestored) => health.unrestored = unrestored,
             // This isn't fatal. The member may only have access to its own directory, which is
@@ -175,11 +187,16 @@ impl Task {
                 tracing::warn!("failed to check for backups from other clusters: {error:#}")
             }
         }
+        // If the newest manifest is unusable, a new backup is due right away, so that restores and
+        // pruning work again. But if we wrote that manifest, the next one may be no better, so we
+        // keep to the schedule.
+        let last = dir.last_manifest().map(|(sequence, _)| sequence);
+        let own = saved.as_ref().filter(|saved| Some(saved.sequence) == last);
+        let newest = dir.newest().unwrap_or(own);
+        health.newest_ms = newest.or(dir.backups().last()).map(|newest| newest.time_ms);
         // Don't return a pruning error yet. Even if the target denies deletes, it should still get
         // new backups.
         let pruned = self.prune(&dir, cluster).await;
-        let newest = dir.backups().last();
-        health.newest_ms = newest.map(|newest| newest.time_ms);
         if let Some(newest) = newest {
             // Use the absolute difference, so that a backup with a timestamp far in the future
             // doesn't stall the schedule.
@@ -188,6 +205,8 @@ impl Task {
                 return pruned.map(|()| self.schedule.interval - age);
             }
         }
+        // The new backup supersedes someone else's unusable manifest.
+        let pruned = if newest.is_none() { Ok(()) } else { pruned };
         let backup = dir.add(self.begin().await?, true).await?;
         tracing::info!(
             file = %dir.file_of(&backup),
@@ -196,6 +215,7 @@ impl Task {
             "backup saved and verified"
         );
         health.newest_ms = Some(backup.time_ms);
+        *saved = Some(backup);
         pruned.map(|()| Duration::ZERO)
     }
 
@@ -209,16 +229,23 @@ impl Task {
             return Ok(None);
         }
         let target = Target::read(&self.schedule.target).await?;
+        for reason in target.unlisted() {
+            tracing::warn!("failed to check for backups from another cluster: {reason}");
+        }
         Ok(target.predecessor(cluster, own).map(ToString::to_string))
     }
 
+    /// Deletes as many of the expired backups as it can, and returns the first error.
     async fn prune(&self, dir: &ClusterDir, cluster: ClusterId) -> Result<()> {
+        // Without the newest manifest, we can't tell whether the cluster has lost data.
+        dir.newest().context("pruning is paused")?;
         // An operator may have copied another cluster's backups into this directory.
         let own = dir.backups().iter().filter(|backup| backup.is_of(cluster));
+        let mut pruned = Ok(());
         for backup in self.schedule.retention.expired(own) {
-            dir.delete(backup).await?;
+            pruned = pruned.and(dir.delete(backup).await);
         }
-        Ok(())
+        pruned
     }
 
     async fn confirmed_revision(&self) -> Result<Revision> {

@@ -10,7 +10,7 @@ use model::ClusterId;
 use node::BackupOrigin;
 
 use crate::cluster_dir::ClusterDir;
-use crate::{Location, Manifest, Parts};
+use crate::{Location, Manifest, Parts, Skipped};
 
 /// A point-in-time listing of the backups in a target.
 #[derive(Debug)]
@@ -18,6 +18,8 @@ pub struct Target {
     location: Location,
     /// The directories that contain a manifest, ordered by the time of their newest backup.
     dirs: Vec<ClusterDir>,
+    /// The cluster directories that we failed to list.
+    unlisted: Vec<Skipped>,
 }
 
 impl Target {
@@ -26,20 +28,43 @@ impl Target {
     ///
     /// # Errors
     ///
-    /// Returns an error if the disk or server fails or denies access. It's safe to retry.
+    /// Returns an error if `location` itself can't be listed. It's safe to retry. Failures further
+    /// down are reported by [`Self::skipped`].
     pub async fn read(location: &Location) -> Result<Self> {
         let top = ClusterDir::read(location.clone()).await?;
-        let mut dirs = Vec::new();
+        let (mut dirs, mut unlisted) = (Vec::new(), Vec::new());
         for child in top.children() {
-            dirs.push(ClusterDir::read(child).await?);
+            match ClusterDir::read(child).await {
+                Ok(dir) => dirs.push(dir),
+                Err(error) => unlisted.push(Skipped::Unreadable(format!("{error:#}"))),
+            }
         }
         dirs.push(top);
-        // Keep a directory whose newest manifest is corrupt. Otherwise, another cluster's directory
+        // Keep a directory whose manifests are all unusable. Otherwise, another cluster's directory
         // might be the only one left, and a restore would silently use its data.
-        dirs.retain(|dir| !matches!(dir.newest(), Ok(None)));
+        dirs.retain(|dir| dir.last_manifest().is_some());
         dirs.sort_by_key(|dir| dir.backups().last().map(|newest| newest.time_ms));
-        let location = location.clone();
-        Ok(Self { location, dirs })
+        Ok(Self {
+            location: location.clone(),
+            dirs,
+            unlisted,
+        })
+    }
+
+    /// Returns whether there's no sign of any backup, not even an unusable one.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.dirs.is_empty() && self.unlisted.is_empty()
+    }
+
+    /// Returns what [`Self::backups`] leaves out.
+    pub fn skipped(&self) -> impl Iterator<Item = &Skipped> {
+        let manifests = self.dirs.iter().flat_map(ClusterDir::skipped);
+        self.unlisted.iter().chain(manifests)
+    }
+
+    pub(crate) fn unlisted(&self) -> &[Skipped] {
+        &self.unlisted
     }
 
     /// Returns the verified backups and their files, grouped by cluster with the oldest first.
@@ -58,19 +83,25 @@ impl Target {
     /// have backups here. The message tells the operator what to pass instead.
     pub fn newest(&self) -> Result<(Location, &Manifest)> {
         let missing = || format!("no verified backups found in {}", self.location);
-        match &self.dirs[..] {
-            [] => bail!(missing()),
-            [dir] => {
-                let newest = dir.newest()?.with_context(missing)?;
+        match (&self.dirs[..], &self.unlisted[..]) {
+            ([], []) => bail!(missing()),
+            ([], [reason]) => bail!("{reason}"),
+            ([dir], []) => {
+                let newest = dir.restorable().or_else(|error| {
+                    bail!("{error}; choose a specific file from `quorate snapshot list`")
+                })?;
+                let newest = newest.with_context(missing)?;
                 Ok((dir.file_of(newest), newest))
             }
-            several => {
-                let choices: Vec<_> = several.iter().map(ClusterDir::summary).collect();
+            (dirs, unlisted) => {
+                let choices = dirs.iter().map(ClusterDir::summary);
+                let unlisted = unlisted.iter().map(Skipped::to_string);
+                let choices: Vec<_> = choices.chain(unlisted).collect();
                 bail!(
                     "{} contains backups from {} clusters; specify one of these directories, or \
                      a file from `quorate snapshot list`:\n  {}",
                     self.location,
-                    several.len(),
+                    choices.len(),
                     choices.join("\n  ")
                 )
             }
@@ -97,12 +128,12 @@ impl Target {
     ///
     /// # Errors
     ///
-    /// Returns an error if the backup is invalid, can't be stored, or has a lower revision than the
-    /// newest backup in the directory. Earlier backups are left untouched, and it's safe to retry.
+    /// Returns an error if the backup is invalid, can't be stored, or has a lower revision than
+    /// another backup in the directory. Earlier backups are left untouched, and it's safe to retry.
     pub async fn add(location: &Location, mut parts: Parts<'_>) -> Result<Location> {
         let top = ClusterDir::read(location.clone()).await?;
         ensure!(
-            top.backups().is_empty(),
+            top.last_manifest().is_none(),
             "{location} is a single cluster's backup directory; specify its parent instead"
         );
         let first = parts.try_next().await?.unwrap_or_default();

@@ -22,7 +22,7 @@ pub(crate) async fn store(snapshot: SnapshotToSave<'_>) -> Result<String> {
         location.path().is_some()
             || !Target::read(&location)
                 .await
-                .is_ok_and(|target| target.backups().next().is_some()),
+                .is_ok_and(|target| !target.is_empty()),
         "{location} already contains backups; add a trailing / to the URL to save another one \
          there"
     );

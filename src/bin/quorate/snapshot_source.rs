@@ -101,17 +101,19 @@ impl Source {
 /// directory resolves to its newest backup.
 async fn resolve(argument: &str) -> Result<(Location, Option<Manifest>)> {
     let location = Location::parse(argument)?;
-    let is_target = match location.path() {
-        Some(path) => path.is_dir(),
-        // If the credentials are scoped to a prefix, they may not let us read an object with the
-        // same name as the prefix. So if we get an error, assume that there's no such object, and
-        // let the listing decide.
-        None => !location.exists().await.unwrap_or(false),
+    let is_file = match location.path() {
+        Some(path) => Ok(!path.is_dir()),
+        None => location.exists().await,
     };
-    if !is_target {
+    if matches!(is_file, Ok(true)) {
         return Ok((location, backup::manifest_beside(argument).await?));
     }
     let target = Target::read(&location).await?;
+    // If the credentials are scoped to a prefix, they may not let us read an object with the same
+    // name as the prefix. So that error only matters if the listing finds nothing.
+    if target.is_empty() {
+        is_file?;
+    }
     let (file, newest) = target.newest()?;
     Ok((file, Some(newest.clone())))
 }
