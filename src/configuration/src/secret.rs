@@ -301,6 +301,15 @@ mod tests {
         assert_ne!(hash, vault(1).keyed([2; 16]));
     }
 
+    /// Stored responses contain this hash, so a retry would be rejected if the hash changed.
+    #[test]
+    fn keyed_hash_matches_release_0_1() {
+        assert_eq!(
+            u128::from_be_bytes(vault(1).keyed([1; 16])),
+            0x32cf_fb5d_b893_a15a_1bbe_2aaf_bcce_12b9
+        );
+    }
+
     #[test]
     fn debug_output_redacts_key() {
         assert_eq!(format!("{:?}", vault(7)), "Vault(1)");

@@ -263,6 +263,16 @@ mod tests {
         SimpleTokens::new(TTL, Duration::from_secs(1), LogIndex::default())
     }
 
+    /// During an upgrade, one release puts the digest in the log and another looks it up.
+    #[test]
+    fn digest_matches_release_0_1() {
+        let TokenDigest(bytes) = digest("OehTDhSpCDHeoHaP");
+        assert_eq!(
+            format!("{:x}", bytes::Bytes::copy_from_slice(&bytes)),
+            "3c4274cd3daa0c2fb78118e2f9c0cf931c851016c81239f205aa8ba5ce6bd979"
+        );
+    }
+
     #[tokio::test(start_paused = true)]
     async fn token_ttl_resets_on_each_use() {
         let tokens = tokens();

@@ -220,6 +220,33 @@ mod tests {
         assert_eq!(open(&[8; 32], STREAM, &ticket, 1), None);
     }
 
+    /// During an upgrade, one release issues a ticket and another redeems it.
+    #[test]
+    fn ticket_from_release_0_1_opens() {
+        let ticket =
+            "1HGLAzHTMDPfw6UTDeFj0sYFgPu9qHz7Qb8bgkhFpklm3Z8tZDeJhgHnCvoECqghjEokdj-GVeiW010kLQ";
+        let issued_at_ms = 1_799_160_230_000;
+        let tickets = Tickets::new(&[SecretKey::new([0x5e; 32])]);
+        assert_eq!(
+            open(&tickets.file_keys[0], STREAM, ticket, issued_at_ms).unwrap(),
+            "Bearer OehTDhSpCDHeoHaP.6"
+        );
+    }
+
+    /// Members of different releases have to return the same ETag.
+    #[test]
+    fn fingerprint_matches_release_0_1() {
+        let sealer = Sealer {
+            key: Bytes::from_static(KEY),
+            authorization: TOKEN.as_bytes(),
+            now_ms: LIFETIME_MS / 2,
+        };
+        assert_eq!(
+            format!("{:x}", sealer.fingerprint()),
+            "4a62b75fbc3b6413a20011f6966720d76d896c89dade9cf096aa0e7d1d918a61"
+        );
+    }
+
     #[test]
     fn fingerprint_rotates_before_ticket_expires() {
         let fingerprint = |key: &'static [u8], token: &str, now_ms: u64| {
