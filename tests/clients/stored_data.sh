@@ -3,4 +3,5 @@
 # by the `sdk` suite, which has their toolchains.
 set -euo pipefail
 . "$(dirname "$0")/../../scripts/tools.sh"
-exec "$root/tests/compatibility/check.py" "$1"
+"$root/tests/compatibility/check.py" "$1"
+"$root/tests/compatibility/check_backup_8.py" "$1"
