@@ -20,6 +20,10 @@ const ADVICE: &[(&[&str], &str)] = &[
         "set AWS_CA_BUNDLE to a PEM file containing the CA that signed the server's certificate",
     ),
     (
+        &["builder error: invalid peer certificate"],
+        "check the certificates in AWS_CA_BUNDLE",
+    ),
+    (
         &["content-md5", "missingcontentmd5"],
         "set AWS_CHECKSUM_ALGORITHM=SHA256 if the bucket uses Object Lock",
     ),
