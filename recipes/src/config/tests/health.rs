@@ -1,6 +1,6 @@
 //! Tests how rollouts respond when clients crash, close their sessions cleanly, or time out.
 
-use ::model::LeaseEnd;
+use ::model::{ClusterVersion, LeaseEnd};
 use serde_json::json;
 
 use super::*;
@@ -146,7 +146,27 @@ fn rollout_rolls_back_immediately_when_client_stops_while_applying() {
     end(&mut store, FOUR[1], LeaseEnd::Closed);
     assert_rolled_back(&store, StopCause::Failures);
     let failure = value(&store, "acks/0000000000000002/canary-2").expect("a failure");
-    assert!(failure.contains("while it was applying"), "{failure}");
+    let error = Failure::error(failure.as_bytes()).expect("an error message");
+    assert!(error.contains("while it was applying"), "{error}");
+}
+
+#[test]
+fn interrupted_client_is_stored_as_code_from_cluster_version_2() {
+    const ERROR: &str = "the client stopped while it was applying the release";
+    for (cluster_version, stored) in [
+        (ClusterVersion::default(), format!("failed: {ERROR}")),
+        (ClusterVersion::OLDEST, format!("failed: {ERROR}")),
+        (ClusterVersion::V2, "interrupted".to_owned()),
+    ] {
+        let mut store = begin(&["canary"], |_| {});
+        store.cluster_version = cluster_version;
+        report_status(&mut store, "canary", 2, "applying");
+        end(&mut store, "canary", LeaseEnd::Closed);
+        let failure = value(&store, "acks/0000000000000002/canary").expect("a failure");
+        assert_eq!(failure, stored);
+        assert_eq!(Failure::parse(failure.as_bytes()), Some(Failure::Reported));
+        assert_eq!(Failure::error(failure.as_bytes()), Some(ERROR));
+    }
 }
 
 #[test]

@@ -339,6 +339,8 @@ impl Machine {
                 auth: group.auth,
             },
             remaining: entries.collect(),
+            #[cfg(test)]
+            work: group.meter.spent(),
         })
     }
 

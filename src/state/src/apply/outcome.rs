@@ -35,6 +35,9 @@ pub struct Applied {
     pub batch: AppliedBatch,
     /// The entries past the end of the group, which haven't been applied yet.
     pub remaining: Vec<Entry>,
+    /// The work done by the group's last command.
+    #[cfg(test)]
+    pub(crate) work: u64,
 }
 
 /// The reply to a single entry. It's identical on all members.

@@ -26,6 +26,7 @@ mod programs;
 mod readers;
 mod rebuilds;
 mod reference;
+mod released_logs;
 mod rules_alarm;
 mod rules_cluster_version;
 mod rules_delay;
