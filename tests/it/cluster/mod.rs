@@ -54,6 +54,6 @@ mod slowness;
 mod snapshots;
 mod staleness;
 mod tools;
-#[cfg(feature = "next-release")]
+#[cfg(feature = "short-rollback-window")]
 mod upgrades;
 mod zones;
