@@ -317,15 +317,23 @@ fn sdk_builds_without_server_dependencies() {
 /// dependents twice. To fix this, add the feature to `shared-test-build` in `Cargo.toml`.
 #[test]
 fn tests_enable_no_extra_dependency_features() {
+    assert_same_features_as_binary(&[]);
+}
+
+#[test]
+#[ignore = "needs crates that a plain `cargo test` doesn't download; run it with --workspace"]
+fn workspace_tests_enable_no_extra_dependency_features() {
+    assert_same_features_as_binary(&["--workspace", "--exclude=proto-generator"]);
+}
+
+fn assert_same_features_as_binary(selection: &[&str]) {
     let program = packages_with_features(&["--edges=no-dev"]);
-    for selection in [&[][..], &["--workspace", "--exclude=proto-generator"]] {
-        let tests = packages_with_features(selection);
-        let rebuilt: Vec<_> = program.difference(&tests).collect();
-        assert!(
-            rebuilt.is_empty(),
-            "`cargo test` with {selection:?} selects other features than these: {rebuilt:#?}"
-        );
-    }
+    let tests = packages_with_features(selection);
+    let rebuilt: Vec<_> = program.difference(&tests).collect();
+    assert!(
+        rebuilt.is_empty(),
+        "`cargo test` with {selection:?} selects other features than these: {rebuilt:#?}"
+    );
 }
 
 #[test]
@@ -346,7 +354,7 @@ fn packaged_binary_has_no_test_dependencies() {
 /// Returns each package that would be built, formatted as "name version features".
 fn packages_with_features(selection: &[&str]) -> BTreeSet<String> {
     let output = std::process::Command::new(env!("CARGO"))
-        .args(["tree", "--locked", "--prefix=none", "--format={p} {f}"])
+        .args(["tree", "--frozen", "--prefix=none", "--format={p} {f}"])
         .args(selection)
         .current_dir(root())
         .output()
