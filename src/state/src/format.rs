@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! key                     value                       description
-//! 00                      "quorate" format:u8 (= 6)   always present
+//! 00                      "quorate" format:u8 (= 7)   always present
 //! 01                      head                        always present
 //! 02                      membership (opaque)         present once a membership has been set
 //! 03                      span*                       the history's size (see history_bytes.rs)
@@ -66,8 +66,9 @@
 //! # Compatibility
 //!
 //! The first record holds the format number, and the head starts with the cluster version. We don't
-//! read anything else unless this build supports both. Once the format has been released, new
-//! layouts must be gated on the cluster version, and the format number stays the same.
+//! read anything else unless this build supports both. Every released format must stay readable, so
+//! never change a layout above. Add a new one that's gated on the cluster version, and keep the
+//! format number.
 
 use std::ops::Bound;
 

@@ -9,13 +9,14 @@
 //! | Bytes | Content |
 //! |---|---|
 //! | 0..8 | The magic number, `QUORWAL\n` |
-//! | 8..12 | The format version, currently 7 |
+//! | 8..12 | The format version, which is 8 |
 //! | 12..16 | The CRC-32C of the header, excluding this field |
 //! | 16..24 | The sequence number, which matches the file name |
 //! | 24..32 | The first index, which matches the file name |
 //! | 32..40 | The file size in bytes, a multiple of 512 (a crash can't shrink the file) |
 //!
-//! Bump the format version whenever you change this layout or the payloads stored in it.
+//! Every released format must stay readable, so never change this layout or an existing payload.
+//! A new kind of payload is gated on the cluster version, and doesn't need a new format version.
 //!
 //! # Frames
 //!
@@ -420,6 +421,16 @@ mod tests {
         sequence: 3,
         offset: 640,
     };
+
+    #[test]
+    fn format_number_matches_release_0_1() {
+        let header = SegmentHeader {
+            sequence: 0,
+            first: 0,
+            size: 512,
+        };
+        assert_eq!(header.encode()[..12], *b"QUORWAL\n\x08\0\0\0");
+    }
 
     fn samples() -> Vec<Record<'static>> {
         let log_id = LogId {

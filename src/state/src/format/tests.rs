@@ -32,6 +32,11 @@ fn kv(key: &Bytes) -> KeyValue {
 }
 
 #[test]
+fn format_number_matches_release_0_1() {
+    assert_eq!(MAGIC, b"quorate\x07"[..]);
+}
+
+#[test]
 fn history_keys_sort_by_key_then_successor() {
     let mut users = keys();
     users.sort();
