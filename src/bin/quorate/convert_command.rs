@@ -136,6 +136,7 @@ pub(crate) fn export(task: &ExportTask) -> Result<()> {
         .with_context(|| format!("failed to export {}", source.name()))?;
     output.persist(file).with_context(unwritable)?;
     File::open(dir)?.sync_all()?;
+    crate::snapshot_command::print_warnings(status.warnings());
     let state = &status.state;
     writeln!(
         std::io::stdout().lock(),

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, Result, ensure};
-use backup::{Location, Manifest, Target};
+use backup::{Location, Manifest, Skipped, Target};
 use clap::{Args, Subcommand, ValueEnum};
 use node::{BackupStatus, rfc3339};
 use serde_json::json;
@@ -92,6 +92,7 @@ pub(crate) fn run(task: &SnapshotTask) -> Result<()> {
             let status =
                 node::verify(input).with_context(|| format!("snapshot {}", source.name()))?;
             source.check_manifest(&status.checksum)?;
+            print_warnings(status.warnings());
             print_status(&status, output.write_out)
         }
         SnapshotTask::List { target, output } => list(target, output.write_out),
@@ -114,12 +115,16 @@ pub(crate) fn run(task: &SnapshotTask) -> Result<()> {
                 file.display()
             );
             let (status, warnings) = node::save_stopped(data_dir, file)?;
-            for warning in warnings {
-                eprintln!("Warning: {warning}");
-            }
+            print_warnings(&warnings);
             print_status(&status, Format::Simple)
         }
         SnapshotTask::Restore(flags) => restore(flags),
+    }
+}
+
+pub(crate) fn print_warnings(warnings: &[String]) {
+    for warning in warnings {
+        eprintln!("Warning: {warning}");
     }
 }
 
@@ -193,6 +198,15 @@ fn list(target: &str, format: Format) -> Result<()> {
         ..backup.clone()
     };
     let backups: Vec<_> = target.backups().map(with_path).collect();
+    for reason in target.skipped() {
+        eprintln!("Warning: {reason}");
+    }
+    // An empty list would claim that there are no backups.
+    let is_unreadable = |reason| matches!(reason, &Skipped::Unreadable(_));
+    ensure!(
+        !backups.is_empty() || !target.skipped().any(is_unreadable),
+        "failed to read any of the backups in {location}"
+    );
     let row = |backup: &Manifest| {
         vec![
             rfc3339(backup.time_ms),
@@ -232,6 +246,7 @@ fn restore(flags: &RestoreFlags) -> Result<()> {
         config.data_dir.display(),
         members.join(", ")
     )?;
+    print_warnings(status.warnings());
     if status.state.keys == 0 {
         eprintln!(
             "Warning: this snapshot has no keys, which can happen if it was taken after the \

@@ -61,6 +61,7 @@ pub use read::reader::{Reader, Sizes};
 pub use snapshot::chunk::StreamPosition;
 pub use snapshot::event_dump::EventDump;
 pub use snapshot::export::Export;
+pub use snapshot::format_8::{Format8Check, Format8Conversion, Format8Converter};
 pub use snapshot::import::{Import, Imported, RevisionBump};
 pub use snapshot::rebuild::{Rebuild, Rebuilt};
 pub use snapshot::verify::{SnapshotCheck, SnapshotSummary};

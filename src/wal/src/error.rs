@@ -13,6 +13,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+const UPGRADE_BY_BACKUP: &str = ". A build from before Quorate 0.1 wrote this directory. To \
+    upgrade, save a backup with that build (`quorate snapshot save --data-dir DIR FILE`), and \
+    then restore it into a new directory with this one (`quorate snapshot restore FILE`)";
+
 /// An error from the write-ahead log.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -42,7 +46,11 @@ pub enum Error {
         file: PathBuf,
     },
     /// A segment is in a format that this build doesn't recognize.
-    #[error("{}: unsupported log format {found} (this version reads format {known})", file.display())]
+    #[error(
+        "{}: unsupported log format {found} (this version reads format {known}){}",
+        file.display(),
+        if *found == Self::RESTORABLE_FORMAT { UPGRADE_BY_BACKUP } else { "" }
+    )]
     UnknownFormat {
         /// The segment file.
         file: PathBuf,
@@ -125,6 +133,12 @@ pub enum Error {
     /// The output of a dump couldn't be written.
     #[error("failed to write the dump: {0}")]
     Output(#[source] io::Error),
+}
+
+impl Error {
+    /// The one unreleased log format whose builds save backups that later versions can restore.
+    /// [`Self::UnknownFormat`] explains how.
+    pub const RESTORABLE_FORMAT: u32 = 5;
 }
 
 /// Attaches the operation and the file to an I/O error.

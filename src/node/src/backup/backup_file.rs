@@ -4,7 +4,7 @@
 //! A file is laid out as follows:
 //!
 //! ```text
-//! file     = magic:8 (= "quorsnap") format:u32 (= 10) origin frame* end padding checksum:32
+//! file     = magic:8 (= "quorsnap") format:u32 (= 11) origin frame* end padding checksum:32
 //! origin   = cluster:u64 time_ms:u64 version:32    the binary's version, padded with spaces
 //! frame    = length:u32 (not 0) block              an LZ4 block that holds one piece
 //! piece    = up to 262144 bytes of the state, in the format that members send to each other
@@ -17,7 +17,12 @@
 //! ```
 //!
 //! The pieces, which come from `state`, carry their own checksums, and the last piece is marked as
-//! such. We reject a file with an unknown format number.
+//! such.
+//!
+//! Every released format must stay readable, so never change this layout. New kinds of records are
+//! gated on the cluster version, and don't need a new format number. We also read format 8, which
+//! only differs in its records (see [`state::Format8Check`]). No other format before 11 was
+//! released.
 
 use std::io::{self, Read};
 
@@ -30,6 +35,7 @@ use thiserror::Error;
 
 const MAGIC: &[u8; 8] = b"quorsnap";
 const FORMAT: u32 = 11;
+const FORMAT_8: u32 = 8;
 
 /// The maximum size of a piece, in bytes. It's small enough for any gRPC client's message limit,
 /// but large enough to keep the number of pieces low.
@@ -57,12 +63,23 @@ pub enum BackupError {
     /// The file isn't a Quorate backup.
     #[error("not a Quorate snapshot; for an etcd snapshot, use `quorate import etcd-snapshot`")]
     Foreign,
-    /// The file was written by another version of Quorate, in a format that we can't read.
+    /// The file was written by a later version of Quorate.
     #[error(
-        "unsupported snapshot format {found} (this version reads format {FORMAT}); use the \
-         Quorate version that created it"
+        "unsupported snapshot format {found} (this version reads formats {FORMAT_8} and \
+         {FORMAT}); use the newer version of Quorate that created it"
     )]
-    UnknownFormat {
+    NewerFormat {
+        /// The format number in the file.
+        found: u32,
+    },
+    /// The file was written by an unreleased build, in a format that we can't read.
+    #[error(
+        "unsupported snapshot format {found} (this version reads formats {FORMAT_8} and \
+         {FORMAT}), which was never released; convert it with `quorate export etcd-snapshot` \
+         using the build that created it, and then run `quorate import etcd-snapshot`. That \
+         loses service tokens, quotas, and lease owners"
+    )]
+    UnreleasedFormat {
         /// The format number in the file.
         found: u32,
     },
@@ -213,6 +230,7 @@ pub(crate) struct Decoder<R> {
     input: R,
     hash: Sha256,
     read: u64,
+    is_format_8: bool,
 }
 
 impl<R: Read> Decoder<R> {
@@ -222,6 +240,7 @@ impl<R: Read> Decoder<R> {
             input,
             hash: Sha256::new(),
             read: 0,
+            is_format_8: false,
         };
         let magic = decoder.array::<8>().map_err(|error| match error {
             BackupError::Cut => BackupError::Foreign,
@@ -230,9 +249,11 @@ impl<R: Read> Decoder<R> {
         if magic != *MAGIC {
             return Err(BackupError::Foreign);
         }
-        let found = u32::from_be_bytes(decoder.array()?);
-        if found != FORMAT {
-            return Err(BackupError::UnknownFormat { found });
+        match u32::from_be_bytes(decoder.array()?) {
+            FORMAT => {}
+            FORMAT_8 => decoder.is_format_8 = true,
+            found @ ..FORMAT => return Err(BackupError::UnreleasedFormat { found }),
+            found => return Err(BackupError::NewerFormat { found }),
         }
         let origin = BackupOrigin {
             cluster: ClusterId::new(u64::from_be_bytes(decoder.array()?)),
@@ -244,6 +265,11 @@ impl<R: Read> Decoder<R> {
                 .to_string(),
         };
         Ok((decoder, origin))
+    }
+
+    /// Returns whether the pieces have to be converted before they're used.
+    pub(crate) const fn is_format_8(&self) -> bool {
+        self.is_format_8
     }
 
     /// Returns the next piece, or `None` after the last one.

@@ -14,7 +14,7 @@ use model::{Access, EventKind, KeyValue, Permission, Revision};
 use state::{Auth, EventDump, Fault};
 use thiserror::Error;
 
-use crate::backup::backup_file::{BackupError, Decoder};
+use crate::backup::backup_file::BackupError;
 use crate::backup::restore::{BackupStatus, verify};
 
 /// An error exporting a backup to etcd. Discard the output after any of these errors.
@@ -46,11 +46,9 @@ pub fn export_etcd(
 ) -> Result<BackupStatus, ExportError> {
     let status = verify(&mut input)?;
     let state = &status.state;
-    input.rewind().map_err(BackupError::Io)?;
-    let (mut backup, _) = Decoder::open(input)?;
     let mut dump = EventDump::new(state.compact_revision, scratch)?;
-    while let Some(piece) = backup.piece()? {
-        dump.read(&piece)?;
+    for piece in status.pieces(input)? {
+        dump.read(&piece?)?;
     }
     let mut writer = EtcdWriter::new(output)?;
     let mut last_change = Revision::FIRST;

@@ -15,9 +15,13 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use consensus::{Bootstrap, LogLocation, MemberInfo, Owner, Restoration, RestorePlan};
 use model::{ClusterId, LogId, MemberId, Revision};
-use state::{FjallLocation, RevisionBump, SnapshotCheck, SnapshotSummary, StoreLocation};
+use state::{
+    FjallLocation, Format8Check, Format8Conversion, RevisionBump, SnapshotCheck, SnapshotSummary,
+    StoreLocation,
+};
 use thiserror::Error;
 
 use crate::backup::backup_file::{BackupError, BackupOrigin, CHECKSUM_BYTES, Decoder};
@@ -151,6 +155,7 @@ pub struct BackupStatus {
     pub state: SnapshotSummary,
     /// The size of the file, in bytes.
     pub bytes: u64,
+    conversion: Option<Format8Conversion>,
 }
 
 impl BackupStatus {
@@ -158,6 +163,38 @@ impl BackupStatus {
     #[must_use]
     pub fn hash(&self) -> String {
         self.checksum.map(|byte| format!("{byte:02x}")).concat()
+    }
+
+    /// Returns a sentence for each thing in the backup that this version treats differently from
+    /// the one that wrote it. Show these to the operator.
+    #[must_use]
+    pub fn warnings(&self) -> &[String] {
+        self.conversion
+            .as_ref()
+            .map_or(&[], Format8Conversion::warnings)
+    }
+
+    /// Rereads the verified backup, and returns its pieces in the current format. Stop at the first
+    /// error.
+    pub(crate) fn pieces(
+        &self,
+        mut input: impl Read + Seek,
+    ) -> Result<impl Iterator<Item = Result<Bytes, BackupError>>, BackupError> {
+        input.rewind()?;
+        let (mut backup, _) = Decoder::open(input)?;
+        let mut converter = self.conversion.as_ref().map(Format8Conversion::converter);
+        let mut next = move || {
+            while let Some(piece) = backup.piece()? {
+                let Some(converter) = &mut converter else {
+                    return Ok(Some(piece));
+                };
+                if let Some(converted) = converter.convert(&piece)? {
+                    return Ok(Some(converted));
+                }
+            }
+            Ok(None)
+        };
+        Ok(std::iter::from_fn(move || next().transpose()))
     }
 }
 
@@ -177,11 +214,20 @@ pub(crate) struct Source {
 /// Fails if the backup is unreadable or corrupt, in which case you'll need to use a different one.
 pub fn verify(input: impl Read) -> Result<BackupStatus, BackupError> {
     let (mut backup, origin) = Decoder::open(input)?;
-    let mut check = SnapshotCheck::default();
-    while let Some(piece) = backup.piece()? {
-        check.read(&piece)?;
-    }
-    let state = check.finish()?;
+    let (state, conversion) = if backup.is_format_8() {
+        let mut check = Format8Check::default();
+        while let Some(piece) = backup.piece()? {
+            check.read(&piece)?;
+        }
+        let (state, conversion) = check.finish()?;
+        (state, Some(conversion))
+    } else {
+        let mut check = SnapshotCheck::default();
+        while let Some(piece) = backup.piece()? {
+            check.read(&piece)?;
+        }
+        (check.finish()?, None)
+    };
     let (checksum, bytes) = backup.finish()?;
     let last = state
         .applied
@@ -192,6 +238,7 @@ pub fn verify(input: impl Read) -> Result<BackupStatus, BackupError> {
         last,
         state,
         bytes,
+        conversion,
     })
 }
 
@@ -244,10 +291,8 @@ pub fn restore(
         revision: status.state.revision,
     };
     let staged = stage(config, bootstrap, source, |restoration| {
-        input.rewind().map_err(|error| unreadable(error.into()))?;
-        let (mut backup, _) = Decoder::open(input).map_err(unreadable)?;
-        while let Some(piece) = backup.piece().map_err(unreadable)? {
-            restoration.write(piece)?;
+        for piece in status.pieces(input).map_err(unreadable)? {
+            restoration.write(piece.map_err(unreadable)?)?;
         }
         Ok(())
     })?;
@@ -265,7 +310,8 @@ pub(crate) fn check(config: &RestoreConfig) -> Result<Bootstrap, RestoreError> {
             path: path.clone(),
             source,
         };
-        if path.exists() && (!path.is_dir() || !entries(path).map_err(failed)?.is_empty()) {
+        let is_unused = |names: Vec<OsString>| names.iter().all(disk::is_incidental);
+        if path.exists() && (!path.is_dir() || !entries(path).map(is_unused).map_err(failed)?) {
             return Err(RestoreError::Exists(path.clone()));
         }
     }

@@ -116,6 +116,10 @@ const fn for_log(error: &LogError) -> &'static str {
         LogError::Foreign { .. } | LogError::NotFound { .. } | LogError::Exists { .. } => {
             CHECK_PATH
         }
+        LogError::UnknownFormat {
+            found: LogError::RESTORABLE_FORMAT,
+            ..
+        } => "The data has not been modified",
         LogError::UnknownFormat { .. } | LogError::UnknownRecord { .. } => USE_ITS_RELEASE,
         LogError::Corrupt { .. } => SALVAGE,
         LogError::Io { .. } => CHECK_ACCESS,

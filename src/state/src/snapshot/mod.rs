@@ -4,6 +4,7 @@
 pub(crate) mod chunk;
 pub(crate) mod event_dump;
 pub(crate) mod export;
+pub(crate) mod format_8;
 pub(crate) mod import;
 pub(crate) mod rebuild;
 pub(crate) mod resident;

@@ -3,7 +3,7 @@
 use model::{LeaseId, LogId, Revision};
 
 use crate::snapshot::chunk::Decoder;
-use crate::snapshot::resident::ResidentLoader;
+use crate::snapshot::resident::{Resident, ResidentLoader};
 use crate::{Auth, Fault};
 
 /// Validates a snapshot, keeping only the leases and one record at a time in memory.
@@ -56,12 +56,17 @@ impl SnapshotCheck {
     pub fn finish(self) -> Result<SnapshotSummary, Fault> {
         self.decoder.finish()?;
         let keys = self.loader.verify_keys()?;
-        let resident = self.loader.finish()?;
+        SnapshotSummary::new(&self.loader.finish()?, keys)
+    }
+}
+
+impl SnapshotSummary {
+    pub(super) fn new(resident: &Resident, keys: u64) -> Result<Self, Fault> {
         let head = resident.head;
         // Cleanup may have progressed beyond the flush that wrote the head.
         let cleaned = resident.cursor.floor.min(head.revision);
         let leases = resident.leases.all().into_iter();
-        Ok(SnapshotSummary {
+        Ok(Self {
             applied: head.applied,
             revision: head.revision,
             compact_revision: head.compact_revision.max(cleaned),

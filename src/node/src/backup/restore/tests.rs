@@ -289,6 +289,7 @@ async fn revision_bump_marks_earlier_revisions_compacted() {
     let wal_dir = dir.path().join("disk");
     for volume in [&data_dir, &wal_dir] {
         fs::create_dir_all(volume.join("lost+found")).unwrap();
+        fs::create_dir_all(volume.join(".snapshot")).unwrap();
     }
     let config = RestoreConfig {
         bump,
@@ -373,5 +374,46 @@ fn removed_member_rejects_recovery_request() {
         let refusal = crate::request_recovery(dir.path()).unwrap_err();
         assert!(refusal.to_string().contains("snapshot save --data-dir"));
         data.settle().unwrap();
+    }
+}
+
+const FORMAT_8_BACKUP: &[u8] =
+    include_bytes!("../../../../../tests/compatibility/backup-8/backup.snapshot");
+
+#[test]
+fn backup_format_number_matches_release_0_1() {
+    let header = crate::backup::backup_file::Encoder::default().part(None);
+    assert_eq!(header[..12], *b"quorsnap\0\0\0\x0b");
+}
+
+#[test]
+fn verify_explains_unreleased_and_newer_formats() {
+    for (format, advice) in [
+        (0_u32, "never released"),
+        (7, "never released"),
+        (9, "never released"),
+        (10, "never released"),
+        (12, "use the newer version"),
+    ] {
+        let mut backup = FORMAT_8_BACKUP.to_vec();
+        backup[8..12].copy_from_slice(&format.to_be_bytes());
+        let error = verify(&backup[..]).unwrap_err().to_string();
+        assert!(
+            error.contains(&format!("snapshot format {format} ")) && error.contains(advice),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn verify_rejects_truncated_or_corrupt_format_8_backup() {
+    assert_eq!(verify(FORMAT_8_BACKUP).unwrap().state.keys, 133);
+    for at in (12..FORMAT_8_BACKUP.len()).rev().step_by(199) {
+        let cut = verify(&FORMAT_8_BACKUP[..at]);
+        assert!(matches!(cut, Err(BackupError::Cut)), "{at}: {cut:?}");
+        let mut backup = FORMAT_8_BACKUP.to_vec();
+        backup[at] ^= 1;
+        let error = verify(&backup[..]).unwrap_err().to_string();
+        assert!(error.contains("corrupt"), "{at}: {error}");
     }
 }
