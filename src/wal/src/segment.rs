@@ -53,12 +53,9 @@ fn parse_hex(digits: &str) -> Option<u64> {
         .flatten()
 }
 
-/// A directory created by `mkfs`. We tolerate it because the log may be on a dedicated disk.
-const MOUNTED: &str = "lost+found";
-
 /// Lists the segments in `dir`, oldest first, treating a missing directory as empty. Fails if
 /// there's a gap in the sequence or if the directory contains a file that doesn't belong to the
-/// log.
+/// log, other than a dotfile or `lost+found`.
 pub(crate) fn list(fs: &dyn Fs, dir: &Path) -> Result<Vec<SegmentName>, Error> {
     let names = match fs.list(dir) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -67,7 +64,8 @@ pub(crate) fn list(fs: &dyn Fs, dir: &Path) -> Result<Vec<SegmentName>, Error> {
     let mut segments = Vec::new();
     for name in names
         .iter()
-        .filter(|name| ![LOCK_FILE, TEMPORARY_FILE, MOUNTED].contains(&name.as_str()))
+        .filter(|name| ![LOCK_FILE, TEMPORARY_FILE].contains(&name.as_str()))
+        .filter(|name| !disk::is_incidental(name))
     {
         segments.push(SegmentName::parse(name).ok_or_else(|| Error::Foreign {
             file: dir.join(name),

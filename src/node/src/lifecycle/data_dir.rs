@@ -5,6 +5,7 @@
 //!
 //! ```text
 //! wal, state        the member's log and state
+//! state.stray/      dotfiles that were in `state` before it held a state (written by `state`)
 //! id                the member's ID, if it has no log (written by `consensus`)
 //! restored          marks a restored state that isn't in a cluster yet (written by `consensus`)
 //! yielded-ID        marks that this member's cluster lost to a rival (written by `consensus`)

@@ -10,6 +10,7 @@
 //! ```text
 //! version                  "FJL" 03
 //! lock, 0.jnl              hold no data, since the store never writes to the journal
+//! stray/                   dotfiles that we moved out of fjall's way
 //! keyspaces/K/current      N:u64 checksum:u128 00          K is 0 for fjall's own keyspace
 //! keyspaces/K/vN           the manifest, an `sfa` archive
 //! keyspaces/K/tables/T     a table, an `sfa` archive
@@ -69,6 +70,7 @@ pub(super) fn prepare(store: &Path) -> Result<(), Fault> {
     // keep.
     let (_, catalog) = read_manifest(&keyspace(store, 0))?;
     catalog.iter().try_for_each(TableFile::verify)?;
+    move_incidental_entries(store);
     check_names(store)?;
     // If the journal were missing, fjall would restart its sequence numbers, and old records would
     // shadow new ones.
@@ -143,6 +145,26 @@ fn check_format(store: &Path) -> Result<(), Fault> {
             known: FORMAT,
         }),
         _ => Err(Fault::CorruptFile(marker)),
+    }
+}
+
+/// Moves dotfiles out of the directories that fjall lists, since it fails on most of them.
+fn move_incidental_entries(store: &Path) {
+    let tables = (0..=PARTITION_STARTS.len()).map(|id| format!("keyspaces/{id}/tables"));
+    for dir in [String::new(), "keyspaces".to_owned()]
+        .into_iter()
+        .chain(tables)
+    {
+        let aside = store.join("stray").join(&dir);
+        let entries = fs::read_dir(store.join(dir)).into_iter().flatten();
+        for entry in entries.flatten() {
+            let name = entry.file_name();
+            if disk::is_incidental(&name) {
+                // If the entry can't be moved and fjall won't accept it, `check_names` reports it.
+                let _ = fs::create_dir_all(&aside)
+                    .and_then(|()| fs::rename(entry.path(), aside.join(name)));
+            }
+        }
     }
 }
 

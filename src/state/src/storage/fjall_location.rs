@@ -174,7 +174,8 @@ impl Inner {
 impl FjallLocation {
     /// Opens the location at `path`, creating it and any missing parent directories if necessary.
     ///
-    /// If `path` exists, it must be either an empty directory or a location.
+    /// If `path` exists, it must be either a location or a directory with nothing but dotfiles,
+    /// which are moved to `PATH.stray`.
     ///
     /// # Errors
     ///
@@ -340,7 +341,13 @@ fn create(root: &Path) -> Result<(), Fault> {
         path: root.to_owned(),
         found,
     };
-    if root.exists() && fs::read_dir(root).map_err(Fault::storage)?.next().is_some() {
+    let mut strays = Vec::new();
+    if root.exists() {
+        for entry in fs::read_dir(root).map_err(Fault::storage)? {
+            strays.push(entry.map_err(Fault::storage)?.file_name());
+        }
+    }
+    if !strays.iter().all(disk::is_incidental) {
         return Err(foreign("the directory contains other files"));
     }
     let staging = root.with_added_extension("new");
@@ -356,6 +363,12 @@ fn create(root: &Path) -> Result<(), Fault> {
     let moved = write_pointer(&staging, FIRST)
         .and_then(|()| sync_tree(&staging))
         .and_then(|()| {
+            // A rename can only replace an empty directory.
+            let aside = root.with_added_extension("stray");
+            for name in &strays {
+                fs::create_dir_all(&aside)?;
+                fs::rename(root.join(name), aside.join(name))?;
+            }
             fs::rename(&staging, root)?;
             root.parent()
                 .filter(|parent| !parent.as_os_str().is_empty())

@@ -56,6 +56,9 @@ fn newest(tables: &Path) -> io::Result<Option<PathBuf>> {
     let mut newest = None;
     for table in fs::read_dir(tables)? {
         let table = table?;
+        if disk::is_incidental(table.file_name()) {
+            continue;
+        }
         // If we can't get the modification time, the table has been deleted.
         if let Ok(written) = table.metadata().and_then(|metadata| metadata.modified()) {
             newest = newest.max(Some((written, table.path())));
@@ -74,7 +77,7 @@ mod tests {
     fn most_recently_written_table_is_synced() {
         let directory = tempfile::tempdir().unwrap();
         assert_eq!(newest(directory.path()).unwrap(), None);
-        for (table, second) in [("1", 1), ("9", 3), ("10", 2)] {
+        for (table, second) in [("1", 1), ("9", 3), ("10", 2), (".nfs01", 4)] {
             let file = File::create(directory.path().join(table)).unwrap();
             file.set_modified(UNIX_EPOCH + Duration::from_secs(second))
                 .unwrap();

@@ -132,6 +132,28 @@ fn open_reports_stray_path_and_succeeds_after_removal() {
 }
 
 #[test]
+fn open_moves_dotfiles_out_of_the_way() {
+    let harness = closed();
+    let before = records(&harness);
+    let store = harness.path().join("1");
+    let strays = [
+        "._0.jnl",
+        "keyspaces/.hidden/file",
+        "keyspaces/0/tables/.keep",
+        "keyspaces/1/tables/.nfs00000000000a1b2c00000001",
+    ];
+    fs::create_dir(store.join("keyspaces/.hidden")).unwrap();
+    for name in strays {
+        fs::write(store.join(name), name).unwrap();
+    }
+    assert_eq!(records(&harness), before);
+    for name in strays {
+        let moved = store.join("stray").join(name);
+        assert_eq!(fs::read_to_string(moved).unwrap(), name);
+    }
+}
+
+#[test]
 fn open_rejects_table_from_another_partition() {
     let mut harness = Harness::on_disk();
     // With only one flush, the history table and the event table get the same number.

@@ -361,6 +361,19 @@ fn interrupted_ingestion_leaves_first_partition_unwritten() {
 }
 
 #[test]
+fn store_is_created_in_directory_that_has_only_dotfiles() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("state");
+    fs::create_dir(&path).unwrap();
+    fs::write(path.join(".keep"), "mine").unwrap();
+    drop(open(&path).unwrap());
+    let moved = directory.path().join("state.stray/.keep");
+    assert_eq!(fs::read(moved).unwrap(), b"mine");
+    fs::write(path.join(".DS_Store"), "").unwrap();
+    drop(open(&path).unwrap());
+}
+
+#[test]
 fn open_rejects_foreign_files_without_modifying_them() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("state");

@@ -39,6 +39,24 @@ fn directory_with_foreign_files_is_left_untouched() {
 }
 
 #[test]
+fn dotfiles_are_ignored_and_left_untouched() {
+    let fs = SimFs::new();
+    let dir = Path::new(DIR);
+    fs.create_dir(dir).unwrap();
+    let strays = [".DS_Store", ".nfs00000000000a1b2c00000001", "lost+found"];
+    for name in strays {
+        fs.create(&dir.join(name)).unwrap();
+    }
+    let missing = open(&fs, SEGMENT).unwrap_err();
+    assert!(matches!(missing, Error::NotFound { .. }), "{missing}");
+    drop(create(&fs, SEGMENT).unwrap());
+    drop(open(&fs, SEGMENT).unwrap());
+    Log::delete(&fs, dir).unwrap();
+    let left = fs.list(dir).unwrap();
+    assert!(strays.iter().all(|name| left.contains(&(*name).to_owned())));
+}
+
+#[test]
 fn open_reports_unknown_format_version() {
     let fs = SimFs::new();
     drop(create(&fs, SEGMENT).unwrap());
