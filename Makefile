@@ -126,7 +126,10 @@ fuzz: ## Fuzz every decoder (FUZZ_SECONDS=n each)
 	BOLERO_RANDOM_TEST_TIME_MS=$(FUZZ_SECONDS)000 $(CARGO) test $(WORKSPACE) --lib --bins --test '*' _fuzzed
 
 upgrade: ## Test this build against the previous release (ONLY="rolling mixed docs sdk")
-	CARGO="$(CARGO)" tests/upgrade/run.sh $(ONLY)
+	scripts/gate.sh $(addprefix upgrade-,$(or $(ONLY),rolling mixed docs sdk))
+
+upgrade-%:
+	tests/upgrade/run.sh $*
 
 scenarios: debug ## Run every shared SDK scenario with every SDK
 	tests/clients/run.sh --install sdk

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Tests this build against the previous release. A failure doesn't stop the later parts.
+# Runs one part of `make upgrade`, which tests this build against the previous release.
 #
-# Usage: run.sh [PART...]
+# Usage: run.sh PART
 #
 #     rolling   upgrades a cluster under load, rolls it back, and upgrades it again
 #     mixed     sends every recipe through a cluster of both releases, and compares the members
@@ -10,12 +10,10 @@
 #
 # QUORATE_PROGRAM is the binary to test. If it's unset, the script builds one. `rolling` always
 # builds its own, because it needs the `short-rollback-window` feature.
-# shellcheck disable=SC2329 # The loop at the end calls the parts by name.
+# shellcheck disable=SC2329 # The last line calls a part by name.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . scripts/tools.sh
-# Otherwise, a parent make process would pass its job limit on to Cargo.
-unset MAKEFLAGS
 
 part_rolling() {
     QUORATE_PREVIOUS=$previous/quorate "${CARGO:-cargo}" test --locked \
@@ -50,29 +48,9 @@ build() {
     program=$(realpath "${QUORATE_PROGRAM:-${CARGO_TARGET_DIR:-target}/debug/quorate}")
 }
 
-parts=(rolling mixed docs sdk)
-[ $# != 0 ] || set -- "${parts[@]}"
-for part; do
-    declare -F "part_$part" >/dev/null ||
-        { echo "no such part: $part (choose from: ${parts[*]})" >&2 && exit 2; }
-done
+if [ $# != 1 ] || ! declare -F "part_$1" >/dev/null; then
+    echo "no such part: $* (choose rolling, mixed, docs, or sdk)" >&2
+    exit 2
+fi
 previous=$(tests/upgrade/baseline.sh)
-
-status=0
-summary=()
-for part; do
-    began=$SECONDS
-    # Bash ignores `set -e` inside a condition, so we can't use `if` or `||` on the part itself.
-    set +e
-    (
-        set -e
-        "part_$part"
-    )
-    result=$?
-    set -e
-    verdict=ok
-    [ "$result" = 0 ] || verdict=FAILED status=1
-    summary+=("$verdict" "$part" $((SECONDS - began)))
-done
-printf '%-8s %s (%s s)\n' "${summary[@]}"
-exit "$status"
+"part_$1"
