@@ -104,12 +104,16 @@ def command(program, words):
     paragraphs, sections = read_help(program, words)
     sections.pop("Global options", None)
     subcommands = sections.pop("Commands", {})
+    exit_codes = sections.pop("Exit codes", {})
     yield f"### quorate {' '.join(words)}"
     for paragraph in paragraphs:
         is_preformatted = paragraph.startswith("Usage:") or "\n" in paragraph
         yield f"```text\n{paragraph}\n```" if is_preformatted else escape(paragraph)
     if entries := {name: text for section in sections.values() for name, text in section.items()}:
         yield options(entries)
+    if exit_codes:
+        rows = [f"| {code} | {escape(meaning)} |" for code, meaning in exit_codes.items()]
+        yield "\n".join(["| Exit code | Meaning |", "|---|---|", *rows])
     for name in subcommands:
         yield from command(program, [*words, name])
 
