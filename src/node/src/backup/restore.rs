@@ -370,7 +370,7 @@ impl Staged {
         let committed = linked.and_then(|_| put(&self.path, &self.config.data_dir));
         committed.map_err(|source| {
             // Ignore any cleanup error, since the original failure is more informative.
-            let _ = wal_dir.map(clear);
+            let _ = wal_dir.map(|wal_dir| fs::remove_dir_all(wal_dir.join(log_dir::CURRENT)));
             RestoreError::DataDir {
                 path: self.config.data_dir.clone(),
                 source,

@@ -281,6 +281,23 @@ async fn restore_rejects_existing_directory_or_unlisted_member() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failed_restore_removes_only_its_own_files_from_wal_dir() {
+    let (dir, file) = saved().await;
+    let (data_dir, wal_dir) = (dir.path().join("after"), dir.path().join("disk"));
+    // The last step fails, because a directory can't be renamed over a link.
+    std::os::unix::fs::symlink("missing", &data_dir).unwrap();
+    fs::create_dir_all(wal_dir.join(".snapshot")).unwrap();
+    let config = RestoreConfig {
+        wal_dir: Some(wal_dir.clone()),
+        ..into(data_dir)
+    };
+    let error = restore(&file, &config).unwrap_err();
+    assert!(matches!(error, RestoreError::DataDir { .. }), "{error}");
+    assert!(wal_dir.join(".snapshot").is_dir());
+    assert!(!wal_dir.join("log").exists());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn revision_bump_marks_earlier_revisions_compacted() {
     let (dir, file) = saved().await;
     let data_dir = dir.path().join("after");
