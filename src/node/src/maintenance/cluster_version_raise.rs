@@ -25,6 +25,12 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) async fn run(context: Context) {
     let mut wait = Wait::default();
     loop {
+        // This comes first, since our own announcement is about to replace our old version.
+        let members = context.consensus.members();
+        wait.has_older_release |= members.iter().any(|member| {
+            (ClusterVersion::OLDEST..ClusterVersion::NEWEST)
+                .contains(&member.info.max_cluster_version)
+        });
         sleep(CHECK_INTERVAL).await;
         let Leadership::Leader { term } = *context.consensus.leadership().borrow() else {
             continue;
@@ -56,9 +62,13 @@ pub(crate) async fn run(context: Context) {
     }
 }
 
-/// The term, the new cluster version, and when all members began supporting that version.
 #[derive(Debug, Default)]
-struct Wait(Option<(Term, ClusterVersion, Instant)>);
+struct Wait {
+    /// The term, the new cluster version, and when all members began supporting that version.
+    supported: Option<(Term, ClusterVersion, Instant)>,
+    /// Whether we've ever seen a member that last ran an older release.
+    has_older_release: bool,
+}
 
 impl Wait {
     /// Returns the version that the cluster can be raised to now, if any. The cluster is currently
@@ -70,8 +80,13 @@ impl Wait {
         supported: ClusterVersion,
         now: Instant,
     ) -> Option<ClusterVersion> {
+        // A cluster can run for a long time without a version if one of its members never starts.
+        // If an older release was running it, it gets the same hour as any other.
+        if cluster_version == ClusterVersion::default() && self.has_older_release {
+            return Some(ClusterVersion::OLDEST);
+        }
         if supported <= cluster_version {
-            self.0 = None;
+            self.supported = None;
             return None;
         }
         // A new cluster has no earlier release to roll back to.
@@ -79,10 +94,10 @@ impl Wait {
             return Some(supported);
         }
         let known = self
-            .0
+            .supported
             .filter(|(known_term, known, _)| (*known_term, *known) == (term, supported));
         let since = known.map_or(now, |(.., since)| since);
-        self.0 = Some((term, supported, since));
+        self.supported = Some((term, supported, since));
         (now - since >= SUPPORTED_FOR).then_some(supported)
     }
 }
@@ -143,5 +158,24 @@ mod tests {
         };
         assert_eq!(inspect(0), None);
         assert_eq!(inspect(2), Some(ClusterVersion::new(2)));
+    }
+
+    #[test]
+    fn upgraded_cluster_without_a_version_can_still_roll_back() {
+        let mut wait = Wait {
+            has_older_release: true,
+            ..Wait::default()
+        };
+        let start = Instant::now();
+        let mut inspect = |cluster_version, supported, waited| {
+            let [cluster_version, supported] =
+                [cluster_version, supported].map(ClusterVersion::new);
+            wait.check(Term::new(1), cluster_version, supported, start + waited)
+                .map(ClusterVersion::get)
+        };
+        assert_eq!(inspect(0, 0, Duration::ZERO), Some(1));
+        assert_eq!(inspect(0, 2, Duration::ZERO), Some(1));
+        assert_eq!(inspect(1, 2, Duration::ZERO), None);
+        assert_eq!(inspect(1, 2, SUPPORTED_FOR), Some(2));
     }
 }
