@@ -41,6 +41,10 @@ const ADVICE: &[(&[&str], &str)] = &[
         "no AWS role was found, so set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
     ),
     (
+        &["object with invalid path"],
+        "delete or rename that object, because its key makes the prefix impossible to list",
+    ),
+    (
         &["invalidobjectstate"],
         "the object has been archived, and can't be read until you restore it in S3",
     ),

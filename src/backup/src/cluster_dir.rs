@@ -19,7 +19,7 @@
 use std::fmt;
 use std::time::UNIX_EPOCH;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
 use model::{ClusterId, Revision};
 use node::{BackupStatus, rfc3339};
@@ -34,6 +34,9 @@ const MANIFEST_SUFFIX: &str = ".json";
 
 /// A file larger than this isn't a manifest.
 const MANIFEST_BYTES_MAX: usize = 64 * 1024;
+
+/// How long we assume that a backup without a manifest is still being saved, in milliseconds.
+const SAVING_MS_MAX: u64 = 15 * 60 * 1000;
 
 /// Why a listing leaves out a backup or a cluster's directory. The text names the file.
 #[derive(Debug)]
@@ -117,6 +120,15 @@ impl ClusterDir {
         manifests(&self.names).filter_map(numbered).max()
     }
 
+    /// Returns the newest backup file if it comes after the last manifest.
+    pub(crate) fn last_without_manifest(&self) -> Option<&str> {
+        let backups = self.names.iter().filter(|name| is_backup(name));
+        let numbered = backups.filter_map(|name| Some((sequence_of(name)?, name.as_str())));
+        let (sequence, name) = numbered.max()?;
+        let is_later = self.last_manifest().is_none_or(|(last, _)| last < sequence);
+        is_later.then_some(name)
+    }
+
     /// Returns the time of the first backup ever made in this directory, in Unix milliseconds.
     pub(crate) fn first_time_ms(&self) -> Option<u64> {
         // A backup that was made while the earlier manifests were unreadable doesn't have the time.
@@ -141,7 +153,18 @@ impl ClusterDir {
 
     /// Returns the backup that a restore should use.
     pub(crate) fn restorable(&self) -> Result<Option<&Manifest>> {
-        let Some(newest) = self.newest()? else {
+        let newest = self.newest()?;
+        if let Some(name) = self.last_without_manifest() {
+            // A drill mustn't fail just because the cluster is in the middle of a backup.
+            let recent = time_in_name(now_ms().saturating_sub(SAVING_MS_MAX));
+            let is_recent = name.split('-').nth(2) >= Some(&recent);
+            ensure!(
+                is_recent && newest.is_some(),
+                "the latest backup has no manifest, but you can pass its file: {}",
+                self.location.join(name)
+            );
+        }
+        let Some(newest) = newest else {
             return Ok(None);
         };
         if let Some(earlier) = self.ahead_of(&newest.cluster, newest.revision) {
@@ -202,7 +225,14 @@ impl ClusterDir {
 
     /// Writes a backup, reads it back to verify it, and then writes its manifest. If this fails,
     /// earlier backups are left untouched.
-    pub(crate) async fn add(&self, mut parts: Parts<'_>, is_scheduled: bool) -> Result<Manifest> {
+    pub(crate) async fn add(&self, parts: Parts<'_>) -> Result<Manifest> {
+        let manifest = self.write(parts, false).await?;
+        self.publish(&manifest).await?;
+        Ok(manifest)
+    }
+
+    /// Writes a backup and verifies it. It doesn't count until it's [published](Self::publish).
+    pub(crate) async fn write(&self, mut parts: Parts<'_>, is_scheduled: bool) -> Result<Manifest> {
         if let Some(path) = self.location.path() {
             let created = local_dir::create(path).await;
             created.with_context(|| format!("failed to create {}", self.location))?;
@@ -213,11 +243,10 @@ impl ClusterDir {
         }
         let last = self.last_manifest().map_or(0, |(sequence, _)| sequence);
         let sequence = last.saturating_add(1);
-        let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() * 1000;
         let name = format!(
             "{}{}-{:08x}{BACKUP_SUFFIX}",
             prefix_of(sequence),
-            rfc3339(now_ms).replace(['-', ':'], ""),
+            time_in_name(now_ms()),
             rand::random::<u32>()
         );
         let file = self.location.join(&name);
@@ -226,17 +255,10 @@ impl ClusterDir {
             // Ignore any cleanup error, since the original error is more informative.
             let _ = file.delete().await;
         }
-        let manifest = Manifest {
+        Ok(Manifest {
             first_time_ms: self.first_time_ms(),
             ..Manifest::new(name, sequence, is_scheduled, &status?)
-        };
-        // Even if this fails, the manifest may exist or appear later, so the backup has to stay.
-        self.publish(&manifest).await.with_context(|| {
-            format!(
-                "saved and verified {file}, but without a manifest it won't be listed or pruned"
-            )
-        })?;
-        Ok(manifest)
+        })
     }
 
     async fn write_verified(&self, file: &Location, parts: Parts<'_>) -> Result<BackupStatus> {
@@ -246,10 +268,18 @@ impl ClusterDir {
         Ok(status)
     }
 
-    async fn publish(&self, manifest: &Manifest) -> Result<()> {
+    /// Writes a backup's manifest. Even if this fails, the manifest may exist or appear later, so the
+    /// backup has to stay.
+    pub(crate) async fn publish(&self, manifest: &Manifest) -> Result<()> {
         let content = serde_json::to_vec_pretty(manifest)?;
         let file = self.location.join(&manifest_name(&manifest.file));
-        file.write(stream::iter([Ok(content.into())]).boxed()).await
+        let written = file.write(stream::iter([Ok(content.into())]).boxed()).await;
+        written.with_context(|| {
+            format!(
+                "saved and verified {}, but without a manifest it won't be listed or pruned",
+                self.file_of(manifest)
+            )
+        })
     }
 
     /// Deletes a backup, along with any temporary files left by the attempts that preceded it.
@@ -327,6 +357,15 @@ fn is_backup(name: &str) -> bool {
     name.starts_with(PREFIX) && name.ends_with(BACKUP_SUFFIX)
 }
 
+/// Returns the current time in Unix milliseconds, rounded down to a second.
+fn now_ms() -> u64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() * 1000
+}
+
+fn time_in_name(time_ms: u64) -> String {
+    rfc3339(time_ms).replace(['-', ':'], "")
+}
+
 fn prefix_of(sequence: u64) -> String {
     format!("{PREFIX}{sequence:08}-")
 }
@@ -360,7 +399,7 @@ mod tests {
             (Ok("snap".into()), "file is truncated"),
         ] {
             let parts = stream::iter([Ok("quor".into()), end]).boxed();
-            let error = backups.add(parts, true).await.unwrap_err();
+            let error = backups.add(parts).await.unwrap_err();
             assert!(format!("{error:#}").ends_with(reason), "{error:#}");
             assert!(location.list().await.unwrap().is_empty());
         }

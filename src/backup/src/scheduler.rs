@@ -173,6 +173,14 @@ impl Task {
     ) -> Result<Duration> {
         let cluster = self.member.header().cluster_id;
         let dir = ClusterDir::of(&self.schedule.target, cluster).await?;
+        // If the target keeps rejecting manifests, more backups would only fill it with files that
+        // are never pruned.
+        if let Some(backup) = saved
+            && dir.last_without_manifest() == Some(&backup.file)
+        {
+            dir.publish(backup).await?;
+            return Ok(Duration::ZERO);
+        }
         for reason in dir.skipped() {
             tracing::warn!(%reason, "skipping a backup, which won't be pruned");
         }
@@ -207,15 +215,15 @@ impl Task {
         }
         // The new backup supersedes someone else's unusable manifest.
         let pruned = if newest.is_none() { Ok(()) } else { pruned };
-        let backup = dir.add(self.begin().await?, true).await?;
+        let backup = saved.insert(dir.write(self.begin().await?, true).await?);
+        dir.publish(backup).await?;
         tracing::info!(
-            file = %dir.file_of(&backup),
+            file = %dir.file_of(backup),
             revision = backup.revision,
             bytes = backup.bytes,
             "backup saved and verified"
         );
         health.newest_ms = Some(backup.time_ms);
-        *saved = Some(backup);
         pruned.map(|()| Duration::ZERO)
     }
 

@@ -16,7 +16,7 @@ use crate::{Location, Manifest, Parts, Skipped};
 #[derive(Debug)]
 pub struct Target {
     location: Location,
-    /// The directories that contain a manifest, ordered by the time of their newest backup.
+    /// The directories that contain a backup, ordered by the time of their newest backup.
     dirs: Vec<ClusterDir>,
     /// The cluster directories that we failed to list.
     unlisted: Vec<Skipped>,
@@ -39,10 +39,13 @@ impl Target {
                 Err(error) => unlisted.push(Skipped::Unreadable(format!("{error:#}"))),
             }
         }
-        dirs.push(top);
-        // Keep a directory whose manifests are all unusable. Otherwise, another cluster's directory
-        // might be the only one left, and a restore would silently use its data.
-        dirs.retain(|dir| dir.last_manifest().is_some());
+        // A backup file that was copied into a target isn't a cluster of its own.
+        if dirs.is_empty() || top.last_manifest().is_some() {
+            dirs.push(top);
+        }
+        // Keep a directory whose manifests are all unusable or missing. Otherwise, another cluster's
+        // directory might be the only one left, and a restore would silently use its data.
+        dirs.retain(|dir| dir.last_manifest().is_some() || dir.last_without_manifest().is_some());
         dirs.sort_by_key(|dir| dir.backups().last().map(|newest| newest.time_ms));
         Ok(Self {
             location: location.clone(),
@@ -88,7 +91,10 @@ impl Target {
             ([], [reason]) => bail!("{reason}"),
             ([dir], []) => {
                 let newest = dir.restorable().or_else(|error| {
-                    bail!("{error}; choose a specific file from `quorate snapshot list`")
+                    bail!(
+                        "{error}; to use an earlier backup, choose a specific file from \
+                         `quorate snapshot list`"
+                    )
                 })?;
                 let newest = newest.with_context(missing)?;
                 Ok((dir.file_of(newest), newest))
@@ -140,6 +146,6 @@ impl Target {
         let origin = BackupOrigin::read(&first).context("failed to read the snapshot header")?;
         let dir = ClusterDir::of(location, origin.cluster).await?;
         let parts = stream::iter([Ok(first)]).chain(parts).boxed();
-        Ok(dir.file_of(&dir.add(parts, false).await?))
+        Ok(dir.file_of(&dir.add(parts).await?))
     }
 }

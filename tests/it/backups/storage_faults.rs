@@ -270,6 +270,51 @@ fn write_with_unknown_outcome_keeps_only_a_verified_backup() {
     save.fails_with("AccessDenied");
 }
 
+#[tokio::test]
+async fn rejected_manifest_is_retried_without_saving_another_backup() {
+    let setup = Setup::new();
+    setup.deny("PUT", ".json");
+    let server = setup.start("data", SCHEDULE);
+    let poller = Poller::start();
+    while server.output().matches("without a manifest").count() < 2 {
+        poller.wait("two failed rounds").await;
+    }
+    let [key] = <[_; 1]>::try_from(setup.bucket.keys()).expect("one backup");
+    setup.status().fails_with(&key);
+
+    setup.deny("DELETE", "");
+    wait_for_backups(&server, 1).await;
+    assert!(listed(&mut setup.list())[0].file.ends_with(&key));
+}
+
+#[test]
+fn backup_with_deleted_manifest_is_not_passed_over() {
+    let (dir, _) = fresh();
+    let run = |line: &str| quorate(dir.path(), line);
+    let files = ["one", "other"].map(|name| {
+        let server = Server::start(&dir.path().join(name), &[]);
+        let mut save = run("snapshot save backups/");
+        let output = save.env("QUORATE", &server.url).succeeds();
+        let file = output.trim_end().strip_prefix("Snapshot saved at ");
+        file.expect("a path").to_owned()
+    });
+    let (cluster_dir, name) = files[0].rsplit_once('/').expect("a directory");
+    let mut status = run(&format!("snapshot status {cluster_dir}"));
+    let copy = |name: &str| {
+        let to = dir.path().join(cluster_dir).join(name);
+        std::fs::copy(dir.path().join(&files[0]), to).expect("a copy");
+    };
+
+    copy(&name.replace("-00000001-", "-00000002-"));
+    status.succeeds();
+    let abandoned = "quorate-00000003-20200101T000000Z-00000000.snapshot";
+    copy(abandoned);
+    status.fails_with(abandoned);
+
+    std::fs::remove_file(dir.path().join(format!("{}.json", files[0]))).expect("a manifest");
+    run("snapshot status backups").fails_with("contains backups from 2 clusters");
+}
+
 #[test]
 fn errors_name_the_variable_to_set() {
     let setup = Setup::new();
