@@ -448,3 +448,17 @@ fn config_prefix_splits_application_and_environment_at_slashes() {
         "/a/config/shop/prod/latest"
     ));
 }
+
+/// A lease's owner is stored, so a token must keep producing the one that it did in release 0.1.
+#[test]
+fn lease_owner_for_namespaces_and_raw_keys_matches_release_0_1() {
+    let token_grant = token_grant(
+        "locks:acquire kv:read kv:write",
+        r#"[{"ns": "pay"}, {"ns": "shop"}, {"keys": "/services/"}, {"keys": "a\"\\\té"}]"#,
+    );
+    assert_eq!(token_grant.keys.len(), 2);
+    assert_eq!(
+        token_grant.identity.lease_owner(),
+        "\0https://a#billing8d47370f69a6b6acbb494979835fdf34"
+    );
+}
