@@ -181,7 +181,7 @@ const NAMED_ONLY_BY: &[(&str, &[&str])] = &[
     ),
     ("tokio-rustls", &["tls"]),
     ("rcgen", &["tls", "testkit"]),
-    ("simple-dns", &["net"]),
+    ("hickory-resolver", &["net"]),
     ("jsonwebtoken", &["jwt"]),
     ("jiff", &["node", "coordination"]),
     ("jsonschema", &["configuration"]),

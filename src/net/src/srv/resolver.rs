@@ -25,7 +25,10 @@ use crate::srv::{Scheme, Service};
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum LookupError {
     /// The system's DNS settings can't be read, or they list no name server.
-    #[error("failed to read the system's DNS settings (/etc/resolv.conf): {0}")]
+    #[error(
+        "failed to read the system's DNS settings: {0}; /etc/resolv.conf must list a server, such \
+         as `nameserver 127.0.0.1`"
+    )]
     Settings(String),
     /// There are no records, or no name server gave an answer.
     #[error("lookup {name}: {reason}")]
