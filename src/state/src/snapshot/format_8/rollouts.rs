@@ -19,6 +19,7 @@ use recipes::config::{
     Bake, MaxFailures, Plan, REPORT_BOUND, Rollout, RolloutState, Stage, StopCause, TIMERS, Tally,
     Timer, TimerKind, base_name, is_config_key,
 };
+use recipes::names::CONFIGS;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
@@ -134,7 +135,7 @@ impl Rollouts {
                     return;
                 };
                 if !old.state.is_active() {
-                    let (folder, _) = split(rest.len() - "config/".len());
+                    let (folder, _) = split(rest.len() - CONFIGS.len() - 1);
                     leftovers.add(Leftover::RolloutSteps, folder, &[app, env].join(&b'/'));
                 }
                 let (set, _) = split("rollout".len());
