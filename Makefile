@@ -36,7 +36,7 @@ clients: ## Run real clients against real members (all suites, or SUITES="go too
 tools: ## Install the client suites' tools without running them (accepts SUITES)
 	tests/clients/run.sh --install $(SUITES)
 
-lint: ## Check formatting, clippy, rustdoc, dependencies, the API, scripts, and the chart
+lint: ## Check formatting, lints, types, dependencies, the API, released fixtures, and the chart
 	scripts/gate.sh lint-format lint-clippy lint-rustdoc lint-other
 
 test-all: ## Run everything that CI runs, installing tools as needed
@@ -174,7 +174,9 @@ limits: ## Regenerate the table in docs/reference/limits.md
 	QUORATE_WRITE_LIMITS=1 $(CARGO) test $(WORKSPACE) --lib table_on_limits_page
 
 cluster-version-log: ## Add a new release's command logs, which later versions must replay (never overwrites)
-	tests/cluster-versions/record.sh
+	QUORATE_WRITE_CLUSTER_VERSION_LOG=1 $(CARGO) test $(WORKSPACE) --test http every_operation_admits
+	QUORATE_WRITE_CLUSTER_VERSION_LOG=1 $(CARGO) test $(WORKSPACE) --lib released_logs_replay
+	git ls-files --others tests/cluster-versions | xargs sha256sum >>tests/compatibility/SHA256SUMS
 
 api-baseline: ## Make the current API the baseline, unless it breaks the old one (run at each release)
 	scripts/lint-api.sh

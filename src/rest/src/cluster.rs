@@ -87,9 +87,9 @@ pub(crate) struct ClusterDocument {
     served_by: String,
     /// The current Raft term.
     term: u64,
-    /// The cluster version. If this is N, members running a Quorate version older than `0.N` can't
-    /// join. It goes up by one after every member has supported the next cluster version for an
-    /// hour.
+    /// The cluster version, which identifies the data format in use. It rises to the highest version
+    /// that every member has supported for an hour, and a release that doesn't support it can't
+    /// join. It's 0 until all the members of a new cluster have started.
     cluster_version: u32,
     /// When the current leader took over.
     #[serde(skip_serializing_if = "Option::is_none")]
