@@ -257,7 +257,13 @@ impl Handle {
                     .unwrap_or(Err(Overtaken::Unknown)),
             };
             match appended {
-                Ok(()) => return Ok(members_of(&self.effective_membership())),
+                Ok(()) => {
+                    // openraft may not have published the membership that we just applied.
+                    let (applied, effective) =
+                        (self.applied.roster.newest(), self.effective_membership());
+                    let is_stale = effective.log_id() < applied.log_id();
+                    return Ok(members_of(if is_stale { &applied } else { &effective }));
+                }
                 Err(Overtaken::Retry) if !is_late => {}
                 Err(Overtaken::Retry | Overtaken::NotLeader) => {
                     return Err(MembersError::NoLeader.into());
