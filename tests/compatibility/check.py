@@ -24,7 +24,7 @@ from quorate_harness import Failure, work_directory
 HERE = Path(__file__).resolve().parent
 ADVICE = """\
 This build can't use the data of release {}. Users still have data like it, so fix the code and
-leave the fixture as it is. See "How to change an on-disk or wire format" in CONTRIBUTING.md."""
+leave the fixture as it is. See "Change a format" in CONTRIBUTING.md."""
 
 
 def main(program):
