@@ -75,6 +75,10 @@ install_tool() { # TOOL
     debian-machine) debian_machine ;;
     minio) has minio || from_conda minio-server=2025.01.20.14.49.07 minio || missing MinIO ;;
     prometheus) has "$1" || from_conda "$1=2.34.0" "$1" || from_debian "$1" "$1" || missing "$1" ;;
+    postgresql)
+        has initdb || from_conda postgresql=18.6 initdb postgres psql ||
+            missing "micromamba, or PostgreSQL's initdb, postgres, and psql on the PATH"
+        ;;
     redis)
         has redis-server || from_conda redis-server=8 redis-server ||
             from_debian redis-server redis-server || missing redis-server

@@ -11,6 +11,9 @@ Run it while holding the lock:
 The database stores the highest fencing token it has seen for each lock. Every transaction checks
 and updates that token before reading anything else. Once a new holder has run its first
 transaction, a previous holder that wakes up from a long pause can no longer make changes.
+
+SQLite can't interrupt a holder that pauses inside a transaction, so the next one fails with
+"database is locked" until that process resumes or exits.
 """
 
 import contextlib

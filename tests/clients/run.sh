@@ -57,6 +57,7 @@ etcdctl        | quick | etcdctl.sh         | etcd-3.4                          
 auth           | quick | auth.sh            | etcd-3.4                             | etcdctl 3.4, users and roles
 etcdctl-3.5    | quick | etcdctl_35.sh      | etcd-3.5                             | etcdctl 3.5
 examples       | quick | @examples.sh       | python node                          | examples/
+postgresql     | quick | !postgresql.sh     | python postgresql                    | the fencing guide's SQL, with frozen holders
 reference      | quick | !reference.sh      | python                               | the generated pages in docs/reference
 stored-data    | quick | !stored_data.sh    | python                               | the files that past releases stored
 sdk            | quick | !sdk.sh all        | $drivers libfaketime                 | the shared scenarios, with mixed SDKs
