@@ -54,7 +54,8 @@ async def start(server, program, network, sync_ms):
     Their logs and data go under the working directory.
     """
     addresses = [_address(network, host, sync_ms) for host in network.hosts]
-    cluster = Cluster(program, "data", addresses=addresses, logs=".")
+    env = {"QUORATE_ALLOW_UNAUTHENTICATED": "true"}
+    cluster = Cluster(program, "data", addresses=addresses, env=env, logs=".")
     for member in cluster.members:
         member.start()
     members = [Member(server, member) for member in cluster.members]

@@ -21,6 +21,7 @@ async fn wildcard_address_accepts_both_families_and_logs_ipv4_clients_as_ipv4() 
         "--listen-metrics-urls=http://0.0.0.0:2381",
         "--initial-advertise-peer-urls=http://127.0.0.1:2380",
         "--audit-log=stderr",
+        "--allow-unauthenticated",
     ]);
     let server = Server::start_by(command, &data);
     assert_eq!(server.url, "http://0.0.0.0:2379");
@@ -37,6 +38,7 @@ async fn wildcard_address_accepts_both_families_and_logs_ipv4_clients_as_ipv4() 
         server.logged(role).await;
     }
     let log = server.output();
+    assert!(log.contains("the peer port is unauthenticated"), "{log}");
     let audited = |role| {
         log.lines()
             .find(|line| line.contains(role))

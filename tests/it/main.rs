@@ -37,6 +37,7 @@ mod lost_locks;
 mod memory;
 mod migration;
 mod moving_in;
+mod protected_mode;
 mod restore;
 mod rust_sdk;
 mod schema_checks;

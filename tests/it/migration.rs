@@ -175,7 +175,7 @@ async fn etcd_serves_exported_snapshot_with_history_leases_and_users() {
         "user grant-role ann reader",
         "user add root:secret",
         "user grant-role root root",
-        "auth enable",
+        "auth enable --force",
         "snapshot save backup --user root:secret",
     ] {
         run(line).env("QUORATE", &server.url).succeeds();

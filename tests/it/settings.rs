@@ -61,6 +61,7 @@ async fn invalid_settings_are_rejected_and_ineffective_ones_reported() {
             "client-transport-security: {client-cert-auth: true}",
             "--client-cert-auth requires an https:// client URL",
         ),
+        ("no-such-setting: 1", "unknown setting no-such-setting"),
         ("[]", "expected a YAML mapping"),
     ] {
         std::fs::write(&file, text).expect("written");
@@ -70,7 +71,7 @@ async fn invalid_settings_are_rejected_and_ineffective_ones_reported() {
             "{text}: {output}"
         );
     }
-    std::fs::write(&file, "name: a\nmax-wals: 5\nno-such-setting: 1\n").expect("written");
+    std::fs::write(&file, "name: a\nmax-wals: 5\n").expect("written");
     let socket = format!("unix://{}", dir.path().join("socket").display());
     let urls = format!("http://127.0.0.1:0, {socket},");
     let mut command = command(
@@ -96,11 +97,7 @@ async fn invalid_settings_are_rejected_and_ineffective_ones_reported() {
         .map(|name| (name, "")),
     );
     let server = Server::start_by(command, &data);
-    for warning in [
-        "name has no effect",
-        "--max-wals has no effect",
-        "no-such-setting has no effect",
-    ] {
+    for warning in ["name has no effect", "--max-wals has no effect"] {
         server.logged(warning).await;
     }
     let put = Command::new(env!("CARGO_BIN_EXE_quorate"))

@@ -105,18 +105,13 @@ async fn startup_log_includes_links_to_the_console_and_the_api_reference() {
     assert!(log.contains("/console") && log.contains("/docs"), "{log}");
 }
 
-/// Tests have to bind to loopback, so we write the address in a form that the member doesn't
-/// recognize. The member then treats it as public.
-#[tokio::test]
-async fn startup_warns_about_open_peer_port() {
-    for (host, is_open) in [("[127.0.0.1]", true), ("127.0.0.1", false)] {
-        let (_dir, data) = fresh();
-        let server = Server::start(&data, &[&format!("--listen-peer-urls=http://{host}:0")]);
-        server.logged("ready to serve client requests").await;
-        let log = server.output();
-        let warns = log.contains("the peer port is unauthenticated");
-        assert_eq!(warns, is_open, "{log}");
-    }
+#[test]
+fn startup_rejects_open_peer_port_before_creating_any_data() {
+    let (_dir, data) = fresh();
+    let (code, output) = refused(&data, &["--listen-peer-urls=http://192.0.2.1:2380"]);
+    assert_eq!(code, Some(1), "{output}");
+    assert!(output.contains("QUORATE_ALLOW_UNAUTHENTICATED"), "{output}");
+    assert!(!data.exists());
 }
 
 #[test]

@@ -63,7 +63,7 @@ def first_tokens(deployment):
 CHECK_AUTH = command("security/authentication.md", "quorate auth check")
 ADD_ROOT = command("security/authentication.md", "quorate user add root")
 GRANT_ROOT = command("security/authentication.md", "quorate user grant-role root")
-ENABLE_AUTH = command("security/authentication.md", "quorate auth enable")
+ENABLE_AUTH = command("security/authentication.md", "quorate auth enable --force")
 
 
 @operation(

@@ -908,7 +908,7 @@ pub struct ReportResponse {
     /// The value of `--backup-to`. Absent if the flag isn't set.
     #[prost(string, optional, tag = "19")]
     pub backup_target: ::core::option::Option<::prost::alloc::string::String>,
-    /// Whether other machines can connect to one of the member's client ports without a certificate.
+    /// Whether other machines can use one of the member's client ports while authentication is off.
     #[prost(bool, tag = "22")]
     pub is_client_port_open: bool,
     /// Whether a process on another machine could act as a member on the peer port.
@@ -949,6 +949,13 @@ pub struct ReportResponse {
     /// Whether a live release contains a secret that the member can't decrypt.
     #[prost(bool, tag = "40")]
     pub has_unreadable_secrets: bool,
+    /// Whether disabling authentication would lock out the member's remote clients.
+    #[prost(bool, tag = "41")]
+    pub needs_authentication: bool,
+    /// The member's revision, if it knows that the revision has been raised to the clock-based floor
+    /// since the whole cluster last started. This is 0 otherwise.
+    #[prost(int64, tag = "42")]
+    pub raised_revision: i64,
 }
 /// The validity period of the certificates in one file.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1079,6 +1086,10 @@ pub struct ProbeResponse {
     /// another cluster and only serving probes. This is 0 if the member isn't yielding.
     #[prost(int64, tag = "15")]
     pub yielded_revision: i64,
+    /// The time on the member's clock in milliseconds since the Unix epoch, set while the member is
+    /// waiting to found a restored cluster. This is 0 otherwise.
+    #[prost(uint64, tag = "16")]
+    pub wall_clock_ms: u64,
 }
 /// A member's longest recent storage stalls, in milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

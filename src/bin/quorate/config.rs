@@ -13,6 +13,7 @@ mod certificates;
 mod cluster;
 mod discovery;
 mod environment;
+mod exposure;
 mod file;
 mod go_flags;
 pub(crate) mod ignored_flags;
@@ -383,6 +384,9 @@ pub(crate) struct ServerFlags {
         default_value = "default"
     )]
     log_outputs: Vec<String>,
+    /// Whether the binary was invoked as `etcd`, in which case etcd's defaults apply.
+    #[arg(skip)]
+    pub(crate) is_etcd: bool,
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use clap::error::ErrorKind;
 use clap::{ArgMatches, Command, FromArgMatches};
 
 use crate::command_line::{Cli, Task};
-use crate::config::ignored_flags;
+use crate::config::ignored_flags::{self, Sorted};
 use crate::config::{self, ServerFlags, Variables};
 use crate::{invocation, misspellings};
 
@@ -24,14 +24,24 @@ pub(crate) fn read(
     arguments: impl IntoIterator<Item = OsString>,
     variables: &Variables,
 ) -> Result<(Cli, Vec<String>)> {
-    let mut sorted = ignored_flags::sort_arguments(arguments)?;
+    let sorted = ignored_flags::sort_arguments(arguments)?;
+    let is_etcd = invocation::is_etcd(sorted.arguments.first());
+    let (mut cli, warnings) = merge(sorted, variables)?;
+    match &mut cli.task {
+        Some(Task::Server(flags)) => flags.is_etcd = is_etcd,
+        Some(_) | None => cli.server.is_etcd = is_etcd,
+    }
+    Ok((cli, warnings))
+}
+
+fn merge(mut sorted: Sorted, variables: &Variables) -> Result<(Cli, Vec<String>)> {
     let mut matches = parse(&sorted.arguments)?;
     let Some(command_line) = server_matches(&matches) else {
         let mut cli = Cli::from_arg_matches(&matches)?;
         if let Some(member) = cli.new_member()
             && let Some(file) = &member.config_file
         {
-            let server = read_file(file, variables)?;
+            let server = read_file(&sorted.arguments, file, variables)?;
             member.fill_from(server);
         }
         if let Some(Task::Recover {
@@ -40,7 +50,7 @@ pub(crate) fn read(
             data_dir,
         }) = &mut cli.task
         {
-            let server = read_file(file, variables)?;
+            let server = read_file(&sorted.arguments, file, variables)?;
             name.get_or_insert(server.name);
             *data_dir = data_dir.take().or(server.data_dir);
         }
@@ -66,11 +76,7 @@ pub(crate) fn read(
     let (Some(file), Some(given)) = (file, server_matches(&matches)) else {
         return Ok((cli, sorted.warnings));
     };
-    // etcd resolves relative paths against the working directory.
-    let base = file
-        .parent()
-        .filter(|_| !invocation::is_etcd(sorted.arguments.first()));
-    let (arguments, without_effect) = config::with_file(sorted.arguments, given, file, base)?;
+    let (arguments, without_effect) = config::with_file(sorted.arguments, given, file)?;
     let with_file =
         ignored_flags::sort_arguments(arguments).with_context(|| file.display().to_string())?;
     let command = invocation::command(with_file.arguments.first());
@@ -81,9 +87,11 @@ pub(crate) fn read(
     Ok((Cli::from_arg_matches(&matches)?, sorted.warnings))
 }
 
-/// Returns the flags that a member would have if it were started with this config file.
-fn read_file(file: &Path, variables: &Variables) -> Result<ServerFlags> {
-    let arguments: [OsString; 3] = ["quorate".into(), "--config-file".into(), file.into()];
+/// Returns the flags that a member would have if it were started with this config file, under the
+/// same program name as in `invoked`.
+fn read_file(invoked: &[OsString], file: &Path, variables: &Variables) -> Result<ServerFlags> {
+    let program = invoked.first().cloned().unwrap_or_default();
+    let arguments = [program, "--config-file".into(), file.into()];
     let (cli, _warnings) = read(arguments, variables)?;
     Ok(cli.server)
 }

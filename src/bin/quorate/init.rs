@@ -282,7 +282,7 @@ impl<'a> Cluster<'a> {
         );
         config::check_syntax(&settings).with_context(|| {
             format!(
-                "{} is malformed or repeats a setting that is already in {SETTINGS}",
+                "{} is invalid or repeats a setting that is already in {SETTINGS}",
                 shared.display()
             )
         })?;

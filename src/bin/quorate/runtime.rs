@@ -12,7 +12,7 @@ use configuration::secret::Vault;
 use coordination::Coordinator;
 use coordination::config::secret_check;
 use net::socket::{Socket, bind_tcp, bind_unix};
-use node::Node;
+use node::{Node, Protection};
 use sd_notify::NotifyState;
 use server::{Audit, AuditScope, AuditTarget, Counter, Port, ServedApis, Traces};
 use tls::Acceptor;
@@ -247,10 +247,7 @@ async fn run(
         ready.await;
         node::forget_former_data(&settings.node.data_dir);
         if settings.node.is_client_port_open && !handle.auth().is_enabled() {
-            tracing::warn!(
-                "authentication is disabled, so anyone who can reach the client port can read \
-                 and modify all data; add a root user and run `quorate auth enable`"
-            );
+            warn_without_authentication(settings.node.protection);
         }
         tracing::info!(
             "serving the web console at {pages}/console and the API reference at {pages}/docs"
@@ -308,6 +305,24 @@ async fn run(
             .map_err(anyhow::Error::from)
             .context("timed out waiting for the member to shut down"),
     }
+}
+
+/// Tells the operator how a member on the network treats remote clients.
+fn warn_without_authentication(protection: Protection) {
+    let consequence = match protection {
+        Protection::Everything => {
+            "remote clients are rejected unless you set QUORATE_ALLOW_UNAUTHENTICATED=true"
+        }
+        Protection::RestApi => {
+            "anyone who can reach the client port can read and modify all data through the etcd \
+             API, and remote clients can't use /v1"
+        }
+        Protection::Off => "anyone who can reach the client port can read and modify all data",
+    };
+    tracing::warn!(
+        "authentication is disabled, so {consequence}; add a root user and run `quorate auth \
+         enable`"
+    );
 }
 
 /// Sends `state` to systemd. This only has an effect under `Type=notify`.

@@ -91,6 +91,9 @@ fn parse(name: &str, arguments: Vec<OsString>) -> Result<Ctl, Exit> {
     if connect::token_file_overrides_user(&matches) {
         ctl.global.user = None;
     }
+    if name != ETCDCTL {
+        connect::default_to_https(&mut ctl.global, &matches);
+    }
     Ok(ctl)
 }
 
@@ -233,7 +236,8 @@ pub(crate) async fn dispatch(context: Context, command: Command) -> Result<(), E
         Command::MoveLeader(words) => maintenance::move_leader(context, &words).await,
         Command::Downgrade(task) => maintenance::downgrade(context, &task).await,
         Command::Auth(Auth::Check) => auth::check(context).await,
-        Command::Auth(Auth::Enable) => auth::enable(context).await,
+        Command::Auth(Auth::Enable { force: false }) => auth::enable_checked(context).await,
+        Command::Auth(Auth::Enable { force: true }) => auth::enable(context).await,
         Command::Auth(Auth::Disable) => auth::disable(context).await,
         Command::Auth(Auth::Status) => auth::status(context).await,
         Command::User(task) => user::run(context, &task).await,

@@ -23,7 +23,9 @@ use crate::context::Context;
 use crate::ids::WallClock;
 use crate::metrics::Metrics;
 use crate::peer_checks::clocks::Clocks;
+use crate::protection::Protection;
 use crate::traffic::ClusterTraffic;
+use crate::writes::fencing::TokenFloor;
 
 /// The minimum time between the start of one survey and the next. We need a limit because any user
 /// can trigger a survey.
@@ -256,11 +258,13 @@ pub(crate) struct Reporter {
     pub(crate) started_at_ms: u64,
     pub(crate) wall_clock: WallClock,
     pub(crate) clocks: Arc<Clocks>,
+    pub(crate) token_floor: Arc<TokenFloor>,
     pub(crate) reader: Reader,
     pub(crate) metrics: Arc<Metrics>,
     /// One path on each disk that the member writes to.
     pub(crate) disks: Vec<PathBuf>,
     pub(crate) is_client_port_open: bool,
+    pub(crate) protection: Protection,
     pub(crate) is_peer_port_open: bool,
     pub(crate) backup_target: Option<String>,
     /// Whether the member is about to exit in order to replace its corrupt store.
@@ -269,7 +273,9 @@ pub(crate) struct Reporter {
 
 impl ReportSource for Reporter {
     fn report(&self, scope: ReportScope) -> Report {
+        let raised_revision = self.token_floor.raised_revision(&self.reader);
         let brief = Report {
+            raised_revision: raised_revision.unwrap_or_default().get(),
             started_at_ms: self.started_at_ms,
             leads_since_ms: self.metrics.leads_since_ms.load(Ordering::Relaxed),
             wall_clock_ms: (self.wall_clock)(),
@@ -316,7 +322,12 @@ impl ReportSource for Reporter {
             } else {
                 Vec::new()
             },
-            is_client_port_open: self.is_client_port_open,
+            is_client_port_open: self.is_client_port_open
+                && self.protection != Protection::Everything,
+            needs_authentication: self.is_client_port_open
+                && self
+                    .protection
+                    .locks_out_remote_clients(self.reader.in_use().sessions),
             is_peer_port_open: self.is_peer_port_open,
             ..brief
         }

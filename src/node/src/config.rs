@@ -10,6 +10,7 @@ pub use transport::Tls as PeerTls;
 
 use crate::auth::auth_config::AuthConfig;
 use crate::lifecycle::discovery::Discovery;
+use crate::protection::Protection;
 
 /// The settings that a member starts with.
 #[derive(Clone, Debug)]
@@ -38,8 +39,11 @@ pub struct Config {
     pub client_tls: Option<tls::Acceptor>,
     /// The URLs advertised to clients.
     pub client_urls: Vec<String>,
-    /// Whether other machines can connect to a client port without a certificate.
+    /// Whether other machines can connect to a client port without a certificate, either directly
+    /// or through a trusted proxy.
     pub is_client_port_open: bool,
+    /// Which APIs reject those machines while authentication is disabled.
+    pub protection: Protection,
     /// The directory or `s3://` URL for scheduled backups. This is only used to report cluster
     /// health.
     pub backup_target: Option<String>,

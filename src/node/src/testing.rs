@@ -43,6 +43,7 @@ pub fn config(data_dir: PathBuf) -> Config {
         initial_cluster: alone("a", "before"),
         listens_for_cluster: false,
         is_client_port_open: false,
+        protection: crate::Protection::Off,
         backup_target: None,
         discovery: None,
         peer_urls: vec![URL.to_owned()],

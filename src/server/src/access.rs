@@ -26,8 +26,8 @@ use std::net::IpAddr;
 use axum::Router;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
-use futures::TryFutureExt;
 use futures::future::Either;
+use futures::{FutureExt, TryFutureExt};
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
     ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, HOST, ORIGIN, VARY,
@@ -39,6 +39,7 @@ use tower::Service;
 
 use crate::auth::client_info::Secured;
 use crate::json_errors::refusal;
+use crate::protected_mode::Untrusted;
 
 /// The request headers that CORS allows, covering both the etcd API and the REST API.
 const HEADERS: HeaderValue = HeaderValue::from_static(
@@ -134,7 +135,13 @@ impl GuardedRouter {
         &self,
         mut request: Request,
     ) -> impl Future<Output = Result<Response, Infallible>> + use<> {
-        let respond = |response| Either::Left(ready(Ok(response)));
+        let respond = |response| Either::Left(ready(Ok(response)).boxed());
+        if request.extensions().get::<Untrusted>().is_some()
+            && !is_below(request.uri().path(), "/v1")
+        {
+            let status = Untrusted::status(self.handle.clone());
+            return Either::Left(status.map(|status| Ok(refusal(&status))).boxed());
+        }
         let access = &self.access;
         let is_secured = request.extensions().get::<Secured>().is_some();
         if !is_secured && !access.hosts.accept(host(&request)) {
@@ -274,7 +281,7 @@ fn is_private(host: &str) -> bool {
     })
 }
 
-fn is_below(path: &str, folder: &str) -> bool {
+pub(crate) fn is_below(path: &str, folder: &str) -> bool {
     path.strip_prefix(folder)
         .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }

@@ -43,6 +43,7 @@ pub mod frame;
 pub mod large_messages;
 mod limit_rejections;
 mod namespace_header;
+mod protected_mode;
 mod rates;
 mod redaction;
 mod request_ids;
@@ -91,6 +92,7 @@ pub use operation::{Callers, Effect, Holds};
 pub use options::{Options, SecretKey};
 pub use process::raise_open_files;
 pub use prometheus_client::metrics::counter::Counter;
+pub use protected_mode::Untrusted;
 pub use rates::{
     Allowance, NamespaceQuotas, QuotaReport, QuotaSlot, QuotaUsage, RateExceeded, UserRates,
 };

@@ -47,6 +47,7 @@ use crate::limit_rejections::LimitRejection;
 use crate::methods;
 use crate::namespace_header::rewrite_namespace;
 use crate::ops;
+use crate::protected_mode::{self, Untrusted};
 use crate::request_log::RequestLog;
 use crate::rest_operations::{NoMemory, RestOperations};
 use crate::served_apis::ServedApis;
@@ -90,6 +91,8 @@ struct Destination {
     speaks_grpc: bool,
     /// The gRPC method being called, either directly or through the gateway.
     called: Option<methods::Method>,
+    /// Whether protected mode keeps this client out while authentication is disabled.
+    is_protected: bool,
 }
 
 impl RequestRouter {
@@ -137,6 +140,10 @@ impl RequestRouter {
 
     pub(crate) fn to(self, client: ClientInfo) -> Self {
         Self { client, ..self }
+    }
+
+    pub(crate) const fn activity(&self) -> &Activity {
+        &self.client.activity
     }
 
     pub(crate) fn accounts_of(
@@ -207,11 +214,11 @@ impl RequestRouter {
         needs_authentication: bool,
         identity: Option<&Identity>,
     ) -> Routed {
-        if !needs_authentication && !self.client.activity.is_known() {
+        let destination = self.resolve(&mut request);
+        if !needs_authentication && !destination.is_protected && !self.client.activity.is_known() {
             self.client.activity.mark_trusted();
         }
         let active_request = self.client.activity.begin();
-        let destination = self.resolve(&mut request);
         let purpose = purpose_of(&request, destination.called, self.routes.rest_operations);
         let forwarded_for = self.client.forwarded_for(request.headers());
         let accounts = &self.client.accounts;
@@ -251,9 +258,13 @@ impl RequestRouter {
             rewrite_namespace(self.routes.rest_operations, request);
             methods::Method::from_gateway_path(request.uri().path())
         };
+        let is_protected = self.apis != ServedApis::Monitoring
+            && !self.client.is_trusted(request.headers())
+            && protected_mode::covers(self.routes.handle.config().protection, request.uri().path());
         Destination {
             speaks_grpc,
             called,
+            is_protected,
         }
     }
 
@@ -269,6 +280,7 @@ impl RequestRouter {
         let Destination {
             speaks_grpc,
             called,
+            is_protected,
         } = destination;
         // Probes and metrics scrapes are too frequent to trace or log, and their spans and log
         // lines wouldn't be useful.
@@ -283,12 +295,17 @@ impl RequestRouter {
             .flatten();
         self.client
             .mark(&mut request, called, speaks_grpc, forwarded_for);
+        let needs_authentication = self.needs_authentication();
         self.client.mark_for_audit(
             &mut request,
             forwarded_for,
             trace_of_span,
-            self.needs_authentication(),
+            needs_authentication,
         );
+        let is_untrusted = is_protected && !needs_authentication;
+        if is_untrusted {
+            request.extensions_mut().insert(Untrusted);
+        }
         let lacks_memory = !account.is_admitted() && !ops::is_probe(request.uri().path());
         if lacks_memory {
             request.extensions_mut().insert(NoMemory);
@@ -299,6 +316,8 @@ impl RequestRouter {
             Pending::Http(Box::pin(std::future::ready(Ok(
                 StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE.into_response(),
             ))))
+        } else if speaks_grpc && is_untrusted {
+            routes.reject_untrusted_call()
         } else if speaks_grpc {
             let request = routes.with_body(request, called, Framing::GRPC, &account);
             routes.call_grpc(request, called, &account)
@@ -311,6 +330,8 @@ impl RequestRouter {
             span,
             log,
             active_request: Some(active_request),
+            while_authenticating: (is_protected && needs_authentication)
+                .then(|| routes.handle.clone()),
             account,
         }
     }
@@ -408,6 +429,14 @@ impl Routes {
         )));
         Pending::Grpc {
             response,
+            sent: self.traffic.sent.clone(),
+        }
+    }
+
+    fn reject_untrusted_call(&self) -> Pending {
+        let status = Untrusted::status(self.handle.clone());
+        Pending::Grpc {
+            response: Box::pin(async move { Ok(status.await.into_http()) }),
             sent: self.traffic.sent.clone(),
         }
     }
@@ -517,6 +546,7 @@ pub(crate) struct ResponseFuture {
     span: Option<RequestSpan>,
     log: Option<Box<RequestLog>>,
     active_request: Option<ActiveRequest>,
+    while_authenticating: Option<Handle>,
     account: Account,
 }
 
@@ -561,6 +591,7 @@ impl Future for ResponseFuture {
             is_over: false,
             span,
             _active_request: active_request,
+            while_authenticating: self.while_authenticating.take(),
             account,
         });
         Poll::Ready(Ok(begun(response, cx)))
@@ -604,6 +635,9 @@ pub(crate) struct ResponseBody {
     span: Option<RequestSpan>,
     /// Keeps the request counted as active until the response is complete.
     _active_request: Option<ActiveRequest>,
+    /// Set if the client is only being served because authentication is enabled. Its stream has to
+    /// fail once that changes, since it would then have every permission.
+    while_authenticating: Option<Handle>,
     account: Account,
 }
 
@@ -629,6 +663,12 @@ impl ResponseBody {
         let Some(frame) = ready!(frame) else {
             return Poll::Ready(None);
         };
+        if let Some(handle) = &self.while_authenticating
+            && !handle.auth().is_enabled()
+        {
+            self.is_over = true;
+            return Poll::Ready(Some(Err(Untrusted::REASON.into())));
+        }
         let counted = frame.map(|frame| {
             frame.map_data(|bytes| {
                 self.account.sending(bytes).unwrap_or_else(|| {

@@ -18,9 +18,8 @@ use crate::connection::account::Accounts;
 use crate::connection::admission::Admission;
 use crate::connection::listener;
 use crate::draining::Draining;
-use crate::limit_rejections::LimitRejections;
 use crate::metrics::Metrics;
-use crate::ops;
+use crate::ops::{self, Scrapers};
 use crate::options::Options;
 use crate::process;
 use crate::request_router::RequestRouter;
@@ -64,15 +63,14 @@ impl Server {
         let draining = Draining::new(draining);
         let context = ApiContext::new(coordinator.clone(), options.clone(), draining.clone());
         let handle = context.coordinator.handle();
-        let accounts = Arc::new(Accounts {
-            member: handle.memory().clone(),
-            limit_rejections: LimitRejections::new(
-                handle.config(),
-                options.requests_per_second,
-                options.requests_per_second_per_user,
-            ),
-            stalled_readers: Arc::default(),
-        });
+        let admission = Admission::new(
+            connections_max(&options, handle.config()),
+            options.connections_per_address_max,
+            options.requests_per_second,
+        )
+        .trusting(options.trusted_proxies.clone())
+        .with_streams_max(options.max_concurrent_streams);
+        let accounts = Arc::new(Accounts::new(handle, &options, admission.clone()));
         let metrics = Metrics::new(
             coordinator,
             &context.metrics,
@@ -80,10 +78,14 @@ impl Server {
             context.quota_usage.clone(),
             &options,
         );
-        let monitoring = ops::router(handle.clone(), Arc::new(metrics));
+        let metrics = Arc::new(metrics);
+        let monitoring = ops::router(handle.clone(), Arc::clone(&metrics), Scrapers::Operators);
+        let clients = Scrapers::Clients(handle.clone(), options.access_tokens.clone());
         let etcd = etcd(&context);
         let rest = rest(&context);
-        let http = monitoring.clone().merge(rest.router).merge(etcd.gateway);
+        let http = ops::router(handle.clone(), metrics, clients)
+            .merge(rest.router)
+            .merge(etcd.gateway);
         let http = guarded(http, handle, &options);
         let router = RequestRouter::new(
             &context,
@@ -95,12 +97,7 @@ impl Server {
         );
         Self {
             connections: Connections::new(router, &options, draining),
-            admission: Admission::new(
-                connections_max(&options, handle.config()),
-                options.connections_per_address_max,
-                options.requests_per_second,
-            )
-            .trusting(options.trusted_proxies.clone()),
+            admission,
             drain,
             options,
         }

@@ -4,6 +4,7 @@
 //! with anything in it, though, so only the end of the list is reliable. We take the client to be
 //! the last address that isn't a trusted proxy, and ignore everything before it.
 
+use std::convert::identity;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -48,16 +49,8 @@ impl TrustedProxies {
     /// before it may have come from the client. The request is then attributed to the proxy that
     /// wrote that entry.
     pub(crate) fn client_in(&self, headers: &HeaderMap) -> Option<IpAddr> {
-        // Split the header as bytes. Otherwise, a single invalid byte from the client would also
-        // invalidate the address that the proxy appended.
-        let hops = headers
-            .get_all(FORWARDED_FOR)
-            .into_iter()
-            .rev()
-            .flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','))
-            .map_while(parse_hop);
         let mut client = None;
-        for hop in hops {
+        for hop in hops(headers).map_while(identity) {
             client = Some(hop);
             if !self.contains(hop) {
                 break;
@@ -65,6 +58,32 @@ impl TrustedProxies {
         }
         client
     }
+
+    /// Returns whether a request from the trusted proxy at `proxy` began on a loopback address.
+    /// Unlike in [`Self::client_in`], a client that the proxy couldn't name doesn't pass for the
+    /// proxy itself.
+    pub(crate) fn is_from_loopback(&self, proxy: IpAddr, headers: &HeaderMap) -> bool {
+        let mut client = Some(proxy.to_canonical());
+        for hop in hops(headers) {
+            client = hop;
+            if !hop.is_some_and(|hop| self.contains(hop)) {
+                break;
+            }
+        }
+        client.is_some_and(|client| client.is_loopback())
+    }
+}
+
+/// Returns the header's entries from last to first, with `None` for any that isn't an address.
+fn hops(headers: &HeaderMap) -> impl Iterator<Item = Option<IpAddr>> {
+    // Split the header as bytes. Otherwise, a single invalid byte from the client would also
+    // invalidate the address that the proxy appended.
+    headers
+        .get_all(FORWARDED_FOR)
+        .into_iter()
+        .rev()
+        .flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','))
+        .map(parse_hop)
 }
 
 fn parse_network(text: &str) -> Result<IpNet, String> {

@@ -303,6 +303,7 @@ fn config(data: &TempDir, maintenance: MaintenanceConfig) -> Config {
         },
         listens_for_cluster: false,
         is_client_port_open: false,
+        protection: node::Protection::Off,
         backup_target: None,
         discovery: None,
         peer_urls: vec![PEER_URL.to_owned()],

@@ -163,6 +163,7 @@ impl MemberSetup {
             initial_cluster,
             listens_for_cluster: true,
             is_client_port_open: false,
+            protection: node::Protection::Off,
             backup_target: None,
             discovery: None,
             peer_urls: vec![url(self.address)],

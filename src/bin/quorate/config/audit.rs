@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 use server::{AuditScope, AuditTarget};
 
@@ -12,14 +13,9 @@ pub(super) struct AuditFlags {
     /// JSON object
     #[arg(long, env = "QUORATE_AUDIT_LOG")]
     audit_log: Option<PathBuf>,
-    /// Which requests to record in the audit log
-    #[arg(
-        long,
-        env = "QUORATE_AUDIT_LOG_SCOPE",
-        value_enum,
-        default_value = "changes"
-    )]
-    audit_log_scope: Scope,
+    /// Which requests to record in the audit log [default: changes]
+    #[arg(long, env = "QUORATE_AUDIT_LOG_SCOPE", value_enum)]
+    audit_log_scope: Option<Scope>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -36,16 +32,28 @@ enum Scope {
 
 impl AuditFlags {
     /// Returns the audit log's target and scope, or `None` if auditing is off.
-    pub(super) fn audit(&self) -> Option<(AuditTarget, AuditScope)> {
-        let target = match self.audit_log.as_ref()? {
-            path if path.as_os_str() == "stderr" => AuditTarget::Stderr,
-            path => AuditTarget::File(path.clone()),
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if there's a scope but no log.
+    pub(super) fn audit(&self) -> Result<Option<(AuditTarget, AuditScope)>> {
+        let target = match &self.audit_log {
+            Some(path) if path.as_os_str() == "stderr" => AuditTarget::Stderr,
+            Some(path) => AuditTarget::File(path.clone()),
+            None => {
+                ensure!(
+                    self.audit_log_scope.is_none(),
+                    "--audit-log-scope has no effect without --audit-log; set --audit-log to \
+                     stderr or a file, or remove the scope"
+                );
+                return Ok(None);
+            }
         };
-        let scope = match self.audit_log_scope {
+        let scope = match self.audit_log_scope.unwrap_or(Scope::Changes) {
             Scope::Admin => AuditScope::Admin,
             Scope::Changes => AuditScope::Changes,
             Scope::All => AuditScope::All,
         };
-        Some((target, scope))
+        Ok(Some((target, scope)))
     }
 }

@@ -20,6 +20,10 @@ pub(crate) struct AuthFlags {
     /// authentication before serving clients
     #[arg(long, env = "QUORATE_INITIAL_ROOT_PASSWORD_FILE", value_name = "FILE")]
     pub(super) initial_root_password_file: Option<PathBuf>,
+    /// Serve remote clients while authentication is disabled, and allow a peer port that doesn't
+    /// verify other members. Anyone who can reach such a port can read and change all data
+    #[arg(long, env = "QUORATE_ALLOW_UNAUTHENTICATED")]
+    pub(super) allow_unauthenticated: bool,
     /// Type of token to issue at login: simple or jwt. For JWTs, use the form
     /// jwt,sign-method=METHOD,pub-key=FILE,priv-key=FILE,ttl=5m
     #[arg(long, env = "ETCD_AUTH_TOKEN", default_value = "simple")]

@@ -20,6 +20,22 @@ const CLIENT_PROTOCOLS: &[&str] = &["h2", "http/1.1"];
 const MADE_FOR_CLIENTS: &str = "fixtures/client";
 const MADE_FOR_PEERS: &str = "fixtures/peer";
 
+/// The flags that only apply to connections from other members.
+const FOR_INCOMING_PEERS: [&str; 4] = [
+    "--peer-client-cert-auth",
+    "--peer-crl-file",
+    "--peer-cert-allowed-hostname",
+    "--peer-cert-allowed-cn",
+];
+
+/// Which of a member's connections use TLS.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TlsUse {
+    pub(super) serves_clients: bool,
+    pub(super) serves_peers: bool,
+    pub(super) dials_peers: bool,
+}
+
 /// Flags of TLS.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct TlsFlags {
@@ -146,50 +162,77 @@ impl TlsFlags {
         Ok(())
     }
 
-    /// Returns a warning for each flag that has no effect. The arguments say whether clients and
-    /// peers are served over TLS.
-    pub(super) fn warnings(&self, serves_clients: bool, serves_peers: bool) -> Result<Vec<String>> {
-        let mut warnings = Vec::new();
-        let mut warn = |flags: &[(&str, bool)], reason: &str| {
+    /// Describes each flag that's set even though no connection would use it.
+    pub(super) fn unused(&self, usage: TlsUse) -> Vec<String> {
+        let mut unused = Vec::new();
+        let mut report = |flags: &[(&str, bool)], reason: &str| {
             let given = flags.iter().filter(|(_, is_given)| *is_given);
-            warnings.extend(given.map(|(flag, _)| format!("{flag} has no effect: {reason}")));
+            let flags: Vec<_> = given.map(|(flag, _)| *flag).collect();
+            match flags[..] {
+                [] => {}
+                [flag] => unused.push(format!("{flag} has no effect: {reason}, or remove it")),
+                _ => unused.push(format!(
+                    "{} have no effect: {reason}, or remove them",
+                    flags.join(", ")
+                )),
+            }
         };
-        let [client, peer] = [&self.cert_file, &self.peer_cert_file].map(Option::is_some);
-        if !serves_clients {
-            let flags = [
-                ("--cert-file", client),
-                ("--auto-tls", self.auto_tls),
-                ("--trusted-ca-file", self.trusted_ca_file.is_some()),
-                ("--client-crl-file", self.client_crl_file.is_some()),
-                (
-                    "--client-cert-allowed-hostname",
-                    self.client_cert_allowed_hostname.is_some(),
-                ),
-            ];
-            warn(&flags, "none of the client URLs use TLS");
+        if !usage.serves_clients {
+            let reason = "none of the client URLs use TLS; use https:// in --listen-client-urls";
+            report(&self.certificates_of_clients(), reason);
         }
-        if !serves_peers {
-            let reason = "none of the peer URLs use TLS";
-            warn(
-                &[("--peer-client-cert-auth", self.peer_client_cert_auth)],
-                reason,
-            );
-            warn(&self.certificates_of_peers(), reason);
+        if !usage.serves_peers {
+            let mut flags = vec![("--peer-client-cert-auth", self.peer_client_cert_auth)];
+            flags.extend(self.certificates_of_peers());
+            // While a cluster is switching to TLS, a member may need certificates just to dial.
+            flags.retain(|(flag, _)| !usage.dials_peers || FOR_INCOMING_PEERS.contains(flag));
+            let reason = "none of the peer URLs use TLS; use https:// in --listen-peer-urls";
+            report(&flags, reason);
+        } else if self.peer_cert_file.is_none() {
+            let flags = [(
+                "--peer-trusted-ca-file",
+                self.peer_trusted_ca_file.is_some(),
+            )];
+            let reason = "--peer-auto-tls doesn't verify peers; use --peer-cert-file instead";
+            report(&flags, reason);
         }
-        warn(
-            &[("--auto-tls", client && self.auto_tls)],
-            "--cert-file takes precedence",
-        );
-        warn(
-            &[("--peer-auto-tls", peer && self.peer_auto_tls)],
-            "--peer-cert-file takes precedence",
-        );
+        unused
+    }
+
+    /// Returns a warning for each setting that's overridden or ignored without weakening security.
+    pub(super) fn warnings(&self) -> Result<Vec<String>> {
+        let mut warnings = Vec::new();
+        for (prefix, is_generated, file) in [
+            ("--", self.auto_tls, &self.cert_file),
+            ("--peer-", self.peer_auto_tls, &self.peer_cert_file),
+        ] {
+            if is_generated && file.is_some() {
+                warnings.push(format!(
+                    "{prefix}auto-tls has no effect: {prefix}cert-file takes precedence"
+                ));
+            }
+        }
         for suite in self.policy()?.ignored_suites() {
             warnings.push(format!(
                 "--cipher-suites: ignoring {suite} because it's unsupported or not configurable"
             ));
         }
         Ok(warnings)
+    }
+
+    /// Returns each client certificate flag, along with whether it's set.
+    const fn certificates_of_clients(&self) -> [(&'static str, bool); 6] {
+        [
+            ("--cert-file", self.cert_file.is_some()),
+            ("--key-file", self.key_file.is_some()),
+            ("--auto-tls", self.auto_tls),
+            ("--trusted-ca-file", self.trusted_ca_file.is_some()),
+            ("--client-crl-file", self.client_crl_file.is_some()),
+            (
+                "--client-cert-allowed-hostname",
+                self.client_cert_allowed_hostname.is_some(),
+            ),
+        ]
     }
 
     /// Returns each peer certificate flag, along with whether it's set.

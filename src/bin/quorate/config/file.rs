@@ -2,21 +2,27 @@
 //! sections for TLS.
 //!
 //! We differ from etcd in two ways. First, etcd ignores flags and environment variables when it's
-//! given a file, whereas we let them override the file. Second, we warn about settings in the file
-//! that are overridden or unknown, whereas etcd silently ignores unknown settings.
+//! given a file, whereas we let them override the file. Second, an unknown setting is an error,
+//! because it could be a misspelled security setting. etcd silently ignores those, so in etcd mode
+//! they only produce warnings.
 
 use std::any::TypeId;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, CommandFactory};
 use serde_json::Value;
+use strsim::damerau_levenshtein;
 
 use crate::command_line::Cli;
 use crate::config::{go_flags, ignored_flags};
+use crate::invocation;
+
+/// The most edits that can separate an unknown setting from the one that we suggest.
+const TYPOS_MAX: usize = 2;
 
 /// The file's sections, each with a mapping from its keys to flag names.
 const SECTIONS: &[(&str, &[(&str, &str)])] = &[
@@ -65,22 +71,26 @@ pub(crate) type WithoutEffect = Vec<String>;
 
 /// Appends the settings from the file at `path` to `arguments`.
 ///
-/// `matches` is the result of parsing `arguments`. Relative paths are resolved against `base`, or
-/// against the working directory if `base` is `None`.
+/// `matches` is the result of parsing `arguments`. Relative paths are resolved against the file's
+/// directory, or against the working directory in etcd mode.
 ///
 /// # Errors
 ///
-/// Returns an error if the file can't be read or contains a value that no flag accepts.
+/// Returns an error if the file can't be read or contains an unknown setting or an invalid value.
 pub(crate) fn with_file(
     arguments: Vec<OsString>,
     matches: &ArgMatches,
     path: &Path,
-    base: Option<&Path>,
 ) -> Result<(Vec<OsString>, WithoutEffect)> {
     let text = std::fs::read_to_string(path)
         .with_context(|| format!("failed to read {}", path.display()))?;
     let Settings { named, unknown } =
         settings(&text).with_context(|| path.display().to_string())?;
+    let is_etcd = invocation::is_etcd(arguments.first());
+    if !is_etcd {
+        reject_unknown(&unknown).with_context(|| path.display().to_string())?;
+    }
+    let base = path.parent().filter(|_| !is_etcd);
     let flags = Cli::command();
     let mut arguments = arguments;
     let mut without_effect = WithoutEffect::new();
@@ -95,18 +105,48 @@ pub(crate) fn with_file(
         let given_elsewhere = flag.and_then(|flag| matches.value_source(flag.get_id().as_str()));
         if given_elsewhere == Some(ValueSource::CommandLine) {
             warn(&name, "overridden by a flag or environment variable");
-        } else if flag.is_some() || ignored_flags::is_known(&name) {
+        } else {
             let mut argument = OsString::from(format!("--{name}="));
             argument.push(match flag.zip(base) {
                 Some((flag, base)) => resolve_path(flag, &value, base),
                 None => value.into(),
             });
             arguments.push(argument);
-        } else {
-            warn(&name, "unknown setting");
         }
     }
     Ok((arguments, without_effect))
+}
+
+/// Fails if there are any `unknown` settings, and suggests a similar name for each one.
+fn reject_unknown(unknown: &[String]) -> Result<()> {
+    let describe = |name: &String| match nearest_setting(name) {
+        Some(nearest) => format!("{name} (did you mean {nearest}?)"),
+        None => name.clone(),
+    };
+    let described: Vec<_> = unknown.iter().map(describe).collect();
+    ensure!(
+        described.is_empty(),
+        "unknown setting {}; correct or remove it (`quorate server --help` lists the settings)",
+        described.join(", ")
+    );
+    Ok(())
+}
+
+fn nearest_setting(name: &str) -> Option<String> {
+    let command = Cli::command();
+    let flags = command.get_arguments().filter_map(Arg::get_long);
+    let in_sections = SECTIONS.iter().flat_map(|(section, names)| {
+        let keys = names.iter().map(move |(key, _)| format!("{section}.{key}"));
+        keys.chain([(*section).to_owned()])
+    });
+    let name = name.to_ascii_lowercase().replace('_', "-");
+    flags
+        .map(str::to_owned)
+        .chain(in_sections)
+        .map(|known| (damerau_levenshtein(&name, &known), known))
+        .filter(|(edits, _)| *edits <= TYPOS_MAX)
+        .min()
+        .map(|(_, known)| known)
 }
 
 /// Resolves `value` against `base` if it's a relative path.
@@ -129,7 +169,7 @@ struct Settings {
 
 /// Checks that a member would be able to parse `text` as its config file.
 pub(crate) fn check_syntax(text: &str) -> Result<()> {
-    settings(text).map(drop)
+    reject_unknown(&settings(text)?.unknown)
 }
 
 /// Parses a config file, treating empty values as absent.
@@ -139,16 +179,15 @@ fn settings(text: &str) -> Result<Settings> {
             anyhow::Error::msg(error.render_with_formatter(&serde_saphyr::UserMessageFormatter))
         })
         .context("expected a YAML mapping with no duplicate keys")?;
+    let flags = Cli::command();
+    let is_known =
+        |name: &str| go_flags::find(&flags, name).is_some() || ignored_flags::is_known(name);
     let mut settings = Settings::default();
     for (name, value) in entries.unwrap_or_default() {
         match SECTIONS.iter().find(|(section, _)| *section == name) {
             Some((section, names)) => add_section(section, names, value, &mut settings)?,
-            None if text_of(&value).is_err()
-                && go_flags::find(&Cli::command(), &name).is_none() =>
-            {
-                settings.unknown.push(name)
-            }
-            None => add(name, &value, &mut settings.named)?,
+            None if is_known(&name) => add(name, &value, &mut settings.named)?,
+            None => settings.unknown.push(name),
         }
     }
     Ok(settings)

@@ -39,8 +39,8 @@ pub(crate) struct PortFlags {
     )]
     max_requests_per_second_per_user: u32,
     /// IP addresses or CIDR ranges of trusted proxies, such as 10.0.1.0/24. For requests from these
-    /// proxies, the audit log and per-address limits use the client address in X-Forwarded-For. The
-    /// header is ignored from any other source
+    /// proxies, protected mode, the audit log, and per-address limits use the client address in
+    /// X-Forwarded-For. The header is ignored from any other source
     #[arg(
         long,
         env = "QUORATE_TRUSTED_PROXIES",

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use model::{Limits, go_duration};
 use node::{AutoCompaction, unix_path};
-use server::{AuditScope, AuditTarget, ServedApis, TraceOptions};
+use server::{AuditScope, AuditTarget, ServedApis, TraceOptions, TrustedProxies};
 
 use super::cluster::{DEFAULT_PEER_URL, check_peer_url};
 use super::{
@@ -84,9 +84,8 @@ impl ServerFlags {
             self.tls.check_without_tls()?;
             None
         };
-        let mut warnings = self
-            .tls
-            .warnings(client_tls.is_some(), self.serves_peers_with_tls())?;
+        let mut warnings = self.check_unused_tls_flags(client_tls.is_some())?;
+        warnings.extend(self.tls.warnings()?);
         warnings.extend(self.port.warning());
         let memory_bytes = super::memory::limit_bytes();
         warnings.extend(super::memory::warnings(
@@ -95,7 +94,8 @@ impl ServerFlags {
             self.max_client_memory,
         ));
         let backups = self.backup.schedule()?;
-        Ok(Settings {
+        let port = self.port.options(self.max_request_bytes)?;
+        let settings = Settings {
             node: node::Config {
                 name: self.name.clone(),
                 data_dir,
@@ -111,9 +111,11 @@ impl ServerFlags {
                 // The TLS files are loaded later, at startup.
                 client_tls: None,
                 client_urls: self.client_urls().to_vec(),
-                is_client_port_open: listen
-                    .iter()
-                    .any(|listen| listen.is_open(client_tls.as_ref())),
+                is_client_port_open: port.trusted_proxies != TrustedProxies::default()
+                    || listen
+                        .iter()
+                        .any(|listen| listen.is_open(client_tls.as_ref())),
+                protection: self.protection(),
                 backup_target: backups.as_ref().map(|backups| backups.target.to_string()),
                 heartbeat_interval: Duration::from_millis(self.heartbeat_interval),
                 election_timeout: Duration::from_millis(self.election_timeout),
@@ -155,17 +157,19 @@ impl ServerFlags {
                 schema_program: ctl::own_program(),
                 config_secret_keys: self.secrets.keys()?,
                 access_tokens: self.auth.access_tokens()?,
-                ..self.port.options(self.max_request_bytes)?
+                ..port
             },
             initial_root_password_file: self.auth.initial_root_password_file.clone(),
-            audit: self.audit.audit(),
+            audit: self.audit.audit()?,
             backups,
             traces: self.traces.traces()?,
             log_level: self.log_level.clone(),
             log_format: self.log_format,
             log_outputs: self.log_outputs.clone(),
             warnings,
-        })
+        };
+        self.check_peer_port(&settings.node)?;
+        Ok(settings)
     }
 
     fn watch_progress_interval(&self) -> Result<Duration> {

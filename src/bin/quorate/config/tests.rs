@@ -53,7 +53,11 @@ fn settings(flags: &[&str]) -> Result<Settings> {
 }
 
 fn settings_with(flags: &[&str], variables: &Variables) -> Result<Settings> {
-    let words = std::iter::once("quorate")
+    settings_as("quorate", flags, variables)
+}
+
+fn settings_as(program: &str, flags: &[&str], variables: &Variables) -> Result<Settings> {
+    let words = std::iter::once(program)
         .chain(flags.iter().copied())
         .map(std::ffi::OsString::from);
     let (cli, mut warnings) = crate::config_sources::read(words, variables)?;
@@ -73,7 +77,7 @@ fn settings_of_project(name: &str) -> Result<Settings> {
         .partition(|line| line.starts_with(char::is_uppercase));
     let variables = variables.iter().filter_map(|line| line.split_once('='));
     let variables = variables.map(|(name, value)| (name.into(), value.into()));
-    settings_with(&flags, &super::variables(variables)?)
+    settings_as("etcd", &flags, &super::variables(variables)?)
 }
 
 #[test]
@@ -142,13 +146,13 @@ fn empty_env_vars_keep_defaults() {
 }
 
 #[test]
-fn ignored_settings_produce_warnings() {
+fn ignored_settings_produce_warnings_in_etcd_mode() {
     let https = "--listen-client-urls=https://127.0.0.1:1";
     let files = ["--cert-file=a", "--key-file=b", "--trusted-ca-file=c"];
     for (flags, warning) in [
         (
             &[files[0], files[1]][..],
-            "--cert-file has no effect: none of the client URLs use TLS",
+            "--cert-file, --key-file have no effect: none of the client URLs use TLS",
         ),
         (
             &[files[2]],
@@ -180,7 +184,7 @@ fn ignored_settings_produce_warnings() {
                 "--peer-key-file=b",
                 "--peer-client-cert-auth",
             ],
-            "--peer-cert-file has no effect",
+            "--peer-cert-file, --peer-key-file have no effect",
         ),
         (
             &[
@@ -188,7 +192,7 @@ fn ignored_settings_produce_warnings() {
                 "--peer-key-file=b",
                 "--peer-crl-file=c",
             ],
-            "--peer-crl-file has no effect",
+            "--peer-crl-file have no effect",
         ),
         (
             &["--cipher-suites=TLS_AES_128_GCM_SHA256"],
@@ -199,7 +203,8 @@ fn ignored_settings_produce_warnings() {
             "--socket-reuse-port has no effect",
         ),
     ] {
-        let warnings = settings(flags).unwrap().warnings;
+        let settings = settings_as("etcd", flags, &Variables::new());
+        let warnings = settings.unwrap().warnings;
         assert!(
             warnings.iter().any(|text| text.contains(warning)),
             "{flags:?}: {warnings:?}"
@@ -411,7 +416,10 @@ fn advertised_peer_url_defaults_to_custom_listen_url() {
         ["http://127.0.0.1:4380"]
     );
     assert_eq!(
-        advertised(&["--listen-peer-urls=http://0.0.0.0:4380"]),
+        advertised(&[
+            "--listen-peer-urls=http://0.0.0.0:4380",
+            "--allow-unauthenticated"
+        ]),
         ["http://localhost:2380"]
     );
     let listed = [
@@ -562,7 +570,16 @@ fn tls_certificates_are_provided_or_generated() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = format!("--data-dir={}", dir.path().display());
     let peer = "--initial-advertise-peer-urls=https://127.0.0.1:2";
-    let made = settings(&[&data_dir, "--auto-tls", https, "--peer-auto-tls", peer]).unwrap();
+    let listen = "--listen-peer-urls=https://127.0.0.1:2";
+    let made = [
+        &data_dir,
+        "--auto-tls",
+        https,
+        "--peer-auto-tls",
+        peer,
+        listen,
+    ];
+    let made = settings(&made).unwrap();
     assert_eq!(
         made.client_tls.expect("TLS").cert,
         dir.path().join("fixtures/client/cert.pem")
@@ -573,7 +590,7 @@ fn tls_certificates_are_provided_or_generated() {
         (of_peers.checks_callers(), of_peers.trust),
         (false, ::tls::Trust::AnyServer)
     );
-    let machine = settings(&["--peer-cert-file=a", "--peer-key-file=b", peer])
+    let machine = settings(&["--peer-cert-file=a", "--peer-key-file=b", listen])
         .unwrap()
         .node
         .peer_tls
@@ -632,11 +649,7 @@ fn every_etcd_flag_is_recognized() {
 fn flags_and_env_vars_override_config_file() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("settings.yaml");
-    std::fs::write(
-        &file,
-        "name: from-file\nmax-txn-ops: 7\nmax-learners: 8\nno-such-setting: 1\n",
-    )
-    .unwrap();
+    std::fs::write(&file, "name: from-file\nmax-txn-ops: 7\nmax-learners: 8\n").unwrap();
     let file = [
         ("ETCD_CONFIG_FILE", file.to_str().unwrap()),
         ("ETCD_MAX_LEARNERS", "3"),
@@ -653,18 +666,14 @@ fn flags_and_env_vars_override_config_file() {
         ("from-flag", 7)
     );
     assert_eq!(settings.node.learners_max, 3);
-    for (warning, name) in settings
-        .warnings
-        .iter()
-        .zip(["max-learners", "name", "no-such-setting"])
-    {
+    for (warning, name) in settings.warnings.iter().zip(["max-learners", "name"]) {
         assert!(
             warning.contains(&format!("{name} has no effect")),
             "{:?}",
             settings.warnings
         );
     }
-    assert_eq!(settings.warnings.len(), 3, "{:?}", settings.warnings);
+    assert_eq!(settings.warnings.len(), 2, "{:?}", settings.warnings);
 }
 
 #[test]
@@ -744,11 +753,21 @@ fn config_errors_include_flag_and_reason() {
             "--client-crl-file requires",
         ),
         (
-            &["--cert-file=a", "--key-file=b", "--tls-min-version=TLS1.1"],
+            &[
+                "--cert-file=a",
+                "--key-file=b",
+                "--tls-min-version=TLS1.1",
+                HTTPS,
+            ],
             "unsupported TLS version",
         ),
         (
-            &["--cert-file=a", "--key-file=b", "--cipher-suites=RC4"],
+            &[
+                "--cert-file=a",
+                "--key-file=b",
+                "--cipher-suites=RC4",
+                HTTPS,
+            ],
             "unsupported cipher suite",
         ),
         (
@@ -837,6 +856,7 @@ fn config_errors_include_flag_and_reason() {
         (&["--name=a=b"], "--name must not be empty or contain"),
         (&["--client-cert-auth="], "--client-cert-auth"),
         (&["--max-txn-ops="], "--max-txn-ops"),
+        (&["--audit-log-scope=all"], "no effect without --audit-log"),
         (&["--no-such-flag"], "unexpected argument"),
     ];
     for (flags, reason) in cases {
@@ -1001,6 +1021,8 @@ fn non_loopback_port_without_client_certs_counts_as_open() {
         ("--listen-client-urls=http://[::1]:1,unix://socket", false),
         ("--listen-metrics-urls=http://0.0.0.0:1", false),
         ("--listen-client-urls=http://0.0.0.0:1", true),
+        ("--listen-client-urls=http://[::ffff:127.0.0.1]:1", false),
+        ("--trusted-proxies=127.0.0.1", true),
         (tls, true),
         (&mtls, false),
         (&mixed, true),
@@ -1008,4 +1030,68 @@ fn non_loopback_port_without_client_certs_counts_as_open() {
         let settings = settings(&flags.split(' ').collect::<Vec<_>>()).unwrap();
         assert_eq!(settings.node.is_client_port_open, is_open, "{flags}");
     }
+}
+
+#[test]
+fn peer_port_on_the_network_must_verify_members() {
+    let https = "--listen-peer-urls=https://10.0.0.1:1 --peer-cert-file=c --peer-key-file=k";
+    let verified = format!("{https} --peer-trusted-ca-file=ca");
+    let mixed = format!("{verified} --listen-peer-urls=https://10.0.0.1:1,http://10.0.0.1:2");
+    assert!(settings(&Vec::from_iter(verified.split(' '))).is_ok());
+    let allow = Variables::from([("QUORATE_ALLOW_UNAUTHENTICATED".into(), "true".into())]);
+    for flags in ["--listen-peer-urls=http://0.0.0.0:1", https, &mixed] {
+        let flags = Vec::from_iter(flags.split(' '));
+        assert!(rejection(&flags).contains("act as a member"), "{flags:?}");
+        assert!(settings_with(&flags, &allow).is_ok(), "{flags:?}");
+        assert!(settings_as("etcd", &flags, &Variables::new()).is_ok());
+    }
+}
+
+#[test]
+fn tls_flags_that_nothing_uses_are_rejected() {
+    let dir = tempfile::tempdir().unwrap();
+    let data_dir = format!("--data-dir={}", dir.path().display());
+    let files = "--peer-cert-file=c --peer-key-file=k --peer-trusted-ca-file=ca";
+    let dials = format!("{files} --initial-cluster=default=http://localhost:2380,b=https://b:1");
+    assert!(settings(&Vec::from_iter(dials.split(' '))).is_ok());
+    for flags in [
+        "--trusted-ca-file=ca",
+        "--client-crl-file=crl",
+        "--client-cert-allowed-hostname=a",
+        "--cert-file=c --key-file=k",
+        "--peer-client-cert-auth",
+        files,
+        &format!("{dials} --peer-cert-allowed-cn=a"),
+        "--listen-peer-urls=https://127.0.0.1:1 --peer-auto-tls --peer-trusted-ca-file=ca",
+    ] {
+        let always = ["--allow-unauthenticated", &data_dir];
+        let flags = Vec::from_iter(flags.split(' ').chain(always));
+        assert!(rejection(&flags).contains("no effect"), "{flags:?}");
+    }
+}
+
+#[test]
+fn unknown_config_key_is_an_error_except_in_etcd_mode() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let flag = format!("--config-file={}", file.path().display());
+    for (text, reason) in [
+        (
+            "initial_root_password_file: a",
+            "did you mean initial-root-password-file?",
+        ),
+        (
+            "client-transport-security: {trusted-ca-fil: a}",
+            "did you mean client-transport-security.trusted-ca-file?",
+        ),
+        ("vendor: {a: 1}", "unknown setting vendor;"),
+        ("empty:", "unknown setting empty;"),
+    ] {
+        std::fs::write(&file, text).unwrap();
+        assert!(rejection(&[&flag]).contains(reason), "{text}");
+        let as_etcd = settings_as("etcd", &[&flag], &Variables::new()).unwrap();
+        assert!(as_etcd.warnings[0].contains("unknown setting"), "{text}");
+    }
+    std::fs::write(&file, "allow-unauthenticated: true").unwrap();
+    let protection = settings(&[&flag]).unwrap().node.protection;
+    assert_eq!(protection, node::Protection::Off);
 }

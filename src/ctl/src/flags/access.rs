@@ -16,8 +16,18 @@ pub(crate) enum Auth {
     /// status 1 if there are any.
     Check,
     /// Enable authentication
-    Enable,
+    ///
+    /// Runs "auth check" first, and stops if any sessions would be lost. Afterward, lists the
+    /// access tokens that anyone could have created while authentication was disabled.
+    Enable {
+        /// Skip the check, even though clients may lose their sessions and locks
+        #[arg(long)]
+        force: bool,
+    },
     /// Disable authentication
+    ///
+    /// Fails if that would lock out remote clients. A member only serves them without
+    /// authentication if it was started with --allow-unauthenticated.
     Disable,
     /// Show whether authentication is enabled
     Status,
@@ -138,8 +148,8 @@ pub(crate) struct TokenCreate {
     /// of "default". With --keys, there is no default namespace
     #[arg(long, visible_alias = "ns")]
     pub(crate) namespace: Option<String>,
-    /// Restrict the token to resources whose names start with this prefix, such as shop/staging/
-    /// for a configuration
+    /// Restrict the token to resources whose names start with this prefix. For configurations, write
+    /// shop/prod/ to cover exactly one, or shop/prod* to include shop/prod-eu too
     #[arg(long)]
     pub(crate) prefix: Option<String>,
     /// Raw key prefixes the token can access, such as services/. Use this for etcd applications
@@ -154,8 +164,8 @@ pub(crate) struct TokenCreate {
     /// How long the token is valid, such as 12h, 30d, or never [default: 90d]
     #[arg(long, value_name = "DURATION")]
     pub(crate) expires: Option<String>,
-    /// Skip the confirmation prompt, even if the token could move a running service to another
-    /// namespace
+    /// Skip the confirmation prompts, even if the token has more access than the one it replaces or
+    /// could move a running service to another namespace
     #[arg(long)]
     pub(crate) yes: bool,
 }

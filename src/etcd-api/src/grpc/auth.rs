@@ -52,13 +52,14 @@ impl Auth {
         &self,
         request: Request<pb::AuthDisableRequest>,
     ) -> GrpcResult<pb::AuthDisableResponse> {
-        self.change(
-            Method::AuthDisable,
-            request,
-            |_| AuthCommand::Disable,
-            |header| pb::AuthDisableResponse { header },
-        )
-        .await
+        let disable = async |caller, _| {
+            self.check_remote_clients().await?;
+            let header = self.execute(caller, AuthCommand::Disable).await?;
+            Ok(pb::AuthDisableResponse { header })
+        };
+        self.context
+            .respond(Method::AuthDisable, request, disable)
+            .await
     }
 
     pub(super) async fn auth_status(
@@ -374,6 +375,27 @@ impl Auth {
 
     fn header(&self) -> Option<pb::ResponseHeader> {
         Some(self.context.header_now())
+    }
+
+    /// Fails if disabling authentication would make a member reject its remote clients.
+    async fn check_remote_clients(&self) -> Result<(), Status> {
+        let handle = self.context.handle();
+        // If this member is behind, authentication may be enabled without its knowledge.
+        handle.confirm_reads().await.map_err(status)?;
+        if !handle.auth().is_enabled() {
+            return Ok(());
+        }
+        let names = handle.cluster().members_that_need_authentication().await;
+        if names.is_empty() {
+            return Ok(());
+        }
+        Err(Status::failed_precondition(format!(
+            "disabling authentication would lock out the remote clients of {}; if you trust \
+             everyone on the network, first restart each of these members with \
+             QUORATE_ALLOW_UNAUTHENTICATED=true or with `allow-unauthenticated: true` in its \
+             config file",
+            names.join(", ")
+        )))
     }
 
     async fn execute(

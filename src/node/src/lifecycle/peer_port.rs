@@ -1,6 +1,7 @@
 //! Manages the peer port. We bind it before touching the data directory, and close it after
 //! everything else.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use consensus::Serve;
@@ -70,16 +71,19 @@ impl PeerPort {
     }
 }
 
-/// Returns whether a process on another machine could pose as a member.
-pub(crate) fn is_open_to_non_members(config: &Config) -> bool {
-    let (PeerListen::At(urls) | PeerListen::IfFree(urls)) = &config.peer_listen;
-    let checks_callers = config
-        .peer_tls
-        .as_ref()
-        .is_some_and(|tls| tls.checks_callers());
-    !urls
-        .iter()
-        .all(|url| is_closed_to_non_members(url, checks_callers))
+impl Config {
+    /// Returns whether a process on another machine could pose as a member.
+    #[must_use]
+    pub fn is_open_to_non_members(&self) -> bool {
+        let (PeerListen::At(urls) | PeerListen::IfFree(urls)) = &self.peer_listen;
+        let checks_callers = self
+            .peer_tls
+            .as_ref()
+            .is_some_and(|tls| tls.checks_callers());
+        !urls
+            .iter()
+            .all(|url| is_closed_to_non_members(url, checks_callers))
+    }
 }
 
 /// Returns whether only members and local processes can connect to `url`. Certificates are only
@@ -90,9 +94,11 @@ fn is_closed_to_non_members(url: &str, checks_callers: bool) -> bool {
 
 /// Returns whether `url` is only reachable from this machine.
 pub(super) fn is_local(url: &str) -> bool {
-    let is_loopback = ["://127.", "://localhost:", "://[::1]:"]
-        .iter()
-        .any(|local| url.contains(local));
+    let authority = url.split_once("://").map_or("", |(_, rest)| rest);
+    let host = authority.rsplit_once(':').map_or("", |(host, _)| host);
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    let is_loopback =
+        host == "localhost" || address.is_ok_and(|address| address.to_canonical().is_loopback());
     is_loopback || transport::unix_path(url).is_some()
 }
 
@@ -107,6 +113,8 @@ mod tests {
             ("https://0.0.0.0:2380", false, false),
             ("http://0.0.0.0:2380", true, false),
             ("http://localhost:2380", false, true),
+            ("http://[::ffff:127.0.0.1]:2380", false, true),
+            ("http://127.example.com:2380", false, false),
             ("unix:///run/peers", false, true),
         ] {
             assert_eq!(

@@ -31,7 +31,7 @@ use crate::lifecycle::data_dir::{DataDir, LOG, STATE};
 use crate::lifecycle::failure::Failure;
 use crate::lifecycle::force_new_cluster::{discard_needless_requests, force_new_cluster};
 use crate::lifecycle::node::Node;
-use crate::lifecycle::peer_port::{PeerPort, is_open_to_non_members};
+use crate::lifecycle::peer_port::PeerPort;
 use crate::lifecycle::{announcement, log_dir};
 use crate::maintenance::data_dir_watch::DataDirWatch;
 use crate::maintenance::{self, store_health};
@@ -115,7 +115,7 @@ impl Node {
         };
         let mut node = started?;
         certificates.report_to(&mut node).await;
-        if is_open_to_non_members(node.handle.config()) {
+        if node.handle.config().is_open_to_non_members() {
             tracing::warn!(
                 "the peer port is unauthenticated, so anyone who can reach it can read and \
                  modify all data; start every member with the same --cluster-secret-file, or \
@@ -217,7 +217,7 @@ impl Node {
         let (sink, outputs) = ApplyFanout::new(
             hub.clone(),
             Arc::clone(&metrics),
-            Arc::clone(&simple_tokens),
+            simple_tokens,
             permissions,
         );
         let (report, mut faults) = mpsc::channel(1);
@@ -235,8 +235,6 @@ impl Node {
         // original fault that was reported.
         let started = started.map_err(|error| faults.try_recv().unwrap_or(error))?;
         let consensus = started.handle;
-        // Replaying the log has restored old tokens, which may have expired by now.
-        simple_tokens.forget();
         let ids = IdSource::new(identity.member, wall_clock(), consensus::secret());
         let proposer = Arc::new(Proposer::new(
             &config,
@@ -260,6 +258,7 @@ impl Node {
             reader,
             metrics,
             clocks: Arc::default(),
+            token_floor: Arc::default(),
         };
         let is_exiting = Arc::default();
         context.consensus.serve_reports(Arc::new(Reporter {
@@ -267,11 +266,13 @@ impl Node {
             started_at_ms: wall_clock(),
             wall_clock,
             clocks: Arc::clone(&context.clocks),
+            token_floor: Arc::clone(&context.token_floor),
             reader: context.reader.clone(),
             metrics: Arc::clone(&context.metrics),
             disks: disks.clone(),
             is_client_port_open: config.is_client_port_open,
-            is_peer_port_open: is_open_to_non_members(&config),
+            protection: config.protection,
+            is_peer_port_open: config.is_open_to_non_members(),
             backup_target: config.backup_target.clone(),
         }));
         let (stop, stopping) = latest::channel(false);
@@ -363,7 +364,7 @@ fn consensus_config(config: &Config, bootstrap: Bootstrap) -> consensus::Config 
         others: config.other_urls(),
         join_policy: JoinPolicy {
             token: config.initial_cluster.token.clone(),
-            is_authenticated: !is_open_to_non_members(config),
+            is_authenticated: !config.is_open_to_non_members(),
         },
         timing: config.timing(),
         leader_priority: config.leader_priority,

@@ -177,12 +177,12 @@ function authStatus({
         "p",
         h(
           "b",
-          "Authentication is disabled, so anyone who can reach this port has full access. ",
+          "Authentication is disabled, so every client that this member serves has full access. ",
         ),
         "To enable it for the whole cluster, run:",
       ),
       codeBlock(
-        "quorate user add root\nquorate user grant-role root root\nquorate auth check && quorate auth enable",
+        "quorate user add root\nquorate user grant-role root root\nquorate auth enable",
       ),
     );
   }

@@ -20,7 +20,7 @@ use futures::future::BoxFuture;
 use node::Limit;
 use server::{
     Holds, NAMESPACE, NoMemory, OTHER_ROUTE, ProblemCode, RejectedNamespace, RejectedPage,
-    RouteMetrics,
+    RouteMetrics, Untrusted,
 };
 
 use crate::events::framing::{Framing, keep_with_stream, reject_with_goaway};
@@ -206,7 +206,11 @@ async fn through_layers(endpoint: &Endpoint, mut request: Request) -> Response {
     });
     let is_event_source =
         opens_stream && Framing::accepted(request.headers()) == Some(Framing::EventStream);
-    let mut admitted = admit(operation, &request);
+    let mut admitted = if request.extensions().get::<Untrusted>().is_some() {
+        Err(Box::pin(reject_untrusted(rest)).await)
+    } else {
+        admit(operation, &request)
+    };
     if opens_stream && admitted.is_ok() {
         admitted = rest.tickets.redeem(rest.handle(), &mut request).await;
     }
@@ -236,6 +240,13 @@ async fn through_layers(endpoint: &Endpoint, mut request: Request) -> Response {
     }
     envelope::complete(rest, id, &mut response);
     response
+}
+
+async fn reject_untrusted(rest: &Rest) -> Problem {
+    match Untrusted::confirm(rest.handle()).await {
+        Ok(()) => Problem::new(Kind::ProtectedMode, Untrusted::REASON),
+        Err(unavailable) => Problem::from_read_error(unavailable),
+    }
 }
 
 /// Runs the checks that come before authentication: the page's origin, available memory, the

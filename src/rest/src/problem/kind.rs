@@ -54,6 +54,12 @@ problems! {
         "Your roles or access token scopes don't cover every key that the request reads or \
          writes. Using a lock requires read permission for all of its claims and write \
          permission for your session's own claim. Nothing was changed.";
+    ProtectedMode("protected-mode", FORBIDDEN, "Remote access requires authentication"):
+        "While authentication is disabled, a member only serves clients that connect over \
+         loopback or a Unix socket, or that present a verified certificate. Behind a trusted \
+         proxy, the forwarded address must be a loopback address. To serve other clients, enable \
+         authentication, or set `QUORATE_ALLOW_UNAUTHENTICATED=true` on every member if you trust \
+         everyone on the network. Nothing was changed.";
     OriginNotAllowed(
         "origin-not-allowed",
         FORBIDDEN,
@@ -116,6 +122,11 @@ problems! {
     QueueFull("queue-full", CONFLICT, "Queue full"):
         "Too many claims are already waiting for the lock, or the queue contains too many \
          messages. Retry once the backlog has shrunk. Nothing was written.";
+    TokenWidens("token-widens", CONFLICT, "Token would have more access"):
+        "The new service token would have access that the current token with the same name \
+         doesn't, usually because a restriction wasn't repeated. `detail` compares the two. Repeat \
+         the restrictions, or set `widen` to `true` if you want the extra access. Nothing was \
+         written.";
     InUse("in-use", CONFLICT, "Resource in use"):
         "You can't delete a semaphore that has claims, a configuration that has clients, or a \
          configuration's latest or live release. Send a GET request to see what's using the \

@@ -30,7 +30,7 @@ async fn start(issuer: &Issuer) -> (RestMember, Service) {
     (member, anonymous)
 }
 
-async fn switch(member: &RestMember, command: AuthCommand) {
+pub(crate) async fn switch(member: &RestMember, command: AuthCommand) {
     let handle = member.handle();
     let changed = handle.auth().change(Identity::cluster(), command).await;
     changed.expect("the cluster may");

@@ -1,12 +1,14 @@
 //! Tests the REST API's metrics.
 
 use http::Method;
+use model::AuthCommand;
 use serde_json::json;
 use server::{Options, TrustedProxies};
 use testkit::Poller;
 use tokio::time::Instant;
 
 use crate::access::call;
+use crate::auth_switch::switch;
 use crate::support::{Client, Issuer, KEEP, RestMember, SUFFIX, joined, log_in, options, secured};
 
 const CLAIM: &str = r#"namespace="default",method="PUT",route="/v1/locks/{name}/claims/{id}""#;
@@ -164,6 +166,8 @@ async fn namespace_metrics_count_only_callers_with_permissions() {
     for path in ["/v1/ns/pay/locks/a", "/v1/ns/zebra/locks/a"] {
         client.get(path).await.expect(401);
     }
+    assert!(!page(client).await.contains("alice"));
+    switch(&member, AuthCommand::Disable).await;
     let page = page(client).await;
     for namespace in ["pay", "alice"] {
         assert_eq!(number(&page, &lock_reads(namespace)), Some(1.0), "{page}");

@@ -33,6 +33,8 @@ pub(crate) struct ClientInfo {
     pub(crate) proxies: Option<TrustedProxies>,
     pub(crate) secured: Option<Secured>,
     pub(crate) certificate: Option<ClientCertificate>,
+    /// Whether the peer presented a verified certificate, even one that doesn't name a user.
+    pub(crate) is_certified: bool,
     pub(crate) address_rate: Option<AddressRate>,
     pub(crate) activity: Activity,
     pub(crate) accounts: Arc<ConnectionAccounts>,
@@ -54,6 +56,17 @@ impl ClientInfo {
     /// Returns the client that a trusted proxy named, or `None` if the peer itself is the client.
     pub(crate) fn forwarded_for(&self, headers: &http::HeaderMap) -> Option<IpAddr> {
         self.proxies.as_ref()?.client_in(headers)
+    }
+
+    /// Returns whether protected mode serves this client while authentication is disabled.
+    pub(crate) fn is_trusted(&self, headers: &http::HeaderMap) -> bool {
+        let Some(address) = self.address else {
+            return false;
+        };
+        match &self.proxies {
+            Some(proxies) => proxies.is_from_loopback(address, headers),
+            None => self.is_certified || address.to_canonical().is_loopback(),
+        }
     }
 
     /// Adds only the extensions that the request needs. Each extension costs an allocation, and

@@ -25,6 +25,7 @@ pub(crate) mod head_deadline;
 mod http1;
 mod http2;
 pub(crate) mod listener;
+mod pins;
 pub(crate) mod protocol_sniff;
 pub(crate) mod purpose;
 pub(crate) mod read_ahead;
@@ -153,6 +154,7 @@ impl Connections {
                 .then(|| self.proxies.clone()),
             secured: None,
             certificate: None,
+            is_certified: false,
             address_rate: admitted.address_rate(),
             activity: admitted.activity.clone(),
             accounts: self
@@ -172,7 +174,11 @@ impl Connections {
                         self.handshake_warnings.warn("client", Some(address), error);
                     })
                     .ok()?;
-                let client = client.over_tls(tls.user_of(&stream));
+                let client = ClientInfo {
+                    // We only ask for a certificate if we're going to verify it.
+                    is_certified: stream.get_ref().1.peer_certificates().is_some(),
+                    ..client.over_tls(tls.user_of(&stream))
+                };
                 self.open_http(stream, client).await
             }
         }

@@ -5,6 +5,7 @@
 //! member and process metrics are read at scrape time.
 
 mod about;
+mod anonymize;
 mod client_versions;
 mod coordination;
 pub(crate) mod encode;
@@ -72,8 +73,20 @@ pub(crate) struct Metrics {
     registry: Registry,
     health_success: Gauge,
     health_failures: Gauge,
-    /// The most recent page in each format, and when we started rendering it.
-    pages: [Mutex<Option<(Instant, Bytes)>>; 2],
+    /// The most recent page of each kind, indexed by [`Format`] and then by [`Namespaces`].
+    pages: [[LatestPage; 2]; 2],
+}
+
+/// A rendered page, and when we started rendering it.
+type LatestPage = Mutex<Option<(Instant, Bytes)>>;
+
+/// How a metrics page shows namespaces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Namespaces {
+    /// Each namespace has its own series.
+    Named,
+    /// All namespaces are combined, so their names stay private.
+    Merged,
 }
 
 impl Metrics {
@@ -163,19 +176,23 @@ impl Metrics {
     ///
     /// We render the page once for all the requests that arrived before rendering started. The
     /// endpoint is unauthenticated, and a flood of scrapes mustn't delay other clients.
-    pub(crate) async fn page(&self, format: Format) -> Bytes {
+    pub(crate) async fn page(&self, format: Format, namespaces: Namespaces) -> Bytes {
         let arrived = Instant::now();
         // Let any other requests that have already arrived get to this point first.
         yield_now().await;
-        let last = self.pages[format as usize].lock().clone();
+        let latest = &self.pages[format as usize][namespaces as usize];
+        let last = latest.lock().clone();
         if let Some((_, page)) = last.filter(|(begun, _)| *begun > arrived) {
             return page;
         }
         let begun = Instant::now();
         let mut text = String::new();
         text::encode(&mut text, &self.registry).expect("a string takes everything");
+        if namespaces == Namespaces::Merged {
+            text = anonymize::without_namespaces(&text);
+        }
         let page = Bytes::from(format.write(text));
-        *self.pages[format as usize].lock() = Some((begun, page.clone()));
+        *latest.lock() = Some((begun, page.clone()));
         page
     }
 }
@@ -214,7 +231,7 @@ mod tests {
             .registry
             .register_collector(Box::new(Renderings(Arc::clone(&renderings))));
         for round in 1..=3 {
-            join_all((0..1000).map(|_| metrics.page(Format::Text))).await;
+            join_all((0..1000).map(|_| metrics.page(Format::Text, Namespaces::Named))).await;
             assert_eq!(
                 renderings.load(Ordering::Relaxed),
                 round,

@@ -17,6 +17,9 @@ use recipes::names::Namespace;
 
 use crate::connection::account::Account;
 
+/// The label value for all namespaces that aren't reported by name.
+pub(super) const OTHER: &str = "_other";
+
 /// The maximum number of namespaces that get their own label value.
 const VALUES_MAX: usize = 200;
 
@@ -119,7 +122,7 @@ impl NamespaceLabels {
             NamespaceLabel::Own(index) => self.0.own[index]
                 .get()
                 .map_or("", |value| value.namespace.as_str()),
-            NamespaceLabel::Other => "_other",
+            NamespaceLabel::Other => OTHER,
         }
     }
 

@@ -4,6 +4,7 @@
 mod health;
 mod method;
 mod probes;
+mod scrapers;
 #[cfg(test)]
 mod tests;
 
@@ -11,8 +12,8 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::HeaderMap;
 use axum::http::header::{CONTENT_TYPE, VARY};
+use axum::http::request::Parts;
 use axum::response::IntoResponse;
 use axum::routing::any;
 use model::{Alarm, Identity, KeyRange, RangeRequest};
@@ -20,6 +21,7 @@ use node::{Error, Handle, Stall};
 
 use crate::metrics::{Format, Metrics};
 use crate::ops::method::GetOnly;
+pub(crate) use crate::ops::scrapers::Scrapers;
 use crate::version;
 
 /// The questions that health checks ask about a member. [`Handle`] implements this.
@@ -95,9 +97,10 @@ impl Member for Handle {
 pub(crate) struct Ops<M> {
     member: M,
     metrics: Arc<Metrics>,
+    scrapers: Scrapers,
 }
 
-pub(crate) fn router<M: Member>(member: M, metrics: Arc<Metrics>) -> Router {
+pub(crate) fn router<M: Member>(member: M, metrics: Arc<Metrics>, scrapers: Scrapers) -> Router {
     Router::new()
         .route("/health", any(health::health::<M>))
         .route("/livez", any(probes::livez::<M>))
@@ -106,7 +109,11 @@ pub(crate) fn router<M: Member>(member: M, metrics: Arc<Metrics>) -> Router {
         .route("/readyz/{check}", any(probes::readyz::<M>))
         .route("/version", any(versions))
         .route("/metrics", any(metrics_page::<M>))
-        .with_state(Ops { member, metrics })
+        .with_state(Ops {
+            member,
+            metrics,
+            scrapers,
+        })
 }
 
 /// Returns whether `path` is a health probe. We answer probes even if the caller's address is at
@@ -133,11 +140,12 @@ async fn versions(_: GetOnly) -> impl IntoResponse {
 async fn metrics_page<M: Member>(
     _: GetOnly,
     State(ops): State<Ops<M>>,
-    headers: HeaderMap,
+    request: Parts,
 ) -> impl IntoResponse {
-    let format = Format::accepted(&headers);
+    let format = Format::accepted(&request.headers);
+    let namespaces = ops.scrapers.namespaces_for(&request).await;
     (
         [(CONTENT_TYPE, format.content_type()), (VARY, "accept")],
-        ops.metrics.page(format).await,
+        ops.metrics.page(format, namespaces).await,
     )
 }

@@ -9,7 +9,7 @@ use model::{Alarm, AlarmCause, AlarmKind, MemberId};
 use node::{Error, Stage, Stall, Unavailable};
 use tower::ServiceExt;
 
-use super::{Consistency, Member, router};
+use super::{Consistency, Member, Scrapers, router};
 use crate::metrics::{ApiMetrics, Metrics};
 
 #[derive(Clone, Copy)]
@@ -112,6 +112,7 @@ async fn send_request(
     let router = router(
         member,
         Arc::new(Metrics::without_member(&ApiMetrics::new(&Arc::default()))),
+        Scrapers::Operators,
     );
     let response = router.oneshot(request).await.expect("routes do not fail");
     let header = |name| {
