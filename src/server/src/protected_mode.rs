@@ -22,10 +22,11 @@ pub struct Untrusted;
 
 impl Untrusted {
     /// The explanation that the client receives.
-    pub const REASON: &str = "authentication is disabled, so this member only serves clients on \
-         its own machine and clients with a verified certificate; to allow other clients, run \
-         `quorate auth enable` on the member's machine, require client certificates with \
-         --trusted-ca-file, or, if you trust everyone on the network, restart the member with \
+    pub const REASON: &str = "authentication is disabled, so this member only serves clients that \
+         use loopback, a Unix socket, or a verified certificate; to serve others, enable \
+         authentication (with `quorate auth enable` over loopback, or with \
+         --initial-root-password-file), require client certificates with --trusted-ca-file, or, \
+         if you trust everyone on the network, restart the member with \
          QUORATE_ALLOW_UNAUTHENTICATED=true (or `allow-unauthenticated: true` in its config \
          file, or --allow-unauthenticated)";
 

@@ -780,6 +780,7 @@ mod tests {
                 is_over: false,
                 span: None,
                 _active_request: None,
+                while_authenticating: None,
                 account,
             };
             begun(Response::new(body), &mut Context::from_waker(Waker::noop()))

@@ -276,7 +276,7 @@ async fn version_endpoint_reports_emulated_etcd_version() {
 #[tokio::test]
 async fn metrics_endpoint_counts_health_checks() {
     let metrics = Arc::new(Metrics::without_member(&ApiMetrics::new(&Arc::default())));
-    let router = router(WELL, metrics);
+    let router = router(WELL, metrics, Scrapers::Operators);
     for _ in 0..2 {
         let request = Request::get("/health")
             .body(Body::empty())
