@@ -15,6 +15,9 @@ use crate::issuers::token_rejection::TokenRejection;
 /// How many claim names we list in each part of a denial message.
 const NAMED_CLAIMS_MAX: usize = 8;
 
+/// The claims that are the same for all of an issuer's subjects.
+const SHARED_CLAIMS: [&str; 2] = ["iss", "aud"];
+
 /// An entry in an issuer's `rules`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(from = "RuleFields")]
@@ -22,6 +25,8 @@ pub struct Rule {
     /// Maps each claim name to a pattern, which is either an exact value or a prefix followed by
     /// `*`.
     patterns: BTreeMap<String, String>,
+    /// Whether the rule may match on nothing but [`SHARED_CLAIMS`].
+    any_subject: bool,
     /// The permissions granted to a token that matches the rule.
     pub permissions: TokenPermissions,
 }
@@ -32,6 +37,8 @@ pub struct Rule {
 #[serde(deny_unknown_fields)]
 struct RuleFields {
     r#match: Option<BTreeMap<String, Option<String>>>,
+    #[serde(default)]
+    any_subject: bool,
     #[serde(default, deserialize_with = "null_as_empty")]
     namespace: Option<String>,
     #[serde(default, deserialize_with = "null_as_empty")]
@@ -49,6 +56,7 @@ impl From<RuleFields> for Rule {
             patterns: patterns
                 .map(|(name, pattern)| (name, pattern.unwrap_or_default()))
                 .collect(),
+            any_subject: fields.any_subject,
             permissions: TokenPermissions {
                 namespace: fields.namespace,
                 prefix: fields.prefix,
@@ -74,6 +82,15 @@ impl Rule {
                      non-empty prefix followed by a single *"
                 ));
             }
+        }
+        let is_shared = |name: &String| SHARED_CLAIMS.contains(&name.as_str());
+        if !self.any_subject && self.patterns.keys().all(is_shared) {
+            return Err(
+                "matching only iss or aud admits everyone who can get a token from this issuer; \
+                 also match a claim such as sub, or add `any_subject: true` to the rule if you \
+                 trust them all"
+                    .to_owned(),
+            );
         }
         Ok(())
     }

@@ -154,9 +154,27 @@ fn rules_that_could_match_by_accident_are_rejected() {
         ("match: {sub: a, sub: b}", "duplicate"),
         ("<<: {match: {sub: a}}, match: {ref: b}", "merge"),
         ("match: {sub: a}, prefx: b", "prefx"),
+        ("match: {aud: b}", "any_subject: true"),
+        ("match: {iss: 'https://*'}", "any_subject: true"),
+        ("match: {iss: a, aud: b}", "any_subject: true"),
+        ("match: {aud: b}, any_subject: false", "any_subject: true"),
+        ("any_subject: true", "at least one claim"),
     ] {
         let error = with(&format!("rules: [{{namespace: a, {rule}}}]")).expect_err(rule);
         assert!(error.contains(reason), "{rule}: {error}");
+    }
+}
+
+/// An operator who narrows a rule may leave `any_subject` behind. If that made the file invalid,
+/// the wider rule would stay in force.
+#[test]
+fn rule_is_valid_with_any_subject_or_a_claim_that_tells_subjects_apart() {
+    for rule in [
+        "match: {aud: b}, any_subject: true",
+        "match: {aud: b, sub: a}",
+        "match: {aud: b, sub: a}, any_subject: true",
+    ] {
+        with(&format!("rules: [{{namespace: a, {rule}}}]")).expect(rule);
     }
 }
 
