@@ -92,6 +92,14 @@ impl Handle {
         }
     }
 
+    /// Records that a linearizable read that started at `begun` has just been confirmed. This
+    /// bounds the age of the logins that we apply next.
+    pub(crate) fn was_current(&self, begun: Instant) {
+        let applied = self.context().consensus.status().applied;
+        let tokens = &self.inner().authentication.simple;
+        tokens.was_current(begun, applied);
+    }
+
     /// Tries to confirm reads without waiting for an election to finish.
     async fn confirm_reads_briefly(&self) -> Result<(), Unavailable> {
         let timeout = if self.context().consensus.is_sole_voter() {
@@ -234,8 +242,13 @@ pub(crate) async fn watch_staleness(handle: Handle) {
 async fn passes_probe(handle: &Handle) -> bool {
     let consensus = &handle.context().consensus;
     let applied = consensus.status().applied;
-    let deadline = Instant::now() + PROBE_TIMEOUTS * handle.config().election_timeout;
-    if consensus.is_sole_voter() || consensus.read_index(deadline).await.is_ok() {
+    let begun = Instant::now();
+    let deadline = begun + PROBE_TIMEOUTS * handle.config().election_timeout;
+    if consensus.read_index(deadline).await.is_ok() {
+        handle.was_current(begun);
+        return true;
+    }
+    if consensus.is_sole_voter() {
         return true;
     }
     // We don't count a lagging voter as stale, because all voters lag under overload and making

@@ -25,7 +25,7 @@ use model::{
 };
 use recipes::names::notified_session;
 use state::{Auth, DataSize, User};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::auth::jwt_tokens::Jwt;
 use crate::auth::passwords::LoginPriority;
@@ -478,7 +478,9 @@ impl AccessControl<'_> {
         password: String,
         priority: LoginPriority,
     ) -> Result<(Revision, String), Error> {
+        let begun = Instant::now();
         self.handle.confirm_reads().await?;
+        self.handle.was_current(begun);
         let auth_revision = self.check_password(&user, password, priority).await?;
         self.new_token(&user, auth_revision).await
     }

@@ -5,6 +5,12 @@
 //! token by its own clock, counting from when the token was last used on that member. We only keep
 //! the tokens' digests in memory.
 //!
+//! A member that was down, paused, or cut off applies entries long after they were written, and an
+//! entry doesn't say how old it is. All we know is that it's newer than the last moment at which
+//! this member was [up to date](SimpleTokens::was_current), so a token's first idle period starts
+//! at most one staleness probe interval after that. Until the member has caught up for the first
+//! time, it ignores new tokens, and their users log in again.
+//!
 //! Local tokens are the exception: a single member issues them without going through the log, and
 //! they're read-only.
 
@@ -33,8 +39,9 @@ const LOCAL: u64 = 0;
 #[derive(Debug)]
 pub(crate) struct SimpleTokens {
     ttl: Duration,
-    /// How long a lagging member waits for the entry that issued a token.
-    timeout: Duration,
+    /// How long a lagging member waits for the entry that issued a token, and also how often a
+    /// healthy member confirms that it's up to date.
+    election_timeout: Duration,
     start: Instant,
     table: RwLock<Table>,
     /// The index of the last entry whose tokens are in the table.
@@ -46,6 +53,11 @@ pub(crate) struct SimpleTokens {
 struct Table {
     tokens: HashMap<TokenDigest, Granted>,
     swept: Duration,
+    /// A time, measured from `start`, that precedes every entry we have yet to see.
+    current_at: Option<Duration>,
+    /// The next value of `current_at`, which only holds for entries after this index. Reads can be
+    /// confirmed slightly before the entries that they waited for reach this table.
+    next_current_at: Option<(LogIndex, Duration)>,
 }
 
 #[derive(Debug)]
@@ -85,10 +97,10 @@ fn parse(token: &str) -> Option<(&str, u64)> {
 impl SimpleTokens {
     /// Creates an empty table in which tokens expire `ttl` after their last use. Tokens that were
     /// issued at or before the `applied` index aren't valid.
-    pub(crate) fn new(ttl: Duration, timeout: Duration, applied: LogIndex) -> Self {
+    pub(crate) fn new(ttl: Duration, election_timeout: Duration, applied: LogIndex) -> Self {
         Self {
             ttl,
-            timeout,
+            election_timeout,
             start: Instant::now(),
             table: RwLock::default(),
             known: AtomicU64::new(applied.get()),
@@ -106,6 +118,13 @@ impl SimpleTokens {
         self.known
             .store(batch.applied.index.get(), Ordering::SeqCst);
         self.progress.notify_waiters();
+    }
+
+    /// Records that every entry acknowledged before `time` has an index of at most `applied`.
+    pub(crate) fn was_current(&self, time: Instant, applied: LogIndex) {
+        let mut table = self.table.write();
+        table.pass(LogIndex::new(self.known.load(Ordering::SeqCst)));
+        table.next_current_at = Some((applied, time.saturating_duration_since(self.start)));
     }
 
     /// Issues a token that only this member knows about.
@@ -148,11 +167,20 @@ impl SimpleTokens {
                         .tokens
                         .retain(|_, granted| self.is_alive(granted, now));
                 }
+                let issued = if index.get() == LOCAL {
+                    now
+                } else {
+                    table.pass(LogIndex::new(index.get() - 1));
+                    let Some(current_at) = table.current_at else {
+                        return;
+                    };
+                    now.min(current_at + self.election_timeout)
+                };
                 let granted = Granted {
                     user: user.clone(),
                     index: *index,
                     auth_revision: *auth_revision,
-                    used_ms: AtomicU64::new(millis(now)),
+                    used_ms: AtomicU64::new(millis(issued)),
                 };
                 table.tokens.insert(*token, granted);
             }
@@ -172,7 +200,7 @@ impl SimpleTokens {
         let (letters, index) = parse(token)?;
         if self.known.load(Ordering::SeqCst) < index {
             // Box the future, since it's rarely needed.
-            Box::pin(timeout(self.timeout, self.reached(index)))
+            Box::pin(timeout(self.election_timeout, self.reached(index)))
                 .await
                 .ok()?;
         }
@@ -222,6 +250,15 @@ impl SimpleTokens {
     }
 }
 
+impl Table {
+    /// Notes that we won't see any more entries at or before `index`.
+    fn pass(&mut self, index: LogIndex) {
+        if let Some((_, time)) = self.next_current_at.take_if(|(last, _)| *last <= index) {
+            self.current_at = self.current_at.max(Some(time));
+        }
+    }
+}
+
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
@@ -259,8 +296,57 @@ mod tests {
         }
     }
 
-    fn tokens() -> SimpleTokens {
+    fn restarted() -> SimpleTokens {
         SimpleTokens::new(TTL, Duration::from_secs(1), LogIndex::default())
+    }
+
+    fn tokens() -> SimpleTokens {
+        let tokens = restarted();
+        tokens.was_current(Instant::now(), LogIndex::default());
+        tokens
+    }
+
+    /// Applies an entry that issues a token, and returns the token.
+    fn issue(tokens: &SimpleTokens, index: u64) -> String {
+        let letters = random_letters();
+        tokens.applied(&batch(index, vec![granted("u", &letters, index)]));
+        token(&letters, LogIndex::new(index))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn restarted_member_ignores_tokens_up_to_the_index_where_it_caught_up() {
+        let tokens = restarted();
+        let replayed = issue(&tokens, 5);
+        tokens.was_current(Instant::now(), LogIndex::new(7));
+        let (missed, new) = (issue(&tokens, 7), issue(&tokens, 8));
+        assert_eq!(tokens.user(&replayed).await, None);
+        assert_eq!(tokens.user(&missed).await, None);
+        assert!(tokens.user(&new).await.is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn time_spent_behind_counts_as_idle_time() {
+        let tokens = tokens();
+        advance(TTL / 2).await;
+        let (used, unused) = (issue(&tokens, 5), issue(&tokens, 6));
+        assert!(tokens.user(&used).await.is_some());
+        advance(TTL / 2 + Duration::from_secs(1)).await;
+        assert!(tokens.user(&used).await.is_some());
+        assert_eq!(tokens.user(&unused).await, None);
+        assert_eq!(tokens.user(&issue(&tokens, 7)).await, None);
+
+        tokens.was_current(Instant::now(), LogIndex::new(7));
+        advance(Duration::from_secs(1)).await;
+        let fresh = issue(&tokens, 8);
+        advance(TTL - Duration::from_millis(1)).await;
+        assert!(tokens.user(&fresh).await.is_some(), "it has its full TTL");
+    }
+
+    #[tokio::test]
+    async fn local_login_works_before_member_has_caught_up() {
+        let tokens = restarted();
+        let token = tokens.grant_local("u".to_owned(), 3);
+        assert!(tokens.user(&token).await.is_some());
     }
 
     /// During an upgrade, one release puts the digest in the log and another looks it up.

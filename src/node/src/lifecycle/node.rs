@@ -72,13 +72,12 @@ impl Node {
             let timeout = handle.config().request_timeout();
             // We also have to wait for a read, because a restarted member immediately counts as
             // announced, even without a quorum.
-            while handle
-                .context()
-                .consensus
-                .read_index(Instant::now() + timeout)
-                .await
-                .is_err()
-            {
+            let consensus = &handle.context().consensus;
+            loop {
+                let begun = Instant::now();
+                if consensus.read_index(begun + timeout).await.is_ok() {
+                    return handle.was_current(begun);
+                }
                 sleep(RETRY_AFTER).await;
             }
         }
