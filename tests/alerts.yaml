@@ -274,3 +274,96 @@ tests:
         exp_samples:
           - labels: '{alertname="QuorateRevisionFell", job="quorate"}'
             value: 1
+  - name: connections alert if the survivors of a failure couldn't hold them, except on a single member
+    interval: 1m
+    input_series:
+      - series: quorate_client_stream_connections{job="quorate-streams", instance="a"}
+        values: 41x20
+      - series: quorate_client_stream_connections_limit{job="quorate-streams", instance="a"}
+        values: 60x20
+      - series: quorate_client_stream_connections{job="quorate-streams", instance="b"}
+        values: 41x20
+      - series: quorate_client_stream_connections_limit{job="quorate-streams", instance="b"}
+        values: 60x20
+      - series: quorate_client_stream_connections{job="quorate-streams", instance="c"}
+        values: 41x20
+      - series: quorate_client_stream_connections_limit{job="quorate-streams", instance="c"}
+        values: 60x20
+      - series: quorate_client_connections{job="quorate-streams", instance="a"}
+        values: 41x20
+      - series: quorate_client_connections_limit{job="quorate-streams", instance="a"}
+        values: 90x20
+      - series: quorate_client_connections{job="quorate-streams", instance="b"}
+        values: 41x20
+      - series: quorate_client_connections_limit{job="quorate-streams", instance="b"}
+        values: 90x20
+      - series: quorate_client_connections{job="quorate-streams", instance="c"}
+        values: 41x20
+      - series: quorate_client_connections_limit{job="quorate-streams", instance="c"}
+        values: 90x20
+      - series: quorate_client_connections{job="quorate-idle", instance="a"}
+        values: 53x20
+      - series: quorate_client_connections_limit{job="quorate-idle", instance="a"}
+        values: 90x20
+      - series: quorate_client_connections{job="quorate-idle", instance="b"}
+        values: 53x20
+      - series: quorate_client_connections_limit{job="quorate-idle", instance="b"}
+        values: 90x20
+      - series: quorate_client_connections{job="quorate-idle", instance="c"}
+        values: 53x20
+      - series: quorate_client_connections_limit{job="quorate-idle", instance="c"}
+        values: 90x20
+      - series: quorate_client_stream_connections{job="quorate-fits", instance="a"}
+        values: 40x20
+      - series: quorate_client_stream_connections_limit{job="quorate-fits", instance="a"}
+        values: 60x20
+      - series: quorate_client_stream_connections{job="quorate-fits", instance="b"}
+        values: 40x20
+      - series: quorate_client_stream_connections_limit{job="quorate-fits", instance="b"}
+        values: 60x20
+      - series: quorate_client_stream_connections{job="quorate-fits", instance="c"}
+        values: 40x20
+      - series: quorate_client_stream_connections_limit{job="quorate-fits", instance="c"}
+        values: 60x20
+      - series: quorate_client_connections{job="quorate-fits", instance="a"}
+        values: 52x20
+      - series: quorate_client_connections_limit{job="quorate-fits", instance="a"}
+        values: 90x20
+      - series: quorate_client_connections{job="quorate-fits", instance="b"}
+        values: 52x20
+      - series: quorate_client_connections_limit{job="quorate-fits", instance="b"}
+        values: 90x20
+      - series: quorate_client_connections{job="quorate-fits", instance="c"}
+        values: 52x20
+      - series: quorate_client_connections_limit{job="quorate-fits", instance="c"}
+        values: 90x20
+      - series: quorate_client_connections{job="quorate-single", instance="a"}
+        values: 5x20
+      - series: quorate_client_connections_limit{job="quorate-single", instance="a"}
+        values: 90x20
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertname=~"QuorateConn.*", alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - labels: '{alertname="QuorateConnectionHeadroomLow", job="quorate-streams"}'
+            value: 1
+          - labels: '{alertname="QuorateConnectionHeadroomLow", job="quorate-idle"}'
+            value: 1
+  - name: a member that keeps rejecting streams alerts; one burst or another limit does not
+    interval: 1m
+    input_series:
+      - series: quorate_limit_refusals_total{job="quorate", instance="a", limit="connections"}
+        values: 0+10x10
+      - series: quorate_limit_refusals_total{job="quorate", instance="b", limit="connections"}
+        values: 0 500x9
+      - series: quorate_limit_refusals_total{job="quorate", instance="c", limit="backlog"}
+        values: 0+10x10
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: QuorateConnectionLimitReached
+        exp_alerts:
+          - exp_labels: { job: quorate, instance: a, limit: connections, severity: warning }
+            exp_annotations:
+              summary: Member a is rejecting connections or streams.
+              description: Subscribers may be getting updates late. Check whether a member is down.
+              runbook: docs/operations/runbooks.md#quorateconnectionlimitreached

@@ -17,6 +17,7 @@ LIMITS = {
         "a member reached its limit of connections, "
         f"which follows from this machine's limit of {OPEN_FILES:,} open files"
     ),
+    "limit connections exceeded": "a member had no connections left for streams",
     "too many open files": f"a process reached the limit of {OPEN_FILES:,} open files",
     "cannot assign requested address": "the clients ran out of ephemeral ports",
 }

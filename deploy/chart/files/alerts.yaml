@@ -66,10 +66,10 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: >-
-            Cluster {{ $labels.job }} has lost data, and its fencing tokens have gone backward.
+            Cluster {{ $labels.job }} has lost data.
           description: >-
-            Stop all clients that use locks. Then either restore a backup, or keep the current data
-            and run "quorate raise-revision".
+            Its revision has gone backward. Find out what happened to the disks, and consider
+            restoring a backup from before the loss.
           runbook: docs/operations/runbooks.md#quoraterevisionfell
       - alert: QuorateHighNumberOfLeaderChanges
         expr: max by (job) (increase(etcd_server_leader_changes_seen_total{job=~".*quorate.*"}[15m])) >= 4
@@ -181,6 +181,30 @@ groups:
             {{ $value }}% of requests to /v1 are being rejected. Find the client responsible, then
             reduce its usage or raise its limit.
           runbook: docs/operations/runbooks.md#quoraterestrequestsrefused
+      # Compares the whole cluster's usage with what its members could hold without the largest. An
+      # eighth of each member's connections is reserved for new clients.
+      - alert: QuorateConnectionHeadroomLow
+        expr: |
+          (
+            sum by (job) (quorate_client_stream_connections{job=~".*quorate.*"})
+              > sum by (job) (quorate_client_stream_connections_limit) - max by (job) (quorate_client_stream_connections_limit)
+            or sum by (job) (quorate_client_connections{job=~".*quorate.*"})
+              > 7 / 8 * (sum by (job) (quorate_client_connections_limit) - max by (job) (quorate_client_connections_limit))
+          ) and count by (job) (quorate_client_connections_limit) > 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Cluster {{ $labels.job }} would run out of connections if a member failed.
+          description: Raise the connection limit, add read replicas, or look for leaked streams.
+          runbook: docs/operations/runbooks.md#quorateconnectionheadroomlow
+      - alert: QuorateConnectionLimitReached
+        expr: rate(quorate_limit_refusals_total{job=~".*quorate.*", limit="connections"}[3m]) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Member {{ $labels.instance }} is rejecting connections or streams.
+          description: Subscribers may be getting updates late. Check whether a member is down.
+          runbook: docs/operations/runbooks.md#quorateconnectionlimitreached
       # Use an absolute rate, since one locked-out service accounts for a tiny share of all
       # requests.
       - alert: QuorateRESTRequestsDenied

@@ -29,6 +29,8 @@ pub enum Limit {
     WaitQueueSize,
     /// The number of slashes in the name of a lock or election.
     NameDepth,
+    /// The number of connections, and how many of them streams and waiting requests may use.
+    Connections,
     /// The size of a memory account.
     ClientMemory,
     /// The memory used by the keys that a tenant watches in one namespace.
@@ -60,7 +62,7 @@ pub struct LimitInfo {
 
 impl Limit {
     /// Every limit, in declaration order.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::RequestSize,
         Self::TxnOps,
         Self::NestedTxnOps,
@@ -72,6 +74,7 @@ impl Limit {
         Self::Leases,
         Self::WaitQueueSize,
         Self::NameDepth,
+        Self::Connections,
         Self::ClientMemory,
         Self::WatchedKeys,
         Self::StoredResponses,
@@ -157,6 +160,13 @@ impl Limit {
                 flag: None,
                 advice: "Use a name with fewer slashes.",
             },
+            Self::Connections => LimitInfo {
+                name: "connections",
+                subject: "connections used by streams and waiting requests",
+                flag: Some("--max-connections"),
+                advice: "Retry with backoff, preferably on another member. Keepalives and \
+                     releases still get through.",
+            },
             Self::ClientMemory => LimitInfo {
                 name: "client-memory",
                 subject: "memory for serving clients, with separate shares for each tenant, \
@@ -209,6 +219,7 @@ impl Limit {
         matches!(
             self,
             Self::Leases
+                | Self::Connections
                 | Self::ClientMemory
                 | Self::WatchedKeys
                 | Self::StoredResponses

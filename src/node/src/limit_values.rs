@@ -59,6 +59,9 @@ pub fn limit_value(limit: Limit) -> String {
             size(WAIT_QUEUE_KIB_MAX.unsigned_abs() * 1024)
         ),
         Limit::NameDepth => count(SLASHES_MAX),
+        Limit::Connections => "2/3 of `--max-connections`, `--max-connections-per-address`, and \
+             `--max-concurrent-streams`"
+            .to_owned(),
         Limit::ClientMemory => "half of the machine's or cgroup's memory".to_owned(),
         Limit::WatchedKeys => size(WATCHED_BYTES_MAX as u64),
         Limit::StoredResponses => format!(

@@ -24,7 +24,7 @@ use tonic::{Request, Status};
 use crate::convert;
 use crate::grpc::leader::StreamEnd;
 use crate::grpc::recipe::{AS_LONG_AS_IT_TAKES, claimant, needs_recipe, prefix_of, status};
-use crate::grpc::service_context::{GrpcResult, ServiceContext};
+use crate::grpc::service_context::{GrpcResult, ServiceContext, stay_open};
 use crate::grpc::stream_handler::{StreamCall, StreamHandler, is_outdated, outdated_credential};
 
 /// This message must match etcd's.
@@ -134,6 +134,7 @@ impl Election {
         let begun = self
             .context
             .stream(Method::Observe, request, async |caller, request, end| {
+                stay_open()?;
                 let range = KeyRange::prefix(prefix_of(&request.name));
                 let watcher = self
                     .context
@@ -183,6 +184,7 @@ impl Election {
     ) -> Result<pb::CampaignResponse, Status> {
         let (caller, pb::CampaignRequest { name, lease, value }) =
             self.context.accept(Method::Campaign, request).await?;
+        stay_open()?;
         // Copy the fields, because each one keeps the whole message in memory, including any
         // unknown fields.
         let [name, value] = [name, value].map(|field| bytes::Bytes::copy_from_slice(&field));

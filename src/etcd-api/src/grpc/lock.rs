@@ -19,7 +19,7 @@ use server::methods::Method;
 use tonic::{Request, Status};
 
 use crate::grpc::recipe::{AS_LONG_AS_IT_TAKES, claimant, needs_recipe, prefix_of, status};
-use crate::grpc::service_context::{GrpcResult, ServiceContext};
+use crate::grpc::service_context::{GrpcResult, ServiceContext, stay_open};
 
 /// The message that the etcd client uses when a waiting caller's key disappears.
 const SESSION_EXPIRED: &str = "mutex: session is expired";
@@ -81,6 +81,7 @@ impl Lock {
     ) -> Result<pb::LockResponse, Status> {
         let (caller, pb::LockRequest { name, lease }) =
             self.context.accept(Method::Lock, request).await?;
+        stay_open()?;
         let prefix = prefix_of(&name);
         // The name would keep the whole message in memory, including any unknown fields.
         drop(name);

@@ -17,8 +17,8 @@ use server::frame::response_encoding;
 use server::large_messages::LargeMessages;
 use server::methods::Method;
 use server::{
-    AccessTokens, ApiContext, Callers, ClientVersions, Credentials, Draining, Login, LoginFrom,
-    Logins, PasswordRate, QuotaUsage, UserRates, WakeQueues,
+    AccessTokens, Account, ApiContext, Callers, ClientVersions, Credentials, Draining, Login,
+    LoginFrom, Logins, PasswordRate, QuotaUsage, UserRates, WakeQueues,
 };
 use tokio::time::Instant;
 use tonic::codegen::BoxStream;
@@ -490,6 +490,24 @@ impl ServiceContext {
     fn has_leader(&self) -> bool {
         self.handle().status().leader.is_some()
     }
+}
+
+/// Reserves the call's connection for a stream or a wait. Call this once the caller is known.
+///
+/// # Errors
+///
+/// Fails with [`Code::Unavailable`] at the connection limit, since that's the only code after which
+/// etcd clients reopen their watches. The status should be returned to the client.
+pub(crate) fn stay_open() -> Result<(), Status> {
+    Account::current().stay_open().map_err(|limit| {
+        let rejected = status(limit);
+        let metadata = rejected.metadata().clone();
+        not_executed(Status::with_metadata(
+            Code::Unavailable,
+            rejected.message(),
+            metadata,
+        ))
+    })
 }
 
 /// Returns whether a login asks this member to check the password on its own, without the leader.

@@ -34,7 +34,7 @@ use tonic::{Code, Request, Status, Streaming};
 use crate::convert;
 use crate::grpc::fragment;
 use crate::grpc::leader::StreamEnd;
-use crate::grpc::service_context::{GrpcResult, ServiceContext};
+use crate::grpc::service_context::{GrpcResult, ServiceContext, stay_open};
 use crate::grpc::stream_handler::{
     StreamCall, StreamHandler, is_outdated, outdated_credential, responses,
 };
@@ -72,6 +72,10 @@ impl Watch {
             .await?;
         let credentials = Credentials::from_call(request.metadata(), request.extensions());
         self.context.recognize(&credentials).await;
+        if let Err(status) = stay_open() {
+            call.end(status.code());
+            return Err(status);
+        }
         let large = self.context.large_messages(&request);
         let account = Account::current();
         let watchers = self.context.handle().watch(MESSAGES_MAX);

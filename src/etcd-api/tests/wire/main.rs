@@ -8,6 +8,7 @@ mod auth_rejections;
 mod backpressure;
 mod bursts;
 mod cluster;
+mod connection_limit;
 mod election;
 mod encoding;
 mod error_table;

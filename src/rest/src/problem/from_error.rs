@@ -14,6 +14,10 @@ use crate::problem::{Kind, Problem, ProblemExtensions};
 /// either one usually takes to resolve.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
+/// How long to wait before retrying at the connection limit. Each retry costs a TLS handshake, and
+/// thousands of subscribers may be waiting for a slot.
+const RECONNECT_DELAY: Duration = Duration::from_secs(5);
+
 /// The hint we give to unauthenticated clients.
 const HOW_TO_AUTHENTICATE: &str = "send `Authorization: Bearer TOKEN`, using either a service \
      token from `quorate token create` or an access token from POST /v3/auth/authenticate with \
@@ -69,6 +73,7 @@ impl Problem {
         match limit {
             Limit::TxnOps | Limit::NestedTxnOps | Limit::NameDepth => problem(Kind::InvalidRequest),
             Limit::WaitQueueSize => problem(Kind::QueueFull),
+            Limit::Connections => problem(Kind::TooManyRequests).retry_after(RECONNECT_DELAY),
             _ if limit.is_temporary() => problem(Kind::TooManyRequests).retry_after(RETRY_DELAY),
             _ => problem(Kind::ValueTooLarge),
         }

@@ -9,7 +9,7 @@ use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
 use model::{Identity, KeyRange, PermissionKind, Rejection};
-use server::{Callers, Credentials, Effect, Holds, TokenGrant};
+use server::{Account, Callers, Credentials, Effect, Holds, TokenGrant};
 use tokio::time::Instant;
 
 use crate::config::set::set_of;
@@ -135,6 +135,11 @@ impl FromRequestParts<Rest> for Caller {
             rest.user_rates.admit(&identity)?;
         }
         permit_change(operation, parts, rest, &identity).await?;
+        if operation.facts.holds == Holds::Stream {
+            Account::current()
+                .stay_open()
+                .map_err(Problem::from_read_error)?;
+        }
         // A single write can wake the event stream of every session, so streams join the wake queue
         // even if they're exempt from rate limits.
         if !is_urgent || operation.facts.holds == Holds::Stream {

@@ -8,6 +8,7 @@ use recipes::names::SessionId;
 use recipes::session::NoSession;
 use recipes::session::Session;
 use serde::Deserialize;
+use server::Account;
 use utoipa::IntoParams;
 
 use crate::problem::{Kind, Problem};
@@ -19,8 +20,19 @@ use crate::request::query;
 /// proxy have to repeat the request to wait longer.
 const WAIT_MAX: Duration = Duration::from_secs(600);
 
-/// Validates the `wait` field in a request body. If it's absent, the request doesn't wait.
+/// Validates the `wait` field in a request body, and reserves the connection for the wait. If the
+/// field is absent, the request doesn't wait.
 pub(crate) fn in_body(wait: Option<ApiDuration>) -> Result<Duration, Problem> {
+    let wait = validate(wait)?;
+    if !wait.is_zero() {
+        Account::current()
+            .stay_open()
+            .map_err(Problem::from_read_error)?;
+    }
+    Ok(wait)
+}
+
+fn validate(wait: Option<ApiDuration>) -> Result<Duration, Problem> {
     wait.map_or(Ok(Duration::ZERO), |span| {
         span.within("wait", Duration::ZERO, WAIT_MAX)
     })
@@ -32,7 +44,7 @@ pub(crate) fn in_body(wait: Option<ApiDuration>) -> Result<Duration, Problem> {
 /// A body that we can't parse counts as waiting, so a client can't dodge the quota by writing its
 /// request in an unusual way.
 pub(crate) async fn is_requested(request: &mut Request) -> Result<bool, Problem> {
-    let is_zero = |params: WaitParams| params.duration().is_ok_and(|wait| wait.is_zero());
+    let is_zero = |params: WaitParams| validate(params.wait).is_ok_and(|wait| wait.is_zero());
     if !query::peek(request.uri()).is_some_and(is_zero) {
         return Ok(true);
     }
@@ -53,7 +65,8 @@ pub(crate) struct WaitParams {
 }
 
 impl WaitParams {
-    /// Returns how long to wait, or zero if the request shouldn't wait.
+    /// Returns how long to wait, or zero if the request shouldn't wait. Like [`in_body`], this
+    /// reserves the connection.
     pub(crate) fn duration(&self) -> Result<Duration, Problem> {
         in_body(self.wait)
     }

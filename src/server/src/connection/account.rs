@@ -18,12 +18,17 @@ use std::sync::{Arc, OnceLock};
 
 use admission::{FairLimiter, Limit, MemoryAccount, MemoryReservation, Purpose, Share, Tenant};
 use model::Identity;
+use node::Handle;
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::connection::activity::Activity;
+use crate::connection::admission::Pin;
+use crate::connection::pins::{PinKind, PinRequest};
+use crate::connection::shares::ConnectionUser;
 use crate::connection::stalled_readers::StalledReaders;
 use crate::limit_rejections::{LimitRejection, LimitRejections};
+use crate::options::Options;
 
 /// The memory charged for each request until its response has been sent.
 pub(super) const REQUEST_BYTES: usize = 8 * 1024;
@@ -49,6 +54,7 @@ pub(crate) struct Accounts {
     pub(crate) member: MemoryAccount,
     pub(crate) limit_rejections: LimitRejections,
     pub(crate) stalled_readers: Arc<StalledReaders>,
+    pub(crate) connections: super::admission::Admission,
 }
 
 /// The accounts that one connection's requests use.
@@ -92,6 +98,7 @@ pub(super) struct RequestState {
     client: OnceLock<Arc<Client>>,
     admission: Mutex<Admission>,
     body: Mutex<BodyMemory>,
+    pin: OnceLock<Pin>,
 }
 
 /// The memory for a request's body. It stays reserved after the body has arrived, because the
@@ -151,6 +158,25 @@ pub(crate) fn report_dropped_response() -> LimitRejection {
     limit_rejections.report_with_advice(Limit::ClientMemory, account.user(), advice)
 }
 
+impl Accounts {
+    pub(crate) fn new(
+        handle: &Handle,
+        options: &Options,
+        connections: super::admission::Admission,
+    ) -> Self {
+        Self {
+            member: handle.memory().clone(),
+            limit_rejections: LimitRejections::new(
+                handle.config(),
+                options.requests_per_second,
+                options.requests_per_second_per_user,
+            ),
+            stalled_readers: Arc::default(),
+            connections,
+        }
+    }
+}
+
 impl Default for ConnectionAccounts {
     fn default() -> Self {
         Self::new(
@@ -206,6 +232,7 @@ impl ConnectionAccounts {
             client: client.map_or_else(OnceLock::new, OnceLock::from),
             admission: Mutex::new(Admission { memory, pass }),
             body: Mutex::default(),
+            pin: OnceLock::new(),
         }))
     }
 
@@ -270,6 +297,48 @@ impl Account {
     /// Runs `work` with this account as the [current](Self::current) one.
     pub(crate) fn scope<T>(&self, work: impl FnOnce() -> T) -> T {
         CURRENT.sync_scope(self.clone(), work)
+    }
+
+    /// Reserves the request's connection for a stream or a wait, until the response has finished.
+    /// Call this after identifying the caller and before doing any work.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Limit::Connections`] if the remaining connections are needed for keepalives and
+    /// other short requests. The caller should reject the request.
+    pub fn stay_open(&self) -> Result<(), Limit> {
+        if self.pin(PinKind::Stream) {
+            return Ok(());
+        }
+        self.connection().activity.turn_away();
+        Err(Limit::Connections)
+    }
+
+    /// Works like [`Self::stay_open`], but for a keepalive stream, which is never rejected.
+    pub fn stay_open_for_keepalives(&self) {
+        self.pin(PinKind::Keepalive);
+    }
+
+    /// Pins the request's connection, and returns `false` if there's no room for it.
+    fn pin(&self, kind: PinKind) -> bool {
+        // An anonymous request doesn't need a pin, since it doesn't protect its connection from
+        // eviction.
+        let Some(client) = self.0.client.get() else {
+            return true;
+        };
+        let activity = &self.connection().activity;
+        if self.0.pin.get().is_some() || !activity.is_limited() {
+            return true;
+        }
+        let user = if client.name.is_empty() {
+            client.address.to_string().into()
+        } else {
+            client.name.as_str().into()
+        };
+        let tenant = client.identity.tenant().into();
+        let owner = ConnectionUser { tenant, user };
+        let pin = activity.pin(PinRequest { kind, owner });
+        pin.map(|pin| self.0.pin.set(pin)).is_some()
     }
 
     /// Returns whether the request has either memory or a pass.

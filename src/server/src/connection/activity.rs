@@ -16,6 +16,8 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{AbortHandle, yield_now};
 
+use crate::connection::admission::{Pin, Seat};
+use crate::connection::pins::PinRequest;
 use crate::connection::shares::{ConnectionUser, Shares};
 
 /// The number of passes each connection has. A pass lets a small request through even when its
@@ -63,6 +65,10 @@ struct Inner {
     /// Lets a request verify its token before the request is charged to any account. There's only
     /// one permit, because no memory limit applies at that stage.
     early_check: Arc<Semaphore>,
+    /// The connection's place among the admitted connections.
+    seat: OnceLock<Seat>,
+    /// Whether a request has been rejected because it couldn't pin the connection.
+    is_turned_away: AtomicBool,
     task: OnceLock<AbortHandle>,
     addresses: OnceLock<(SocketAddr, SocketAddr)>,
 }
@@ -108,6 +114,8 @@ impl Activity {
             token_permit: Semaphore::new(1),
             passes: Arc::new(Semaphore::new(PASSES)),
             early_check: Arc::new(Semaphore::new(1)),
+            seat: OnceLock::new(),
+            is_turned_away: AtomicBool::new(false),
             task: OnceLock::new(),
             addresses: OnceLock::new(),
         }))
@@ -228,6 +236,52 @@ impl Activity {
         }
     }
 
+    pub(super) fn set_seat(&self, seat: Seat) {
+        self.0.seat.get_or_init(|| seat);
+    }
+
+    /// Returns whether the connection limits apply, which they don't for a default activity.
+    pub(super) fn is_limited(&self) -> bool {
+        self.0.seat.get().is_some()
+    }
+
+    /// Pins the connection until the result is dropped, or returns `None` if there's no room (see
+    /// `pins.rs`).
+    pub(crate) fn pin(&self, request: PinRequest) -> Option<Pin> {
+        self.0.seat.get()?.pin(request)
+    }
+
+    /// Takes the connection off the list of connections by owner, now that it's one of `pinned`
+    /// connections.
+    pub(super) fn mark_pinned(&self, pinned: usize) {
+        if let Some((shares, number)) = &self.0.listed {
+            let owner = self.0.owner.lock();
+            shares.lock().pin(*number, owner.as_ref(), pinned);
+        }
+    }
+
+    /// Undoes [`Self::mark_pinned`].
+    pub(super) fn mark_unpinned(&self) {
+        let owner = self.0.owner.lock();
+        if let Some((shares, number)) = &self.0.listed
+            && !self.0.is_unlisted.load(Ordering::Relaxed)
+        {
+            let mut shares = shares.lock();
+            shares.anonymous.insert(*number, self.clone());
+            if let Some(owner) = &*owner {
+                shares.assign(*number, owner);
+            }
+        }
+    }
+
+    pub(super) fn turn_away(&self) {
+        self.0.is_turned_away.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_turned_away(&self) -> bool {
+        self.0.is_turned_away.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn record_token(&self, is_refused: bool) {
         self.0.has_bad_token.store(is_refused, Ordering::Relaxed);
     }
@@ -267,7 +321,22 @@ impl Activity {
         let is_known = self.is_known();
         let is_busy = self.is_busy();
         let may_be_closed = !(is_known && is_busy) && self.0.task.get().is_some();
-        may_be_closed.then(|| (is_known, is_busy, self.0.used_at.load(Ordering::Relaxed)))
+        // A client that was turned away is only waiting to retry, so it should make way for
+        // connections that are waiting for their next keepalive.
+        let used_at = if self.is_turned_away() {
+            0
+        } else {
+            self.0.used_at.load(Ordering::Relaxed)
+        };
+        may_be_closed.then_some((is_known, is_busy, used_at))
+    }
+
+    /// Returns the eviction priority while authentication is disabled. A connection that hasn't
+    /// sent a request yet is no more suspect than any other, and if we evicted those first, clients
+    /// that reconnect together would cut off each other's handshakes.
+    pub(crate) fn priority_by_age(&self) -> Option<Priority> {
+        self.priority()
+            .map(|(_, is_busy, used_at)| (false, is_busy, used_at))
     }
 
     /// Returns the eviction priority for a connection on the anonymous list in `shares.rs`.

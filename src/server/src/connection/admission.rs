@@ -5,6 +5,10 @@
 //! victim comes from that address. Otherwise, it comes from one of the addresses with the most
 //! connections. A connection is only rejected if all the others are in use.
 //!
+//! Connections that carry streams or waiting requests are *pinned*. They count toward the limits,
+//! but can only use two thirds of each one (see `pins.rs`), and they're left out when we compare
+//! addresses or look for a victim. That way, keepalives and releases can always connect.
+//!
 //! The last few slots are reserved, so that no client can lock everyone else out:
 //!
 //! - With authentication disabled, they're reserved for addresses that don't have a connection yet.
@@ -21,17 +25,21 @@
 //! the connection table when its last connection closes, and from the rate limiter once its
 //! allowance has fully refilled.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 use std::num::NonZeroU32;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use admission::Limit;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::connection::activity::Activity;
+use crate::connection::activity::{Activity, Priority};
+use crate::connection::http2::STREAMS_MAX;
+use crate::connection::pins::{PinKind, PinRequest, Pins, pinnable};
 use crate::connection::shares::{Connections, Shares, WARNINGS};
 use crate::methods::Method;
 use crate::rates::{Rate, RateExceeded};
@@ -49,6 +57,9 @@ const ADDRESSES_MAX: usize = 8;
 #[derive(Clone, Debug)]
 pub(crate) struct Admission {
     slots: Arc<Semaphore>,
+    connections_max: usize,
+    /// How many streams and waiting requests one connection may carry.
+    streams_max: usize,
     /// The number of slots held back for addresses that have no connection yet.
     reserved: usize,
     addresses: Arc<Addresses>,
@@ -59,6 +70,7 @@ struct Addresses {
     open: Mutex<Open>,
     connections_max: usize,
     rate: Option<Arc<Rate>>,
+    rejected: AtomicU64,
 }
 
 impl fmt::Debug for Addresses {
@@ -71,14 +83,48 @@ impl fmt::Debug for Addresses {
 
 #[derive(Default)]
 struct Open {
-    /// The open connections of each address. No entry is ever empty.
+    /// The unpinned connections of each address. No entry is ever empty.
     of: HashMap<IpAddr, Connections>,
-    /// The addresses, ordered by how many connections they have.
-    by_count: BTreeSet<(usize, IpAddr)>,
+    /// The addresses in `of`, ordered by [`rank`].
+    by_count: BTreeSet<Rank>,
+    pins: Pins,
     /// The connections grouped by owner. This has its own lock so that a request can change a
     /// connection's owner without locking `Open`.
     shares: Arc<Mutex<Shares>>,
     next: u64,
+}
+
+type Rank = (usize, Reverse<u64>, IpAddr);
+
+/// How much of the connection limit is in use.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Usage {
+    pub(crate) open: usize,
+    pub(crate) open_max: usize,
+    pub(crate) pinned: usize,
+    pub(crate) pinned_max: usize,
+    /// How many new connections have been rejected.
+    pub(crate) rejected: u64,
+}
+
+/// Lets a connection's requests pin it.
+#[derive(Debug)]
+pub(super) struct Seat {
+    addresses: Arc<Addresses>,
+    network: IpAddr,
+    number: u64,
+    /// How many connections this one's address may pin.
+    address_max: usize,
+    streams_max: usize,
+}
+
+/// Keeps a connection pinned until it's dropped.
+#[derive(Debug)]
+pub(crate) struct Pin {
+    addresses: Arc<Addresses>,
+    network: IpAddr,
+    number: u64,
+    kind: PinKind,
 }
 
 /// The limit that caused a connection to be rejected.
@@ -108,6 +154,13 @@ pub struct AddressRate {
     network: IpAddr,
 }
 
+/// The default is unlimited.
+impl Default for Admission {
+    fn default() -> Self {
+        Self::new(Semaphore::MAX_PERMITS, usize::MAX, None)
+    }
+}
+
 impl Admission {
     /// Allows `connections_max` connections in total and `per_address_max` from each address.
     /// `rate` is the number of requests per second allowed from each address, and is also the burst
@@ -122,13 +175,17 @@ impl Admission {
         let addresses = Addresses {
             open: Mutex::new(Open {
                 shares,
+                pins: Pins::new(pinnable(connections_max)),
                 ..Open::default()
             }),
             connections_max: per_address_max,
             rate: rate.map(|rate| Arc::new(Rate::new(rate))),
+            rejected: AtomicU64::new(0),
         };
         Self {
             slots: Arc::new(Semaphore::new(connections_max)),
+            connections_max,
+            streams_max: usize::MAX,
             reserved,
             addresses: Arc::new(addresses),
             proxies: TrustedProxies::default(),
@@ -138,6 +195,24 @@ impl Admission {
     /// Exempts `proxies` from the per-address connection limit.
     pub(crate) fn trusting(self, proxies: TrustedProxies) -> Self {
         Self { proxies, ..self }
+    }
+
+    /// Sets how many streams an HTTP/2 connection may have.
+    pub(crate) fn with_streams_max(self, streams_max: u32) -> Self {
+        Self {
+            streams_max: pinnable(streams_max.min(STREAMS_MAX) as usize),
+            ..self
+        }
+    }
+
+    pub(crate) fn usage(&self) -> Usage {
+        Usage {
+            open: self.connections_max - self.slots.available_permits(),
+            open_max: self.connections_max,
+            pinned: self.addresses.open.lock().pins.count(),
+            pinned_max: pinnable(self.connections_max),
+            rejected: self.addresses.rejected.load(Ordering::Relaxed),
+        }
     }
 
     /// Admits a connection from `address`, evicting another connection if necessary.
@@ -173,17 +248,25 @@ impl Admission {
         let mut open = self.addresses.open.lock();
         let count = open.count(network);
         let free = self.slots.available_permits();
-        let full = if count >= connections_max {
-            Some((Full::Address, open.close_one_of(network)))
+        let priority = if is_auth_on {
+            Activity::priority
+        } else {
+            Activity::priority_by_age
+        };
+        let full = if count + open.pins.count_at(network) >= connections_max {
+            Some((Full::Address, open.close_one_of(network, priority)))
         } else if is_auth_on {
             (free == 0).then(|| {
                 let has_closed_one = open.shares.lock().close_anonymous();
-                (Full::Everywhere, has_closed_one || open.close_one(count))
+                (
+                    Full::Everywhere,
+                    has_closed_one || open.close_one(count, priority),
+                )
             })
         } else if free == 0 || (free <= self.reserved && count > 0) {
             // Only evict from an address that has at least as many connections as this one, so that
             // a big client can't push out a small one.
-            Some((Full::Everywhere, open.close_one(count)))
+            Some((Full::Everywhere, open.close_one(count, priority)))
         } else {
             None
         };
@@ -201,10 +284,18 @@ impl Admission {
                 );
             }
             if !has_closed_one {
+                self.addresses.rejected.fetch_add(1, Ordering::Relaxed);
                 return Err(full);
             }
         }
         let (number, activity) = open.add(network);
+        activity.set_seat(Seat {
+            addresses: Arc::clone(&self.addresses),
+            network,
+            number,
+            address_max: pinnable(connections_max),
+            streams_max: self.streams_max,
+        });
         let slot = Arc::clone(&self.slots).try_acquire_owned().ok();
         Ok(Admitted {
             addresses: Arc::clone(&self.addresses),
@@ -226,59 +317,131 @@ impl Open {
         let number = self.next;
         let activity = Activity::listed_in(&self.shares, number);
         self.next += 1;
-        let of = self.of.entry(address).or_default();
-        self.by_count.remove(&(of.by_number.len(), address));
-        of.by_number.insert(number, activity.clone());
-        self.by_count.insert((of.by_number.len(), address));
+        self.change(address, |of| of.by_number.insert(number, activity.clone()));
         (number, activity)
     }
 
     /// Removes a connection, or does nothing if it has already been evicted.
     fn remove(&mut self, address: IpAddr, number: u64) {
-        let Some(of) = self.of.get_mut(&address) else {
-            return;
+        let activity = match self.pins.remove(number) {
+            Some(pinned) => {
+                self.shares.lock().set_pinned(self.pins.count());
+                Some(pinned.activity)
+            }
+            None => self.change(address, |of| of.by_number.remove(&number)),
         };
-        let count = of.by_number.len();
-        let Some(activity) = of.by_number.remove(&number) else {
-            return;
-        };
-        activity.unlist();
-        self.by_count.remove(&(count, address));
-        if count == 1 {
-            self.of.remove(&address);
+        if let Some(activity) = activity {
+            activity.unlist();
+        }
+    }
+
+    fn change<T>(&mut self, address: IpAddr, change: impl FnOnce(&mut Connections) -> T) -> T {
+        let of = self.of.entry(address).or_default();
+        if let Some(before) = rank(address, of) {
+            self.by_count.remove(&before);
+        }
+        let result = change(of);
+        if let Some(after) = rank(address, of) {
+            self.by_count.insert(after);
         } else {
-            self.by_count.insert((count - 1, address));
+            self.of.remove(&address);
+        }
+        result
+    }
+
+    /// Tries to pin a connection for one more request, and returns whether it succeeded.
+    fn pin(&mut self, seat: &Seat, request: PinRequest) -> bool {
+        let (network, number) = (seat.network, seat.number);
+        if let Some(streams) = self.pins.streams_on(number) {
+            let fits = request.kind == PinKind::Keepalive || streams < seat.streams_max;
+            if fits {
+                self.pins.begin(number, request.kind);
+            }
+            return fits;
+        }
+        // An HTTP/2 request may briefly outlive its connection.
+        let listed = self.of.get(&network);
+        let Some(activity) = listed.and_then(|of| of.by_number.get(&number)).cloned() else {
+            return false;
+        };
+        let pins = &mut self.pins;
+        if !pins.admit(number, activity.clone(), network, seat.address_max, request) {
+            return false;
+        }
+        self.change(network, |of| of.by_number.remove(&number));
+        activity.mark_pinned(self.pins.count());
+        true
+    }
+
+    fn unpin(&mut self, pin: &Pin) {
+        if let Some(pinned) = self.pins.end(pin.number, pin.kind) {
+            self.shares.lock().set_pinned(self.pins.count());
+            pinned.activity.mark_unpinned();
+            self.change(pin.network, |of| {
+                of.by_number.insert(pin.number, pinned.activity)
+            });
         }
     }
 
     /// Tries to evict a connection from one of the addresses with the most connections, ignoring
     /// addresses with fewer than `count`. Returns whether a connection was evicted.
-    fn close_one(&mut self, count: usize) -> bool {
+    fn close_one(&mut self, count: usize, priority: fn(&Activity) -> Option<Priority>) -> bool {
         let largest = self
             .by_count
             .iter()
             .rev()
-            .take_while(|(of_it, _)| *of_it >= count);
+            .take_while(|(of_it, ..)| *of_it >= count);
         let largest: Vec<IpAddr> = largest
             .take(ADDRESSES_MAX)
-            .map(|(_, address)| *address)
+            .map(|(.., address)| *address)
             .collect();
         largest
             .into_iter()
-            .any(|address| self.close_one_of(address))
+            .any(|address| self.close_one_of(address, priority))
     }
 
     /// Tries to evict a connection from `address`, and returns whether it succeeded.
-    fn close_one_of(&mut self, address: IpAddr) -> bool {
+    fn close_one_of(
+        &mut self,
+        address: IpAddr,
+        priority: fn(&Activity) -> Option<Priority>,
+    ) -> bool {
         let Some(connections) = self.of.get_mut(&address) else {
             return false;
         };
-        let Some(number) = connections.least() else {
+        let Some(number) = connections.least(priority) else {
             return false;
         };
         connections.by_number[&number].close();
         self.remove(address, number);
         true
+    }
+}
+
+/// Ranks an address for eviction by its number of connections, or returns `None` if it has none.
+/// Ties go to the address with the oldest connection, so that a newcomer has time to send its
+/// request.
+fn rank(address: IpAddr, of: &Connections) -> Option<Rank> {
+    let (oldest, _) = of.by_number.first_key_value()?;
+    Some((of.by_number.len(), Reverse(*oldest), address))
+}
+
+impl Seat {
+    pub(super) fn pin(&self, request: PinRequest) -> Option<Pin> {
+        let kind = request.kind;
+        let is_pinned = self.addresses.open.lock().pin(self, request);
+        is_pinned.then(|| Pin {
+            addresses: Arc::clone(&self.addresses),
+            network: self.network,
+            number: self.number,
+            kind,
+        })
+    }
+}
+
+impl Drop for Pin {
+    fn drop(&mut self) {
+        self.addresses.open.lock().unpin(self);
     }
 }
 
@@ -348,7 +511,7 @@ pub(crate) fn network(address: IpAddr) -> IpAddr {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::sync::atomic::AtomicBool;
 
     use model::Grant;
     use tokio::task::JoinHandle;
@@ -460,21 +623,22 @@ mod tests {
     #[tokio::test]
     async fn lowest_priority_connection_is_evicted_first() {
         let admission = Admission::new(100, 4, None);
-        let (watching, watches) = open(&admission, "10.0.0.1").await;
-        let (resting, rests) = open(&admission, "10.0.0.1").await;
-        let (_, silent) = open(&admission, "10.0.0.1").await;
-        let (logging_in, logs_in) = open(&admission, "10.0.0.1").await;
+        let open = async || open_with(&admission, "10.0.0.1", true).await;
+        let (watching, watches) = open().await;
+        let (resting, rests) = open().await;
+        let (_, silent) = open().await;
+        let (logging_in, logs_in) = open().await;
         let _watch = watching.begin();
         let _login = logging_in.begin();
-        watching.mark_trusted();
-        resting.mark_trusted();
+        watching.mark_authenticated("user", "user", None);
+        resting.mark_authenticated("user", "user", None);
         // The newcomers can't be evicted, because they don't have a task yet.
         let mut newcomers = Vec::new();
         for next in [silent, logs_in, rests] {
             assert!(!next.is_finished());
             newcomers.push(
                 admission
-                    .admit(address("10.0.0.1"), false)
+                    .admit(address("10.0.0.1"), true)
                     .await
                     .expect("the slot of another one"),
             );
@@ -488,6 +652,22 @@ mod tests {
             Full::Address
         );
         assert!(!watches.is_finished());
+    }
+
+    #[tokio::test]
+    async fn new_connections_outlast_idle_ones_while_authentication_is_disabled() {
+        for host in [|_| 1, |number| number] as [fn(u8) -> u8; 2] {
+            let admission = Admission::new(7, usize::MAX, None);
+            let mut tasks = Vec::new();
+            for number in 0..14 {
+                let (activity, task) = open(&admission, &format!("10.0.0.{}", host(number))).await;
+                if number < 7 {
+                    activity.mark_trusted();
+                }
+                tasks.push(task);
+            }
+            assert!(tasks[7..].iter().all(|task| !task.is_finished()));
+        }
     }
 
     #[tokio::test]
@@ -560,9 +740,10 @@ mod tests {
                     greedy.push(stream(&admission, host, &owners).await);
                 }
             }
+            // One of the flood's connections is waiting in an anonymous slot.
             assert_eq!(
                 (still_open(&victims).len(), still_open(&greedy).len()),
-                (4, 10)
+                (4, 11)
             );
         }
     }

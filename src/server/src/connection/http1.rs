@@ -11,7 +11,11 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use axum::BoxError;
+use futures::TryFutureExt;
+use http::HeaderValue;
+use http::header::CONNECTION;
 use hyper::server::conn::http1::Builder;
+use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use net::cork::Corked;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, sink};
@@ -21,7 +25,8 @@ use crate::connection::request_memory::ARRIVAL_DEADLINE;
 use crate::draining::Draining;
 use crate::request_router::RequestRouter;
 
-/// The buffer size for each connection. A request head that doesn't fit is rejected.
+/// The buffer size for each connection, and the maximum size of a request head. It's higher than
+/// HTTP/2's header limit so that a URL can name a long key.
 const BUFFER_BYTES: usize = 64 * 1024;
 
 /// How long a connection may stay idle. This is longer than the idle timeouts of load balancers and
@@ -45,7 +50,8 @@ impl Http1 {
         builder
             .timer(TokioTimer::new())
             .header_read_timeout(IDLE_TIMEOUT)
-            .max_buf_size(BUFFER_BYTES);
+            .max_buf_size(BUFFER_BYTES)
+            .max_header_size(BUFFER_BYTES);
         Self { builder }
     }
 
@@ -60,7 +66,18 @@ impl Http1 {
         router: RequestRouter,
         mut draining: Draining,
     ) -> Result<(), BoxError> {
-        let mut connection = self.builder.serve_connection(TokioIo::new(stream), router);
+        let service = service_fn(|request| {
+            router.call(request).map_ok(|mut response| {
+                // Clients that are waiting to retry a stream would otherwise fill the remaining
+                // slots, and push out the connections that keepalives reuse.
+                if router.activity().is_turned_away() {
+                    let close = HeaderValue::from_static("close");
+                    response.headers_mut().insert(CONNECTION, close);
+                }
+                response
+            })
+        });
+        let mut connection = self.builder.serve_connection(TokioIo::new(stream), service);
         let mut is_draining = false;
         let served = loop {
             tokio::select! {

@@ -23,7 +23,12 @@ pub(crate) fn purpose_of<B>(
     }
     rest.find(request.method(), request.uri().path())
         .map_or(Purpose::Requests, |operation| {
-            purpose(operation.effect, operation.holds)
+            match (operation.effect.is_exempt(), operation.holds) {
+                // A session's stream waits for grants and renews nothing, so it must not use up the
+                // reserve for keepalives.
+                (true, Holds::Stream) => Purpose::Requests,
+                _ => purpose(operation.effect, operation.holds),
+            }
         })
 }
 
@@ -59,7 +64,8 @@ mod tests {
             ("/v3lockpb.Lock/Unlock", Purpose::Keepalives),
             ("/v3/lock/unlock", Purpose::Keepalives),
             ("/v3beta/lease/%6beepalive", Purpose::Keepalives),
-            ("/v1/sessions/1f/events", Purpose::Keepalives),
+            ("/etcdserverpb.Lease/LeaseKeepAlive", Purpose::Keepalives),
+            ("/v1/sessions/1f/events", Purpose::Requests),
             ("/etcdserverpb.Watch/Watch", Purpose::Streams),
             ("/v3/watch", Purpose::Streams),
             ("/v1/watch", Purpose::Streams),

@@ -12,6 +12,9 @@
 //!
 //! Connections with expired tokens are evicted before any others, since their clients may no longer
 //! belong to the tenant.
+//!
+//! Pinned connections count toward the limit, but `pins.rs` shares those out. If they were listed
+//! here, a user's own streams would get its keepalives evicted.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -29,7 +32,7 @@ const EXAMINED_MAX: usize = 64;
 
 /// We split the limit into this many equal parts. As long as a tenant fits within one part, we
 /// don't evict its connections while they have requests in flight.
-const GUARANTEED_PARTS: usize = 32;
+pub(super) const GUARANTEED_PARTS: usize = 32;
 
 /// The minimum time between scans for expired connections. Each scan visits every connection.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(250);
@@ -61,17 +64,22 @@ pub(crate) struct Shares {
     waiting: BTreeMap<u64, ConnectionUser>,
     tenants: Ranking<Ranking<Connections>>,
     authenticated_max: usize,
-    /// When we last scanned for expired connections.
-    searched_at: Option<Instant>,
+    /// The number of pinned connections, which aren't listed here.
+    pinned: usize,
+    expiry_search: ExpirySearch,
 }
 
-trait Group: Default {
+/// Remembers when we last scanned for expired connections.
+#[derive(Debug, Default)]
+pub(super) struct ExpirySearch(Option<Instant>);
+
+pub(super) trait Group: Default {
     fn size(&self) -> usize;
 }
 
 /// Named groups, ordered by size. No group is ever empty.
 #[derive(Debug, Default)]
-struct Ranking<G> {
+pub(super) struct Ranking<G> {
     groups: HashMap<Arc<str>, G>,
     by_size: BTreeSet<(usize, Arc<str>)>,
     size: usize,
@@ -80,12 +88,28 @@ struct Ranking<G> {
 impl Connections {
     /// Examines the next few connections and returns the one with the lowest priority, or `None` if
     /// none of those can be evicted.
-    pub(crate) fn least(&mut self) -> Option<u64> {
+    pub(crate) fn least(&mut self, priority: fn(&Activity) -> Option<Priority>) -> Option<u64> {
         let before = self.by_number.range(..self.next_check);
         let after = self.by_number.range(self.next_check..);
         let examined: Vec<(&u64, &Activity)> = after.chain(before).take(EXAMINED_MAX).collect();
         self.next_check = examined.last().map_or(0, |(number, _)| **number + 1);
-        least_of(examined.into_iter(), Activity::priority)
+        least_of(examined.into_iter(), priority)
+    }
+}
+
+impl ExpirySearch {
+    /// Returns a test for whether a connection's access token has expired, or `None` if the last
+    /// scan was too recent.
+    pub(super) fn begin(&mut self) -> Option<impl Fn(&Activity) -> bool + use<>> {
+        if self.0.is_some_and(|at| at.elapsed() < SEARCH_INTERVAL) {
+            return None;
+        }
+        self.0 = Some(Instant::now());
+        let now_ms = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default()
+            .as_millis();
+        Some(move |activity: &Activity| u128::from(activity.expires_at_ms()) <= now_ms)
     }
 }
 
@@ -108,9 +132,8 @@ impl Shares {
         }
     }
 
-    #[cfg(test)]
     pub(crate) const fn authenticated(&self) -> usize {
-        self.tenants.size
+        self.tenants.size + self.pinned
     }
 
     /// Tries to evict one of the oldest anonymous connections, and returns whether it succeeded.
@@ -128,8 +151,8 @@ impl Shares {
     /// Moves an anonymous connection into the share of `owner`, or does nothing if the connection
     /// has already been removed.
     ///
-    /// At the limit, this evicts a connection, which may be the one being assigned. If nothing can
-    /// be evicted, the connection stays anonymous.
+    /// At the limit, this evicts a connection. If nothing can be evicted, the connection stays
+    /// anonymous, and its request is still served.
     pub(crate) fn assign(&mut self, number: u64, owner: &ConnectionUser) {
         let Some(activity) = self.anonymous.remove(&number) else {
             return;
@@ -137,13 +160,13 @@ impl Shares {
         self.change(owner, |connections| {
             connections.by_number.insert(number, activity)
         });
-        if self.tenants.size > self.authenticated_max {
+        if self.authenticated() > self.authenticated_max {
             self.close_expired();
         }
-        if self.tenants.size <= self.authenticated_max {
+        if self.authenticated() <= self.authenticated_max {
             return;
         }
-        let Some(ConnectionUser { user, .. }) = self.close_one_for(owner) else {
+        let Some(ConnectionUser { user, .. }) = self.close_one_for(number, owner) else {
             let activity = self.change(owner, |connections| connections.by_number.remove(&number));
             self.anonymous
                 .extend(activity.map(|activity| (number, activity)));
@@ -156,6 +179,21 @@ impl Shares {
                 "connection limit reached; closed one of this user's connections"
             );
         }
+    }
+
+    /// Removes a connection that has just been pinned, bringing their number to `pinned`. If it was
+    /// waiting for a slot, it now needs one, so we try to evict another connection.
+    pub(crate) fn pin(&mut self, number: u64, owner: Option<&ConnectionUser>, pinned: usize) {
+        self.pinned = pinned;
+        self.remove(number, owner);
+        if let Some(owner) = owner.filter(|_| self.authenticated() > self.authenticated_max) {
+            self.close_one_for(number, owner);
+        }
+    }
+
+    /// Updates the number of pinned connections.
+    pub(crate) const fn set_pinned(&mut self, pinned: usize) {
+        self.pinned = pinned;
     }
 
     /// Changes a connection's owner, or does nothing if the connection has already been removed.
@@ -173,24 +211,16 @@ impl Shares {
 
     /// Closes every connection whose access token has expired, unless the last scan was too recent.
     fn close_expired(&mut self) {
-        if self
-            .searched_at
-            .is_some_and(|at| at.elapsed() < SEARCH_INTERVAL)
-        {
+        let Some(has_expired) = self.expiry_search.begin() else {
             return;
-        }
-        self.searched_at = Some(Instant::now());
-        let now_ms = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default()
-            .as_millis();
+        };
         let mut expired = Vec::new();
         for (tenant, users) in &self.tenants.groups {
             for (user, connections) in &users.groups {
                 let numbers = connections
                     .by_number
                     .iter()
-                    .filter(|(_, activity)| u128::from(activity.expires_at_ms()) <= now_ms);
+                    .filter(|(_, activity)| has_expired(activity));
                 let owner = || ConnectionUser {
                     tenant: Arc::clone(tenant),
                     user: Arc::clone(user),
@@ -212,8 +242,9 @@ impl Shares {
     ///
     /// We prefer an idle connection. If there isn't one and the share exceeds its guaranteed part,
     /// we evict the newest, so that the user's old streams survive even if its clients keep
-    /// reconnecting.
-    fn close_one_for(&mut self, newcomer: &ConnectionUser) -> Option<ConnectionUser> {
+    /// reconnecting. The newcomer's own connection, `spared`, may carry a keepalive, so we only
+    /// evict that one if its user has more busy connections than we can examine.
+    fn close_one_for(&mut self, spared: u64, newcomer: &ConnectionUser) -> Option<ConnectionUser> {
         let (tenant, users) = self.tenants.largest(&newcomer.tenant)?;
         let is_large = users.size > self.authenticated_max / GUARANTEED_PARTS;
         let largest = ConnectionUser {
@@ -221,13 +252,14 @@ impl Shares {
             user: users.largest(&newcomer.user)?.0,
         };
         self.change(&largest, |connections| {
+            let is_flood = connections.size() > EXAMINED_MAX;
             let newest = connections
                 .by_number
                 .keys()
                 .next_back()
                 .copied()
-                .filter(|_| is_large);
-            let number = connections.least().or(newest)?;
+                .filter(|newest| is_large && (is_flood || *newest != spared));
+            let number = connections.least(Activity::priority).or(newest)?;
             connections
                 .by_number
                 .remove(&number)
@@ -244,7 +276,7 @@ impl Shares {
         if let Some(owner) = owner {
             self.change(owner, |connections| connections.by_number.remove(&number));
         }
-        while self.tenants.size < self.authenticated_max
+        while self.authenticated() < self.authenticated_max
             && let Some((number, owner)) = self.waiting.pop_first()
         {
             self.assign(number, &owner);
@@ -262,7 +294,7 @@ impl Shares {
 }
 
 impl<G: Group> Ranking<G> {
-    fn change<T>(&mut self, name: &Arc<str>, change: impl FnOnce(&mut G) -> T) -> T {
+    pub(super) fn change<T>(&mut self, name: &Arc<str>, change: impl FnOnce(&mut G) -> T) -> T {
         let group = self.groups.entry(Arc::clone(name)).or_default();
         let before = group.size();
         let result = change(group);
@@ -279,7 +311,7 @@ impl<G: Group> Ranking<G> {
 
     /// Returns the largest group. Ties go to `preferred`, the newcomer's own group, because groups
     /// of equal size would otherwise take turns evicting each other.
-    fn largest(&self, preferred: &Arc<str>) -> Option<(Arc<str>, &G)> {
+    pub(super) fn largest(&self, preferred: &Arc<str>) -> Option<(Arc<str>, &G)> {
         let (size, last) = self.by_size.last()?;
         let name = if self
             .groups
