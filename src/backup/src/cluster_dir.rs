@@ -223,6 +223,29 @@ impl ClusterDir {
         (highest.revision > revision).then_some(highest)
     }
 
+    /// Exempts the backups that contain lost writes from retention, by recording them as manual.
+    pub(crate) async fn keep_forever(
+        &mut self,
+        has_lost_writes: impl Fn(&Manifest) -> bool,
+    ) -> Result<()> {
+        for backup in &mut self.backups {
+            if backup.scheduled && has_lost_writes(backup) {
+                backup.scheduled = false;
+                let file = self.location.join(&backup.file);
+                let marked = write_manifest(&self.location, backup).await;
+                marked.with_context(|| {
+                    format!("backup {file} has writes that this cluster lost, but can't be marked")
+                })?;
+                tracing::error!(
+                    %file,
+                    "this backup has writes that the cluster has lost, so it will never be pruned; \
+                     restore it if you need them"
+                );
+            }
+        }
+        Ok(())
+    }
+
     /// Writes a backup, reads it back to verify it, and then writes its manifest. If this fails,
     /// earlier backups are left untouched.
     pub(crate) async fn add(&self, parts: Parts<'_>) -> Result<Manifest> {
@@ -271,9 +294,7 @@ impl ClusterDir {
     /// Writes a backup's manifest. Even if this fails, the manifest may exist or appear later, so the
     /// backup has to stay.
     pub(crate) async fn publish(&self, manifest: &Manifest) -> Result<()> {
-        let content = serde_json::to_vec_pretty(manifest)?;
-        let file = self.location.join(&manifest_name(&manifest.file));
-        let written = file.write(stream::iter([Ok(content.into())]).boxed()).await;
+        let written = write_manifest(&self.location, manifest).await;
         written.with_context(|| {
             format!(
                 "saved and verified {}, but without a manifest it won't be listed or pruned",
@@ -315,6 +336,12 @@ pub async fn manifest_beside(backup: &str) -> Result<Option<Manifest>> {
     read_manifest(&file, name)
         .await
         .or_else(|reason| bail!("{reason}; to use the backup anyway, copy it to another directory"))
+}
+
+async fn write_manifest(dir: &Location, manifest: &Manifest) -> Result<()> {
+    let content = serde_json::to_vec_pretty(manifest)?;
+    let file = dir.join(&manifest_name(&manifest.file));
+    file.write(stream::iter([Ok(content.into())]).boxed()).await
 }
 
 /// Reads a manifest. Returns `None` if it doesn't exist, as when a member has just pruned it.

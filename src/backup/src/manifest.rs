@@ -31,7 +31,8 @@ pub struct Manifest {
     pub hash: String,
     /// The version of the binary that made the backup.
     pub version: String,
-    /// Whether a member made the backup on its schedule. Retention only deletes scheduled backups.
+    /// Whether retention may delete the backup. This is set for backups that a member made on its
+    /// schedule, unless they turn out to have writes that the cluster has lost.
     pub scheduled: bool,
 }
 

@@ -86,6 +86,14 @@ fn lower_priority() {
     }
 }
 
+/// The cluster's revision just after this member started. No earlier backup can be ahead of it
+/// unless the cluster has lost data.
+#[derive(Clone, Copy)]
+struct Start {
+    time_ms: u64,
+    revision: Revision,
+}
+
 struct Task {
     member: Handle,
     /// Consensus calls run on the member's runtime, because they may spawn tasks that are shared
@@ -101,12 +109,25 @@ impl Task {
             interval: self.schedule.interval,
             ..BackupHealth::default()
         };
+        self.member.maintenance().report_backups(idle.clone());
+        let start = self.start().await;
         loop {
             self.member.maintenance().report_backups(idle.clone());
             sleep(LEADER_CHECK_INTERVAL).await;
             if self.member.status().leader.is_some() && self.is_responsible() {
-                self.run_while_responsible(idle.clone()).await;
+                self.run_while_responsible(start, idle.clone()).await;
             }
+        }
+    }
+
+    /// Finds out where the cluster stands, before new writes can hide that it has lost data.
+    async fn start(&self) -> Start {
+        let time_ms = self.member.wall_clock_ms();
+        loop {
+            if let Ok(revision) = self.confirmed_revision().await {
+                return Start { time_ms, revision };
+            }
+            sleep(LEADER_CHECK_INTERVAL).await;
         }
     }
 
@@ -115,11 +136,11 @@ impl Task {
             || self.member.status().leader == Some(self.member.header().member_id)
     }
 
-    async fn run_while_responsible(&self, mut health: BackupHealth) {
+    async fn run_while_responsible(&self, start: Start, mut health: BackupHealth) {
         let mut backoff = BACKOFF_MIN;
         let mut saved = None;
         while self.is_responsible() {
-            let pause = match self.watched_round(&mut health, &mut saved).await {
+            let pause = match self.watched_round(start, &mut health, &mut saved).await {
                 Ok(pause) => {
                     health.error = None;
                     backoff = BACKOFF_MIN;
@@ -149,11 +170,12 @@ impl Task {
     /// is allowed to continue, since it may still succeed.
     async fn watched_round(
         &self,
+        start: Start,
         health: &mut BackupHealth,
         saved: &mut Option<Manifest>,
     ) -> Result<Duration> {
         let mut late = health.clone();
-        let mut round = pin!(self.round(health, saved));
+        let mut round = pin!(self.round(start, health, saved));
         if let Ok(result) = timeout(self.schedule.interval, &mut round).await {
             return result;
         }
@@ -168,11 +190,12 @@ impl Task {
     /// round. `saved` is the last backup that this member took.
     async fn round(
         &self,
+        start: Start,
         health: &mut BackupHealth,
         saved: &mut Option<Manifest>,
     ) -> Result<Duration> {
         let cluster = self.member.header().cluster_id;
-        let dir = ClusterDir::of(&self.schedule.target, cluster).await?;
+        let mut dir = ClusterDir::of(&self.schedule.target, cluster).await?;
         // If the target keeps rejecting manifests, more backups would only fill it with files that
         // are never pruned.
         if let Some(backup) = saved
@@ -186,7 +209,16 @@ impl Task {
         }
         // Read the revision after the directory, so that no backup in the listing can have a higher
         // revision.
-        dir.check_revision(cluster, self.confirmed_revision().await?)?;
+        let revision = self.confirmed_revision().await?;
+        let gaps = self.member.cluster().revision_gaps();
+        let has_lost_writes = |backup: &Manifest| {
+            let saved = Revision::new(backup.revision);
+            let was_ahead = backup.time_ms < start.time_ms && saved > start.revision;
+            backup.is_of(cluster) && (saved > revision || was_ahead || gaps.contains(saved))
+        };
+        let kept = dir.keep_forever(has_lost_writes).await;
+        dir.check_revision(cluster, revision)?;
+        kept?;
         match self.unrestored(&dir, cluster).await {
             Ok(unrestored) => health.unrestored = unrestored,
             // This isn't fatal. The member may only have access to its own directory, which is

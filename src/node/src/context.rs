@@ -8,6 +8,7 @@ use state::Reader;
 use crate::metrics::Metrics;
 use crate::peer_checks::clocks::Clocks;
 use crate::proposer::Proposer;
+use crate::writes::fencing::TokenFloor;
 use crate::writes::writer::Writer;
 
 /// Provides access to the replicated state on this member's behalf.
@@ -21,6 +22,7 @@ pub(crate) struct Context {
     pub(crate) reader: Reader,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) clocks: Arc<Clocks>,
+    pub(crate) token_floor: Arc<TokenFloor>,
 }
 
 impl Context {

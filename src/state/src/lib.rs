@@ -51,6 +51,7 @@ pub use flush::FlushJob;
 pub use metadata::auth::{Auth, Role, User};
 pub use metadata::lease::{LeaseInfo, USER_LEASES_MAX};
 pub use metadata::quota_accounts::QuotaAccount;
+pub use metadata::revision_gaps::RevisionGaps;
 pub use metadata::{METADATA_NAME_BYTES_MAX, Metadata};
 pub use options::Options;
 pub use prefix_search::PrefixSearch;

@@ -22,7 +22,7 @@ impl Handle {
     /// must bump our cluster to.
     ///
     /// The rival's clients may hold fencing tokens as high as its revision, and new tokens must
-    /// exceed them. `time_ms` is the leader's wall clock time in Unix milliseconds.
+    /// exceed them. `time_ms` is the current time in Unix milliseconds.
     #[must_use]
     pub fn due_revision_floor(&self, time_ms: u64) -> Option<Revision> {
         let yielded = *self.yielded_revision.lock();

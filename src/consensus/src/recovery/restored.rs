@@ -46,6 +46,9 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// which may just be starting up.
 const SEARCH_TIME: Duration = Duration::from_secs(3);
 
+/// How far apart the members' clocks can be while we still consider them to agree.
+const CLOCK_SPREAD_MS_MAX: u64 = 5000;
+
 /// Describes one member's part in a restore. Every field except `member` is the same on all
 /// members.
 #[derive(Clone, Copy, Debug)]
@@ -251,6 +254,7 @@ impl Founding {
         let mut report = Report::default();
         let mut search_end = Instant::now() + SEARCH_TIME;
         loop {
+            own.wall_clock_ms = wall_clock_ms();
             serve(Arc::new(Starting(own.clone())));
             sleep(RETRY_BACKOFF).await;
             let responses = responses_of(&peers, dialer.timing().call()).await;
@@ -294,15 +298,24 @@ impl Founding {
                 // only one of three was restored. The unresponsive addresses could be members of
                 // the old cluster that are about to start, so give them a moment.
                 let is_minority = directories.len() < quorum(peers.len() + 1);
-                if is_minority && responses.len() < peers.len() && Instant::now() < search_end {
+                let clocks = partners.values().map(|reply| reply.wall_clock_ms);
+                let mut clocks: Vec<_> = clocks.chain([wall_clock_ms()]).collect();
+                clocks.sort_unstable();
+                // If the clocks disagree, a late member may tell us which of them is wrong.
+                let is_disputed = clocks[clocks.len() - 1] - clocks[0] > CLOCK_SPREAD_MS_MAX;
+                if (is_minority || is_disputed)
+                    && responses.len() < peers.len()
+                    && Instant::now() < search_end
+                {
                     continue;
                 }
-                return Ok(self.found(directories, wall_clock_ms()));
+                return Ok(self.found(directories, clocks[(clocks.len() - 1) / 2]));
             }
             report.record(format!(
                 "waiting for restored members: {majority} must be able to reach each other \
                  (reachable so far: {}). Restore every member from the same file with the same \
-                 --initial-cluster, --initial-cluster-token, and --bump-revision",
+                 version of Quorate, --initial-cluster, --initial-cluster-token, and \
+                 --bump-revision",
                 directories.len()
             ));
         }

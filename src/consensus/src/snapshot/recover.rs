@@ -196,6 +196,7 @@ impl RecoveredState {
             log_id: joined,
             payload: state::Payload::Membership(encode_stored_membership(&membership)),
         }])?;
+        self.machine.supersede_sessions();
         first_entry::apply(self.machine, &*self.location, last, &succession)?;
         make_log(
             log,

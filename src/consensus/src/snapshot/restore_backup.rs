@@ -91,6 +91,10 @@ impl Restoration {
         // between, the first start will report an incomplete restore.
         Restored::new(self.plan, is_from_etcd).write(log)?;
         self.machine.install(imported)?;
+        if !is_from_etcd {
+            self.machine.supersede_sessions();
+            self.machine.start_flush().run()?;
+        }
         Ok(())
     }
 }

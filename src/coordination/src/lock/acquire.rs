@@ -352,6 +352,12 @@ async fn decide<R: Recipe<Outcome = recipes::lock::ClaimOutcome> + Send + 'stati
     let handle = coordinator.handle.clone();
     let proposed = Box::pin(async move { handle.run(identity, recipe).await });
     let (revision, outcome, guard) = guarded(coordinator, withdraws, proposed).await?;
+    // We check the outcome, since a retry with an idempotency key doesn't name the session it reuses.
+    if let recipes::lock::ClaimOutcome::Claimed { claim, .. } = &outcome
+        && coordinator.reader().is_superseded(claim.lease)
+    {
+        return Ok((Decision::Final(ClaimOutcome::SessionNotFound), guard));
+    }
     let claim = |claimed: Claimed| Claim::new(&records, suffix, target, claimed, revision);
     Ok((Decision::new(outcome, claim), guard))
 }

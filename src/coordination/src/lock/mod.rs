@@ -13,4 +13,4 @@ pub use acquire::claim;
 pub use counts::{ClaimCounts, count, first_since};
 pub use outcome::{Claim, ClaimOutcome};
 pub use request::ClaimRequest;
-pub use status::{claim_of, known_claim_of, wait, wait_until_decided};
+pub use status::{claim_of, claim_to_break, known_claim_of, wait, wait_until_decided};

@@ -20,7 +20,8 @@ use crate::wait::client_wait::wait_for_clients;
 use crate::wait::local_contenders::WatchedClaim;
 use crate::wait::waiters::{ClaimState, ClaimToWatch, ClaimWatch, NotifyOn};
 
-/// Looks up a claim by its ID, returning `None` if it doesn't exist.
+/// Looks up a claim by its ID, returning `None` if it doesn't exist or a restore or recovery has
+/// superseded its session.
 ///
 /// # Errors
 ///
@@ -33,11 +34,27 @@ pub async fn claim_of(
     resource: &Claimable,
     id: ClaimId,
 ) -> Result<Option<Claim>, Error> {
+    let claim = claim_to_break(coordinator, identity, resource, id).await?;
+    Ok(claim.filter(|_| !coordinator.reader().is_superseded(id.lease())))
+}
+
+/// Looks up a claim like [`claim_of`], but also finds one that only blocks the lock until its
+/// superseded session expires.
+///
+/// # Errors
+///
+/// Returns the same errors as [`claim_of`].
+pub async fn claim_to_break(
+    coordinator: &Coordinator,
+    identity: &Identity,
+    resource: &Claimable,
+    id: ClaimId,
+) -> Result<Option<Claim>, Error> {
     coordinator.handle.confirm_reads().await?;
     known_claim_of(coordinator, identity, resource, id).await
 }
 
-/// Looks up a claim like [`claim_of`], but only consults this member's local state.
+/// Looks up a claim like [`claim_to_break`], but only consults this member's local state.
 ///
 /// # Errors
 ///
@@ -119,7 +136,8 @@ pub async fn wait(
     } else {
         NotifyOn::Decision
     };
-    let Some(claim) = read_claim(coordinator, identity, resource, id).await? else {
+    let claim = read_claim(coordinator, identity, resource, id).await?;
+    let Some(claim) = claim.filter(|_| !coordinator.reader().is_superseded(lease)) else {
         return Ok(None);
     };
     let found = inspect_claim(coordinator, identity, claim, notify_on).await?;

@@ -124,7 +124,7 @@ fn to_open(
 }
 
 /// Returns whether a session is open, meaning that its `record` key exists and is attached to
-/// `lease`.
+/// `lease`, and that a restore or recovery hasn't superseded it.
 ///
 /// # Errors
 ///
@@ -136,14 +136,15 @@ pub async fn is_open(
     record: &[u8],
 ) -> Result<bool, Unavailable> {
     let reader = coordinator.reader();
-    if reader.is_attached(lease, record) {
+    let is_open = || reader.is_attached(lease, record) && !reader.is_superseded(lease);
+    if is_open() {
         return Ok(true);
     }
     // If we find the session locally, we save a round trip. Not finding it proves nothing, though,
     // since it may have just been opened through another member. Catch up with the leader and check
     // again.
     coordinator.handle.confirm_reads().await?;
-    Ok(reader.is_attached(lease, record))
+    Ok(is_open())
 }
 
 /// Finds a session that the caller is allowed to renew and watch, given its record key.

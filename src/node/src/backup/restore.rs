@@ -32,6 +32,9 @@ use crate::lifecycle::data_dir::{DataDir, LOG, STAGING, STATE};
 use crate::lifecycle::failure::BootstrapError;
 use crate::lifecycle::log_dir;
 
+/// Increase this whenever a restore turns the same backup into a different state.
+const RESTORE_RULES: u64 = 2;
+
 /// The settings for restoring one member of a new cluster.
 #[derive(Clone, Debug)]
 pub struct RestoreConfig {
@@ -453,9 +456,10 @@ fn make_at(
     };
     let revision = config.bump.map(bumped).transpose()?;
     // The cluster ID covers everything that the initial state depends on. Members that were
-    // restored from different backups or with different flags get different IDs, so they won't form
-    // a cluster together.
+    // restored from different backups, with different flags, or by releases that restore differently
+    // get different IDs, so they won't form a cluster together.
     let inputs = [
+        RESTORE_RULES.to_be_bytes(),
         identity.cluster.get().to_be_bytes(),
         source.digest.to_be_bytes(),
         revision.unwrap_or(-1).to_be_bytes(),

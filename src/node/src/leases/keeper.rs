@@ -467,7 +467,7 @@ impl Keeper {
             let _ = reply.send(Err(Unavailable::NoLeader));
             return;
         }
-        let renewal = if self.find(id, checked_at) {
+        let renewal = if self.find(id, checked_at) && !self.context.reader.is_superseded(id) {
             self.table.renew(id, Instant::now())
         } else {
             Renewal::Unknown

@@ -458,6 +458,12 @@ impl Leases<'_> {
                 && read_key().is_ok_and(|found| found.kvs.iter().all(|kv| kv.lease == id)))
     }
 
+    /// Returns whether the lease is a [superseded](state::Reader::is_superseded) session.
+    #[must_use]
+    pub fn is_superseded(self, id: LeaseId) -> bool {
+        self.handle.context().reader.is_superseded(id)
+    }
+
     /// Returns whether the lease exists in the local state.
     #[must_use]
     pub fn exists(self, id: LeaseId) -> bool {

@@ -20,12 +20,15 @@ use crate::tasks::Tasks;
 pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// Spawns the announcement task. The returned receiver changes to `true` once the membership
-/// includes the announcement.
+/// includes the announcement, and the cluster has a version if that was the last announcement.
 pub(crate) fn spawn(handle: &Handle, tasks: &mut Tasks) -> latest::Receiver<bool> {
     let (announced, is_announced) = latest::channel(false);
     let announcement = Announcement(handle.clone());
     tasks.spawn("announcement", async move {
         announcement.announce().await;
+        while announcement.is_first_version_due() {
+            sleep(RETRY_AFTER).await;
+        }
         announced.send_replace(true);
         // Exiting the task would count as a failure.
         std::future::pending().await
@@ -88,6 +91,14 @@ impl Announcement {
                 config.may_vote
             );
         }
+    }
+
+    /// Returns whether the leader is about to give a new cluster its version.
+    fn is_first_version_due(&self) -> bool {
+        let none = ClusterVersion::default();
+        let mut members = self.0.cluster().members().into_iter();
+        self.0.context().reader.cluster_version() == none
+            && members.all(|member| member.info.max_cluster_version != none)
     }
 
     /// Returns this member's record in the cluster's membership.

@@ -11,6 +11,7 @@ use model::{ClusterVersion, Command, Term};
 use tokio::time::{Instant, sleep};
 
 use crate::context::Context;
+use crate::lifecycle::announcement::RETRY_AFTER;
 
 /// How long every member must have supported the new version. Upgrade tests use a shorter time.
 const SUPPORTED_FOR: Duration = Duration::from_secs(if cfg!(feature = "short-rollback-window") {
@@ -31,7 +32,9 @@ pub(crate) async fn run(context: Context) {
             (ClusterVersion::OLDEST..ClusterVersion::NEWEST)
                 .contains(&member.info.max_cluster_version)
         });
-        sleep(CHECK_INTERVAL).await;
+        // A new cluster's members aren't ready until it has a version, so don't keep them waiting.
+        let is_new = context.reader.cluster_version() == ClusterVersion::default();
+        sleep(if is_new { RETRY_AFTER } else { CHECK_INTERVAL }).await;
         let Leadership::Leader { term } = *context.consensus.leadership().borrow() else {
             continue;
         };

@@ -95,7 +95,13 @@ pub(crate) async fn run(context: Context, mode: AutoCompaction, bounds: HistoryB
                     AutoCompaction::BySize => {
                         by_size.check(&context.reader, started.elapsed(), spare_bytes(&context))
                     }
-                    _ => schedule.tick(mode, revision, Instant::now()).or(target),
+                    AutoCompaction::Revisions(keep) => {
+                        Some(context.reader.revision_gaps().before(revision, keep))
+                    }
+                    AutoCompaction::Periodic(period) => {
+                        schedule.tick(period, revision, Instant::now()).or(target)
+                    }
+                    AutoCompaction::Off => None,
                 };
             }
             Ok(()) = leadership.changed() => {}
@@ -146,7 +152,7 @@ async fn compact(context: &Context, term: Term, revision: Revision) {
     }
 }
 
-/// Tracks the revisions we've seen so far. The caller passes in the current time.
+/// Tracks the revisions we've seen, for compacting by age. The caller passes in the current time.
 #[derive(Debug, Default)]
 struct Schedule {
     /// When each sample was taken and the revision at that time, oldest first.
@@ -156,31 +162,24 @@ struct Schedule {
 
 impl Schedule {
     /// Records the current revision, and returns the revision to compact to if a compaction is due.
-    fn tick(&mut self, mode: AutoCompaction, current: Revision, now: Instant) -> Option<Revision> {
-        match mode {
-            AutoCompaction::Off | AutoCompaction::BySize => None,
-            AutoCompaction::Revisions(keep) => Some(Revision::new(current.get() - keep))
-                .filter(|revision| *revision > Revision::ZERO),
-            AutoCompaction::Periodic(period) => {
-                self.samples.push_back((now, current));
-                let due = self
-                    .last
-                    .is_none_or(|last| now >= last + period.min(PERIOD_MAX));
-                let mut target = None;
-                while let Some((seen, revision)) = self.samples.front().copied()
-                    && now >= seen + period
-                {
-                    target = Some(revision);
-                    if !due {
-                        break;
-                    }
-                    self.samples.pop_front();
-                }
-                let target = target.filter(|_| due)?;
-                self.last = Some(now);
-                Some(target)
+    fn tick(&mut self, period: Duration, current: Revision, now: Instant) -> Option<Revision> {
+        self.samples.push_back((now, current));
+        let due = self
+            .last
+            .is_none_or(|last| now >= last + period.min(PERIOD_MAX));
+        let mut target = None;
+        while let Some((seen, revision)) = self.samples.front().copied()
+            && now >= seen + period
+        {
+            target = Some(revision);
+            if !due {
+                break;
             }
+            self.samples.pop_front();
         }
+        let target = target.filter(|_| due)?;
+        self.last = Some(now);
+        Some(target)
     }
 }
 
@@ -199,11 +198,7 @@ mod tests {
         (0..ticks)
             .filter_map(|tick| {
                 let current = Revision::new(i64::from(tick) * 10 + 1);
-                let target = schedule.tick(
-                    AutoCompaction::Periodic(period),
-                    current,
-                    start + step * tick,
-                )?;
+                let target = schedule.tick(period, current, start + step * tick)?;
                 Some((tick, target.get()))
             })
             .collect()
@@ -219,28 +214,6 @@ mod tests {
         assert_eq!(
             compactions(2 * HOUR, 41),
             vec![(20, 1), (30, 101), (40, 201)]
-        );
-    }
-
-    #[test]
-    fn revision_compaction_keeps_newest_revisions() {
-        let mut schedule = Schedule::default();
-        let mut tick = |current| {
-            schedule.tick(
-                AutoCompaction::Revisions(100),
-                Revision::new(current),
-                Instant::now(),
-            )
-        };
-        assert_eq!(tick(100), None);
-        assert_eq!(tick(150), Some(Revision::new(50)));
-    }
-
-    #[test]
-    fn disabled_auto_compaction_never_compacts() {
-        assert_eq!(
-            Schedule::default().tick(AutoCompaction::Off, Revision::new(9), Instant::now()),
-            None
         );
     }
 }

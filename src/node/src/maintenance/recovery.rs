@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use consensus::{Leadership, revision_by_clock};
 use model::{ClusterId, ClusterRecord, Command, Identity, Revision, Succession};
+use state::RevisionGaps;
 use tokio::time::sleep;
 
 use crate::context::Context;
@@ -22,6 +23,12 @@ impl Cluster<'_> {
     pub fn recovery(self) -> Result<Option<Succession>, Error> {
         let recovery = self.handle.context().consensus.recovery();
         Ok(recovery.map_err(state::ReadError::from)?)
+    }
+
+    /// Returns the revisions that the cluster has skipped, as of the last applied entry.
+    #[must_use]
+    pub fn revision_gaps(self) -> RevisionGaps {
+        self.handle.context().reader.revision_gaps()
     }
 
     /// Finalizes the recovery from the cluster `former`. If `former` ever comes back, it will yield
@@ -55,8 +62,8 @@ impl Cluster<'_> {
     /// Raises the revision to the value that a recovery would start from if it ran right now, and
     /// returns the new revision.
     ///
-    /// Returns `None` without writing anything if this member's clock is inconsistent with the
-    /// current revision. In that case, the clock tells us nothing about the revisions used in other
+    /// Returns `None` without writing anything if the members' clocks are inconsistent with the
+    /// current revision. In that case, the time tells us nothing about the revisions used in other
     /// histories.
     ///
     /// We don't let the caller choose the revision. If the revision got ahead of the clock, a later
@@ -71,7 +78,7 @@ impl Cluster<'_> {
         self.handle.confirm_reads().await?;
         self.handle.auth().permit_root(&identity)?;
         let before = self.handle.revision();
-        let by_clock = revision_by_clock(self.handle.wall_clock_ms());
+        let by_clock = revision_by_clock(self.handle.cluster_clock_ms());
         let Some(floor) = by_clock.filter(|floor| *floor >= before) else {
             return Ok(None);
         };
@@ -89,8 +96,8 @@ pub(crate) async fn run(context: Context) {
         let Leadership::Leader { term } = *context.consensus.leadership().borrow() else {
             continue;
         };
-        let time_ms = context.proposer.wall_clock_ms();
-        let Some(floor) = context.consensus.due_revision_floor(time_ms) else {
+        let due = |time_ms| context.consensus.due_revision_floor(time_ms);
+        let Some(floor) = context.majority_clock_ms().and_then(due) else {
             continue;
         };
         let command = Command::Cluster(ClusterRecord::RevisionFloor(floor));

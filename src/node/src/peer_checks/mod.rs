@@ -19,7 +19,7 @@ use std::time::Duration;
 use admission::LogThrottle;
 use consensus::{Member, ReportScope};
 use futures::future::join_all;
-use model::{AlarmKind, MemberId};
+use model::{AlarmKind, MemberId, Revision};
 use state::Reader;
 use tokio::sync::watch as latest;
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -97,8 +97,13 @@ async fn compare_revisions(context: &Context, config: MaintenanceConfig) {
     }
 }
 
-/// Fetches the other voters' reports, records their clocks, and returns a verdict on their
-/// revisions.
+/// Updates what this member knows about the other voters' clocks and the floor for fencing tokens.
+pub(crate) async fn refresh(context: &Context) {
+    exchange(context).await;
+}
+
+/// Fetches the other voters' reports, records their clocks and floors, and returns a verdict on
+/// their revisions.
 async fn exchange(context: &Context) -> Verdict {
     let own = context.identity.member;
     let voters = voters(&context.consensus.members());
@@ -110,6 +115,10 @@ async fn exchange(context: &Context) -> Verdict {
             .await?;
         let received_ms = context.proposer.wall_clock_ms();
         context.clocks.record(voter, report.wall_clock_ms);
+        if report.raised_revision > 0 {
+            let revision = Revision::new(report.raised_revision);
+            context.token_floor.learn(revision);
+        }
         let offset_ms = clocks::offset_ms(sent_ms, report.wall_clock_ms, received_ms);
         Some((offset_ms, (voter, report.revisions)))
     };

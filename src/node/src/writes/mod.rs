@@ -12,6 +12,7 @@
 pub(crate) mod backpressure;
 pub(crate) mod budget;
 mod estimate;
+pub(crate) mod fencing;
 pub(crate) mod idempotency;
 pub(crate) mod response_leases;
 mod response_limits;
@@ -64,6 +65,7 @@ impl Handle {
             self.auth().permit_command(&identity, &command).await?;
         }
         self.maintenance().admit_space(&command).await?;
+        self.admit_tokens(&command, recipe).await?;
 
         // A job, such as withdrawing a claim, follows up on a request that already passed this
         // check. We must not reject it just because the wait queue has grown since then.

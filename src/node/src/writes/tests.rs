@@ -2,6 +2,7 @@
 
 mod admitting;
 mod estimates;
+mod fencing;
 mod memory;
 mod retries;
 

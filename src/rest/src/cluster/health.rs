@@ -513,10 +513,9 @@ fn unrestored_finding(member: &MemberDocument) -> Option<Finding> {
              {dir}",
             name_of(member)
         ),
-        "If this cluster replaced the earlier one, data is missing and fencing tokens have gone \
-         backward; see docs/operations/runbooks.md#quoraterevisionfell. If you don't need the \
-         old data, run \"quorate raise-revision\", then move the earlier cluster's backup \
-         directory out of the backup target",
+        "If this cluster replaced the earlier one, data is missing; see \
+         docs/operations/runbooks.md#quoraterevisionfell. If you don't need the old data, move \
+         the earlier cluster's backup directory out of the backup target",
     ))
 }
 

@@ -61,7 +61,7 @@ impl<T: ResourceEvents> ResourceEncoder<T> {
     ) -> Result<SubscriberStream<Self>, Problem> {
         let prefix = range.start().clone();
         // The watcher rejects future revisions itself, so we accept any revision here.
-        let since = since.check(rest.epoch(), Revision::new(i64::MAX));
+        let since = since.check(rest, Revision::new(i64::MAX));
         let seen = since.as_ref().ok().map(|cursor| cursor.revision);
         let (watcher, has_resumed) = rest
             .coordinator

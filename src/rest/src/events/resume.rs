@@ -8,6 +8,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::events::cursor::{Cursor, Epoch};
 use crate::events::framing::Frame;
+use crate::state::Rest;
 
 /// The header in which a browser's `EventSource` sends the last ID it received.
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
@@ -36,7 +37,7 @@ pub(crate) enum StreamStart {
 pub(crate) enum ResetReason {
     /// The changes since the cursor have been compacted and are no longer available.
     Compacted,
-    /// The cursor came from a different cluster, or from before a restore.
+    /// The cursor came from a different cluster, or from history that this cluster has lost.
     Epoch,
     /// The cursor is ahead of the store's current revision.
     Future,
@@ -95,19 +96,29 @@ impl StreamStart {
         }
     }
 
-    /// Returns the cursor to resume from, provided that it belongs to `epoch` and isn't later than
-    /// `now`. The history after it may still have been compacted.
+    /// Returns the cursor to resume from, provided that it belongs to this cluster's history and
+    /// isn't later than `now`. The history after it may still have been compacted.
     ///
     /// # Errors
     ///
     /// Fails if the stream has to start from the full state. The error is `None` if the request
     /// didn't have a cursor.
-    pub(crate) fn check(self, epoch: Epoch, now: Revision) -> Result<Cursor, Option<CursorReset>> {
+    pub(crate) fn check(self, rest: &Rest, now: Revision) -> Result<Cursor, Option<CursorReset>> {
+        let was_skipped = |revision| rest.handle().cluster().revision_gaps().contains(revision);
+        self.check_in(rest.epoch(), now, was_skipped)
+    }
+
+    fn check_in(
+        self,
+        epoch: Epoch,
+        now: Revision,
+        was_skipped: impl Fn(Revision) -> bool,
+    ) -> Result<Cursor, Option<CursorReset>> {
         let unusable = |reason, from: String| Err(Some(CursorReset { reason, from }));
         match self {
             Self::Now => Err(None),
             Self::Unknown(text) => unusable(ResetReason::Unknown, text.chars().take(64).collect()),
-            Self::Cursor(cursor) if cursor.epoch != epoch => {
+            Self::Cursor(cursor) if cursor.epoch != epoch || was_skipped(cursor.revision) => {
                 unusable(ResetReason::Epoch, cursor.to_string())
             }
             Self::Cursor(cursor) if cursor.revision > now => {
@@ -127,17 +138,17 @@ mod tests {
     #[test]
     fn cursor_from_future_or_other_epoch_triggers_reset() {
         let epoch = Epoch::new(ClusterId::new(7));
-        let check =
-            |text: &str| StreamStart::new(Some(text.to_owned())).check(epoch, Revision::new(9));
-        let reason = |text: &str| check(text).unwrap_err().unwrap().reason;
-        assert_eq!(check("7.9").unwrap().revision, Revision::new(9));
+        let check = |text: Option<&str>| {
+            let start = StreamStart::new(text.map(str::to_owned));
+            start.check_in(epoch, Revision::new(9), |revision| revision.get() == 5)
+        };
+        let reason = |text: &str| check(Some(text)).unwrap_err().unwrap().reason;
+        assert_eq!(check(Some("7.9")).unwrap().revision, Revision::new(9));
         assert_eq!(reason("7.10"), ResetReason::Future);
         assert_eq!(reason("8.9"), ResetReason::Epoch);
+        assert_eq!(reason("7.5"), ResetReason::Epoch);
         assert_eq!(reason("9"), ResetReason::Unknown);
         assert_eq!(reason("7.0"), ResetReason::Unknown);
-        assert_eq!(
-            StreamStart::new(None).check(epoch, Revision::new(9)),
-            Err(None)
-        );
+        assert_eq!(check(None), Err(None));
     }
 }

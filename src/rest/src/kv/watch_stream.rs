@@ -78,7 +78,7 @@ impl KeyEncoder {
             .map_err(Problem::from_read_error)?;
         let heartbeat = rest.heartbeat(caller.expires_at());
         let heartbeat = heartbeat.while_readable(handle, &caller, range.clone());
-        let since = since.check(rest.epoch(), handle.revision());
+        let since = since.check(rest, handle.revision());
         let seen = since.as_ref().ok().map(|cursor| cursor.revision);
         let cut = move |read: &mut RangeResponse| render(bytes_of(&read.kvs), || wanted.cut(read));
         let watch = KeyWatch::open(&rest.coordinator, &caller, range, seen, cut).await;

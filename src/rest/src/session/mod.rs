@@ -271,7 +271,8 @@ pub(crate) async fn open(
                 .handle()
                 .leases()
                 .info(id.lease())
-                .is_some_and(|info| is_owner(&info.owner));
+                .is_some_and(|info| is_owner(&info.owner))
+                && !rest.handle().leases().is_superseded(id.lease());
             if !is_own || opened.ttl != granted || known.as_ref() != Some(&record) {
                 continue;
             }

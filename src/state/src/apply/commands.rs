@@ -29,7 +29,7 @@ use crate::layers::ReadView;
 use crate::metadata::alarm::{self, Alarms};
 use crate::metadata::lease::Granted;
 use crate::metadata::quota_accounts::key_usage;
-use crate::metadata::{cluster_record, downgrade};
+use crate::metadata::{cluster_record, downgrade, revision_gaps};
 use crate::meter::Meter;
 use crate::read::key_counts;
 use crate::read::scan::Merge;
@@ -432,6 +432,9 @@ impl Machine {
             ClusterRecord::Confirmation(former) => cluster_record::confirm(table, former)?,
             ClusterRecord::TicketKey(key) => cluster_record::record_ticket_key(table, &key),
             ClusterRecord::RevisionFloor(floor) => {
+                if self.head.cluster_version >= ClusterVersion::V2 && floor > self.head.revision {
+                    revision_gaps::record(table, self.head.revision, floor);
+                }
                 self.head.revision = self.head.revision.max(floor);
                 group.view.revision = self.head.revision;
             }

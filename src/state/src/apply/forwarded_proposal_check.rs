@@ -53,11 +53,15 @@ pub fn check_forwarded(encoded: &Bytes) -> Result<(), ForwardError> {
         }
         // A follower raises an alarm when its disk is full, grants a token once it has verified a
         // password, and revokes a token when a user logs out. It also records a removal when an
-        // operator removes a member, and records the ticket key when a client requests the first
-        // ticket.
+        // operator removes a member, records the ticket key when a client requests the first
+        // ticket, and raises the revision before the first claim.
         Command::Alarm(_)
         | Command::Auth(AuthCommand::GrantToken { .. } | AuthCommand::RevokeToken(_))
-        | Command::Cluster(ClusterRecord::Removal { .. } | ClusterRecord::TicketKey(_)) => true,
+        | Command::Cluster(
+            ClusterRecord::Removal { .. }
+            | ClusterRecord::TicketKey(_)
+            | ClusterRecord::RevisionFloor(_),
+        ) => true,
         // An empty checkpoint does nothing. Members use it to probe whether their writes commit.
         Command::LeaseCheckpoint(checkpoints) => checkpoints.is_empty(),
         _ => false,

@@ -29,9 +29,9 @@ use crate::flush::FlushJob;
 use crate::format::Head;
 use crate::layers::{Layers, ReadView, Shared, Tables};
 use crate::memtable::FlushMetadata;
-use crate::metadata::MetadataTable;
 use crate::metadata::alarm::Alarms;
 use crate::metadata::auth::Auth;
+use crate::metadata::{MetadataTable, superseded};
 use crate::meter::Meter;
 use crate::read::count;
 use crate::snapshot::export::Export;
@@ -216,6 +216,18 @@ impl Machine {
         );
         self.published.store(Arc::clone(&self.shared));
         Ok(())
+    }
+
+    /// Marks every session that has a fencing token as [superseded](Reader::is_superseded). The
+    /// marks are stored by the next flush.
+    ///
+    /// This changes the state outside the log, so it's only for a state that's about to start a new
+    /// cluster.
+    pub fn supersede_sessions(&mut self) {
+        let mut leases = self.shared.leases.write();
+        superseded::mark(&mut self.metadata, &mut leases, self.head.revision);
+        let metadata = Arc::clone(self.metadata.metadata());
+        self.shared.metadata.store(metadata);
     }
 
     /// Exports the state as of the last completed flush, for sending to another member. See

@@ -27,7 +27,9 @@ pub(crate) mod cluster_record;
 pub(crate) mod downgrade;
 pub(crate) mod lease;
 pub(crate) mod quota_accounts;
+pub(crate) mod revision_gaps;
 mod service_tokens;
+pub(crate) mod superseded;
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

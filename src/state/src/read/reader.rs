@@ -26,6 +26,7 @@ use crate::layers::{ReadView, Shared};
 use crate::metadata::auth::Auth;
 use crate::metadata::lease::LeaseInfo;
 use crate::metadata::quota_accounts::QuotaAccount;
+use crate::metadata::revision_gaps::RevisionGaps;
 use crate::metadata::{Metadata, alarm, cluster_record, downgrade};
 use crate::meter::Meter;
 use crate::read::abandon::CallerView;
@@ -645,6 +646,12 @@ impl Reader {
     #[must_use]
     pub fn removed_member(&self, name: &str) -> Option<MemberId> {
         cluster_record::removed(&self.metadata(), name)
+    }
+
+    /// Returns the revisions that the cluster has skipped since it reached cluster version 2.
+    #[must_use]
+    pub fn revision_gaps(&self) -> RevisionGaps {
+        RevisionGaps::read(&self.metadata())
     }
 
     /// Returns the key used to seal stream tickets, or `None` if the cluster doesn't have one.

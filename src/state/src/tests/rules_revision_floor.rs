@@ -1,6 +1,6 @@
 //! Tests that a revision floor leaves a gap in the revisions while preserving the history.
 
-use model::{ClusterRecord, Command, Identity, Proposal, RangeRequest, Revision};
+use model::{ClusterRecord, ClusterVersion, Command, Identity, Proposal, RangeRequest, Revision};
 
 use super::harness::{Harness, compact, put, read};
 use crate::check_forwarded;
@@ -51,7 +51,7 @@ fn revision_floor_never_lowers_revision() {
 }
 
 #[test]
-fn forwarded_revision_floor_must_come_from_client_and_be_below_limit() {
+fn forwarded_revision_floor_must_be_below_limit() {
     let is_accepted = |identity, revision| {
         let proposal = Proposal {
             id: 1,
@@ -62,7 +62,22 @@ fn forwarded_revision_floor_must_come_from_client_and_be_below_limit() {
         };
         check_forwarded(&proposal.encode()).is_ok()
     };
-    assert!(is_accepted(Identity::default(), (1 << 52) - 1));
-    assert!(!is_accepted(Identity::default(), 1 << 52));
-    assert!(!is_accepted(Identity::cluster(), 100));
+    for identity in [Identity::default(), Identity::cluster()] {
+        assert!(is_accepted(identity.clone(), (1 << 52) - 1));
+        assert!(!is_accepted(identity, 1 << 52));
+    }
+}
+
+#[test]
+fn gaps_are_recorded_from_cluster_version_2_and_survive_restart() {
+    for mut harness in Harness::both() {
+        let raise = Command::RaiseClusterVersion;
+        harness.apply([raise(ClusterVersion::OLDEST), floor(100)]);
+        harness.apply([raise(ClusterVersion::V2), floor(200), floor(150)]);
+        harness.flush();
+        harness.crash();
+        let gaps = harness.reader().revision_gaps();
+        let found = [50, 100, 150, 200].map(|revision| gaps.contains(Revision::new(revision)));
+        assert_eq!(found, [false, false, true, false]);
+    }
 }

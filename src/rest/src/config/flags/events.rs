@@ -131,7 +131,7 @@ impl FlagStream {
             .prepare_reads(Consistency::Linearizable)
             .await
             .map_err(Problem::from_read_error)?;
-        let since = since.check(rest.epoch(), rest.handle().revision());
+        let since = since.check(&rest, rest.handle().revision());
         let resumed = match &since {
             Ok(cursor) => {
                 Changes::resume(&rest.coordinator, &caller, &selection, cursor.revision).await?

@@ -1,0 +1,178 @@
+//! Keeps fencing tokens from going backward when the cluster has lost some of its history.
+//!
+//! Members can't tell an ordinary restart from one on wiped or rolled-back disks. So before the
+//! first `/v1` token after *any* start of the whole cluster, a member raises the revision to a floor
+//! that's derived from the clocks. Only running members remember that this was done. They pass the
+//! knowledge on in their reports, so it survives a rolling restart but not a cold start.
+//!
+//! A restore or recovery is known to lose history, so we also reject the tokens that it inherited
+//! (see [`Reader::is_superseded`]).
+
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+
+use consensus::revision_by_clock;
+use model::{ClusterRecord, ClusterVersion, Command, KeyRange, RangeRequest, Rejection, Revision};
+use recipes::lock::{Guard, decode_guards};
+use state::Reader;
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+use crate::error::{Error, Unavailable};
+use crate::handle::Handle;
+use crate::peer_checks;
+
+/// What this member knows about the floor. None of it outlives the process.
+#[derive(Debug)]
+pub(crate) struct TokenFloor {
+    /// New tokens are safe once the local revision has reached this value.
+    safe_from: AtomicI64,
+    /// Whether the member has caught up with the leader since it started.
+    has_caught_up: AtomicBool,
+    /// Held while raising the revision, so that concurrent claims share one jump.
+    raising: Mutex<()>,
+}
+
+impl Default for TokenFloor {
+    fn default() -> Self {
+        Self {
+            safe_from: AtomicI64::new(i64::MAX),
+            has_caught_up: AtomicBool::new(false),
+            raising: Mutex::new(()),
+        }
+    }
+}
+
+impl TokenFloor {
+    /// Returns the local revision if new tokens are safe.
+    pub(crate) fn raised_revision(&self, reader: &Reader) -> Option<Revision> {
+        let revision = reader.revision();
+        (revision.get() >= self.safe_from.load(Ordering::Relaxed)).then_some(revision)
+    }
+
+    /// Records that tokens above `revision` are safe. We keep the revision instead of a flag, so
+    /// that a member that kept running can't vouch for others that were rolled back.
+    pub(crate) fn learn(&self, revision: Revision) {
+        self.safe_from.fetch_min(revision.get(), Ordering::Relaxed);
+    }
+}
+
+impl Handle {
+    /// Rejects a command that relies on a superseded session, and raises the revision first if the
+    /// command could otherwise issue an old token.
+    pub(super) async fn admit_tokens(
+        &self,
+        command: &Command,
+        recipe: Option<&recipes::Command>,
+    ) -> Result<(), Error> {
+        let context = self.context();
+        let presented = recipe.and_then(recipes::Command::presented_token);
+        let needs_floor = recipe.is_some_and(recipes::Command::issues_token)
+            && context
+                .token_floor
+                .raised_revision(&context.reader)
+                .is_none();
+        let is_fenced = presented.is_some() || matches!(command, Command::Guarded { .. });
+        // A member that's just joining knows neither the marks nor the cluster version.
+        if (needs_floor || is_fenced) && !context.token_floor.has_caught_up.load(Ordering::Relaxed)
+        {
+            Box::pin(self.catch_up()).await?;
+        }
+        self.reject_superseded(command, presented)?;
+        if needs_floor && self.may_raise_floor() {
+            let raise = timeout(self.config().request_timeout(), self.raise_floor());
+            Box::pin(raise).await.map_err(not_proposed)??;
+        }
+        Ok(())
+    }
+
+    async fn catch_up(&self) -> Result<(), Unavailable> {
+        self.confirm_reads().await.map_err(not_proposed)?;
+        let floor = &self.context().token_floor;
+        floor.has_caught_up.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn reject_superseded(&self, command: &Command, presented: Option<Guard>) -> Result<(), Error> {
+        let reader = &self.context().reader;
+        let guards = match command {
+            Command::LeaseTtl { id, .. } if reader.is_superseded(*id) => {
+                return Err(Rejection::LeaseNotFound.into());
+            }
+            Command::Guarded { guards, .. } => decode_guards(guards.clone()).unwrap_or_default(),
+            _ => Vec::new(),
+        };
+        for (guard, Guard { prefix, token }) in (0..).zip(guards.into_iter().chain(presented)) {
+            if token <= Revision::ZERO || Some(token) > reader.superseded_through() {
+                continue;
+            }
+            let claim = RangeRequest {
+                min_create_revision: token,
+                max_create_revision: token,
+                keys_only: true,
+                ..RangeRequest::new(KeyRange::prefix(prefix))
+            };
+            let claims = reader.range(&claim)?.kvs;
+            if claims.iter().any(|kv| reader.is_superseded(kv.lease)) {
+                let current = None;
+                return Err(Rejection::ClaimNotHeld { guard, current }.into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `false` while the cluster could still go back to 0.1, whose compaction doesn't allow
+    /// for jumps.
+    fn may_raise_floor(&self) -> bool {
+        let context = self.context();
+        let cluster_version = context.reader.cluster_version();
+        #[cfg(feature = "seeded-bugs")]
+        if model::seeded_bug("cold start without a revision floor") {
+            return false;
+        }
+        // A new cluster has no version until its last member starts, but it may be replacing a
+        // wiped one, so we can't wait for that.
+        let is_new = || {
+            let mut members = context.consensus.members().into_iter();
+            cluster_version == ClusterVersion::default()
+                && members.all(|member| member.info.max_cluster_version != ClusterVersion::OLDEST)
+        };
+        cluster_version >= ClusterVersion::V2 || is_new()
+    }
+
+    async fn raise_floor(&self) -> Result<(), Unavailable> {
+        let context = self.context();
+        let (floor, reader) = (&context.token_floor, &context.reader);
+        let _raising = floor.raising.lock().await;
+        if floor.raised_revision(reader).is_some() {
+            return Ok(());
+        }
+        // The voters' reports give us their clocks, and tell us if the work is already done.
+        peer_checks::refresh(context).await;
+        self.catch_up().await?;
+        if floor.raised_revision(reader).is_some() {
+            return Ok(());
+        }
+        let from = reader.revision();
+        let time_ms = context.majority_clock_ms().ok_or(Unavailable::NoLeader)?;
+        let Some(to) = revision_by_clock(time_ms).filter(|to| *to > from) else {
+            tracing::warn!(
+                "cannot derive a revision above {from} from the members' clocks, so fencing \
+                 tokens will go backward if the cluster has lost data; check the clocks"
+            );
+            floor.learn(from);
+            return Ok(());
+        };
+        let command = Command::Cluster(ClusterRecord::RevisionFloor(to));
+        let raised = context.proposer.propose_as_cluster(command).await;
+        raised.map_err(not_proposed)?;
+        floor.learn(to);
+        tracing::info!(%from, %to, "raised the revision so that fencing tokens keep increasing");
+        Ok(())
+    }
+}
+
+/// Whatever happened to our preparations, the client's own command hasn't been proposed, so it gets
+/// an error that's safe to retry.
+fn not_proposed<E>(_: E) -> Unavailable {
+    Unavailable::NoLeader
+}
