@@ -268,7 +268,7 @@ async fn network_address_is_only_served_with_a_verified_certificate() {
         command.current_dir(dir.path());
         Server::start_by(command, &data)
     };
-    let put = |url, flags| cli(dir.path(), url, &format!("put k v {flags}"));
+    let put = |url, flags| cli(dir.path(), url, format!("put k v {flags}").trim_end());
     let secured = "https://10.77.0.1:2378";
     let certified = "--insecure-skip-tls-verify --cert cert.pem --key key.pem";
 

@@ -128,7 +128,10 @@ impl Listen {
 
     /// Returns whether other machines can reach the data through this socket without a certificate.
     pub(crate) fn is_open(&self, tls: Option<&tls::Server>) -> bool {
-        let is_remote = matches!(self.address, ListenAddress::Address(at) if !at.ip().to_canonical().is_loopback());
+        let is_remote = match self.address {
+            ListenAddress::Address(at) => !at.ip().to_canonical().is_loopback(),
+            ListenAddress::Path(_) => false,
+        };
         let needs_certificate =
             self.is_tls && tls.is_some_and(|tls| tls.callers != Callers::Anyone);
         is_remote && !needs_certificate && self.apis != ServedApis::Monitoring

@@ -148,8 +148,8 @@ pub(crate) struct TokenCreate {
     /// of "default". With --keys, there is no default namespace
     #[arg(long, visible_alias = "ns")]
     pub(crate) namespace: Option<String>,
-    /// Restrict the token to resources whose names start with this prefix. For configurations, write
-    /// shop/prod/ to cover exactly one, or shop/prod* to include shop/prod-eu too
+    /// Restrict the token to resources whose names start with this prefix. For configurations,
+    /// write shop/prod/ to cover exactly one, or shop/prod* to include shop/prod-eu too
     #[arg(long)]
     pub(crate) prefix: Option<String>,
     /// Raw key prefixes the token can access, such as services/. Use this for etcd applications

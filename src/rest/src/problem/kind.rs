@@ -103,8 +103,9 @@ problems! {
          while you wait.";
     ClaimConflict("claim-conflict", CONFLICT, "Claim ID already in use"):
         "A claim with this ID already exists with a different mode or number of permits. To \
-         change either one, release the claim and acquire again with a new ID. Similarly, a \
-         group member has to leave and rejoin to change its value. Nothing was written.";
+         change either one, release the claim and acquire again with a new ID. Similarly, \
+         repeating a request can't change the value of a candidate or group member. Nothing was \
+         written.";
     SemaphoreNotFound("semaphore-not-found", NOT_FOUND, "Semaphore not found"):
         "The semaphore hasn't been created yet. Create it by setting a limit with `PUT \
          /v1/semaphores/{name}`.";
@@ -115,6 +116,9 @@ problems! {
     ):
         "You requested more permits than the semaphore's limit, so the claim could never be \
          granted. Request fewer permits or raise the limit. Nothing was written.";
+    NoDeclaredLimit("no-declared-limit", CONFLICT, "Semaphore has no declared limit"):
+        "You can't clear a semaphore's override until a client has declared a limit to go back \
+         to. To change the limit, use `PUT /v1/semaphores/{name}`. Nothing was written.";
     LockHeld("lock-held", CONFLICT, "Lock already held"):
         "The lock or leadership didn't become available within `wait`, so your claim was \
          withdrawn. `holder` tells you who has it. To stay in line when the wait times out, set \

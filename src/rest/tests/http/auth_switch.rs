@@ -250,7 +250,8 @@ async fn auth_check_lists_exactly_the_sessions_that_enabling_auth_would_break() 
     let narrow = anonymous.create(billing()).await;
     let oidc = external(&member, issuer.token("web", "locks:acquire kv:write"));
     let revoked = anonymous.create(json!({"name": "gone"})).await;
-    let namesake = anonymous.create(json!({"name": "billing"})).await;
+    let namesake = json!({"name": "billing", "widen": true});
+    let namesake = anonymous.create(namesake).await;
     let sessions = [
         ("a1", &covered, "services/a1", 200),
         ("a2", &oidc, "%2Fpay/kv/a2", 200),
