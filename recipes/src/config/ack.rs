@@ -7,9 +7,12 @@
 //!
 //! A retry can overtake the original request, so reports may be duplicated or arrive out of order.
 //! We ignore any report that would move the session backward.
+//!
+//! A client that may only read the configuration is listed in a separate directory instead, so that
+//! a rollout can name it. It doesn't take up its name, match a canary, or count in any stage.
 
 use bytes::Bytes;
-use model::{LeaseId, PermissionKind, Revision, wire};
+use model::{ClusterVersion, LeaseId, PermissionKind, Revision, wire};
 
 use super::fleet::participant;
 use super::keys::{acks_prefix, below, check_name, check_set, live, release_key};
@@ -33,7 +36,8 @@ pub struct Acknowledge {
     pub lease: LeaseId,
     /// The number of the release that the report is about.
     pub version: u64,
-    /// The report as JSON, with at least the `version` and `status` fields.
+    /// The report as JSON, with at least the `version` and `status` fields, or
+    /// [`Self::UNCOUNTED`].
     pub value: Bytes,
 }
 
@@ -90,6 +94,9 @@ impl AckOutcome {
 }
 
 impl Acknowledge {
+    /// The `value` for a client that rollouts must not count. It needs cluster version 2.
+    pub const UNCOUNTED: Bytes = Bytes::from_static(br#"{"uncounted":true}"#);
+
     pub(crate) fn check(&self) -> Result<(), Invalid> {
         check_set(&self.set)?;
         check_lease(self.lease)?;
@@ -111,8 +118,14 @@ impl Acknowledge {
             return Ok(AckOutcome::NoSuchRelease);
         }
         let key = below(&self.set, [part::CLIENTS.as_bytes(), &self.client].concat());
+        let has_uncounted = ledger.cluster_version() >= ClusterVersion::V2;
+        if has_uncounted && self.value == Self::UNCOUNTED {
+            return self.list_as_uncounted(ledger, &key);
+        }
         let before = ledger.get(&key)?;
         let is_new = before.is_none();
+        // The session may have switched to an access token that can report.
+        let was_uncounted = has_uncounted && is_new && ledger.get(&self.uncounted_key())?.is_some();
         // A key without a lease was written by some other client and doesn't belong to any session.
         let before = before.filter(|kv| kv.lease.is_some());
         if let Some(other) = before.as_ref().filter(|kv| kv.lease != self.lease) {
@@ -144,6 +157,9 @@ impl Acknowledge {
             let previous = previous.map(|(previous, kv)| (previous, kv.mod_revision));
             is_first_failure = self.count(ledger, rollout, &report, previous)?;
         }
+        if was_uncounted {
+            ledger.delete(&self.uncounted_key())?;
+        }
         let revision = ledger.revision();
         ledger.put(key, value, self.lease)?;
         Ok(AckOutcome::Recorded {
@@ -152,6 +168,49 @@ impl Acknowledge {
             is_first_failure,
             kept: None,
         })
+    }
+
+    fn list_as_uncounted<L: Ledger>(
+        &self,
+        ledger: &mut L,
+        report_key: &Bytes,
+    ) -> Result<AckOutcome, L::Fault> {
+        let key = self.uncounted_key();
+        let listed_at = ledger.get(&key)?.map(|kv| kv.mod_revision);
+        self.withdraw_report(ledger, report_key)?;
+        let revision = listed_at.unwrap_or(ledger.revision());
+        if listed_at.is_none() {
+            ledger.put(key, Bytes::new(), self.lease)?;
+        }
+        Ok(AckOutcome::Recorded {
+            revision,
+            is_new: listed_at.is_none(),
+            is_first_failure: false,
+            kept: None,
+        })
+    }
+
+    /// Deletes the report at `key` if this session stored it while it could still report. A rollout
+    /// would otherwise wait for a result that never comes.
+    fn withdraw_report<L: Ledger>(&self, ledger: &mut L, key: &Bytes) -> Result<(), L::Fault> {
+        let Some(stored) = ledger.get(key)?.filter(|kv| kv.lease == self.lease) else {
+            return Ok(());
+        };
+        let rollout = Rollout::read(ledger, &self.set)?.filter(|rollout| rollout.state.is_active());
+        if let (Some(mut rollout), Some(report)) = (rollout, Report::parse(&stored.value)) {
+            let client = participant(&rollout, &self.client, &report, stored.mod_revision);
+            rollout.tally.remove(client);
+            rollout.evaluate(ledger.revision());
+            rollout.save(ledger, &self.set)?;
+        }
+        ledger.delete(key)
+    }
+
+    /// The key includes the session, so uncounted clients never conflict over a name.
+    fn uncounted_key(&self) -> Bytes {
+        let session = format!("/{:x}", self.lease.get());
+        let parts = [part::UNCOUNTED.as_bytes(), &self.client, session.as_bytes()];
+        below(&self.set, parts.concat())
     }
 
     /// Returns whether `report` duplicates or predates the session's `previous` report. `rolling`

@@ -12,6 +12,8 @@
 //! <set>acks/<16 digits>/<client>    a client's failure during that release's rollout:
 //!                                   `failed[: error]` or `lost`
 //! <set>clients/<client>             a client's latest report, kept until its session ends
+//! <set>uncounted/<client>/<lease>   empty; a client that rollouts don't count, kept until its
+//!                                   session ends
 //! /_timers<set>                     the bake timer, if the rollout is waiting on one
 //! /_timers<set>timeout              the timeout for the rollout's current stage
 //! ```

@@ -19,6 +19,9 @@ pub const ROLLOUT: &str = "rollout";
 /// The directory that holds each client's latest report.
 pub const CLIENTS: &str = "clients/";
 
+/// The directory that lists the clients whose reports rollouts don't count.
+pub const UNCOUNTED: &str = "uncounted/";
+
 /// Returns the relative key of the marker that flags `key` as secret.
 #[must_use]
 pub fn secret(key: &str) -> String {

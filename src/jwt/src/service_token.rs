@@ -32,7 +32,7 @@ pub struct Claims<'a> {
 /// Creates a service token signed with `key`, which must be random and must never be reused.
 #[must_use]
 pub fn issue(claims: Claims<'_>, key: &[u8; 32]) -> String {
-    let permissions = claims.permissions;
+    let permissions = claims.permissions.unmarked();
     let mut payload = json!({
         "iss": ISSUER,
         "aud": ISSUER,

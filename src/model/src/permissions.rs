@@ -144,6 +144,17 @@ impl EffectivePermissions {
         self.keys[permission_kind as usize].ranges()
     }
 
+    /// Returns `true` if these permissions include every one of `others`.
+    #[must_use]
+    pub fn includes(&self, others: &Self) -> bool {
+        let has_all = |kind| {
+            others
+                .granted(kind)
+                .all(|keys| self.may(kind, &keys).is_ok())
+        };
+        self.is_root || (!others.is_root && PermissionKind::ALL.into_iter().all(has_all))
+    }
+
     /// Sums `measure` over the granted ranges, separately for each kind of permission that can
     /// modify keys. Returns the largest of these sums.
     pub fn measure_changeable(&self, measure: impl Fn(&KeyRange) -> i64) -> i64 {

@@ -18,6 +18,10 @@ const WARNING_MS: u64 = 14 * DAY_MS;
 /// trigger the warning on its first day.
 const LONG_LIFETIME_MS: u64 = WARNING_MS + DAY_MS;
 
+/// A marker among a service token's stored scopes, meaning that `config:read` doesn't imply
+/// `config:report`. Tokens from before cluster version 2 lack it, so their services keep reporting.
+const NO_IMPLIED_REPORT: &str = "-config:report";
+
 /// The permissions that an operator assigns, either to a service token or through an issuer rule.
 ///
 /// The scopes apply within `namespace` and to `keys`. If neither field is set, the scopes apply
@@ -43,6 +47,9 @@ wire!(TokenPermissions {
 });
 
 impl TokenPermissions {
+    /// The scope that makes a subscriber's reports count in rollouts.
+    pub const REPORT_SCOPE: &str = "config:report";
+
     /// Returns permissions with the default scopes in `namespace`.
     #[must_use]
     pub fn for_namespace(namespace: &str) -> Self {
@@ -58,6 +65,33 @@ impl TokenPermissions {
     pub const fn is_cluster_wide(&self) -> bool {
         self.namespace.is_none() && self.prefix.is_none() && self.keys.is_none()
     }
+
+    /// Marks a new service token's permissions so that `config:read` doesn't imply `config:report`.
+    /// Only use this from cluster version 2, because 0.1 rejects a token with the marker.
+    pub fn end_implied_report(&mut self) {
+        if let Some(scopes) = &mut self.scopes {
+            scopes.push(NO_IMPLIED_REPORT.to_owned());
+        }
+    }
+
+    /// Returns whether `config:read` implies `config:report` in a service token's stored
+    /// permissions.
+    #[must_use]
+    pub fn has_implied_report(&self) -> bool {
+        let mut scopes = self.scopes.iter().flatten();
+        !scopes.any(|scope| scope == NO_IMPLIED_REPORT)
+    }
+
+    /// Returns a service token's stored permissions without the marker from
+    /// [`Self::end_implied_report`].
+    #[must_use]
+    pub fn unmarked(&self) -> Self {
+        let mut permissions = self.clone();
+        if let Some(scopes) = &mut permissions.scopes {
+            scopes.retain(|scope| scope != NO_IMPLIED_REPORT);
+        }
+        permissions
+    }
 }
 
 /// The record of a service token. The token is only valid while its record exists.
@@ -67,7 +101,8 @@ pub struct ServiceToken {
     pub digest: TokenDigest,
     /// The name of the service. Tokens with the same name have the same subject.
     pub name: String,
-    /// What the token allows its holder to do.
+    /// What the token allows its holder to do. Call [`TokenPermissions::unmarked`] before showing
+    /// or interpreting the scopes.
     pub permissions: TokenPermissions,
     /// The user or subject that created the token, or `None` if the creator was anonymous.
     pub created_by: Option<String>,

@@ -1,18 +1,16 @@
 //! Manages service tokens, which are the access tokens that the cluster itself issues, lists, and
 //! revokes.
 
-use std::time::Duration;
+mod request;
+mod widening;
 
 use axum::extract::{FromRequestParts, State};
 use axum::http::StatusCode;
 use axum::http::header::CACHE_CONTROL;
 use axum::http::request::Parts;
 use axum::response::Response;
-use model::{ServiceToken, ServiceTokenId, TokenPermissions, go_duration};
-use node::NewServiceToken;
-use recipes::names::DEFAULT_NAMESPACE;
-use serde::{Deserialize, Serialize};
-use server::{allows_everything, check_permissions};
+use model::{ServiceToken, ServiceTokenId};
+use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::middleware::audit::CreatedToken;
@@ -27,6 +25,7 @@ use crate::request::reply::{no_content, reply};
 use crate::request::timestamp::Timestamp;
 use crate::routes::{Route, routes};
 use crate::state::Rest;
+use crate::tokens::request::ServiceTokenRequest;
 
 pub(crate) fn table() -> Vec<Route> {
     routes! {
@@ -40,43 +39,6 @@ pub(crate) fn table() -> Vec<Route> {
             callers: Admins, effect: Write, holds: Nothing, scope: None, audit: Change,
             retry: Harmless;
     }
-}
-
-const NAME_BYTES_MAX: usize = 128;
-const DAY: Duration = Duration::from_secs(24 * 3600);
-const DEFAULT_LIFETIME: &str = "90d";
-const LIFETIME_DAYS_MAX: u32 = 3650;
-
-/// The settings for a new service token.
-#[derive(Debug, Default, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[schema(example = json!({"name": "billing", "namespace": "payments"}))]
-pub(crate) struct ServiceTokenRequest {
-    /// The service name, made up of 1 to 128 letters, digits, periods, underscores, or hyphens.
-    /// Tokens with the same name count as the same subject, so they share sessions and claims (such
-    /// as held locks).
-    name: String,
-    /// The namespace that the scopes apply to. If you omit both this and `keys`, the token applies
-    /// to the `default` namespace, or to the whole cluster if it has the `cluster:admin` scope and
-    /// no `prefix`.
-    namespace: Option<String>,
-    /// Restricts the token to resources in its namespace whose names start with this prefix.
-    /// Configurations are named `app/env/`, so `shop/staging/` matches exactly one configuration.
-    #[schema(examples("shop/staging/"))]
-    prefix: Option<String>,
-    /// Up to 32 raw key prefixes that the scopes apply to, for applications that store keys outside
-    /// any namespace. If you omit `namespace`, the token covers only these keys.
-    #[schema(examples("services/"))]
-    keys: Option<Vec<String>>,
-    /// The scopes to grant. Defaults to `config:read`, `elections:acquire`, `kv:write`,
-    /// `locks:acquire`, and `sync:acquire`. You can include `default` in the list as shorthand for
-    /// that set.
-    #[schema(examples("default"))]
-    scopes: Option<Vec<String>>,
-    /// How long the token is valid. Specify a duration from `1s` to `3650d`, such as `12h` or
-    /// `30d`, or `never` for a token that doesn't expire. Defaults to `90d`.
-    #[schema(examples("30d"))]
-    expires_in: Option<String>,
 }
 
 /// An access token that the cluster issued to a service.
@@ -153,6 +115,8 @@ pub(crate) struct TokenPath(ServiceTokenId);
     responses(
         (status = 201, description = "The new service token, including its secret value", body = ServiceTokenDocument),
         (status = 403, description = "`permission-denied`"),
+        (status = 409, description = "`token-widens`: the token would have more access than the \
+             current one with the same name, and `widen` isn't set"),
     )
 )]
 pub(crate) async fn create(
@@ -161,10 +125,20 @@ pub(crate) async fn create(
     _: Query<()>,
     Json(request): Json<ServiceTokenRequest>,
 ) -> Result<Response, Problem> {
-    let (record, token) = rest
-        .handle()
+    let handle = rest.handle();
+    // This catches up with the cluster, so the cluster version is current too.
+    let auth = handle.auth().all(&caller).await;
+    let auth = auth.map_err(Problem::from_read_error)?;
+    let is_confirmed = request.widen == Some(true);
+    let new = request.checked(handle.cluster().cluster_version())?;
+    if !is_confirmed {
+        let tokens = auth.service_tokens();
+        let with_revisions = tokens.filter_map(|token| auth.service_token(token.id()));
+        widening::check(&new, with_revisions, handle.wall_clock_ms())?;
+    }
+    let (record, token) = handle
         .auth()
-        .create_service_token(caller.identity(), request.checked()?)
+        .create_service_token(caller.identity(), new)
         .await
         .map_err(Problem::from_write_error)?;
     let mut document = ServiceTokenDocument::new(&rest, &record);
@@ -249,59 +223,9 @@ pub(crate) async fn revoke(
     }
 }
 
-impl ServiceTokenRequest {
-    /// Validates the request and fills in the defaults.
-    fn checked(self) -> Result<NewServiceToken, Problem> {
-        let is_word = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-        if !(1..=NAME_BYTES_MAX).contains(&self.name.len()) || !self.name.bytes().all(is_word) {
-            return Err(Problem::invalid(format!(
-                "service name must be 1 to {NAME_BYTES_MAX} characters long and contain only \
-                 letters, digits, '.', '_', and '-'"
-            )));
-        }
-        let mut permissions = TokenPermissions {
-            namespace: self.namespace,
-            prefix: self.prefix,
-            keys: self.keys,
-            scopes: self.scopes,
-        };
-        let is_root = permissions.is_cluster_wide()
-            && permissions.scopes.as_deref().is_some_and(allows_everything);
-        if permissions.keys.is_none() && !is_root {
-            permissions
-                .namespace
-                .get_or_insert_with(|| DEFAULT_NAMESPACE.to_owned());
-        }
-        Ok(NewServiceToken {
-            name: self.name,
-            permissions: check_permissions(&permissions).map_err(Problem::invalid)?,
-            lifetime: lifetime(self.expires_in.as_deref().unwrap_or(DEFAULT_LIFETIME))?,
-        })
-    }
-}
-
-/// Parses a token's lifetime. Returns `None` for `never`.
-fn lifetime(text: &str) -> Result<Option<Duration>, Problem> {
-    if text == "never" {
-        return Ok(None);
-    }
-    let lifetime = match text.strip_suffix('d') {
-        Some(days) => days.parse().ok().and_then(|days| DAY.checked_mul(days)),
-        None => go_duration(text).ok(),
-    };
-    let allowed = Duration::from_secs(1)..=DAY * LIFETIME_DAYS_MAX;
-    match lifetime {
-        Some(lifetime) if allowed.contains(&lifetime) => Ok(Some(lifetime)),
-        _ => Err(Problem::invalid(format!(
-            "`expires_in` must be \"never\" or a duration between 1s and {LIFETIME_DAYS_MAX}d, \
-             such as 12h or 30d"
-        ))),
-    }
-}
-
 impl ServiceTokenDocument {
     fn new(rest: &Rest, record: &ServiceToken) -> Self {
-        let permissions = record.permissions.clone();
+        let permissions = record.permissions.unmarked();
         Self {
             id: record.id().to_string(),
             name: record.name.clone(),

@@ -252,7 +252,7 @@ async fn token_needs_confirmation_if_it_could_move_a_service_to_another_namespac
         "token create shop",
         "token create shop --namespace default",
         "user add root:first",
-        "auth enable",
+        "auth enable --force",
         &format!("{CREATE} --user root:first"),
     ] {
         run(line).succeeds();
@@ -278,6 +278,60 @@ fn token_rotation_into_other_namespace_requires_confirmation() {
     run("user add root:first").succeeds();
     run("auth enable").succeeds();
     rotate("token create shop --user root:first");
+}
+
+#[test]
+fn token_rotation_that_drops_a_restriction_requires_confirmation() {
+    const NARROW: &str = "token create ci --scope config:publish --prefix shop/staging/";
+    let (dir, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let url = &server.url;
+    let run =
+        |line: &str| testkit_process::quorate(dir.path(), &format!("{line} --endpoints {url}"));
+    run(NARROW).succeeds();
+    run("token create ci --scope config:publish").fails_with("on the prefix shop/staging/");
+    run("token create ci --prefix shop/staging/").fails_with("pass --yes");
+    run("token create ci --prefix shop/prod --yes").fails_with("shop/prod*");
+    assert_eq!(run("token list").succeeds().lines().count(), 1);
+    run(NARROW).succeeds();
+    run("token create ci --yes").succeeds();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: waits for a login to expire"]
+async fn expired_login_stays_expired_on_members_that_catch_up() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let password = password_flag(&dir.path().join("password"));
+    let flags = [&password, QUICK_HASHES, "--auth-token-ttl=3"];
+    let mut cluster = Cluster::prepare(5, 0, &flags).await;
+    (0..5).for_each(|number| cluster.start_member(number));
+    let log_in = async |cluster: &Cluster, number: usize| {
+        let url = &cluster.members[number].client_url;
+        let body = r#"{"name": "root", "password": "first"}"#;
+        let attempt = async || {
+            let reply = request(url, "POST", "/v3/auth/authenticate", "", body).await;
+            let token = reply.ok()?.body["token"].as_str()?.to_owned();
+            Some(format!("Authorization: Bearer {token}\r\n"))
+        };
+        cluster.until("a login", attempt).await
+    };
+    let (stopped, cut_off) = (3, 4);
+    log_in(&cluster, cut_off).await;
+    cluster.members[stopped].kill();
+    cluster.network.around(cut_off, Condition::Cut);
+    let expired = log_in(&cluster, 0).await;
+    // We can't poll for the expiry, because using a login renews it.
+    tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+    assert_eq!(status(&cluster, 0, "/v1/tokens", &expired).await, 401);
+
+    cluster.network.heal();
+    cluster.start_member(stopped);
+    for number in [stopped, cut_off] {
+        // Logging in also waits for the member to catch up.
+        let fresh = log_in(&cluster, number).await;
+        assert_eq!(status(&cluster, number, "/v1/tokens", &expired).await, 401);
+        assert_eq!(status(&cluster, number, "/v1/tokens", &fresh).await, 200);
+    }
 }
 
 #[test]

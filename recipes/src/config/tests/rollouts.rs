@@ -330,3 +330,59 @@ fn acks_deleted_by_one_publish_are_limited_in_total_size() {
     ack(&mut store, "a", 2, AckStatus::Applied);
     assert_eq!(left(&store), 12, "later commands delete the rest");
 }
+
+fn uncounted(client: &'static str, lease: LeaseId) -> Acknowledge {
+    Acknowledge {
+        set: set(),
+        client: client.into(),
+        lease,
+        version: 1,
+        value: Acknowledge::UNCOUNTED,
+    }
+}
+
+#[test]
+fn uncounted_client_leaves_rollout_and_its_namesake_alone() {
+    let mut store = baking();
+    let before = (
+        rollout(&store),
+        timer(&store),
+        value(&store, "clients/canary"),
+    );
+    let laptop = LeaseId::new(8);
+    store.grant(laptop, 10);
+    for expected in [true, false] {
+        let outcome = store.run(uncounted("canary", laptop));
+        assert!(matches!(outcome, AckOutcome::Recorded { is_new, .. } if is_new == expected));
+    }
+    assert!(value(&store, "uncounted/canary/8").is_some());
+    store.revoke(laptop);
+    assert_eq!(value(&store, "uncounted/canary/8"), None);
+    let after = (
+        rollout(&store),
+        timer(&store),
+        value(&store, "clients/canary"),
+    );
+    assert_eq!(before, after);
+}
+
+#[test]
+fn session_is_either_counted_or_uncounted() {
+    let mut store = baking();
+    store.run(uncounted("canary", LEASE));
+    assert_eq!(value(&store, "clients/canary"), None);
+    let left = rollout(&store);
+    assert_eq!((left.selected(), left.tally.failed), (0, 0));
+    ack(&mut store, "canary", 2, AckStatus::Applied);
+    assert_eq!(value(&store, "uncounted/canary/7"), None);
+    assert_eq!(rollout(&store).tally.applied, 1);
+}
+
+#[test]
+fn no_client_is_uncounted_before_cluster_version_2() {
+    let mut store = live();
+    store.cluster_version = ::model::ClusterVersion::OLDEST;
+    store.run(uncounted("web", LEASE));
+    assert!(value(&store, "clients/web").is_some());
+    assert_eq!(value(&store, "uncounted/web/7"), None);
+}

@@ -3,12 +3,14 @@
 
 use configuration::report::Report;
 use configuration::set::ConfigSet;
-use model::{Identity, KeyValue, LeaseId, Revision};
+use model::{Identity, KeyValue, LeaseId, RangeRequest, Revision};
 use recipes::config::{AckOutcome, Acknowledge, part};
 
 use crate::config::error::Error;
 use crate::config::store::{named, read_part};
 use crate::coordinator::Coordinator;
+
+const LISTED_UNCOUNTED_MAX: i64 = 100;
 
 /// Proposes a status report for `client`, whose session is backed by `lease`.
 ///
@@ -49,6 +51,56 @@ pub async fn acknowledge(
         return Ok((revision, outcome, kept));
     }
     Ok((revision, outcome, report))
+}
+
+/// Like [`acknowledge`], but for a client that rollouts must not count. Only the client's name is
+/// stored. The cluster must be at version 2 or later.
+///
+/// # Errors
+///
+/// Returns [`Error::Write`]. It's safe to retry.
+pub async fn acknowledge_uncounted(
+    coordinator: &Coordinator,
+    caller: &Identity,
+    set: &ConfigSet,
+    client: &str,
+    lease: LeaseId,
+    report: Report,
+) -> Result<(Revision, AckOutcome, Report), Error> {
+    let command = Acknowledge {
+        set: set.prefix(),
+        client: client.to_owned().into(),
+        lease,
+        version: report.version,
+        value: Acknowledge::UNCOUNTED,
+    };
+    let ran = coordinator.handle.run(caller.clone(), command).await;
+    let (revision, outcome) = ran.map_err(Error::Write)?;
+    Ok((revision, outcome, report.after(None)))
+}
+
+/// Returns the names of up to 100 connected clients that rollouts don't count.
+///
+/// # Errors
+///
+/// Returns [`Error::Read`] if a read on the caller's behalf fails.
+pub async fn uncounted(
+    coordinator: &Coordinator,
+    caller: &Identity,
+    set: &ConfigSet,
+) -> Result<Vec<String>, Error> {
+    let request = RangeRequest::new(set.folder(part::UNCOUNTED)).with_limit(LISTED_UNCOUNTED_MAX);
+    let read = coordinator.latest(caller).range(request).await;
+    let kvs = read.map_err(Error::Read)?.kvs;
+    let folder = set.key(part::UNCOUNTED).len();
+    // A key without a lease was written by some other client and doesn't belong to a session.
+    let connected = kvs.iter().filter(|kv| kv.lease.is_some());
+    let mut names: Vec<_> = connected
+        .filter_map(|kv| str::from_utf8(&kv.key[folder..]).ok()?.split_once('/'))
+        .map(|(name, _session)| name.to_owned())
+        .collect();
+    names.dedup();
+    Ok(names)
 }
 
 /// Lazily parses the keys in a set's clients directory, yielding each client's name, report, and

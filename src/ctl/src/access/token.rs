@@ -11,6 +11,7 @@ use crate::confirmation::ask_to_continue;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::{Token, TokenCreate};
+use crate::printable;
 use crate::recipes::rest::{Document, call, plain, request, send_with_key};
 
 const MOVES_A_SERVICE: &str = "Warning: there are open sessions in the \"default\" namespace, \
@@ -52,8 +53,7 @@ async fn create(context: &Context, flags: &TokenCreate) -> Result<(), Exit> {
             warning = Some(MOVES_A_SERVICE.to_owned());
         }
         if let Some(warning) = warning {
-            eprintln!("{warning}");
-            ask_to_continue().map_err(|error| Exit::failed(error.to_string()))?;
+            confirm(&warning)?;
         }
     }
     if is_open {
@@ -67,7 +67,7 @@ async fn create(context: &Context, flags: &TokenCreate) -> Result<(), Exit> {
         "scopes": flags.scope,
         "expires_in": flags.expires,
     });
-    let json = call(context, Method::POST, "tokens", Some(&body)).await?;
+    let json = send_creation(context, flags, body).await?;
     eprintln!(
         "Created {}Save this access token now. It won't be shown again.",
         line(&json)
@@ -76,6 +76,30 @@ async fn create(context: &Context, flags: &TokenCreate) -> Result<(), Exit> {
         json,
         lines: |created| plain(&created["token"]) + "\n",
     })
+}
+
+/// Sends the request, and repeats it with `widen` if the member asks for confirmation and the user
+/// gives it. We can't send `widen` up front for `--yes`, because 0.1 members reject the field.
+async fn send_creation(
+    context: &Context,
+    flags: &TokenCreate,
+    mut body: Value,
+) -> Result<Value, Exit> {
+    match request(context, Method::POST, "tokens")?.json(&body).await {
+        Err(client::Error::Problem(problem)) if problem.code.as_deref() == Some("token-widens") => {
+            if !flags.yes {
+                confirm(&format!("Warning: {}.", printable::line(&problem.detail)))?;
+            }
+            body["widen"] = true.into();
+            call(context, Method::POST, "tokens", Some(&body)).await
+        }
+        response => Ok(response?.json()?),
+    }
+}
+
+fn confirm(warning: &str) -> Result<(), Exit> {
+    eprintln!("{warning}");
+    ask_to_continue().map_err(|error| Exit::failed(error.to_string()))
 }
 
 /// Returns a warning if the service already has unexpired tokens, but none for the new token's

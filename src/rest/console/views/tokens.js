@@ -1,6 +1,7 @@
 // Renders the Service tokens tab of the Access view, where users can list, create, and revoke
 // tokens.
 import {
+  bindCheckbox,
   bindInput,
   callApi,
   closeDialog,
@@ -176,6 +177,12 @@ const create = () =>
         "input",
         bindInput(form, "expires_in", { required: true }),
       ),
+      "widen" in form &&
+        h(
+          "label.choice",
+          h("input", bindCheckbox(form, "widen")),
+          "Give this token more access than the one it replaces",
+        ),
     ],
     action: "Create token",
     run: async (form) => {
@@ -185,7 +192,14 @@ const create = () =>
         prefix: form.prefix || undefined,
         scopes: form.scopes.match(/[^\s,]+/g) ?? [],
       };
-      showOnce(await callApi("POST", "v1/tokens", { body }));
+      try {
+        showOnce(await callApi("POST", "v1/tokens", { body }));
+      } catch (error) {
+        // We only offer the checkbox once the member has said what would change.
+        if (/** @type {Problem} */ (error).code === "token-widens")
+          form.widen = false;
+        throw error;
+      }
     },
   });
 

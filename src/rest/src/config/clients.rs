@@ -1,7 +1,9 @@
 //! Tracks which release each client of a configuration has applied, and which clients are behind.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -9,11 +11,11 @@ use configuration::report::{ClientFailure, Report, Status};
 use configuration::set::ConfigSet;
 use coordination::config::{clients, secrets};
 use coordination::{bytes_of, config};
-use model::{RangeRequest, Revision};
+use model::{ClusterVersion, RangeRequest, Revision};
 use recipes::config::{AckOutcome, part};
 use recipes::names::{SessionId, escape_in_path};
 use serde::{Deserialize, Serialize};
-use server::{Encoded, read_range};
+use server::{Encoded, TokenGrant, read_range};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::config::item::permit_secrets;
@@ -81,6 +83,10 @@ pub(crate) struct ClientDocument {
     /// clients, and only if the client isn't running that release.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) expected: Option<u64>,
+    /// Whether rollouts ignore this client because its access token lacks the `config:report`
+    /// scope. Such a client isn't in the client list.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) uncounted: bool,
     /// The store revision at which the report was recorded.
     pub(crate) mod_revision: i64,
 }
@@ -103,6 +109,9 @@ pub(crate) struct ClientList {
 /// Report a client's release status. Records whether a client has applied a release. Rollouts use
 /// these reports to decide whether to continue or roll back. Duplicate reports are only counted
 /// once.
+///
+/// If your access token only has the `config:read` scope, the request succeeds, but Quorate stores
+/// nothing except your name, which rollouts list in `uncounted_clients`.
 ///
 /// If a release has `in_rollout` set, report `applying` before you start using it. Otherwise, the
 /// rollout won't count a crash as a failure.
@@ -146,16 +155,13 @@ pub(crate) struct ClientList {
 pub(crate) async fn acknowledge(
     State(rest): State<Rest>,
     caller: Caller,
+    token_grant: Option<Extension<Arc<TokenGrant>>>,
     ClientPath { set, client }: ClientPath,
     Query(()): Query<()>,
     Json(request): Json<AckRequest>,
 ) -> Result<Response, Problem> {
     let session = SessionId::parse(&request.session)?;
-    if request
-        .error
-        .as_ref()
-        .is_some_and(|error| error.len() > ERROR_BYTES_MAX)
-    {
+    if request.error.as_ref().map_or(0, String::len) > ERROR_BYTES_MAX {
         return Err(Problem::invalid(format!(
             "`error` must be at most {ERROR_BYTES_MAX} bytes"
         )));
@@ -175,15 +181,13 @@ pub(crate) async fn acknowledge(
         last_failure: None,
         at_ms: rest.handle().wall_clock_ms(),
     };
-    let (revision, outcome, report) = clients::acknowledge(
-        &rest.coordinator,
-        &caller,
-        &set,
-        &client,
-        session.lease(),
-        report,
-    )
-    .await?;
+    let uncounted = token_grant.is_some_and(|grant| is_uncounted(&rest, &grant, &set));
+    let (coordinator, lease) = (&rest.coordinator, session.lease());
+    let (revision, outcome, report) = if uncounted {
+        clients::acknowledge_uncounted(coordinator, &caller, &set, &client, lease, report).await?
+    } else {
+        clients::acknowledge(coordinator, &caller, &set, &client, lease, report).await?
+    };
     match outcome {
         AckOutcome::Recorded {
             revision: recorded_at,
@@ -195,7 +199,8 @@ pub(crate) async fn acknowledge(
             } else {
                 StatusCode::OK
             };
-            let document = ClientDocument::new(&set, client, report, session, recorded_at);
+            let mut document = ClientDocument::new(&set, client, report, session, recorded_at);
+            document.uncounted = uncounted;
             Ok(reply(status, revision, [], &document))
         }
         AckOutcome::SessionExpired => Err(Problem::new(
@@ -216,6 +221,15 @@ pub(crate) async fn acknowledge(
             Err(Problem::new(Kind::ClientConflict, detail).seen_at(revision))
         }
     }
+}
+
+/// Returns whether rollouts must ignore the reports that are sent with this access token. We don't
+/// reject them, because every SDK subscriber reports and would keep logging the error.
+fn is_uncounted(rest: &Rest, token_grant: &TokenGrant, set: &ConfigSet) -> bool {
+    let handle = rest.handle();
+    !token_grant.can_report(&set.prefix())
+        && handle.auth().is_enabled()
+        && handle.cluster().cluster_version() >= ClusterVersion::V2
 }
 
 /// Redacts the secrets in release `version` from a client's error message.
@@ -259,6 +273,7 @@ impl ClientDocument {
             last_failure: report.last_failure,
             since: Timestamp::from_ms(report.at_ms),
             expected: None,
+            uncounted: false,
             mod_revision: mod_revision.get(),
         }
     }

@@ -59,4 +59,5 @@ mod shared_locks;
 mod silent_clients;
 mod support;
 mod tenants;
+mod token_limits;
 mod watch;

@@ -429,8 +429,7 @@ async fn admin_config_changes_bypass_write_rate_limit() {
         ("config:admin", "other/", 429),
         ("config:publish", "shop/", 429),
     ] {
-        let request =
-            json!({"name": "ci", "namespace": "default", "scopes": [scope], "prefix": prefix});
+        let request = json!({"name": "ci", "scopes": [scope], "prefix": prefix, "widen": true});
         services.push((
             external(&member, String::new()).create(request).await,
             status,

@@ -84,7 +84,7 @@ pub(crate) fn external(member: &RestMember, bearer: String) -> Service {
 
 /// Starts a member with authentication enabled, and returns it along with an admin who holds a
 /// service token.
-async fn start() -> (RestMember, Service) {
+pub(crate) async fn start() -> (RestMember, Service) {
     let member = RestMember::start().await;
     let request = json!({"name": "admin", "scopes": ["cluster:admin"], "expires_in": "never"});
     let admin = external(&member, String::new()).create(request).await;
@@ -413,7 +413,8 @@ async fn token_prefix_covers_exactly_one_config() {
         json!(["config:schema", "config:publish"]),
         json!(["cluster:admin"]),
     ] {
-        let request = json!({"name": "deploy", "scopes": scopes, "prefix": "shop/staging/"});
+        let request =
+            json!({"name": "deploy", "scopes": scopes, "prefix": "shop/staging/", "widen": true});
         let deploy = admin.create(request).await;
         for request in [
             r#"POST configs/SET/releases {"delete_schema":true}"#,

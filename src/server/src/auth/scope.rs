@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! locks, elections, sync    read | acquire | admin    `sync` covers all other coordination recipes
-//! config                    read | secrets | schema | publish | admin
+//! config                    read | report | secrets | schema | publish | admin
 //! kv                        read | write              keys under /<namespace>/kv/
 //! cluster                   admin                     everything within the token's key scopes
 //! ```
@@ -12,12 +12,16 @@
 //! Every verb includes `read`. The `acquire` verb covers the caller's own sessions. The `admin`
 //! verb also allows access through etcd clients. For every kind except `config`, `admin` allows
 //! changing other callers' sessions too.
+//!
+//! `config:read` and `config:report` compile to the same permissions, because stored lease owners
+//! contain a hash of them. The member that receives a report decides whether rollouts count it (see
+//! [`TokenGrant::can_report`](super::TokenGrant::can_report)).
 
 use std::collections::BTreeSet;
 use std::slice::from_ref;
 
 use bytes::Bytes;
-use model::{PermissionKind, PermissionKinds};
+use model::{PermissionKind, PermissionKinds, TokenPermissions};
 use recipes::ResourceKind;
 use recipes::names::{CONFIGS, Namespace, PLAIN_KEYS, escape};
 
@@ -79,8 +83,9 @@ pub(super) const EVERYTHING: &str = "cluster:admin";
 
 /// A service's default scopes. They don't allow it to break other clients' claims, change configs,
 /// or read secrets.
-const OF_A_SERVICE: [&str; 5] = [
+const OF_A_SERVICE: [&str; 6] = [
     "config:read",
+    TokenPermissions::REPORT_SCOPE,
     "elections:acquire",
     "kv:write",
     "locks:acquire",
@@ -91,6 +96,16 @@ const OF_A_SERVICE: [&str; 5] = [
 #[must_use]
 pub fn allows_everything(scopes: &[String]) -> bool {
     scopes.iter().any(|scope| scope == EVERYTHING)
+}
+
+/// Returns whether a `config` verb makes reports count in rollouts.
+pub(super) fn is_reporting_verb(verb: &str) -> bool {
+    verb != "read" && ScopeKind::Config.permissions(verb).is_some()
+}
+
+/// Returns whether `scope` makes reports count in rollouts.
+pub(super) fn is_reporting_scope(scope: &str) -> bool {
+    scope == EVERYTHING || scope.strip_prefix("config:").is_some_and(is_reporting_verb)
 }
 
 /// Validates the scopes that an admin gives a service and returns them sorted. Both `None` and
@@ -116,7 +131,7 @@ pub(super) fn service_scopes(given: Option<&[String]>) -> Result<Vec<String>, St
             return Err(format!(
                 "unknown scope {scope:?}; valid scopes are default, \
                  locks|elections|sync:read|acquire|admin, \
-                 config:read|secrets|schema|publish|admin, kv:read|write, and {EVERYTHING}"
+                 config:read|report|secrets|schema|publish|admin, kv:read|write, and {EVERYTHING}"
             ));
         }
     }
@@ -155,7 +170,7 @@ impl ScopeKind {
             (Self::Locks | Self::Elections | Self::Sync | Self::Kv, "read") => Some(READ),
             (Self::Locks | Self::Elections | Self::Sync, "acquire") => Some(PARTICIPATE),
             (Self::Locks | Self::Elections | Self::Sync, "admin") => Some(ADMINISTER),
-            (Self::Config, "read") => Some(FOLLOW),
+            (Self::Config, "read" | "report") => Some(FOLLOW),
             (Self::Config, "secrets") => Some(REVEAL),
             (Self::Config, "schema") => Some(SCHEMA),
             (Self::Config, "publish") => Some(PUBLISH),

@@ -20,12 +20,18 @@ use std::time::{Duration, UNIX_EPOCH};
 use bytes::Bytes;
 use jwt::issuers::{AccessToken, KeyScope, Settings, TokenRejection, Withdrawal};
 use jwt::service_token;
-use model::{Grant, Identity, PermissionKind, PermissionKinds, ServiceToken, TokenPermissions};
+use model::{
+    EffectivePermissions, Grant, Identity, KeyRange, PermissionKind, PermissionKinds, ServiceToken,
+    TokenPermissions,
+};
 use node::Handle;
-use recipes::names::{DEFAULT_NAMESPACE, Namespace};
+use recipes::names::{CONFIGS, DEFAULT_NAMESPACE, Namespace};
 use tokio::time::Instant;
 
-use super::scope::{EVERY_PERMISSION, EVERYTHING, ScopeKind, allows_everything, service_scopes};
+use super::scope::{
+    EVERY_PERMISSION, EVERYTHING, ScopeKind, allows_everything, is_reporting_scope,
+    is_reporting_verb, service_scopes,
+};
 
 /// The compiled permissions of a verified access token.
 #[derive(Debug)]
@@ -43,6 +49,8 @@ pub struct TokenGrant {
     pub keys: Vec<String>,
     /// The token's scopes.
     pub scopes: Vec<String>,
+    /// The key prefixes of the configurations on which a config scope lets the token report.
+    reported: Vec<Bytes>,
     /// When the token expires, in milliseconds since the Unix epoch, or `None` if it never does.
     expires_at_ms: Option<u64>,
 }
@@ -80,17 +88,35 @@ impl TokenGrant {
         auth_revision: u64,
         record: &ServiceToken,
     ) -> Result<Self, TokenRejection> {
-        let mut builder = GrantBuilder::default();
-        builder.add_permissions(&record.permissions)?;
-        let mut grant = builder.build(
-            service_token::ISSUER,
-            &record.name,
-            record.expires_at_ms,
-            Withdrawal::default(),
-        )?;
+        let mut grant = Self::from_stored(&record.name, &record.permissions, record.expires_at_ms)?;
         grant.identity.auth_revision = auth_revision;
         grant.home = Some(grant.namespaces.first().cloned().unwrap_or_default());
         Ok(grant)
+    }
+
+    /// Returns whether a service token with the stored permissions `new` could do anything that one
+    /// with `old` can't.
+    #[must_use]
+    pub fn widens(new: &TokenPermissions, old: &TokenPermissions) -> bool {
+        let is_within = || {
+            let new = Self::from_stored("", new, None).ok()?;
+            let old = Self::from_stored("", old, None).ok()?;
+            let has_permissions = old.permissions()?.includes(new.permissions()?);
+            Some(has_permissions && new.reported.iter().all(|keys| old.can_report(keys)))
+        };
+        is_within() != Some(true)
+    }
+
+    /// Returns whether rollouts should count this token's reports on the configurations under the
+    /// key prefix `configs`.
+    #[must_use]
+    pub fn can_report(&self, configs: &Bytes) -> bool {
+        let can_write = |permissions: &EffectivePermissions| {
+            let keys = KeyRange::prefix(configs.clone());
+            permissions.may(PermissionKind::Write, &keys).is_ok()
+        };
+        self.reported.iter().any(|keys| configs.starts_with(keys))
+            || self.permissions().is_some_and(can_write)
     }
 
     /// Returns when the token expires according to the member's wall clock, or `None` if it never
@@ -100,12 +126,34 @@ impl TokenGrant {
         let left_ms = self.expires_at_ms?.saturating_sub(handle.wall_clock_ms());
         Instant::now().checked_add(Duration::from_millis(left_ms))
     }
+
+    /// Compiles a service token's stored permissions.
+    fn from_stored(
+        name: &str,
+        stored: &TokenPermissions,
+        expires_at_ms: Option<u64>,
+    ) -> Result<Self, TokenRejection> {
+        let mut builder = GrantBuilder {
+            has_implied_report: stored.has_implied_report(),
+            ..GrantBuilder::default()
+        };
+        builder.add_permissions(&stored.unmarked())?;
+        let withdrawal = Withdrawal::default();
+        builder.build(service_token::ISSUER, name, expires_at_ms, withdrawal)
+    }
+
+    fn permissions(&self) -> Option<&EffectivePermissions> {
+        self.identity.grant.as_deref().map(Grant::permissions)
+    }
 }
 
 /// Accumulates the union of everything that a token grants.
 #[derive(Default)]
 struct GrantBuilder {
     is_root: bool,
+    /// Whether `config:read` implies `config:report`.
+    has_implied_report: bool,
+    reported: Vec<Bytes>,
     /// The permissions for each key prefix.
     parts: BTreeMap<Bytes, PermissionKinds>,
     scopes: BTreeSet<String>,
@@ -176,6 +224,10 @@ impl GrantBuilder {
                 let namespace =
                     Namespace::parse(ns).map_err(|_| TokenRejection::Claim("coord".to_owned()))?;
                 let parts = in_namespace(scopes, key_scope, &namespace, prefix);
+                if self.allows_reports(key_scope, scopes) {
+                    self.reported
+                        .push((namespace.folder(CONFIGS) + prefix).into());
+                }
                 if !parts.is_empty() {
                     self.namespaces.insert(ns.clone(), namespace);
                 }
@@ -196,6 +248,16 @@ impl GrantBuilder {
             *union = union.and(permissions);
         }
         Ok(())
+    }
+
+    /// Returns whether both `scopes` and `key_scope` allow reports that count in rollouts.
+    fn allows_reports(&self, key_scope: &KeyScope, scopes: &[String]) -> bool {
+        let (KeyScope::Namespace { verbs, .. } | KeyScope::Keys { verbs, .. }) = key_scope;
+        let has_verb = |verbs: &Vec<String>| verbs.iter().any(|verb| is_reporting_verb(verb));
+        let kinds = permissions_by_kind(scopes, key_scope);
+        kinds.iter().any(|(kind, _)| *kind == ScopeKind::Config)
+            && verbs.as_ref().is_none_or(has_verb)
+            && (self.has_implied_report || scopes.iter().any(|scope| is_reporting_scope(scope)))
     }
 
     fn build(
@@ -226,6 +288,7 @@ impl GrantBuilder {
             namespaces: self.namespaces.into_values().collect(),
             keys: self.raw_prefixes.into_iter().collect(),
             scopes: self.scopes.into_iter().collect(),
+            reported: self.reported,
             expires_at_ms,
         })
     }

@@ -282,10 +282,33 @@ export const checks = {
   },
 };
 
+export const rejectedTokenChecks = {
+  "a token with more access than before needs confirmation": async (
+    page,
+    space,
+  ) => {
+    const press = (within, name) =>
+      within.getByRole("button", { name, exact: true }).click();
+    const { name } = space;
+    const narrow = { name, namespace: name, prefix: "shop/" };
+    await send("POST", "/v1/tokens", narrow);
+    await space.open(page, "access");
+    await enter(page, "right");
+    await page.getByRole("link", { name: "Service tokens" }).click();
+    await press(page, "Create token…");
+    await dialog(page).getByLabel("Service name", { exact: true }).fill(name);
+    await press(dialog(page), "Create token");
+    await dialog(page).getByText("on the prefix shop/").waitFor();
+    await dialog(page).getByLabel("more access").check();
+    await press(dialog(page), "Create token");
+    await dialog(page).getByText(`Token created for ${name}`).waitFor();
+  },
+};
+
 // These checks run as a non-admin user.
 export const limitedChecks = {
   "a holder without a name shows as its owner": async (page, space) => {
-    const service = { name: "invoicing", namespace: space.name };
+    const service = { name: `invoicing-${space.name}`, namespace: space.name };
     const { token } = await send("POST", "/v1/tokens", service);
     await space.open(page, "locks");
     const claims = new URL("/v1/locks/invoices/claims", page.url());
@@ -300,7 +323,7 @@ export const limitedChecks = {
     await details(page).locator(".holds", { hasText }).waitFor();
   },
   "a service token signs in, and finds its keys": async (page, space) => {
-    const service = { name: "billing", namespace: space.name };
+    const service = { name: `billing-${space.name}`, namespace: space.name };
     const { token } = await send("POST", "/v1/tokens", service);
     const key = encodeURIComponent(`/${space.name}/kv/rates`);
     await send("PUT", `/v1/kv/${key}`, "1.08", {});
@@ -372,7 +395,7 @@ export const limitedChecks = {
       await press("Create token…");
       await dialog(page)
         .getByLabel("Service name", { exact: true })
-        .fill("registry");
+        .fill(`registry-${space.name}`);
       assert.equal(
         await dialog(page).getByLabel("Namespace").inputValue(),
         space.name,

@@ -8,6 +8,7 @@ import {
   checks as access,
   limitedChecks,
   outageChecks,
+  rejectedTokenChecks,
   turnOn,
 } from "./access.mjs";
 import { browse, start } from "./browser.mjs";
@@ -74,10 +75,11 @@ try {
   await run(rejectedRolloutChecks, [...provoked, refused(400), refused(409)]);
   await run(polling, [...provoked, ...lost]);
   await run({ ...failureChecks, ...failures }, [...provoked, ...lost]);
-  if (chosen({ ...access, ...limitedChecks, ...outageChecks }).length)
-    await turnOn();
+  const secured = [access, rejectedTokenChecks, limitedChecks, outageChecks];
+  if (secured.flatMap(chosen).length) await turnOn();
   // The etcd API returns 400 for a wrong password, and also for a request without a user.
   await run(access, [...provoked, refused(400)]);
+  await run(rejectedTokenChecks, [...provoked, refused(400), refused(409)]);
   // Only administrators can list namespaces.
   await run(limitedChecks, [...provoked, refused(403)]);
   await run(outageChecks, [...provoked, ...lost]);

@@ -6,13 +6,15 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use configuration::diff::{PatchOperation, SchemaChange, changed_secrets, diff, schema_change};
 use configuration::item::{Items, size};
+use configuration::set::ConfigSet;
 use coordination::config;
-use coordination::config::{PublishRequest, Published, Source, release, secrets};
+use coordination::config::{PublishRequest, Published, Source, clients, release, secrets};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::config::item;
 use crate::config::releases::request::ReleaseRequest;
+use crate::config::releases::rollout_detail::uncounted_note;
 use crate::config::releases::{ReleaseSummary, ReleasedDocument};
 use crate::config::schema;
 use crate::config::set::{SetParams, SetPath, set_url};
@@ -128,7 +130,8 @@ pub(crate) async fn publish(
         Err(error @ config::Error::SchemaProtected(_)) => {
             return Err(schema::name_scope(error.into(), &caller, &request.set));
         }
-        result => result?,
+        Err(error) => return Err(naming_uncounted(&rest, &caller, &request.set, error).await),
+        Ok(published) => published,
     };
     let mut response = released(&rest, &caller, &request, published).await?;
     if ends_secrecy {
@@ -172,8 +175,10 @@ pub(crate) async fn check(
     // because no client is running.
     if let Some(plan) = &request.rollout
         && !preview.is_unchanged()
+        && let Err(error) =
+            config::rollout::check_clients(&rest.coordinator, &caller, &request.set, plan).await
     {
-        config::rollout::check_clients(&rest.coordinator, &caller, &request.set, plan).await?;
+        return Err(naming_uncounted(&rest, &caller, &request.set, error).await);
     }
     let before = &preview.base_content.items;
     let after = &preview.content.items;
@@ -197,6 +202,26 @@ pub(crate) async fn check(
         .coordinator
         .render(&caller, size(before) + size(after), response)
         .await)
+}
+
+/// Converts `error` to a problem. If a rollout couldn't start for lack of clients, the problem
+/// names the ones that are connected but don't count.
+async fn naming_uncounted(
+    rest: &Rest,
+    caller: &Caller,
+    set: &ConfigSet,
+    error: config::Error,
+) -> Problem {
+    let problem = Problem::from(error);
+    if problem.kind() != Kind::NoClients {
+        return problem;
+    }
+    // If this read fails, the original problem is still the more useful one.
+    let names = clients::uncounted(&rest.coordinator, caller, set).await;
+    match uncounted_note(&names.unwrap_or_default()) {
+        Some(note) => problem.with_note(format!("rollouts {note}")),
+        None => problem,
+    }
 }
 
 async fn released(

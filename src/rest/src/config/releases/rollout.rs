@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use configuration::set::ConfigSet;
-use coordination::config::rollout;
+use coordination::config::{clients, rollout};
 use recipes::config::{
     BAKE_MS_MAX, CANARIES_MAX, CANARY_BYTES_MAX, ControlOutcome, Failure, MaxFailures, Plan,
     Rollout, RolloutAction, RolloutState, Stage, StopCause, TIMEOUT_MS_MAX, base_name,
@@ -15,7 +15,7 @@ use recipes::config::{
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::config::releases::rollout_detail::detail;
+use crate::config::releases::rollout_detail::{detail, uncounted_note};
 use crate::config::set::{SetParams, SetPath};
 use crate::lock::if_lock::IfLock;
 use crate::problem::{Kind, Problem, ProblemExtensions};
@@ -122,6 +122,11 @@ pub(crate) struct RolloutDocument {
     /// included in `GET` responses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) silent_clients: Vec<String>,
+    /// Up to 100 connected clients that rollouts don't count, because their access token lacks the
+    /// `config:report` scope. They receive releases, but their failures go unnoticed. Only included
+    /// in `GET` responses.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) uncounted_clients: Vec<String>,
     /// The names and prefixes of the canaries, the clients that receive the release first. Empty if
     /// the rollout has no canary stage.
     pub(crate) canaries: Vec<String>,
@@ -298,6 +303,7 @@ impl From<&Rollout> for RolloutDocument {
             lost_clients: Vec::new(),
             failures: Vec::new(),
             silent_clients: Vec::new(),
+            uncounted_clients: Vec::new(),
             canaries: rollout.plan.canaries.clone(),
             bake: Duration::from_millis(rollout.plan.bake_ms.into()).into(),
             timeout: Duration::from_millis(rollout.plan.timeout_ms.into()).into(),
@@ -339,6 +345,10 @@ pub(crate) async fn show(
     let failed = rollout::failed_clients(&rest.coordinator, &caller, &set, &rollout).await?;
     let names: Vec<_> = failed.iter().map(|client| client.name.clone()).collect();
     document.detail = detail(&rollout, &document.silent_clients, &names);
+    document.uncounted_clients = clients::uncounted(&rest.coordinator, &caller, &set).await?;
+    if let Some(note) = uncounted_note(&document.uncounted_clients) {
+        document.detail = format!("{} Rollouts {note}.", document.detail);
+    }
     for client in failed {
         match client.failure {
             Failure::Lost => document.lost_clients.push(client.name),

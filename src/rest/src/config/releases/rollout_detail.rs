@@ -49,6 +49,14 @@ pub(super) fn detail(rollout: &Rollout, silent: &[String], failed: &[String]) ->
     }
 }
 
+/// Completes a sentence whose subject is "rollouts". Returns `None` if there are no such clients.
+pub(super) fn uncounted_note(clients: &[String]) -> Option<String> {
+    (!clients.is_empty()).then(|| {
+        let names = names("", clients);
+        format!("don't count clients whose access token lacks the config:report scope{names}")
+    })
+}
+
 /// Describes the failure limit, completing the phrase "this rollout ...".
 fn allowance(limit: MaxFailures) -> String {
     match limit {

@@ -462,3 +462,109 @@ fn lease_owner_for_namespaces_and_raw_keys_matches_release_0_1() {
         "\0https://a#billing8d47370f69a6b6acbb494979835fdf34"
     );
 }
+
+fn shop_prod() -> Bytes {
+    Bytes::from_static(b"/a/config/shop/prod/")
+}
+
+#[test]
+fn reports_count_only_with_a_config_verb_above_read() {
+    let namespace = r#"[{"ns": "a"}]"#;
+    for (scope, coord, expected) in [
+        ("config:read", namespace, false),
+        (
+            "config:read config:bogus locks:admin kv:write",
+            namespace,
+            false,
+        ),
+        ("config:report", namespace, true),
+        ("config:secrets", namespace, true),
+        ("config:schema", namespace, true),
+        ("config:publish", namespace, true),
+        ("config:admin", namespace, true),
+        ("cluster:admin", namespace, true),
+        ("config:read kv:write", r#"[{"keys": "/a/"}]"#, true),
+        (
+            "config:read",
+            r#"[{"ns": "a", "verbs": ["report"]}]"#,
+            false,
+        ),
+        ("config:admin", r#"[{"ns": "a", "verbs": ["read"]}]"#, false),
+        (
+            "config:admin",
+            r#"[{"ns": "a", "verbs": ["report"]}]"#,
+            true,
+        ),
+        ("config:report", r#"[{"ns": "a", "kinds": ["kv"]}]"#, false),
+        ("config:report", r#"[{"ns": "a", "prefix": "shop/"}]"#, true),
+        (
+            "config:report",
+            r#"[{"ns": "a", "prefix": "web/"}, {"ns": "b"}]"#,
+            false,
+        ),
+    ] {
+        let can_report = token_grant(scope, coord).can_report(&shop_prod());
+        assert_eq!(can_report, expected, "{scope} {coord}");
+    }
+}
+
+/// Returns the permissions that release 0.1 stores for a service token. `place` is a namespace with
+/// an optional `:PREFIX`, a raw key prefix that starts with a slash, or empty.
+fn stored_by_0_1(place: &str, scopes: &str) -> TokenPermissions {
+    let (namespace, prefix) = place.split_once(':').unwrap_or((place, ""));
+    let is_raw = place.starts_with('/');
+    let text = |text: &str| (!is_raw && !text.is_empty()).then(|| text.to_owned());
+    TokenPermissions {
+        namespace: text(namespace),
+        prefix: text(prefix),
+        keys: is_raw.then(|| vec![place.to_owned()]),
+        scopes: Some(scopes.split(' ').map(str::to_owned).collect()),
+    }
+}
+
+fn stored(place: &str, scopes: &str) -> TokenPermissions {
+    let mut permissions = stored_by_0_1(place, scopes);
+    permissions.end_implied_report();
+    permissions
+}
+
+#[test]
+fn token_from_before_version_2_still_reports_and_its_successors_keep_its_leases() {
+    let compile = |stored| TokenGrant::from_stored("web", &stored, None).expect("a grant");
+    let defaults = "config:read elections:acquire kv:write locks:acquire sync:acquire";
+    for (before, after, reports) in [
+        (defaults, "default", true),
+        ("config:read", "config:report", true),
+        ("config:read", "config:read", false),
+    ] {
+        let (old, new) = (stored_by_0_1("a", before), stored("a", after));
+        assert!(!TokenGrant::widens(&new, &old), "{after}");
+        let (old, new) = (compile(old), compile(new));
+        assert!(old.can_report(&shop_prod()));
+        assert_eq!(new.can_report(&shop_prod()), reports, "{after}");
+        assert_eq!(old.identity.lease_owner(), new.identity.lease_owner());
+    }
+}
+
+#[test]
+fn token_widens_if_it_gains_any_permission() {
+    for (narrow, wide) in [
+        (("a", "config:read"), ("a", "config:report")),
+        (("a", "config:report"), ("a", "config:publish")),
+        (("a", "config:read"), ("a", "default")),
+        (("a", "locks:acquire"), ("a", "locks:admin")),
+        (("a:shop/prod/", "default"), ("a:shop/prod", "default")),
+        (("a:shop/", "default"), ("a", "default")),
+        (("a", "default"), ("a", "cluster:admin")),
+        (("a", "cluster:admin"), ("", "cluster:admin")),
+        (("/x/y/", "kv:write"), ("/x/", "kv:write")),
+        (("/x/", "kv:read"), ("/x/", "kv:write")),
+    ] {
+        let (narrow, wide) = (stored(narrow.0, narrow.1), stored(wide.0, wide.1));
+        assert!(TokenGrant::widens(&wide, &narrow), "{wide:?}");
+        assert!(!TokenGrant::widens(&narrow, &wide), "{narrow:?}");
+        assert!(!TokenGrant::widens(&wide, &wide), "{wide:?}");
+    }
+    let elsewhere = stored("b", "locks:read");
+    assert!(TokenGrant::widens(&elsewhere, &stored("a", "default")));
+}
