@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -54,11 +55,6 @@ const (
 func (r route) isAtCurrent() bool { return r.endpoint == r.selection.endpoint }
 
 func newEndpoints(o clientOptions, dialer *dialer) (*endpoints, error) {
-	defaultScheme := "http://"
-	// We can't inspect a custom transport's TLS settings, so we assume that it uses TLS.
-	if o.hasTLSSetting() || o.roundTripper != nil {
-		defaultScheme = "https://"
-	}
 	e := &endpoints{dialer: dialer, resolved: make(chan struct{})}
 	for text := range strings.SplitSeq(strings.Join(o.endpoints, ","), ",") {
 		text = strings.TrimSpace(text)
@@ -66,7 +62,7 @@ func newEndpoints(o clientOptions, dialer *dialer) (*endpoints, error) {
 			return nil, invalid("endpoint URLs must not contain credentials; specify them separately")
 		}
 		if !strings.Contains(text, "://") {
-			text = defaultScheme + text
+			text = defaultScheme(o, text) + text
 		}
 		parsed, err := url.Parse(text)
 		if err != nil || parsed.Host == "" || parsed.Scheme != "http" && parsed.Scheme != "https" {
@@ -83,6 +79,25 @@ func newEndpoints(o clientOptions, dialer *dialer) (*endpoints, error) {
 	}
 	e.selection = newSelection(e.hosts[0].endpoints[0])
 	return e, nil
+}
+
+// defaultScheme returns the scheme for an endpoint that doesn't have one.
+func defaultScheme(o clientOptions, address string) string {
+	hasCredentials := o.token != nil || o.user != nil
+	// We can't inspect a custom transport's TLS settings, so we assume that it uses TLS.
+	if o.hasTLSSetting() || o.roundTripper != nil || hasCredentials && !isLoopback(address) {
+		return "https://"
+	}
+	return "http://"
+}
+
+func isLoopback(address string) bool {
+	parsed, err := url.Parse("//" + address)
+	if err != nil {
+		return false
+	}
+	ip, err := netip.ParseAddr(parsed.Hostname())
+	return err == nil && ip.IsLoopback() || strings.EqualFold(parsed.Hostname(), "localhost")
 }
 
 func shuffle[T any](items []T) {

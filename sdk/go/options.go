@@ -80,9 +80,9 @@ func (o clientOptions) hasTLSSetting() bool {
 // members is enough. Names are resolved again after a failure. HTTP_PROXY and the other proxy
 // environment variables are ignored.
 //
-// An endpoint without a scheme uses https if the client has a CA file or uses [WithTransport], and
-// http otherwise. [New] rejects an http:// endpoint with [ErrInvalid] if the client has a CA file,
-// or an [http.Transport] with CAs or a client certificate.
+// An endpoint without a scheme uses https if the client has a CA file or uses [WithTransport], or
+// if it has credentials and the endpoint isn't loopback. [New] rejects an http:// endpoint with
+// [ErrInvalid] if the client has a CA file, or an [http.Transport] with CAs or a client certificate.
 func WithEndpoints(endpoints ...string) Option {
 	return func(o *clientOptions) { o.endpoints = endpoints }
 }

@@ -229,7 +229,10 @@ func (t *transport) open(ctx context.Context, route route, r request, body []byt
 		outgoing = outgoing.WithContext(traceSending(ctx, r.mayBeSent))
 	}
 	response, err := send(client, outgoing)
-	if errors.As(err, new(*tls.CertificateVerificationError)) || errors.Is(err, http.ErrSchemeMismatch) {
+	if errors.Is(err, http.ErrSchemeMismatch) {
+		return nil, fmt.Errorf("%w: %w; if you really want an unencrypted connection, start the address with http://", ErrInvalid, err)
+	}
+	if errors.As(err, new(*tls.CertificateVerificationError)) {
 		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
 	if err != nil {

@@ -1,9 +1,38 @@
 //! Tests how the CLI creates, reads, and protects access tokens and passwords.
 
 use std::fs;
+use std::os::unix::process::CommandExt;
 
 use testkit_process::http::request;
 use testkit_process::{Outcome, Server, fresh, quorate};
+
+use crate::background::wait_until;
+
+#[test]
+fn credentials_go_to_bare_remote_endpoint_over_tls_except_from_etcdctl() {
+    let (dir, data) = fresh();
+    let server = Server::start(&data, &[]);
+    // This address leads to the member, but it isn't written as a loopback address.
+    let remote = server.url.replace("http://127.0.0.1", "0.0.0.0");
+    let cli = |line: &str| quorate(dir.path(), &line.replace("REMOTE", &remote));
+    cli("put a 1 --endpoints REMOTE").succeeds();
+    cli("get a --user a:b --endpoints http://REMOTE").succeeds();
+    let mut etcdctl = cli("get a --user a:b --endpoints REMOTE");
+    etcdctl.arg0("etcdctl").succeeds();
+    for line in [
+        "get a --user a:b --endpoints REMOTE",
+        "list --auth-jwt-token t --endpoints REMOTE",
+        "make-mirror --dest-user a:b REMOTE --endpoints REMOTE",
+    ] {
+        // A slow machine can reach the timeout before the handshake.
+        wait_until(line, || {
+            let output = cli(line).env("ETCDCTL_COMMAND_TIMEOUT", "300ms").output();
+            let output = output.expect("the program runs");
+            assert!(!output.status.success(), "{line}");
+            String::from_utf8_lossy(&output.stderr).contains("start the address with http://")
+        });
+    }
+}
 
 #[test]
 fn credentials_allow_trailing_newline_and_never_appear_in_errors() {

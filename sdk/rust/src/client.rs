@@ -88,6 +88,8 @@ impl Builder {
     /// Sets the member addresses, such as `n1:2379` or `https://example.com/quorate`. The default
     /// is `127.0.0.1:2379`.
     ///
+    /// If the client has credentials, an address without a scheme uses HTTPS unless it's loopback.
+    ///
     /// Each address that a hostname resolves to is treated as a separate member, so a single DNS
     /// name can cover the whole cluster.
     pub fn endpoints(mut self, endpoints: impl IntoIterator<Item: Into<String>>) -> Self {

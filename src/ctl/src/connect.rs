@@ -55,6 +55,20 @@ pub(crate) fn reject_clear_text(config: &Config) -> Result<(), Exit> {
     }
 }
 
+/// Uses HTTPS for remote endpoints that have no scheme if there are credentials to send, as our
+/// SDKs do. etcdctl would send the credentials in cleartext.
+pub(crate) fn default_to_https(global: &mut Global, matches: &ArgMatches) {
+    if global.user.is_some() || global.auth_jwt_token.is_some() || has_token_file(matches) {
+        use_https(&mut global.endpoints);
+    }
+}
+
+pub(crate) fn use_https(endpoints: &mut [String]) {
+    for endpoint in endpoints {
+        *endpoint = dial::for_credentials(endpoint);
+    }
+}
+
 pub(crate) fn config(global: &Global, command: &Command) -> Result<Config, Exit> {
     for endpoint in &global.endpoints {
         dial::reject_credentials(endpoint).map_err(|error| Exit::bad_args(error.to_string()))?;
@@ -101,12 +115,15 @@ pub(crate) fn config(global: &Global, command: &Command) -> Result<Config, Exit>
 /// Returns `true` if a token file was given and the username was only set in the environment. In
 /// that case the token wins, just as `QUORATE_TOKEN` would.
 pub(crate) fn token_file_overrides_user(matches: &ArgMatches) -> bool {
+    has_token_file(matches) && matches.value_source("user") == Some(ValueSource::EnvVariable)
+}
+
+fn has_token_file(matches: &ArgMatches) -> bool {
     let mut command = matches;
     while let Some((_, subcommand)) = command.subcommand() {
         command = subcommand;
     }
     command.ids().any(|id| id.as_str() == "token_file")
-        && matches.value_source("user") == Some(ValueSource::EnvVariable)
 }
 
 /// Applies `--token-file` to `config`. The file is read again whenever a member rejects the last

@@ -57,8 +57,17 @@ impl Context {
 
     /// Returns an SDK builder that's equivalent to the given etcd client configuration.
     pub(crate) fn sdk_builder_for(&self, config: &Config) -> Builder {
+        // etcdctl defaults to plaintext even with credentials, whereas the SDK would use HTTPS.
+        let is_plain = self.is_etcdctl && config.tls.is_none();
+        let endpoints = config.endpoints.iter().map(|endpoint| {
+            if is_plain && !endpoint.contains("://") {
+                format!("http://{endpoint}")
+            } else {
+                endpoint.clone()
+            }
+        });
         let mut builder = Builder::default()
-            .endpoints(&config.endpoints)
+            .endpoints(endpoints)
             .timeout(config.request_timeout);
         if let Some(name) = self.namespace.as_ref().and_then(Namespace::chosen) {
             builder = builder.namespace(name);

@@ -1,6 +1,7 @@
 //! Parses endpoints, which can be written as `HOST:PORT`, an HTTP or HTTPS URL, `unix://PATH`, or
 //! `unixs://PATH`.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use http::Uri;
@@ -84,6 +85,26 @@ pub fn reject_credentials(endpoint: &str) -> Result<(), ConfigError> {
     Ok(())
 }
 
+/// Returns the endpoint to use when there are credentials to send. A remote endpoint without a
+/// scheme gets `https://`, and any other endpoint is unchanged.
+#[must_use]
+pub fn for_credentials(endpoint: &str) -> String {
+    if endpoint.contains("://") || is_loopback(endpoint) {
+        endpoint.to_owned()
+    } else {
+        format!("https://{endpoint}")
+    }
+}
+
+/// Judges the endpoint by its text alone, since a hostname can resolve differently later.
+fn is_loopback(endpoint: &str) -> bool {
+    let Ok(uri) = format!("http://{endpoint}").parse::<Uri>() else {
+        return false;
+    };
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
 /// The scheme to assume when an endpoint doesn't specify one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scheme {
@@ -97,6 +118,32 @@ mod tests {
 
     fn parse(text: &str) -> Result<(String, u16, bool), ConfigError> {
         Url::parse(text, Scheme::Http).map(|url| (url.host, url.port, url.is_tls))
+    }
+
+    #[test]
+    fn credentials_make_only_bare_remote_endpoints_use_https() {
+        for same in [
+            "localhost:1",
+            "LocalHost/prefix",
+            "127.0.0.1:1",
+            "127.8.9.10:1",
+            "[::1]:1",
+            "http://a.example:1",
+            "https://a.example:1",
+            "unix://quorate.sock",
+        ] {
+            assert_eq!(for_credentials(same), same);
+        }
+        for remote in [
+            "a.example",
+            "a.example:1/localhost",
+            "localhost.example:1",
+            "127.0.0.1.example:1",
+            "192.0.2.1:1",
+            "[2001:db8::1]:1",
+        ] {
+            assert_eq!(for_credentials(remote), format!("https://{remote}"));
+        }
     }
 
     #[test]

@@ -25,6 +25,9 @@ const AVOIDED_FOR: Duration = Duration::from_secs(1);
 pub(crate) struct Balance {
     members: Vec<Target>,
     next: AtomicUsize,
+    /// Why the latest login attempt failed, for requests that time out while logging in. This is a
+    /// leaf lock.
+    pub(crate) login_failure: Mutex<Option<String>>,
 }
 
 #[derive(Debug)]
@@ -57,6 +60,7 @@ impl Balance {
         Ok(Self {
             members,
             next: AtomicUsize::new(0),
+            login_failure: Mutex::new(None),
         })
     }
 

@@ -231,9 +231,10 @@ impl<'a> Attempts<'a> {
     }
 
     fn timed_out(&self) -> Error {
+        let login_failure = || self.caller.balance.login_failure.lock().clone();
         Error::TimedOut {
             waited: self.caller.config.request_timeout,
-            reason: self.reason.clone(),
+            reason: self.reason.clone().or_else(login_failure),
             is_sent: self.is_sent,
         }
     }

@@ -55,7 +55,7 @@ pub mod request;
 
 pub use client::Client;
 pub use config::Config;
-pub use dial::{BoxError, Credentials, Tls, Token};
+pub use dial::{BoxError, Credentials, Tls, Token, for_credentials};
 pub use error::Error;
 pub use lease::KeepAlive;
 pub use lock::{Claim, Session};

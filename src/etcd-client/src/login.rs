@@ -73,6 +73,7 @@ pub(crate) async fn log_in(
         let Ok(Some((candidate, result))) = timeout(HEDGE_DELAY, running.next()).await else {
             continue;
         };
+        *balance.login_failure.lock() = result.as_ref().err().map(Failure::reason);
         match result {
             Ok(token) => {
                 balance.prefer(&candidate.member);

@@ -10,7 +10,7 @@ use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
-use tokio_rustls::rustls::{self, ClientConfig, InconsistentKeys};
+use tokio_rustls::rustls::{self, ClientConfig, InconsistentKeys, InvalidMessage};
 
 use crate::TlsError;
 use crate::error::unusable_pair;
@@ -104,7 +104,20 @@ impl Connector {
         S: AsyncRead + AsyncWrite + Unpin,
     {
         let config = Arc::clone(&self.loaded.current().await.config);
-        TlsConnector::from(config).connect(name, stream).await
+        let connected = TlsConnector::from(config).connect(name, stream).await;
+        connected.map_err(explain_plaintext)
+    }
+}
+
+/// Replaces rustls's "corrupt message" error, which is what a plain HTTP response looks like.
+fn explain_plaintext(error: io::Error) -> io::Error {
+    match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => io::Error::new(
+            error.kind(),
+            "the server doesn't use TLS; if you really want an unencrypted connection, start the \
+             address with http://",
+        ),
+        _ => error,
     }
 }
 

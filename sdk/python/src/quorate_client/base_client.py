@@ -49,9 +49,9 @@ class BaseClient(ABC):
             endpoints: The addresses of all the members, as a list or a comma-separated
                 string. Defaults to the `QUORATE` environment variable, or else
                 `127.0.0.1:2379`. An address without a scheme uses `https` if there's a
-                CA file or `tls` is set, and `http` otherwise. Each address that a
-                hostname resolves to counts as a separate endpoint. Proxy environment
-                variables are ignored.
+                CA file or `tls` is set, or if the client has credentials and the
+                address isn't loopback. Each address that a hostname resolves to counts
+                as a separate endpoint. Proxy environment variables are ignored.
             endpoints_in_order: Whether to start with the first endpoint instead of a
                 random one, and fail over in the order listed. The client then switches
                 back to an earlier endpoint about 10 seconds after that endpoint is
@@ -108,7 +108,9 @@ class BaseClient(ABC):
         if endpoints_in_order is None:
             endpoints_in_order = in_order == "true"
         ca_file = ca_file or environment.get("QUORATE_CA_FILE")
-        urls = parse_endpoints(endpoints, has_tls=bool(tls or ca_file))
+        urls = parse_endpoints(
+            endpoints, has_tls=bool(tls or ca_file), has_credentials=bool(token or user)
+        )
         if not tls and any(url.scheme == "https" for url in urls):
             tls = ssl.create_default_context(cafile=ca_file)
         options = Options(

@@ -56,4 +56,13 @@ impl Options {
         let lists = self.endpoints.iter();
         lists.flat_map(|list| list.split(',')).map(str::trim)
     }
+
+    /// Makes a remote endpoint without a scheme use HTTPS if there are credentials to send.
+    pub(super) fn secured(&self, endpoint: &str) -> String {
+        if self.token.is_some() || self.user.is_some() {
+            dial::for_credentials(endpoint)
+        } else {
+            endpoint.to_owned()
+        }
+    }
 }

@@ -62,15 +62,17 @@ export function withDefaults(
     if (inOrder !== "true" && inOrder !== "false") {
         throw new TypeError("QUORATE_ENDPOINTS_IN_ORDER must be true or false");
     }
+    const token = tokenSource(options, env);
     return {
         ...options,
         urls: parseEndpoints(
             options.endpoints ?? (env.QUORATE || "127.0.0.1:2379"),
             Boolean(caFile || options.tls),
+            Boolean(token || options.user),
         ),
         endpointsInOrder: options.endpointsInOrder ?? inOrder === "true",
         base: namespace ? `/v1/ns/${segment(namespace)}` : "/v1",
-        token: tokenSource(options, env),
+        token,
         password: options.password?.replace(/[\r\n]+$/, ""),
         tls: { ca: caFile ? readFileSync(caFile) : undefined, ...options.tls },
         name: options.name || hostname(),
@@ -128,22 +130,38 @@ export function drainLimit(options: DrainOptions = {}): Limit {
 function parseEndpoints(
     endpoints: string | readonly string[],
     hasTls: boolean,
+    hasCredentials: boolean,
 ): URL[] {
     const texts =
         typeof endpoints === "string" ? endpoints.split(",") : endpoints;
     if (texts.length === 0)
         throw new TypeError("at least one endpoint is required");
-    return texts.map((text) => parseEndpoint(text.trim(), hasTls));
+    return texts.map((text) =>
+        parseEndpoint(text.trim(), hasTls, hasCredentials),
+    );
 }
 
-function parseEndpoint(text: string, hasTls: boolean): URL {
+function isLoopback(address: string): boolean {
+    const url = `http://${address}`;
+    return (
+        URL.canParse(url) &&
+        /^(localhost|127(\.\d+){3}|\[::1\])$/.test(new URL(url).hostname)
+    );
+}
+
+function parseEndpoint(
+    text: string,
+    hasTls: boolean,
+    hasCredentials: boolean,
+): URL {
     if (text.includes("@")) {
         throw new TypeError(
             "endpoint URLs must not contain credentials; " +
                 "specify them separately",
         );
     }
-    const scheme = hasTls ? "https" : "http";
+    const isSecure = hasTls || (hasCredentials && !isLoopback(text));
+    const scheme = isSecure ? "https" : "http";
     const url = text.includes("://") ? text : `${scheme}://${text}`;
     if (!/^https?:\/\/./i.test(url) || !URL.canParse(url)) {
         throw new TypeError(

@@ -21,9 +21,9 @@ export interface ClientOptions {
     /**
      * The addresses of all the members. Defaults to `QUORATE`, or else `127.0.0.1:2379`.
      *
-     * An endpoint without a scheme uses `https` if you set a CA file or `tls`, and `http`
-     * otherwise. Combining either of those settings with an explicit `http://` throws a
-     * `TypeError`.
+     * An endpoint without a scheme uses `https` if you set a CA file or `tls`, or if the client has
+     * credentials and the endpoint isn't loopback. Combining a CA file or `tls` with an explicit
+     * `http://` throws a `TypeError`.
      *
      * Every address that a name resolves to becomes an endpoint. Proxy environment variables are
      * ignored.

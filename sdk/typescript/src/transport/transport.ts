@@ -19,6 +19,9 @@ import { AttemptFailed, Request, type RequestParts } from "./request.js";
 import { Rotation } from "./rotation.js";
 import { traced } from "./tracing.js";
 
+/** How each version of OpenSSL reports a plain HTTP response to its handshake. */
+const NOT_TLS = /wrong version number|record layer failure|length too long/;
+
 const FAILBACK_MS = 10_000;
 const PARALLEL_REQUESTS = 64;
 /**
@@ -322,6 +325,13 @@ export class Transport {
         if (endReason === "timeout" || (handshakeMs ?? 0) >= SHEDDING_MS)
             return this.#handleTimeout(exchange, reason);
         const failure = this.#failOver(endpoint, reason);
+        if (NOT_TLS.test(reason)) {
+            return new TypeError(
+                `${endpoint.address} doesn't use TLS; if you really want ` +
+                    "an unencrypted connection, start the address with http://",
+                { cause: error },
+            );
+        }
         return exchange.hasBadCertificate ? error : failure;
     }
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use clap::Args;
 use etcd_client::pb::alarm_request::AlarmAction;
 use etcd_client::pb::{AlarmRequest, AlarmType, MemberListRequest, RangeRequest};
-use etcd_client::{Client, Config, Credentials, Tls, request};
+use etcd_client::{Client, Config, Credentials, Tls, for_credentials, request};
 use node::EtcdImport;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::{sleep, timeout};
@@ -59,11 +59,15 @@ impl EtcdFlags {
             identity: self.cert.clone().zip(self.key.clone()),
             ..Tls::default()
         };
+        let endpoints = self.endpoints.iter().map(|endpoint| match self.user {
+            Some(_) => for_credentials(endpoint),
+            None => endpoint.clone(),
+        });
         Ok(Config {
             user: self.user.as_deref().map(credentials).transpose()?,
             tls: (self.cacert.is_some() || self.cert.is_some()).then_some(tls),
             request_timeout: REQUEST_TIMEOUT,
-            ..Config::at(&self.endpoints)
+            ..Config::at(endpoints)
         })
     }
 }
@@ -98,7 +102,7 @@ impl Etcd {
         let members = listed.context("failed to list etcd members")?.members;
         let mut responding = BTreeMap::new();
         let advertised = members.iter().flat_map(|member| &member.client_ur_ls);
-        for url in flags.endpoints.iter().chain(advertised) {
+        for url in config.endpoints.iter().chain(advertised) {
             if members
                 .iter()
                 .any(|member| !responding.contains_key(&member.id))

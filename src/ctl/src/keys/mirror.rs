@@ -34,9 +34,12 @@ struct Mirror<'a> {
 }
 
 pub(crate) async fn run(context: &Context, flags: &MakeMirror) -> Result<(), Exit> {
-    let destination = connect::destination(&context.config, flags)?;
+    let mut destination = connect::destination(&context.config, flags)?;
     if !context.is_etcdctl {
         connect::reject_clear_text(&destination)?;
+        if destination.user.is_some() {
+            connect::use_https(&mut destination.endpoints);
+        }
     }
     let destination = Client::new(destination)?;
     if flags.no_dest_prefix && !flags.dest_prefix.is_empty() {

@@ -286,6 +286,27 @@ fn auth_token_flag_conflicts_with_user_flag_and_is_not_sent_to_mirror() {
     );
 }
 
+#[test]
+fn any_credential_makes_bare_remote_endpoint_use_https() {
+    let endpoints = |command: &str| {
+        let line = format!("quorate {command} --endpoints n1:1,localhost:1,http://n2:1");
+        let arguments = line.split(' ').map(OsString::from).collect();
+        let matches = parsed(&commands("quorate"), arguments).unwrap();
+        let mut global = Ctl::from_matches(&matches).unwrap().global;
+        connect::default_to_https(&mut global, &matches);
+        global.endpoints.join(",")
+    };
+    assert_eq!(endpoints("lock job"), "n1:1,localhost:1,http://n2:1");
+    for command in [
+        "get k --user a:b",
+        "get k --auth-jwt-token t",
+        "lock job --token-file token",
+        "config follow shop/prod --to out --token-file token",
+    ] {
+        assert_eq!(endpoints(command), "https://n1:1,localhost:1,http://n2:1");
+    }
+}
+
 /// Parses a command line the same way the real CLI does.
 fn ctl(line: &str) -> Ctl {
     let arguments: Vec<_> = line.split(' ').map(OsString::from).collect();

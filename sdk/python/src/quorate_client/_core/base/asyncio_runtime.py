@@ -259,6 +259,8 @@ class AsyncioExchange:
         except aiohttp.ClientError as error:
             if isinstance(error.__cause__, HandshakeClosed):
                 raise Broken(error.__cause__) from error
+            if isinstance(error, aiohttp.ClientConnectorSSLError):
+                raise Broken(error.os_error) from error
             raise Broken(ConnectionError(str(error))) from error
         except OSError as error:
             raise Broken(error) from error

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from ipaddress import ip_address
 from typing import NamedTuple
 from urllib.parse import quote, unquote, urlencode, urlsplit
 
@@ -50,22 +51,29 @@ class Endpoint:
 
 
 def parse_endpoints(
-    endpoints: str | Sequence[str], *, has_tls: bool
+    endpoints: str | Sequence[str], *, has_tls: bool, has_credentials: bool
 ) -> list[EndpointUrl]:
     """Parse the endpoint URLs, rejecting plaintext ones if any TLS option is set."""
     texts = endpoints.split(",") if isinstance(endpoints, str) else endpoints
     if not texts:
         raise ValueError("at least one endpoint is required")
-    return [parse_endpoint(text.strip(), has_tls=has_tls) for text in texts]
+    return [
+        parse_endpoint(text.strip(), has_tls=has_tls, has_credentials=has_credentials)
+        for text in texts
+    ]
 
 
-def parse_endpoint(text: str, *, has_tls: bool) -> EndpointUrl:
+def parse_endpoint(text: str, *, has_tls: bool, has_credentials: bool) -> EndpointUrl:
     if "@" in text:
         raise ValueError(
             "endpoint URLs must not contain credentials; specify them separately"
         )
-    scheme = "https" if has_tls else "http"
-    url = urlsplit(text if "://" in text else f"{scheme}://{text}")
+    url = urlsplit(text if "://" in text else f"//{text}")
+    if "://" not in text:
+        is_secure = has_tls or (
+            has_credentials and not _is_loopback(url.hostname or "")
+        )
+        url = url._replace(scheme="https" if is_secure else "http")
     has_address = url.hostname and url.port != 0 and " " not in text
     if url.scheme not in ("http", "https") or not has_address:
         raise ValueError(
@@ -77,6 +85,13 @@ def parse_endpoint(text: str, *, has_tls: bool) -> EndpointUrl:
             "remove the TLS settings (ca_file, tls, and QUORATE_CA_FILE)"
         )
     return EndpointUrl(url.scheme, url.netloc, url.path.rstrip("/"), url.hostname or "")
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
 
 
 def segment(name: str) -> str:

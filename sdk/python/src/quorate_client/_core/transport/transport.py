@@ -7,6 +7,7 @@ endpoint instead.
 """
 
 import json
+import re
 import ssl
 import uuid
 from collections import OrderedDict
@@ -35,6 +36,9 @@ from ..base.runtime import (
 from ..base.values import encode, parse_duration
 from .pacing import ATTEMPT_SECONDS, Pacing
 from .rotation import Rotation
+
+# How each version of OpenSSL reports a plain HTTP response to its handshake.
+_NOT_TLS = re.compile("wrong version number|record layer failure|length too long")
 
 T = TypeVar("T")
 
@@ -416,6 +420,11 @@ class Transport:
         failure = self._fail_over(endpoint, reason)
         if isinstance(error, ssl.SSLCertVerificationError):
             raise error
+        if isinstance(error, ssl.SSLError) and _NOT_TLS.search(reason):
+            raise ValueError(
+                f"{endpoint.url} doesn't use TLS; if you really want an unencrypted "
+                "connection, start the address with http://"
+            ) from error
         if is_slow:
             self.abort_waits(endpoint)
         return failure

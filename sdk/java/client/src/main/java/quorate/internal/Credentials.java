@@ -73,6 +73,10 @@ final class Credentials {
     return new Login(user, password.replaceFirst("[\\r\\n]+\\z", ""));
   }
 
+  boolean isPresent() {
+    return source != NONE;
+  }
+
   boolean isToken() {
     return source != NONE && !(source instanceof Login);
   }

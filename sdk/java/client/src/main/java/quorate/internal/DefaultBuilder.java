@@ -119,6 +119,9 @@ public final class DefaultBuilder implements Quorate.Builder {
     var options =
         new Core.Options(Objects.requireNonNullElseGet(name, this::hostName), ttl, timeout);
     var background = new Background(onState, onError);
+    var credentials =
+        new Credentials(
+            Objects.requireNonNullElseGet(tokens, () -> Credentials.fromEnvironment(environment)));
     return new DefaultQuorate(
         new Core(
             options,
@@ -127,12 +130,11 @@ public final class DefaultBuilder implements Quorate.Builder {
                 endpointsInOrder,
                 namespace,
                 sslContext != null || caFile != null,
+                credentials.isPresent(),
                 InetAddress::getAllByName,
                 background),
             tls(),
-            new Credentials(
-                Objects.requireNonNullElseGet(
-                    tokens, () -> Credentials.fromEnvironment(environment))),
+            credentials,
             background));
   }
 

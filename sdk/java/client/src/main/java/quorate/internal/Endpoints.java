@@ -24,6 +24,10 @@ final class Endpoints {
       Pattern.compile(
           "/(?!v1/)|/v1/(ns|kv|kv-entries|watch|cluster|me|namespaces|tokens|stream-tickets)($|[/?])");
 
+  /** Matches a loopback endpoint that has no scheme. */
+  private static final Pattern LOOPBACK =
+      Pattern.compile("(?i)(localhost|127(\\.\\d{1,3}){3}|\\[::1])(:\\d+)?(/.*)?");
+
   final boolean isInOrder;
 
   private final List<Name> names;
@@ -44,6 +48,7 @@ final class Endpoints {
       boolean isInOrder,
       String namespace,
       boolean hasTlsSetting,
+      boolean hasCredentials,
       Name.Resolver resolver,
       Executor threads) {
     this.isInOrder = isInOrder;
@@ -51,7 +56,7 @@ final class Endpoints {
         Stream.of(list.split(","))
             .map(String::strip)
             .filter(text -> !text.isEmpty())
-            .map(text -> new Name(parse(text, hasTlsSetting), resolver, threads))
+            .map(text -> new Name(parse(text, hasTlsSetting, hasCredentials), resolver, threads))
             .collect(Collectors.toCollection(ArrayList::new));
     Arguments.require(!names.isEmpty(), "at least one endpoint is required");
     base = namespace == null ? "/v1/" : "/v1/" + new Resource("ns", namespace).path() + "/";
@@ -193,10 +198,11 @@ final class Endpoints {
         : all.stream().map(other -> other.name).toList().indexOf(endpoint.name);
   }
 
-  private static URI parse(String text, boolean hasTlsSetting) {
+  private static URI parse(String text, boolean hasTlsSetting, boolean hasCredentials) {
     Arguments.require(
         !text.contains("@"), "endpoint URLs must not contain credentials; specify them separately");
-    String defaultScheme = hasTlsSetting ? "https://" : "http://";
+    boolean isSecure = hasTlsSetting || (hasCredentials && !LOOPBACK.matcher(text).matches());
+    String defaultScheme = isSecure ? "https://" : "http://";
     URI url =
         URI.create((text.contains("://") ? text : defaultScheme + text).replaceFirst("/+$", ""));
     boolean isHttp = "http".equals(url.getScheme()) || "https".equals(url.getScheme());

@@ -12,6 +12,7 @@ import java.security.cert.CertificateFactory;
 import java.util.Objects;
 import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLException;
 import javax.net.ssl.SSLPeerUnverifiedException;
 import org.apache.hc.core5.ssl.SSLContexts;
 
@@ -31,6 +32,13 @@ final class Tls {
     } catch (IOException | GeneralSecurityException e) {
       throw new IllegalArgumentException("failed to read CA certificates from " + caFile, e);
     }
+  }
+
+  /** Returns whether the server answered the handshake with something other than TLS. */
+  static boolean isPlaintext(Throwable error) {
+    // The JDK has no exception type for this.
+    return error instanceof SSLException
+        && String.valueOf(error.getMessage()).matches("(?i).*unrecognized SSL message.*");
   }
 
   static boolean isUntrusted(Throwable error) {

@@ -260,6 +260,13 @@ final class Transport {
       }
       return exchange;
     } catch (IOException e) {
+      if (Tls.isPlaintext(e)) {
+        throw new IllegalArgumentException(
+            route.endpoint().name.url
+                + " doesn't use TLS; if you really want an unencrypted connection, start the"
+                + " address with http://",
+            e);
+      }
       if (Tls.isUntrusted(e)) {
         throw new IllegalArgumentException(
             "failed to verify the TLS certificate for "

@@ -163,7 +163,7 @@ class TransportTest {
 
   private Transport transport(String list, Name.Resolver resolver) throws Exception {
     return new Transport(
-        new Endpoints(list, true, null, false, resolver, background),
+        new Endpoints(list, true, null, false, false, resolver, background),
         new Connections(SSLContext.getDefault(), background, closed),
         new Credentials((transport, fetch) -> null),
         background);
