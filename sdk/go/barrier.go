@@ -14,7 +14,7 @@ import (
 //
 // In addition to the usual errors, its methods may return a [*Problem] with one of these codes:
 //
-//   - "barrier-broken": The barrier was aborted before the round opened.
+//   - "barrier-broken": The barrier was aborted.
 //   - "barrier-full": All of the parties are already present.
 //   - "barrier-mismatch": The count is wrong, or the party skipped a round or went back to an earlier
 //     one.
@@ -38,18 +38,18 @@ func BarrierTTL(ttl time.Duration) BarrierOption {
 type BarrierWaitOption interface{ applyToBarrierWait(*barrierWait) }
 
 type barrierWait struct {
-	round          int
+	round          *int // nil if the caller didn't name one
 	limit          waitLimit
 	createRevision int64 // 0 until we've seen the barrier
 }
 
 type roundOption int
 
-func (r roundOption) applyToBarrierWait(o *barrierWait) { o.round = int(r) }
+func (r roundOption) applyToBarrierWait(o *barrierWait) { o.round = (*int)(&r) }
 
 func (w Wait) applyToBarrierWait(o *barrierWait) { o.limit = limitOf(w) }
 
-// Round sets the round that [Barrier.Wait] waits for. The default is 1.
+// Round sets the round that [Barrier.Wait] waits for.
 func Round(round int) BarrierWaitOption { return roundOption(round) }
 
 // Barrier returns a handle to the named barrier, which doesn't have to exist yet.
@@ -65,13 +65,14 @@ func (b *Barrier) Arrive(ctx context.Context, party string, count int) error {
 	return b.client.call(ctx, b.arrival(party, count, 1), nil)
 }
 
-// Wait blocks until round 1, or the given [Round], is open. The caller doesn't have to be one of
-// the parties, and a barrier that doesn't exist yet counts as closed.
+// Wait blocks until round 1, or the given [Round], is open. Without a [Round], it fails if the
+// barrier was aborted, even after round 1. The caller doesn't have to be one of the parties, and a
+// barrier that doesn't exist yet counts as closed.
 //
 // There is no time limit unless you pass a [Wait], in which case the method returns [ErrTimeout]
 // once the limit is reached.
 func (b *Barrier) Wait(ctx context.Context, options ...BarrierWaitOption) error {
-	w := barrierWait{round: 1}
+	var w barrierWait
 	for _, option := range options {
 		option.applyToBarrierWait(&w)
 	}
@@ -97,7 +98,7 @@ func (b *Barrier) ArriveAndWait(ctx context.Context, party string, count, round 
 	if err != nil || state.Open {
 		return err
 	}
-	err = b.poll(ctx, barrierWait{round, limit, state.CreateRevision})
+	err = b.poll(ctx, barrierWait{&round, limit, state.CreateRevision})
 	if errors.Is(err, ErrTimeout) {
 		return fmt.Errorf("%w; your arrival still counts", err)
 	}
@@ -119,7 +120,10 @@ func (b *Barrier) poll(ctx context.Context, w barrierWait) error {
 		wait = min(w.limit.remaining(), maxPoll)
 	}
 	for {
-		query := fmt.Sprintf("?round=%d&wait=%s", w.round, formatDuration(wait))
+		query := "?wait=" + formatDuration(wait)
+		if w.round != nil {
+			query += fmt.Sprintf("&round=%d", *w.round)
+		}
 		if w.createRevision != 0 {
 			query += fmt.Sprintf("&create_revision=%d", w.createRevision)
 		}

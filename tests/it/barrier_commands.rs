@@ -100,6 +100,9 @@ fn fan_in_counts_each_party_once() {
     site.run(arrive).arg("b").succeeds();
     site.run("barrier wait build").succeeds();
     site.expect(&format!("{arrive} c"), 8, "build is full");
+    site.run("barrier abort build --reason rerun").succeeds();
+    site.expect("barrier wait build", 8, "rerun");
+    site.run("barrier wait build --round 1").succeeds();
 
     site.run("barrier abort next --reason no-disk").succeeds();
     site.expect("barrier wait next", 8, "no-disk");

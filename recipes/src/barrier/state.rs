@@ -159,6 +159,21 @@ impl Barrier {
         }
     }
 
+    /// Returns whether a client that's waiting for `round` may proceed.
+    ///
+    /// A client that names no round is waiting for the barrier as a whole, so it needs round 1 to
+    /// have opened and the barrier not to have been aborted since.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`BarrierError::Broken`] if the client will never be able to proceed.
+    pub fn is_passable(&self, round: Option<u64>) -> Result<bool, BarrierError> {
+        match (round, &self.abort_reason) {
+            (None, Some(reason)) => Err(BarrierError::Broken(reason.clone())),
+            (round, _) => self.is_open(round.unwrap_or(1)),
+        }
+    }
+
     /// Decides whether to accept a party's arrival in `round`. `party` is the party's key.
     ///
     /// # Errors

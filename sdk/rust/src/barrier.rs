@@ -73,18 +73,19 @@ impl Barrier {
     /// [`Self::arrive`] and [`Wait`] for the other errors.
     pub fn arrive_and_wait(&self, party: &str, count: u32, round: u64, wait: Duration) -> Wait {
         let arrival = self.arrival(party, count, round);
-        Wait::new(self.remote.clone(), round, Some(arrival)).at_most(wait)
+        Wait::new(self.remote.clone(), Some(round), Some(arrival)).at_most(wait)
     }
 
-    /// Waits for round 1 to open. The caller doesn't have to be a party.
+    /// Waits for the barrier to open, and fails if it was aborted, even after it opened. The caller
+    /// doesn't have to be a party.
     pub fn wait(&self) -> Wait {
-        self.wait_for_round(1)
+        Wait::new(self.remote.clone(), None, None)
     }
 
     /// Waits for `round` to open. Rounds are numbered from 1, and the caller doesn't have to be a
     /// party.
     pub fn wait_for_round(&self, round: u64) -> Wait {
-        Wait::new(self.remote.clone(), round, None)
+        Wait::new(self.remote.clone(), Some(round), None)
     }
 
     /// Aborts the barrier, permanently failing every round that hasn't opened yet. Waiters get an

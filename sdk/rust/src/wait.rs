@@ -22,7 +22,7 @@ type ProgressHook = Box<dyn FnMut(&str) + Send>;
 #[must_use = "this call does nothing unless you `.await` it"]
 pub struct Wait {
     barrier: Remote,
-    round: u64,
+    round: Option<u64>,
     arrival: Option<Request>,
     at_most: Duration,
     on_progress: Option<ProgressHook>,
@@ -35,7 +35,7 @@ struct Arrived {
 }
 
 impl Wait {
-    pub(crate) fn new(barrier: Remote, round: u64, arrival: Option<Request>) -> Self {
+    pub(crate) fn new(barrier: Remote, round: Option<u64>, arrival: Option<Request>) -> Self {
         Self {
             barrier,
             round,
@@ -84,8 +84,10 @@ impl Wait {
             let mut request = self
                 .barrier
                 .request(Method::GET, "")
-                .query("round", &self.round.to_string())
                 .query("wait", &millis(wait));
+            if let Some(round) = self.round {
+                request = request.query("round", &round.to_string());
+            }
             if let Some(revision) = create_revision {
                 request = request.query("create_revision", &revision.to_string());
             }

@@ -201,7 +201,21 @@ def test_abort_fails_only_unfinished_round(each_sdk, api):
             error = call.fails("Problem", code="barrier-broken")
             assert "disk full" in error["message"]
         arrive_and_wait(client, "b", round=1).expect("passed")
+        client.do("barrier_wait", name=name, round=1).expect("passed")
+
+    each_sdk(scenario)
+
+
+def test_wait_without_round_fails_on_barrier_aborted_after_it_opened(each_sdk, api):
+    def scenario(client, proxy):
+        name = client.driver.sdk
+        arrive(api, name, "shard", round=1, count=1)
         client.do("barrier_wait", name=name).expect("passed")
+        client.do("barrier_abort", name=name, reason="rerun failed").expect("done")
+        error = client.do("barrier_wait", name=name).fails(
+            "Problem", code="barrier-broken"
+        )
+        assert "rerun failed" in error["message"]
 
     each_sdk(scenario)
 

@@ -33,10 +33,11 @@ class Barrier(Blocking["AsyncBarrier"]):
         """
         self._runtime.run(self._inner.arrive(party, count))
 
-    def wait(self, *, round: int = 1, wait: float | None = None) -> None:
-        """Wait for a round to open.
+    def wait(self, *, round: int | None = None, wait: float | None = None) -> None:
+        """Wait for the barrier, or one of its rounds, to open.
 
-        A barrier that doesn't exist yet is considered closed.
+        A barrier that doesn't exist yet is considered closed. Without `round`, this
+        waits for round 1, but fails if the barrier was aborted even after that round.
 
         Raises:
             WaitTimeout: The round didn't open within `wait` seconds.
@@ -88,9 +89,12 @@ class AsyncBarrier:
         """
         await self._channel.send(self._arrival(party, count, 1))
 
-    async def wait(self, *, round: int = 1, wait: float | None = None) -> None:
-        """Wait for a round to open, raising `WaitTimeout` after `wait` seconds."""
-        _check_round(round)
+    async def wait(
+        self, *, round: int | None = None, wait: float | None = None
+    ) -> None:
+        """Wait for the barrier, or one of its rounds, to open. See `Barrier.wait`."""
+        if round is not None:
+            _check_round(round)
         await self._poll(round, Wait.of(self._channel.runtime, wait))
 
     async def arrive_and_wait(
@@ -119,7 +123,9 @@ class AsyncBarrier:
         body = fields(count=count, round=round, ttl=self._ttl)
         return Request("PUT", f"{self._path}/parties/{segment(party)}", body)
 
-    async def _poll(self, round: int, wait: Wait, revision: int | None = None) -> None:
+    async def _poll(
+        self, round: int | None, wait: Wait, revision: int | None = None
+    ) -> None:
         """Long-poll until the round opens.
 
         We send the barrier's `create_revision` so that the server can tell if the

@@ -351,6 +351,9 @@ async fn barrier(q: &Quorate, c: &Command) -> Result<()> {
     }
     let (result, event) = match c.verb() {
         "barrier_arrive" => (barrier.arrive(party, count).await, "done"),
+        "barrier_wait" if c.get::<u64>("round").is_none() => {
+            (barrier.wait().at_most(wait).await, "passed")
+        }
         "barrier_wait" => (barrier.wait_for_round(round).at_most(wait).await, "passed"),
         "barrier_arrive_and_wait" => {
             let passed = barrier.arrive_and_wait(party, count, round, wait);

@@ -24,7 +24,10 @@ export interface BarrierOptions {
 
 /** Options for {@link Barrier.wait}. */
 export interface BarrierWaitOptions extends WaitOptions {
-    /** The round to wait for. Defaults to 1. */
+    /**
+     * The round to wait for. By default, the call waits for round 1, but fails if the barrier was
+     * aborted even after that round.
+     */
     round?: number;
 }
 
@@ -46,7 +49,7 @@ export interface ArriveOptions extends CallOptions {
  *
  * The methods may throw a {@link Problem} with one of these codes:
  *
- * - `barrier-broken`: The barrier was aborted before the round opened.
+ * - `barrier-broken`: The barrier was aborted.
  * - `barrier-full`: The barrier already has all of its parties.
  * - `barrier-mismatch`: The count is wrong, or the party skipped a round or went backward.
  * - `barrier-not-found`: The barrier expired or was deleted during the wait.
@@ -121,7 +124,7 @@ export function barrier(
      * we send the first request without a wait so that we get the revision right away.
      */
     async function poll(
-        round: number,
+        round: number | undefined,
         wait: Wait,
         revision?: number,
         timeoutNote = "",
@@ -152,7 +155,7 @@ export function barrier(
         },
         async wait(options = {}) {
             checkOptionNames(options, ["round", "waitMs", "signal"]);
-            const { round = 1 } = options;
+            const { round } = options;
             checkCounts({ round });
             await poll(round, new Wait(options));
         },

@@ -41,8 +41,9 @@ pub enum Waited {
 /// The round that a client is waiting for.
 #[derive(Clone, Copy, Debug)]
 pub struct Goal {
-    /// The round number, starting at 1.
-    pub round: u64,
+    /// The round number, starting at 1. `None` waits for round 1, but fails on an aborted barrier
+    /// even if that round has opened.
+    pub round: Option<u64>,
     /// Ties the wait to one instance of the barrier, so that a later barrier with the same name
     /// can't satisfy it.
     ///
@@ -147,7 +148,7 @@ impl Goal {
         if self.create_revision != created {
             return Some(Waited::Rejected(BarrierError::Gone));
         }
-        match seen.barrier.as_ref()?.is_open(self.round) {
+        match seen.barrier.as_ref()?.is_passable(self.round) {
             Ok(is_open) => is_open.then(|| Waited::Open(seen.clone())),
             Err(rejection) => Some(Waited::Rejected(rejection)),
         }

@@ -39,16 +39,17 @@ pub(crate) enum Barrier {
     Wait {
         /// Barrier name
         name: String,
-        /// Round to wait for
-        #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u64).range(1..))]
-        round: u64,
+        /// Round to wait for. By default, this waits for round 1, but fails if the barrier was
+        /// aborted at any point
+        #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
+        round: Option<u64>,
         /// How long to wait, such as 10m. Use 0s to check only once [default: no limit]
         #[arg(long, value_name = "DURATION", value_parser = go_duration)]
         wait: Option<Duration>,
     },
     /// Abort a barrier so that nobody keeps waiting
     ///
-    /// Every round that hasn't opened yet fails permanently.
+    /// Every round that hasn't opened yet fails permanently, and so does any wait without --round.
     Abort {
         /// Barrier name
         name: String,

@@ -54,7 +54,8 @@ async fn run(context: &Context, quorate: &Quorate, task: &Barrier) -> Result<(),
             }
         }
         Barrier::Wait { name, round, wait } => {
-            let opened = quorate.barrier(name).wait_for_round(*round);
+            let barrier = quorate.barrier(name);
+            let opened = round.map_or_else(|| barrier.wait(), |it| barrier.wait_for_round(it));
             pass(context, name, opened.at_most(wait.unwrap_or(Duration::MAX))).await
         }
         Barrier::Abort { name, reason, ttl } => Ok(barrier(name, *ttl).abort(reason).await?),

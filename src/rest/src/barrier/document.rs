@@ -27,7 +27,8 @@ pub(crate) struct BarrierState {
     round: u64,
     /// How many parties have arrived in the current round. This goes back to 0 when a round opens.
     arrived: u64,
-    /// Why the barrier was aborted, if it was. Rounds that had already opened stay open.
+    /// Why the barrier was aborted, if it was. Rounds that had already opened stay open, but a wait
+    /// that doesn't name a round fails.
     #[serde(skip_serializing_if = "Option::is_none")]
     abort_reason: Option<String>,
     /// Up to 100 parties that have arrived in the current round. Only included when you GET a

@@ -104,7 +104,7 @@ pub(crate) struct BarrierAbortRequest {
 pub(crate) struct RoundWaitParams {
     /// How long to wait for the round to open, from `0s` to `10m`. With `wait`, a 200 response
     /// always means the round is open. Without it, the request returns immediately and you need to
-    /// check `open`.
+    /// check `open` and `abort_reason`.
     #[param(value_type = Option<String>)]
     wait: Option<ApiDuration>,
 }
@@ -112,7 +112,8 @@ pub(crate) struct RoundWaitParams {
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct GoalParams {
-    /// The round to check or wait for. Defaults to 1.
+    /// The round to check or wait for. Defaults to 1, except that a wait without `round` also fails
+    /// if the barrier was aborted after it opened.
     #[param(value_type = Option<i64>)]
     round: Option<Positive>,
     /// The barrier's `create_revision`, from the response to your arrival or to an earlier wait
@@ -206,7 +207,7 @@ pub(crate) async fn arrive(
         return Ok(reply(StatusCode::OK, revision, [], &state));
     };
     let goal = Goal {
-        round,
+        round: request.round,
         create_revision: None,
     };
     let seen = Seen {
@@ -263,7 +264,7 @@ pub(crate) async fn show(
 ) -> Result<Response, Problem> {
     let wait = wait.duration()?;
     let goal = Goal {
-        round: params.round.map_or(1, Positive::unsigned),
+        round: params.round.map(Positive::unsigned),
         create_revision: params.create_revision.map(|number| Revision::new(number.0)),
     };
     // The client meant to wait, so it would take a 200 to mean that the round had opened.
@@ -279,12 +280,14 @@ pub(crate) async fn show(
     let names = barrier::party_names(&rest.coordinator, &caller, &seen)
         .await
         .map_err(Problem::from_read_error)?;
-    let state = BarrierState::new(&resource, seen.barrier.as_ref(), goal.round, seen.revision);
+    let round = goal.round.unwrap_or(1);
+    let state = BarrierState::new(&resource, seen.barrier.as_ref(), round, seen.revision);
     let state = state.with_names(names);
     Ok(reply(StatusCode::OK, seen.revision, [], &state))
 }
 
-/// Abort a barrier. Any round that hasn't opened yet fails permanently with `barrier-broken`.
+/// Abort a barrier. Any round that hasn't opened yet fails permanently with `barrier-broken`,
+/// and so does any wait that doesn't name a round.
 #[utoipa::path(
     post,
     path = "/barriers/{name}/abort",
@@ -331,13 +334,13 @@ async fn wait_for_round(
     let waited = rest
         .unless_stopping(goal.wait(&rest.coordinator, caller, seen, wait))
         .await?;
+    let round = goal.round.unwrap_or(1);
     match waited.map_err(Problem::from_read_error)? {
         Waited::Open(seen) => {
-            let state =
-                BarrierState::new(resource, seen.barrier.as_ref(), goal.round, seen.revision);
+            let state = BarrierState::new(resource, seen.barrier.as_ref(), round, seen.revision);
             Ok(reply(StatusCode::OK, seen.revision, [], &state))
         }
-        Waited::Timeout(seen, names) => Err(problems::timeout(&seen, goal.round, names)),
+        Waited::Timeout(seen, names) => Err(problems::timeout(&seen, round, names)),
         Waited::Rejected(rejection) => Err(problems::rejected(resource, None, rejection)),
     }
 }

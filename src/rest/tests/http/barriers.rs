@@ -315,6 +315,25 @@ async fn timeout_identifies_missing_party_among_hundreds() {
 }
 
 #[tokio::test]
+async fn wait_without_round_fails_on_barrier_aborted_after_it_opened() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    for party in ["a", "b"] {
+        finish_shard(client, party).await.expect(200);
+    }
+    let wait = format!("{TESTS}?wait=5m");
+    client.get(&wait).await.expect(200);
+    abort(client, TESTS).await;
+    client.get(&wait).await.problem(409, "barrier-broken");
+    let arrival = format!("{TESTS}/parties/a?wait=5m");
+    let repeated = client.put(&arrival, r#"{"count":2}"#).await;
+    repeated.problem(409, "barrier-broken");
+    let named = client.get(&format!("{wait}&round=1")).await.expect(200);
+    assert_eq!(named["open"], true);
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn abort_fails_only_unfinished_rounds() {
     let member = RestMember::start().await;
     let client = member.client;

@@ -16,7 +16,7 @@ import java.time.Duration;
  * <p>Arriving and waiting may throw a {@link ProblemException} with one of these codes:
  *
  * <ul>
- *   <li>{@code barrier-broken}: the barrier was aborted before the round opened.
+ *   <li>{@code barrier-broken}: the barrier was aborted.
  *   <li>{@code barrier-full}: the barrier already has {@code count} other parties.
  *   <li>{@code barrier-mismatch}: the count differs from the barrier's, or the party skipped a
  *       round or went back to an earlier one.
@@ -33,15 +33,18 @@ public interface Barrier {
    */
   void arrive(String party, int count);
 
-  /** Waits indefinitely for round 1 to open. */
+  /** Waits indefinitely for the barrier to open. See {@link #await(Duration)}. */
   default void await() {
-    await(1, null);
+    await(null);
   }
 
-  /** Waits up to {@code maxWait} for round 1 to open. See {@link #await(long, Duration)}. */
-  default void await(Duration maxWait) {
-    await(1, maxWait);
-  }
+  /**
+   * Waits for round 1 to open, but fails if the barrier was aborted, even after that round.
+   *
+   * @param maxWait how long to wait, or null to wait indefinitely
+   * @throws WaitTimeoutException if the barrier is still closed after {@code maxWait}
+   */
+  void await(Duration maxWait);
 
   /**
    * Waits for a round to open. The caller doesn't have to be one of the parties.

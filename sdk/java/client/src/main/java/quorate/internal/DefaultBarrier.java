@@ -11,6 +11,11 @@ record DefaultBarrier(Core core, Resource resource, Duration ttl) implements Bar
   }
 
   @Override
+  public void await(Duration maxWait) {
+    poll(null, null, core.waitingCall(maxWait), "");
+  }
+
+  @Override
   public void await(long round, Duration maxWait) {
     poll(round, null, core.waitingCall(maxWait), "");
   }
@@ -42,7 +47,7 @@ record DefaultBarrier(Core core, Resource resource, Duration ttl) implements Bar
    * barrier was deleted between polls. If we don't know the revision yet, we send the first request
    * without a wait.
    */
-  private void poll(long round, Long createRevision, Call call, String timeoutSuffix) {
+  private void poll(Long round, Long createRevision, Call call, String timeoutSuffix) {
     for (boolean isProbe = createRevision == null; ; isProbe = false) {
       Request request =
           new Request("GET", resource.path())

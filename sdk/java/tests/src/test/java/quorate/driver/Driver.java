@@ -214,7 +214,11 @@ public final class Driver {
         command.emit("done");
       }
       case "barrier_wait" -> {
-        client.barrier(name).await(round, command.maxWait());
+        if (command.integer("round").isPresent()) {
+          client.barrier(name).await(round, command.maxWait());
+        } else {
+          client.barrier(name).await(command.maxWait());
+        }
         command.emit("passed");
       }
       case "barrier_arrive_and_wait" -> {
