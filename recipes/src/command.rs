@@ -29,8 +29,8 @@ use crate::election::{Campaign, Proclaim, ProclaimOutcome};
 use crate::facts::{Effect, Facts, Repeat, Work};
 use crate::group::{Join, JoinOutcome};
 use crate::lock::{
-    CancelClaim, Claim, ClaimOutcome, LimitOutcome, SetLimit, Unlock, UnlockOutcome, Withdraw,
-    WithdrawOutcome,
+    CancelClaim, ChangeLimit, Claim, ClaimOutcome, LimitOutcome, SetLimit, Unlock, UnlockOutcome,
+    Withdraw, WithdrawOutcome,
 };
 use crate::queue::{Send, SendOutcome, Settle, SettleOutcome, Take, TakeOutcome};
 use crate::schedule::{ScheduleOutcome, SetSchedule, Tick};
@@ -218,6 +218,8 @@ recipes! {
     tag 9: OpenChosenSession needs Participate -> SessionOutcome, effect: Ordinary, repeat: Safe;
     /// Withdraws a claim on a client's behalf.
     tag 10: CancelClaim -> WithdrawOutcome, effect: Frees, repeat: Safe;
+    /// Declares a semaphore's limit or clears its override.
+    tag 11: ChangeLimit needs Participate -> LimitOutcome, effect: Ordinary, repeat: Safe;
     /// Enters an election as a candidate.
     tag 20: Campaign -> ClaimOutcome, effect: Ordinary, repeat: Party;
     /// Updates the value proclaimed by an election's leader.

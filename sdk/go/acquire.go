@@ -13,9 +13,8 @@ import (
 type claimSpec struct {
 	resource resource
 	body     object
-	// create makes the semaphore if it doesn't exist yet. It has to finish within the call's
-	// deadline.
-	create func(context.Context) error
+	// semaphore is nil for other kinds of resource.
+	semaphore *Semaphore
 	// scope is canceled to tell a leader to stop. The claim itself stays in place.
 	scope context.Context
 }
@@ -48,6 +47,11 @@ func (c *Client) claim(ctx context.Context, spec claimSpec, o lockOptions) (*cla
 	}
 	leave := c.gates.enter(ctx, spec.resource, o.limit)
 	defer leave()
+	if spec.semaphore != nil && !spec.semaphore.isDeclared() {
+		if err := spec.semaphore.declare(ctx); err != nil {
+			return nil, err
+		}
+	}
 	for ctx.Err() == nil {
 		claim := c.useSession().addClaim(ctx, spec)
 		err := claim.await(ctx, o.limit)
@@ -56,8 +60,8 @@ func (c *Client) claim(ctx context.Context, spec claimSpec, o lockOptions) (*cla
 		}
 		go claim.release()
 		sleep(ctx, releaseWait, claim.released)
-		if spec.create != nil && problemIn(err).Code == "semaphore-not-found" {
-			err = spec.create(ctx)
+		if spec.semaphore != nil && problemIn(err).Code == "semaphore-not-found" {
+			err = spec.semaphore.declare(ctx)
 		}
 		if err != nil && !errors.Is(err, ErrLost) {
 			return nil, err

@@ -18,6 +18,8 @@ type Client struct {
 	transport *transport
 	gates     gates
 
+	declaredLimits sync.Map // the limit that this client last declared for each semaphore
+
 	intake      context.Context // canceled when shutdown starts
 	stopIntake  context.CancelCauseFunc
 	lifetime    context.Context // canceled after the drain

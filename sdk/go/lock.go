@@ -129,8 +129,8 @@ type Semaphore struct {
 	limit    int
 }
 
-// Semaphore returns the semaphore with the given name. The limit is only used if the semaphore
-// doesn't exist yet.
+// Semaphore returns the semaphore with the given name. The client declares the limit the first time
+// it's used, and it then applies to every client unless an operator has overridden it.
 func (c *Client) Semaphore(name string, limit int) *Semaphore {
 	return &Semaphore{client: c, resource: resource{"semaphores", name}, limit: limit}
 }
@@ -138,8 +138,25 @@ func (c *Client) Semaphore(name string, limit int) *Semaphore {
 // Acquire is like [Client.Lock], but acquires the given number of permits, which must be between 1
 // and the semaphore's limit.
 func (s *Semaphore) Acquire(ctx context.Context, permits int, options ...LockOption) (Held, error) {
-	spec := claimSpec{resource: s.resource, body: object{"permits": permits}, create: s.create}
+	spec := claimSpec{resource: s.resource, body: object{"permits": permits}, semaphore: s}
 	return s.client.acquire(ctx, spec, newLockOptions(options))
+}
+
+func (s *Semaphore) isDeclared() bool {
+	limit, _ := s.client.declaredLimits.Load(s.resource)
+	return limit == s.limit
+}
+
+func (s *Semaphore) declare(ctx context.Context) error {
+	err := s.client.transport.fetch(ctx, s.resource.request("PUT", "", object{"declared_limit": s.limit}), nil)
+	if status := problemIn(err).Status; status == http.StatusBadRequest || status == http.StatusForbidden {
+		// The member runs 0.1, or we may use the semaphore but not change it.
+		err = s.create(ctx)
+	}
+	if err == nil {
+		s.client.declaredLimits.Store(s.resource, s.limit)
+	}
+	return err
 }
 
 func (s *Semaphore) create(ctx context.Context) error {

@@ -1,8 +1,11 @@
 //! Declares what each lock command costs, which keys it touches, and who may propose it.
 
+use bytes::Bytes;
 use model::KeyRange;
 
-use super::{CancelClaim, Claim, ClaimTarget, SetLimit, Unlock, Withdraw, WithdrawExtent};
+use super::{
+    CancelClaim, ChangeLimit, Claim, ClaimTarget, SetLimit, Unlock, Withdraw, WithdrawExtent,
+};
 use crate::facts::{Facts, Proposer, Records, Work};
 
 fn wait_queues(target: &ClaimTarget) -> Vec<KeyRange> {
@@ -69,12 +72,22 @@ impl CancelClaim {
 
 impl SetLimit {
     pub(crate) fn facts(&self) -> Facts<'_> {
-        Facts {
-            work: Work::Short,
-            ranges: vec![KeyRange::prefix(self.prefix.clone())],
-            wait_queues: vec![&self.prefix],
-            records: Records::None,
-            proposer: Proposer::Client,
-        }
+        limit_facts(&self.prefix)
+    }
+}
+
+impl ChangeLimit {
+    pub(crate) fn facts(&self) -> Facts<'_> {
+        limit_facts(&self.prefix)
+    }
+}
+
+fn limit_facts(prefix: &Bytes) -> Facts<'_> {
+    Facts {
+        work: Work::Short,
+        ranges: vec![KeyRange::prefix(prefix.clone())],
+        wait_queues: vec![prefix],
+        records: Records::None,
+        proposer: Proposer::Client,
     }
 }

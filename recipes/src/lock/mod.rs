@@ -21,6 +21,8 @@ pub use claim_record::{ClaimRecord, lists_keys, weight_of};
 pub use claim_target::{ClaimCounts, ClaimStatus, ClaimTarget, Contenders, readers, writers};
 pub use claimable::Claimable;
 pub use guard::{GUARDS_MAX, Guard, broken_guard, decode_guards, encode_guards, guarded_ranges};
-pub use semaphore::{LimitOutcome, SemaphoreLimit, SetLimit};
+pub use semaphore::{
+    ChangeLimit, LimitChange, LimitOutcome, LimitSources, SemaphoreLimit, SetLimit,
+};
 pub use unlock::{Unlock, UnlockOutcome};
 pub use withdraw::{CancelClaim, Notice, Withdraw, WithdrawExtent, WithdrawOutcome};

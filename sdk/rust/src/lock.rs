@@ -60,11 +60,12 @@ impl Quorate {
         RwLock(Remote::new(self, "rw-locks", name))
     }
 
-    /// Returns a handle to the semaphore called `name`. The `limit` is only used if the semaphore
-    /// doesn't exist yet.
+    /// Returns a handle to the semaphore called `name`. The client declares `limit` the first
+    /// time it's used, and it then applies to every client unless an operator has overridden it.
     pub fn semaphore(&self, name: &str, limit: u32) -> Semaphore {
         Semaphore {
             remote: Remote::new(self, "semaphores", name),
+            name: name.to_owned(),
             limit,
         }
     }
@@ -165,13 +166,16 @@ impl<T> Acquire<T> {
     }
 
     async fn take(&self, target: &Target, limit: Limit) -> Result<Granted> {
+        if let Some(semaphore) = self.semaphore.as_ref().filter(|it| !it.is_declared()) {
+            semaphore.declare().await?;
+        }
         loop {
             match (
                 acquire(&self.client.context, target, limit).await,
                 &self.semaphore,
             ) {
                 (Err(error), Some(semaphore)) if error.code() == Some("semaphore-not-found") => {
-                    semaphore.create().await?;
+                    semaphore.declare().await?;
                 }
                 (result, _) => return result,
             }
@@ -218,6 +222,7 @@ impl RwLock {
 #[derive(Clone, Debug)]
 pub struct Semaphore {
     remote: Remote,
+    name: String,
     limit: u32,
 }
 
@@ -230,6 +235,25 @@ impl Semaphore {
             semaphore: Some(self.clone()),
             ..Acquire::new(&self.remote, body)
         }
+    }
+
+    fn is_declared(&self) -> bool {
+        let declared = self.remote.client.context.declared_limits.lock();
+        declared.get(&self.name) == Some(&self.limit)
+    }
+
+    async fn declare(&self) -> Result<()> {
+        let context = &self.remote.client.context;
+        let body = json!({ "declared_limit": self.limit });
+        let request = self.remote.request(Method::PUT, "").json(&body);
+        match context.transport.send(request).await {
+            // The member runs 0.1, or this client may use the semaphore but not change it.
+            Err(Error::Problem(it)) if matches!(it.status, 400 | 403) => self.create().await?,
+            result => drop(result?),
+        }
+        let name = self.name.clone();
+        context.declared_limits.lock().insert(name, self.limit);
+        Ok(())
     }
 
     async fn create(&self) -> Result<()> {

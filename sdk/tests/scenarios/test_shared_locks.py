@@ -1,5 +1,7 @@
 """Test read-write locks and semaphores."""
 
+import pytest
+
 from harness.holding import session_of
 from harness.proxy import Action
 
@@ -60,7 +62,56 @@ def test_semaphore_keeps_limit_set_by_operator(each_sdk, api):
         refused = client.do("semaphore", name=name, limit=4)
         refused.fails("Problem", code="permits-exceed-limit")
         api.request("PUT", path, {"limit": 6})
-        client.do("semaphore", name=name, limit=4, permits=6).held()
+        client.do("semaphore", name=name, limit=3, permits=6).held()
+        api.expect(path, {"limit": 6, "declared_limit": 3, "override_limit": 6})
+        api.request("DELETE", f"{path}/override")
+        api.expect(path, {"limit": 3})
+
+    each_sdk(scenario)
+
+
+def test_changed_limit_takes_effect_and_old_client_does_not_undo_it(
+    connect, program, api
+):
+    old, new = connect("old", program=program), connect("new", program=program)
+    old.do("semaphore", name="gpu", limit=4).held().release()
+    permit = new.do("semaphore", name="gpu", limit=1).held()
+    old.decide("semaphore", name="gpu", limit=4, wait=0).fails("LockHeld")
+    permit.release()
+    old.do("semaphore", name="gpu", limit=4).held().release()
+    assert api.get("semaphores/gpu")["limit"] == 1
+
+
+def test_client_declares_again_when_limit_changes_or_semaphore_is_deleted(
+    each_sdk, api
+):
+    def scenario(client, proxy):
+        name = client.driver.sdk
+        path = f"semaphores/{name}"
+        for limit in (4, 2, 4):
+            client.do("semaphore", name=name, limit=limit).held().release()
+            assert api.get(path)["limit"] == limit
+        api.expect(path, {"holding": 0})
+        api.request("DELETE", path)
+        client.do("semaphore", name=name, limit=4).held()
+        assert api.get(path)["declared_limit"] == 4
+
+    each_sdk(scenario)
+
+
+@pytest.mark.parametrize(
+    ("status", "code"), [(400, "invalid-request"), (403, "permission-denied")]
+)
+def test_rejected_declaration_only_creates_semaphore(each_sdk, api, status, code):
+    """A 0.1 member returns 400, and a client that can't change limits gets 403."""
+
+    def scenario(client, proxy):
+        name = client.driver.sdk
+        path = f"semaphores/{name}"
+        for limit in (4, 1):
+            proxy.inject(Action.FAIL, f"PUT .*{path}$", status=status, code=code)
+            client.do("semaphore", name=name, limit=limit).held().release()
+            assert api.get(path)["limit"] == 4
 
     each_sdk(scenario)
 

@@ -161,8 +161,7 @@ export class Quorate implements AsyncDisposable {
     }
 
     /**
-     * Returns the semaphore with the given name. `limit` only applies if the semaphore doesn't
-     * exist yet.
+     * Returns the semaphore with the given name. `limit` is its number of permits.
      */
     semaphore(name: string, limit: number): Semaphore {
         return semaphore(this.#core.claims, name, limit);

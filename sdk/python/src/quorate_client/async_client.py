@@ -90,7 +90,7 @@ class AsyncQuorate(BaseClient):
         return AsyncReadWriteLock(self._context, name)
 
     def semaphore(self, name: str, limit: int) -> AsyncSemaphore:
-        """Return the semaphore called `name`, using `limit` if it doesn't exist yet."""
+        """Return the semaphore called `name`, which has `limit` permits."""
         return AsyncSemaphore(self._context, name, limit)
 
     def election(self, name: str) -> AsyncElection:

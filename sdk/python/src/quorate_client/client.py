@@ -113,7 +113,7 @@ class Quorate(BaseClient):
         return ReadWriteLock(self._runtime, AsyncReadWriteLock(self._context, name))
 
     def semaphore(self, name: str, limit: int) -> Semaphore:
-        """Return the semaphore called `name`, using `limit` if it doesn't exist yet."""
+        """Return the semaphore called `name`, which has `limit` permits."""
         return Semaphore(self._runtime, AsyncSemaphore(self._context, name, limit))
 
     def election(self, name: str) -> Election:

@@ -10,6 +10,7 @@ from ._core.base.thread_runtime import Blocking, ThreadRuntime
 from ._core.base.values import check_counts
 from ._core.claims.claim import Target
 from ._core.claims.hold import Hold, Plan
+from ._core.claims.limit import Limit
 from ._core.recipes.context import Context
 from .errors import LockHeld
 from .handle import AsyncHandle, AsyncHeld, Handle, Held
@@ -228,7 +229,8 @@ class AsyncReadWriteLock(_NotTaken):
 class Semaphore(_NotTaken, Blocking["AsyncSemaphore"]):
     """A pool of permits shared between clients.
 
-    `acquire` only sets the limit if the semaphore doesn't exist yet.
+    The client declares the limit on its first `acquire`. That limit then applies to
+    every client, unless an operator has overridden it.
 
         with q.semaphore("gpu", limit=4).acquire():
             ...
@@ -256,7 +258,7 @@ class AsyncSemaphore(_NotTaken):
         check_counts(limit=limit)
         self._context = context
         self._path = f"semaphores/{segment(name)}"
-        self._limit = limit
+        self._limit = Limit(self._path, limit, context.declared_limits)
 
     def acquire(
         self,

@@ -1,5 +1,6 @@
 //! Manages the deadlines, sessions, and shutdown phases that all of a client's calls share.
 
+use std::collections::HashMap;
 use std::fmt::{self, Debug, Display};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -40,6 +41,8 @@ pub(crate) struct Context {
     /// Holds a token for each configuration until its final report has been sent.
     pub(crate) last_reports: TaskTracker,
     pub(super) gates: Gates,
+    /// The limit that this client last declared for each semaphore.
+    pub(crate) declared_limits: Mutex<HashMap<String, u32>>,
     /// The session used for all claims, deliveries, and configuration reports.
     shared_session: Mutex<Option<Arc<Session>>>,
     /// The sessions that may not have been deleted yet.
@@ -56,6 +59,7 @@ impl Context {
             tasks: TaskTracker::new(),
             last_reports: TaskTracker::new(),
             gates: Gates::default(),
+            declared_limits: Mutex::default(),
             shared_session: Mutex::default(),
             sessions: Mutex::default(),
         })

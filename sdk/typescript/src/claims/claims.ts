@@ -18,6 +18,8 @@ import { ClaimTable } from "./table.js";
 
 /** Manages a client's claims, with one table and one stream per session. */
 export class Claims {
+    /** The limit that this client last declared for each semaphore. */
+    readonly declaredLimits = new Map<string, number>();
     /** The callers waiting for each resource, in order of arrival. */
     readonly #gates = new Map<string, Set<Condition>>();
     readonly #streams = new WeakMap<Session, SessionStream>();

@@ -1,6 +1,6 @@
 // Implements locks, read-write locks, and semaphores.
 
-import { hasCode } from "../base/caught.js";
+import { hasCode, hasStatus } from "../base/caught.js";
 import {
     checkCounts,
     checkDurations,
@@ -114,8 +114,8 @@ export interface ReadWriteLock {
 }
 
 /**
- * A pool of permits that all clients share. `acquire` only stores the limit if the semaphore
- * doesn't exist yet.
+ * A pool of permits that all clients share. The client declares the limit on its first `acquire`.
+ * That limit then applies to every client, unless an operator has overridden it.
  *
  * @example
  * await using permit = await q.semaphore("gpu", 4).acquire();
@@ -328,6 +328,17 @@ export function semaphore(
 ): Semaphore {
     checkCounts({ limit });
     const path = `semaphores/${segment(name)}`;
+    async function declare(wait: Wait): Promise<void> {
+        const parts = { body: { declared_limit: limit } };
+        try {
+            await claims.context.call("PUT", path, wait, parts);
+        } catch (error) {
+            if (!hasStatus(error, 400, 403)) throw error;
+            // The member runs 0.1, or we may use the semaphore but not change it.
+            await create(wait);
+        }
+        claims.declaredLimits.set(path, limit);
+    }
     async function create(wait: Wait): Promise<void> {
         const parts = { body: { limit }, headers: { "if-none-match": "*" } };
         try {
@@ -343,13 +354,14 @@ export function semaphore(
             checkCounts({ permits });
             const body = { permits };
             const wait = new Wait(options);
+            if (claims.declaredLimits.get(path) !== limit) await declare(wait);
             for (;;) {
                 try {
                     return await hold(claims, path, body, options, wait);
                 } catch (error) {
                     if (!hasCode(error, "semaphore-not-found")) throw error;
                 }
-                await create(wait);
+                await declare(wait);
             }
         },
     };

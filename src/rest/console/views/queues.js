@@ -49,6 +49,11 @@ const waiters = (waiting) => waiting > 0 && `, ${formatCount(waiting)} waiting`;
  */
 const isAtRest = ({ open, arrived }) => open && arrived === 0;
 
+/** @param {Json} semaphore */
+const isOverridden = (semaphore) =>
+  semaphore.declared_limit !== undefined &&
+  semaphore.override_limit !== undefined;
+
 /** @param {Api["BarrierState"]} barrier */
 function barrierSummary(barrier) {
   const { count, round } = barrier;
@@ -58,8 +63,9 @@ function barrierSummary(barrier) {
   return [
     count && [bar(arrived / count), shownRound > 1 && `round ${shownRound}: `],
     count ? `${arrived} of ${count} arrived ` : "no arrivals yet ",
-    atRest && [tag("open", "good"), " "],
-    barrier.abort_reason !== undefined && tag("aborted", "warn"),
+    barrier.abort_reason !== undefined
+      ? tag("aborted", "warn")
+      : atRest && tag("open", "good"),
   ];
 }
 
@@ -113,9 +119,11 @@ const summaries = {
     paused ? tag("paused", "warn") : next && ["next run ", formatRunTime(next)],
   ],
   /** @param {Api["SharedLock"]} sharedLock */
-  semaphores: ({ limit, used, waiting }) => [
+  semaphores: ({ limit, used, waiting, ...sources }) => [
     bar(used / limit, waiting && "warn"),
     `${used} of ${limit} in use`,
+    isOverridden(sources) &&
+      ` (overrides the declared limit of ${sources.declared_limit})`,
     waiters(waiting),
   ],
   /** @param {Api["SharedLock"]} sharedLock */
@@ -341,12 +349,12 @@ const terms = {
 
 /** @type {Record<string, (name: string, path: string, state: Json) => Child>} */
 const actions = {
-  semaphores: (name, path, { limit }) =>
+  semaphores: (name, path, { limit, ...sources }) => [
     button("Change limit…", () =>
       confirm({
         title: `Change limit for ${name}`,
         form: { limit },
-        text: "Lowering the limit won’t revoke existing permits. New permits are granted once usage drops below the limit.",
+        text: "This overrides the limit in your clients’ code until you clear the override. Lowering the limit won’t revoke existing permits.",
         fields: (form) =>
           field(
             "Limit",
@@ -362,6 +370,17 @@ const actions = {
         done: `Updated the limit for ${name}.`,
       }),
     ),
+    isOverridden(sources) &&
+      button("Clear override…", () =>
+        confirm({
+          title: `Clear override for ${name}`,
+          text: `The limit will go back to ${sources.declared_limit}, as declared in your clients’ code.`,
+          action: "Clear override",
+          request: () => ["DELETE", `${path}/override`],
+          done: `Cleared the override for ${name}.`,
+        }),
+      ),
+  ],
   schedules(name, path, { paused }) {
     const done = paused
       ? `Resumed ${name}.`

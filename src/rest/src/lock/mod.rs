@@ -7,6 +7,7 @@ pub(crate) mod claim;
 pub(crate) mod events;
 pub(crate) mod holder;
 pub(crate) mod if_lock;
+mod limit;
 pub(crate) mod routes;
 pub(crate) mod shared;
 

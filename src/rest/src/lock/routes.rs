@@ -3,7 +3,7 @@
 use recipes::ResourceKind;
 
 use crate::lock::claim::routes::{lock_claims, rw_lock_claims, semaphore_claims};
-use crate::lock::{self, events, shared};
+use crate::lock::{self, events, limit, shared};
 use crate::operation::Target;
 use crate::routes::{Route, routes};
 use crate::{deletion, history};
@@ -53,7 +53,10 @@ pub(crate) fn table() -> Vec<Route> {
             Target::Resource(ResourceKind::Semaphores);
             shared::show_semaphore =>
                 callers: Readers, effect: Read, holds: Nothing, scope: "read", audit: Read;
-            shared::set_limit =>
+            limit::set_limit =>
+                callers: Participants, effect: Write, holds: Nothing, scope: "acquire",
+                audit: Change, retry: Never;
+            limit::clear_override =>
                 callers: Participants, effect: Write, holds: Nothing, scope: "acquire",
                 audit: Change, retry: Never;
             deletion::semaphore =>

@@ -1,16 +1,14 @@
-//! Serves the locks that can have several holders, namely read-write locks and semaphores, and
-//! manages semaphore limits.
+//! Serves the locks that can have several holders, namely read-write locks and semaphores.
 
 use axum::extract::State;
-use axum::http::header::IF_NONE_MATCH;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::StatusCode;
 use axum::response::Response;
 use coordination::ReadAt;
 use coordination::lock::{self, ClaimCounts};
 use model::{Identity, Revision};
-use recipes::lock::{ClaimTarget, SemaphoreLimit, SetLimit};
+use recipes::lock::{ClaimTarget, LimitSources, SemaphoreLimit};
 use recipes::{Resource, ResourceKind};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::lists::{Item, list_of};
@@ -18,10 +16,7 @@ use crate::lock::Claims;
 use crate::lock::holder::Waiter;
 use crate::problem::documents::{Holder, Mode};
 use crate::problem::{Kind, Problem};
-use crate::request::body::Json;
-use crate::request::call::Call;
 use crate::request::caller::Caller;
-use crate::request::conditions::Tags;
 use crate::request::page::{PageParams, PageSize};
 use crate::request::query::Query;
 use crate::request::reply::reply;
@@ -41,6 +36,14 @@ pub(crate) struct SharedLock {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(examples(3))]
     pub(crate) limit: Option<u32>,
+    /// The limit that a client declared most recently, if any. Semaphores only.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples(4))]
+    pub(crate) declared_limit: Option<u32>,
+    /// The limit that an operator set, if any, which wins over `declared_limit`. Semaphores only.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples(3))]
+    pub(crate) override_limit: Option<u32>,
     /// The number of permits in use. Semaphores only.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(examples(1))]
@@ -76,33 +79,6 @@ pub(crate) struct SharedLockState {
     /// Pass this value as `page_token` to get the next page. Omitted on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) next_page_token: Option<String>,
-}
-
-/// A request to set a semaphore's limit.
-#[derive(Debug, Default, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[schema(example = json!({"limit": 3}))]
-pub(crate) struct LimitRequest {
-    /// The total number of permits. New claims that ask for more than this fail with 409
-    /// `permits-exceed-limit`.
-    #[schema(value_type = u32)]
-    pub(crate) limit: Option<u32>,
-}
-
-/// The result of setting a semaphore's limit.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct LimitState {
-    /// The semaphore's name, namespace, and path.
-    #[serde(flatten)]
-    pub(crate) named: Named,
-    /// The total number of permits.
-    #[schema(examples(3))]
-    pub(crate) limit: u32,
-    /// The previous limit. Omitted if the semaphore didn't have one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) previous: Option<u32>,
-    /// The store revision of this response.
-    pub(crate) revision: i64,
 }
 
 list_of!(
@@ -182,6 +158,14 @@ pub(crate) async fn show_semaphore(
     show(&rest, &caller, &resource, page).await
 }
 
+/// Builds the error for a semaphore that doesn't exist.
+pub(super) fn no_limit(semaphore: &Resource) -> Problem {
+    Problem::new(
+        Kind::SemaphoreNotFound,
+        format!("{}: {NO_LIMIT}", semaphore.name),
+    )
+}
+
 async fn show(
     rest: &Rest,
     caller: &Identity,
@@ -194,12 +178,7 @@ async fn show(
     let found = SharedLock::read(rest.coordinator.at(caller, revision), resource)
         .await
         .map_err(Problem::from_read_error)?;
-    let (lock, last_holder) = found.ok_or_else(|| {
-        Problem::new(
-            Kind::SemaphoreNotFound,
-            format!("{}: {NO_LIMIT}", resource.name),
-        )
-    })?;
+    let (lock, last_holder) = found.ok_or_else(|| no_limit(resource))?;
     let mut holders = Vec::new();
     let mut queue = Vec::new();
     let mut size = PageSize::default();
@@ -234,7 +213,7 @@ impl SharedLock {
         resource: &Resource,
     ) -> Result<Option<(Self, Revision)>, node::Error> {
         let prefix = resource.prefix();
-        let (target, limit) = match resource.kind {
+        let (target, limit, sources) = match resource.kind {
             ResourceKind::Semaphores => {
                 let limit = resource.record();
                 let Some(kv) = at.key(limit.clone()).await? else {
@@ -248,9 +227,14 @@ impl SharedLock {
                         permits: 1,
                     },
                     Some(permits),
+                    LimitSources::read(&kv.value),
                 )
             }
-            _ => (ClaimTarget::Writer { prefix }, None),
+            _ => (
+                ClaimTarget::Writer { prefix },
+                None,
+                LimitSources::default(),
+            ),
         };
         let ClaimCounts {
             counts,
@@ -266,6 +250,8 @@ impl SharedLock {
         let lock = Self {
             named: Named::new(resource),
             limit,
+            declared_limit: sources.declared_limit,
+            override_limit: sources.override_limit,
             used: limit.is_some().then_some(held),
             mode: (limit.is_none() && counts.holders > 0).then_some(mode),
             holding: counts.holders,
@@ -281,78 +267,4 @@ impl Item for SharedLock {
     async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
         Ok(Self::read(at, &resource).await?.map(|(lock, _)| lock))
     }
-}
-
-/// Set a semaphore's limit. Creates the semaphore or changes its number of permits. If you lower
-/// the limit below the number in use, current holders keep their permits and new claims have to
-/// wait.
-#[utoipa::path(
-    put,
-    path = "/semaphores/{name}",
-    operation_id = "setSemaphoreLimit",
-    tag = "semaphores",
-    params((
-        "name" = String,
-        Path,
-        description = "The semaphore name. Encode any slashes as `%2F`.",
-        example = "workers"
-    ), (
-        "If-None-Match" = Option<String>,
-        Header,
-        description = "Pass `*` to set the limit only if the semaphore doesn't have one yet."
-    )),
-    request_body = LimitRequest,
-    responses(
-        (status = 201, description = "The semaphore was created", body = LimitState),
-        (status = 200, description = "The limit was updated", body = LimitState),
-        (status = 412, description = "`version-conflict`"),
-    )
-)]
-pub(crate) async fn set_limit(
-    State(rest): State<Rest>,
-    Call(caller, resource): Call,
-    headers: HeaderMap,
-    Json(request): Json<LimitRequest>,
-) -> Result<Response, Problem> {
-    let limit = request.limit.ok_or_else(|| {
-        Problem::invalid("`limit` is required; set it to the total number of permits")
-    })?;
-    let if_absent = match Tags::parse(&headers, &IF_NONE_MATCH)? {
-        None => false,
-        Some(Tags::Any) => true,
-        Some(Tags::Listed(_)) => {
-            return Err(Problem::invalid("If-None-Match must be * for a semaphore"));
-        }
-    };
-    let prefix = resource.prefix();
-    let set = SetLimit {
-        prefix,
-        key: resource.record(),
-        limit,
-        if_absent,
-    };
-    let (revision, outcome) = rest
-        .handle()
-        .run(caller.0, set)
-        .await
-        .map_err(Problem::from_write_error)?;
-    if if_absent && let Some(previous) = outcome.previous {
-        let detail = format!(
-            "semaphore {} already has a limit of {previous}",
-            resource.name
-        );
-        return Err(Problem::new(Kind::VersionConflict, detail));
-    }
-    let status = if outcome.previous.is_some() {
-        StatusCode::OK
-    } else {
-        StatusCode::CREATED
-    };
-    let document = LimitState {
-        named: Named::new(&resource),
-        limit,
-        previous: outcome.previous,
-        revision: revision.get(),
-    };
-    Ok(reply(status, revision, [], &document))
 }

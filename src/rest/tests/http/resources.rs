@@ -109,7 +109,7 @@ async fn resource_list_includes_every_named_resource() {
     );
     assert_eq!(
         item(2)["state"],
-        json!({"limit": 5, "used": 2, "holding": 1, "waiting": 0})
+        json!({"limit": 5, "override_limit": 5, "used": 2, "holding": 1, "waiting": 0})
     );
     assert_eq!(
         (&item(3)["state"]["messages"], item(3)["state"].get("name")),

@@ -117,6 +117,59 @@ async fn conditional_put_does_not_overwrite_existing_semaphore_limit() {
 }
 
 #[tokio::test]
+async fn declared_limit_applies_unless_overridden() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let gpu = "/v1/semaphores/gpu";
+    let limits = |state: serde_json::Value| {
+        ["limit", "declared_limit", "override_limit"].map(|field| state[field].as_u64())
+    };
+    client.put(gpu, r#"{"declared_limit":4}"#).await.expect(201);
+    let holder = claim_path(client, "semaphores/gpu").await;
+    client.put(&holder, r#"{"permits":2}"#).await.expect(201);
+    let lowered = client.put(gpu, r#"{"declared_limit":1}"#).await.expect(200);
+    assert_eq!(limits(lowered), [Some(1), Some(1), None]);
+    assert_eq!(client.get(&holder).await.expect(200)["state"], "held");
+    let waiter = claim_path(client, "semaphores/gpu").await;
+    client.put(&waiter, KEEP).await.expect(202);
+
+    client.put(gpu, r#"{"limit":2}"#).await.expect(200);
+    let overridden = [Some(2), Some(3), Some(2)];
+    let declared = client.put(gpu, r#"{"declared_limit":3}"#).await.expect(200);
+    assert_eq!(limits(declared), overridden);
+    assert_eq!(limits(client.get(gpu).await.expect(200)), overridden);
+    let mut listed = client.get("/v1/resources").await.expect(200);
+    assert_eq!(limits(listed["items"][0]["state"].take()), overridden);
+
+    let granted = member
+        .long_poll(async move { client.get(&format!("{waiter}?wait=1m")).await })
+        .await;
+    let cleared = client.delete(&format!("{gpu}/override")).await.expect(200);
+    assert_eq!(limits(cleared), [Some(3), Some(3), None]);
+    assert_eq!(joined(granted).await.expect(200)["state"], "held");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn limit_request_that_cannot_be_honored_is_rejected() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let (gpu, clear) = ("/v1/semaphores/gpu", "/v1/semaphores/gpu/override");
+    for body in ["{}", r#"{"limit":1,"declared_limit":1}"#] {
+        client.put(gpu, body).await.problem(400, "invalid-request");
+    }
+    let headers = [("content-type", "application/json"), ("if-none-match", "*")];
+    let conditional = client.call(Method::PUT, gpu, &headers, r#"{"declared_limit":1}"#);
+    conditional.await.problem(400, "invalid-request");
+    let missing = client.delete(clear).await;
+    missing.problem(404, "semaphore-not-found");
+    client.put(gpu, r#"{"limit":0}"#).await.expect(201);
+    client.delete(clear).await.problem(409, "no-declared-limit");
+    assert_eq!(client.get(gpu).await.expect(200)["override_limit"], 0);
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn semaphore_grants_claims_in_fifo_order_and_never_partially() {
     let member = RestMember::start().await;
     let client = member.client;

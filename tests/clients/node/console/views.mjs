@@ -24,6 +24,7 @@ async function furnish(page, space) {
       `/elections/shards/candidates/${claimId(session)}`,
       { value: script, keep_position: true },
     );
+  await space.send("PUT", "/semaphores/workers", { declared_limit: 4 });
   await space.send("PUT", "/semaphores/workers", { limit: 3 });
   await space.send("PUT", `/semaphores/workers/claims/${claimId(holder)}`, {});
   await space.send("PUT", "/schedules/nightly", { cron: "0 3 * * *" });

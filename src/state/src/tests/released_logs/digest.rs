@@ -22,7 +22,7 @@ use recipes::counter::CounterOutcome;
 use recipes::election::ProclaimOutcome;
 use recipes::group::JoinOutcome;
 use recipes::lock::{
-    ClaimOutcome, ClaimStatus, Claimed, LimitOutcome, UnlockOutcome, WithdrawOutcome,
+    ClaimOutcome, ClaimStatus, Claimed, LimitOutcome, LimitSources, UnlockOutcome, WithdrawOutcome,
 };
 use recipes::queue::{SendOutcome, SettleOutcome, TakeOutcome};
 use recipes::schedule::{Schedule, ScheduleOutcome};
@@ -94,7 +94,7 @@ structs! {
     TxnResponse { revision succeeded responses }
     Alarm { kind member cause }
     Claimed { key token lease value status holder }
-    LimitOutcome { previous }
+    LimitOutcome { previous sources }
     Barrier { count round arrived abort_reason create_revision }
     ScheduleOutcome { schedule is_new skipped }
     Schedule { cron time_zone queue paused next_at_ms last_at_ms skipped message }
@@ -138,7 +138,8 @@ enums! {
 
     RecipeOutcome {
         0 Invalid(it), 1 OpenSession(it), 3 Unlock(it), 4 Claim(it), 5 Withdraw(it),
-        7 SetLimit(it), 9 OpenChosenSession(it), 10 CancelClaim(it), 20 Campaign(it),
+        7 SetLimit(it), 9 OpenChosenSession(it), 10 CancelClaim(it), 11 ChangeLimit(it),
+        20 Campaign(it),
         21 Proclaim(it), 32 Increment(it), 33 SetCounter(it), 34 Join(it), 35 Send(it),
         36 Take(it), 37 Settle(it), 42 SetSchedule(it), 43 Tick(it), 45 Arrive(it),
         46 AbortBarrier(it), 53 Acknowledge(it), 54 ControlRollout(it), 55 EndWait(it),
@@ -194,6 +195,16 @@ enums! {
 impl Digest for usize {
     fn feed(&self, crc: &mut u32) {
         (*self as u64).feed(crc);
+    }
+}
+
+impl Digest for LimitSources {
+    fn feed(&self, crc: &mut u32) {
+        // There are no sources before cluster version 2.
+        if self.limit().is_some() {
+            self.declared_limit.feed(crc);
+            self.override_limit.feed(crc);
+        }
     }
 }
 

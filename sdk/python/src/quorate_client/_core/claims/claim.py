@@ -28,6 +28,7 @@ from ..sessions.pool import SessionPool
 from ..sessions.session import Session
 from ..sessions.use import Use
 from ..transport.transport import Request
+from .limit import Limit
 
 Gates = dict[str, dict["Claim", None]]
 """Maps each resource to this client's waiting claims, in FIFO order."""
@@ -35,14 +36,11 @@ Gates = dict[str, dict["Claim", None]]
 
 @dataclass
 class Target:
-    """The resource that a caller wants to acquire.
-
-    A semaphore that doesn't exist yet is created with `limit`.
-    """
+    """The resource that a caller wants to acquire. Only a semaphore has a `limit`."""
 
     resource: str
     body: Mapping[str, Any]
-    limit: int | None = None
+    limit: Limit | None = None
 
     @property
     def name(self) -> str:
@@ -79,6 +77,8 @@ class Claim(Use):
         """
         if clock() < wait.until:
             await self._pass_gate(wait.until)
+        if self.target.limit and not self.target.limit.is_declared:
+            await self.target.limit.declare(self.channel, wait.deadline)
         while True:
             with suppress(SessionEnded):
                 if await self._wait_for_grant(await self.attach(wait.deadline), wait):
@@ -251,17 +251,9 @@ class Claim(Use):
     ) -> None:
         if problem.code == "lock-held":
             raise self._lock_held(problem.document) from None
-        if problem.code != "semaphore-not-found":
+        if problem.code != "semaphore-not-found" or not self.target.limit:
             raise problem
-        body = {"limit": self.target.limit}
-        only_new = {"if-none-match": "*"}
-        try:
-            await self.channel.call(
-                "PUT", self.target.resource, body, only_new, deadline=deadline
-            )
-        except Problem as refusal:
-            if refusal.code != "version-conflict":
-                raise
+        await self.target.limit.declare(self.channel, deadline)
 
     def _lock_held(self, state: Mapping[str, Any]) -> LockHeld:
         holder = state.get("holder") or state.get("leader") or {}

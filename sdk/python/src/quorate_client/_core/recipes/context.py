@@ -19,6 +19,7 @@ class Context:
         self.channel = channel
         self.sessions = SessionPool(channel)
         self.gates: Gates = {}
+        self.declared_limits: dict[str, int] = {}
         self.services: set[Service] = set()
         self._closed = Event(channel.runtime)
 

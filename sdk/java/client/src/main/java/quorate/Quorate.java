@@ -124,8 +124,8 @@ public interface Quorate extends AutoCloseable {
   ReadWriteLock rwLock(String name);
 
   /**
-   * Returns the semaphore with the given name. The {@code limit} is only used if the semaphore
-   * doesn't exist yet.
+   * Returns the semaphore with the given name. The client declares {@code limit} the first time
+   * it's used, and it then applies to every client unless an operator has overridden it.
    */
   Semaphore semaphore(String name, int limit);
 
@@ -336,8 +336,9 @@ public interface Quorate extends AutoCloseable {
      * <p>A path in a URL becomes a prefix for all requests. Each address that a hostname resolves
      * to counts as a member, so a single name can cover the whole cluster.
      *
-     * <p>An endpoint without a scheme uses HTTP, unless a CA file or TLS context is set. In that
-     * case it uses HTTPS, and {@link #build} rejects {@code http://} endpoints.
+     * <p>An endpoint without a scheme uses HTTPS if the client has credentials and the endpoint
+     * isn't loopback. If a CA file or TLS context is set, it always uses HTTPS, and {@link #build}
+     * rejects {@code http://} endpoints.
      */
     Builder endpoints(String... endpoints);
 

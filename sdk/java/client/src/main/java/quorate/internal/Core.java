@@ -2,6 +2,7 @@ package quorate.internal;
 
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
@@ -39,6 +40,9 @@ final class Core {
   final Sessions sessions = new Sessions(this);
   final Locks locks = new Locks(this);
   final Set<DefaultSettings<?>> settings = ConcurrentHashMap.newKeySet();
+
+  /** The limit that this client last declared for each semaphore. */
+  final Map<Resource, Integer> declaredLimits = new ConcurrentHashMap<>();
 
   /** The worker whose handler is running on this thread. */
   final ThreadLocal<DefaultWorker> currentWorker = new ThreadLocal<>();
