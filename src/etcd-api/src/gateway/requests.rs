@@ -20,6 +20,7 @@ use tonic::Status;
 use crate::gateway::json;
 use crate::gateway::messages::{Objects, too_large};
 use crate::gateway::routes::{Requests, Route};
+use crate::grpc::CONDITIONAL_HEADERS;
 
 /// Headers with this prefix are passed on as metadata.
 const METADATA_PREFIX: &str = "grpc-metadata-";
@@ -48,8 +49,11 @@ pub(crate) fn metadata(headers: &HeaderMap) -> HeaderMap {
             metadata.append(own, value.clone());
         }
     }
-    if let Some(token) = headers.get(AUTHORIZATION) {
-        metadata.insert(AUTHORIZATION, token.clone());
+    // We pass on the conditional headers so that the services can reject them.
+    for name in CONDITIONAL_HEADERS.iter().chain(&[AUTHORIZATION]) {
+        if let Some(value) = headers.get(name) {
+            metadata.insert(name, value.clone());
+        }
     }
     let accepted = headers
         .get(ACCEPT)

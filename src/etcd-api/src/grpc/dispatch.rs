@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use futures::{FutureExt, TryFutureExt};
+use futures::{FutureExt, TryFutureExt, future};
 use http::Request;
 use proto::Codec;
 use server::GrpcFuture;
@@ -25,6 +25,7 @@ use tower::service_fn;
 
 use crate::grpc::auth::Auth;
 use crate::grpc::cluster::Cluster;
+use crate::grpc::conditions;
 use crate::grpc::election::Election;
 use crate::grpc::kv::Kv;
 use crate::grpc::lease::Lease;
@@ -84,6 +85,9 @@ impl Services {
     }
 
     pub(crate) fn call(self: &Arc<Self>, request: Request<CallBody>) -> GrpcFuture {
+        if let Some(rejection) = conditions::rejection(request.headers()) {
+            return Box::pin(future::ok(rejection.into_http()));
+        }
         if let Some(method) = Method::from_grpc_path(request.uri().path()) {
             return Arc::clone(self).call_method(method, request);
         }

@@ -7,6 +7,7 @@
 
 mod auth;
 mod cluster;
+mod conditions;
 mod dispatch;
 mod downgrade;
 mod election;
@@ -27,5 +28,6 @@ mod unserved;
 mod watch;
 mod write_rates;
 
+pub(crate) use conditions::CONDITIONAL_HEADERS;
 pub(crate) use dispatch::Services;
 pub(crate) use service_context::ServiceContext;

@@ -410,3 +410,26 @@ async fn gateway_honors_client_timeout() {
     );
     member.stop().await;
 }
+
+#[tokio::test]
+async fn conditional_headers_are_rejected_instead_of_ignored() {
+    let member = Member::start().await;
+    let mut kv = member.kv().await;
+    for name in ["if-lock", "if-match", "if-none-match"] {
+        for prefix in ["", "grpc-metadata-"] {
+            let header = format!("{prefix}{name}: \"1\"\r\n");
+            let sent = send(&member, "/v3/kv/put", &header, r#"{"key":"Zm9v"}"#).await;
+            let response = read_to_end(sent).await;
+            assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
+            assert!(body(&response).contains(name), "{response}");
+        }
+        let mut request = tonic::Request::new(put("foo", "bar"));
+        let value = "\"1\"".parse().expect("ASCII");
+        request.metadata_mut().insert(name, value);
+        let status = kv.put(request).await.expect_err("a rejection");
+        assert_eq!(status.code(), tonic::Code::InvalidArgument, "{status}");
+    }
+    let response = post(&member, "/v3/kv/range", r#"{"key":"Zm9v"}"#).await;
+    assert!(body(&response).contains(r#""revision":"1""#), "{response}");
+    member.stop().await;
+}
