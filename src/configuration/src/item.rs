@@ -19,9 +19,9 @@ use crate::secret::is_sealed;
 /// The most memory that one configuration's items may take up once their JSON is parsed.
 const PARSED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// How deeply an item's JSON may be nested. Clients' parsers stop at 128 levels, and the response
+/// How deeply a client's JSON may be nested. Clients' parsers stop at 128 levels, and the response
 /// adds a few levels of its own.
-const DEPTH_MAX: usize = 100;
+pub const DEPTH_MAX: usize = 100;
 
 /// The media type of an item that was sent as a string.
 const TEXT: &str = "text/plain; charset=utf-8";
@@ -156,13 +156,19 @@ pub fn check_depth(items: &Items) -> Result<(), Error> {
     // need to parse it.
     let may_be_deep = |item: &Item| item.value.len() > 2 * DEPTH_MAX && is_json(item);
     for (key, item) in items {
-        if may_be_deep(item) && depth(&plain(item)) > DEPTH_MAX {
+        if may_be_deep(item) && is_too_deep(&plain(item)) {
             return Err(Error::invalid(format!(
                 "{key} is nested more than {DEPTH_MAX} levels deep"
             )));
         }
     }
     Ok(())
+}
+
+/// Returns whether `value` is nested more than [`DEPTH_MAX`] levels deep.
+#[must_use]
+pub fn is_too_deep(value: &Value) -> bool {
+    depth(value) > DEPTH_MAX
 }
 
 fn depth(value: &Value) -> usize {

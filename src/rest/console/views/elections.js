@@ -148,7 +148,7 @@ function details(election) {
       danger: true,
       request: () => [
         "DELETE",
-        `${path}/candidates/${leader.id}`,
+        `${path}/candidates/${leader.id}?force=true`,
         undefined,
         ifMatch(leader.token),
       ],

@@ -10,6 +10,7 @@
 
 pub(crate) mod candidate;
 pub(crate) mod events;
+mod repeat;
 pub(crate) mod routes;
 
 use std::time::Duration;
@@ -28,9 +29,11 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::election::candidate::{CONTENT_TYPE_BYTES_MAX, Candidacy, Candidate, Leader};
+use crate::election::repeat::Repeat;
 use crate::events::wait_queue_front::WaitQueueFront;
 use crate::lists::Item;
 use crate::lock::by_creation;
+use crate::lock::claim::force::{force, permit_unforced};
 use crate::lock::claim::{
     claim_response, claim_status, nothing_released, poll, refusal, tag_of, token_in,
 };
@@ -61,7 +64,7 @@ bodies! {
     CandidateWithSession,
     {
         /// The value other clients will see while this candidate is the leader, such as its
-        /// address. Repeating the request doesn't change the value of an existing candidacy. Empty
+        /// address. Repeating the request can't change the value of an existing candidacy. Empty
         /// by default.
         value: Option<String>,
         /// How `value` is encoded. Defaults to `utf8`.
@@ -128,19 +131,24 @@ pub(crate) async fn campaign(
     } = body;
     let opens_session = session.opens_session();
     let wait = wait::in_body(wait)?;
-    let value = encoding
-        .unwrap_or_default()
-        .read(value.unwrap_or_default())?;
+    let encoding = encoding.unwrap_or_default();
+    let value = value.map(|value| encoding.read(value)).transpose()?;
     let content_type = content_type.map(check_content_type).transpose()?;
     let prefix = election.prefix();
     let identity = caller.identity();
-
+    let repeat = Repeat {
+        rest: &rest,
+        caller: &caller,
+        election: &election,
+        value: value.clone(),
+    };
+    Box::pin(repeat.check_before(&session, suffix)).await?;
     let about = Some(about(&election, content_type));
     let request = CampaignRequest {
         prefix,
         session,
         suffix,
-        value,
+        value: value.unwrap_or_default(),
         about,
         wait,
         keep_position: keep_position.unwrap_or(false),
@@ -161,6 +169,7 @@ pub(crate) async fn campaign(
                 });
             }
         };
+    Box::pin(repeat.check(&claim)).await?;
     let document = Candidacy::new(&rest, &caller, &election, &claim).await;
     Ok(claim_response(
         status,
@@ -231,6 +240,7 @@ pub(crate) async fn resign(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let token = token_in(&headers)?;
+    permit_unforced(&rest, &caller, &of).await?;
     let ClaimPath {
         resource: election,
         id,
@@ -248,6 +258,23 @@ pub(crate) async fn resign(
         // We leave out the current fencing token because it could belong to a candidate that's
         // still waiting.
         UnlockOutcome::Stale { .. } => Err(not_leader(&election, None)),
+    }
+}
+
+/// Removes a candidacy, whichever client it belongs to, and notifies its session.
+pub(crate) async fn depose(
+    rest: Rest,
+    caller: Caller,
+    of: ClaimPath,
+    headers: HeaderMap,
+    reason: Option<String>,
+) -> Result<Response, Problem> {
+    let election = of.resource.clone();
+    match force(rest, caller, of, headers, reason).await {
+        Err(problem) if problem.kind() == Kind::FencingTokenStale => {
+            Err(not_leader(&election, None))
+        }
+        result => result,
     }
 }
 

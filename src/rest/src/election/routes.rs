@@ -15,6 +15,7 @@ use crate::events::resume::CursorParams;
 use crate::events::subscription::Subscription;
 use crate::history;
 use crate::lists::list_of;
+use crate::lock::claim::routes::UnlockParams;
 use crate::lock::if_lock::{Guarded, IfLock};
 use crate::operation::Target;
 use crate::problem::Problem;
@@ -145,8 +146,9 @@ pub(crate) async fn create(
 /// Campaign with an existing session. Enters you in the election using a session you've already
 /// opened. Generate a new ID suffix for each candidacy.
 ///
-/// Repeating the request with the same ID returns the existing candidacy without changing its
-/// value. Once elected, you can update the value with `PUT …/value`.
+/// Repeating the request with the same ID returns the existing candidacy. It fails if `value` is
+/// neither the original nor the current one. Once elected, you can update the value with
+/// `PUT …/value`.
 #[utoipa::path(
     put,
     path = "/elections/{name}/candidates/{id}",
@@ -196,7 +198,8 @@ pub(crate) async fn create(
             status = 409,
             description = "`claim-lost`: the candidacy was withdrawn or its session was lost \
                  during the wait; `lock-held`: another candidate is the leader and \
-                 `keep_position` wasn't enabled"
+                 `keep_position` wasn't enabled; `claim-conflict`: the candidacy already exists \
+                 with a different value"
         ),
     )
 )]
@@ -245,6 +248,8 @@ pub(crate) async fn candidacy(
 /// Resign from an election. Steps down if the candidate is the leader, or withdraws it if it's
 /// still waiting. Pass your fencing token in `If-Match` to resign only if you're still the leader
 /// with that token.
+///
+/// To remove another client's candidacy, set `force=true`. That client's session is notified.
 #[utoipa::path(
     delete,
     path = "/elections/{name}/candidates/{id}",
@@ -258,6 +263,7 @@ pub(crate) async fn candidacy(
             example = "shards"
         ),
         ("id" = String, Path, description = "The candidacy `id` returned when you campaigned."),
+        UnlockParams,
         (
             "If-Match" = Option<String>,
             Header,
@@ -278,10 +284,15 @@ pub(crate) async fn resign(
     State(rest): State<Rest>,
     caller: Caller,
     of: ClaimPath,
-    _: Query<()>,
+    Query(params): Query<UnlockParams>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    election::resign(rest, caller, of, headers).await
+    let UnlockParams { force, reason } = params;
+    match force.unwrap_or(false) {
+        true => Box::pin(election::depose(rest, caller, of, headers, reason)).await,
+        false if reason.is_some() => Err(Problem::invalid("`reason` requires force=true")),
+        false => election::resign(rest, caller, of, headers).await,
+    }
 }
 
 /// Update the leader's value. Publishes (proclaims) a new value without holding a new election.

@@ -1,6 +1,7 @@
 //! Defines the JSON documents for a lock's holder and waiters.
 
 use bytes::Bytes;
+use configuration::item::is_too_deep;
 use coordination::session::SessionRecord;
 use coordination::{Coordinator, ReadAt, lock};
 use model::{Identity, KeyRange, KeyValue, LeaseId};
@@ -96,7 +97,7 @@ impl Holder {
             permits,
             value,
             encoding,
-            meta: record.meta.filter(Value::is_object),
+            meta: record.meta.filter(is_valid_meta),
         }
     }
 
@@ -117,7 +118,7 @@ impl Waiter {
             since: record.queued_at.and_then(Timestamp::from_ms),
             mode: mode_of(resource.kind, kv),
             permits: permits_of(resource.kind, &record),
-            meta: record.meta.filter(Value::is_object),
+            meta: record.meta.filter(is_valid_meta),
         }
     }
 
@@ -149,6 +150,12 @@ fn mode_of(kind: ResourceKind, kv: &KeyValue) -> Option<Mode> {
             Mode::Exclusive
         }
     })
+}
+
+/// Returns whether a stored `meta` can go in a response. A record from an older release or an etcd
+/// client may be so deeply nested that clients couldn't parse the response at all.
+pub(crate) fn is_valid_meta(meta: &Value) -> bool {
+    meta.is_object() && !is_too_deep(meta)
 }
 
 fn permits_of(kind: ResourceKind, record: &ClaimRecord) -> Option<u32> {

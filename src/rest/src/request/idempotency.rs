@@ -104,21 +104,35 @@ fn name(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let Some(value) = values.next() else {
         return Ok(None);
     };
-    let text = value.to_str().unwrap_or_default().trim();
-    let name = match structured_string(text) {
-        Some((name, "")) => Some(name),
-        None if !text.contains(['"', '\\', '\t']) => Some(text.to_owned()),
-        _ => None,
-    };
-    match name {
-        Some(name) if (1..=NAME_BYTES_MAX).contains(&name.len()) && values.next().is_none() => {
-            Ok(Some(name))
-        }
-        _ => Err(Problem::invalid(format!(
-            "Idempotency-Key must be a single value of 1 to {NAME_BYTES_MAX} bytes, such as a UUID; \
-             percent-encode anything other than printable ASCII, as in %\"M%c3%bcller\""
-        ))),
+    let invalid = |reason: &str| Problem::invalid(format!("Idempotency-Key {reason}"));
+    if values.next().is_some() {
+        return Err(invalid("must only be sent once"));
     }
+    let Some(text) = value.to_str().ok().filter(|text| !text.contains('\t')) else {
+        return Err(invalid(
+            "must be printable ASCII; percent-encode other characters, as in %\"M%c3%bcller\"",
+        ));
+    };
+    let name = match structured_string(text.trim()) {
+        Some((name, "")) => name,
+        None if !text.contains(['"', '\\']) => text.trim().to_owned(),
+        None if text.starts_with("%\"") => {
+            return Err(invalid(
+                "must be percent-encoded UTF-8 followed by a quote when it starts with %\"",
+            ));
+        }
+        _ => {
+            return Err(invalid(
+                "contains a stray quote or backslash; percent-encode it, as in %\"a%22b\"",
+            ));
+        }
+    };
+    if !(1..=NAME_BYTES_MAX).contains(&name.len()) {
+        return Err(invalid(&format!(
+            "must be 1 to {NAME_BYTES_MAX} bytes long, such as a UUID"
+        )));
+    }
+    Ok(Some(name))
 }
 
 /// Hashes the method, path, query, and body. We leave out the host because a retry may go to a
@@ -189,6 +203,28 @@ mod tests {
         assert_eq!(named(&["a%2Fb"]), Ok(Some("a%2Fb".to_owned())));
         for wrong in ["%\"\"", "%\"a", "%\"%ff\"", "%\"a\"b"] {
             assert_eq!(named(&[wrong]), Err(Kind::InvalidRequest), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn idempotency_key_error_names_the_cause() {
+        for (values, cause) in [
+            (&["a\"b"][..], "quote or backslash"),
+            (&["a\\b"], "quote or backslash"),
+            (&["\"a\"b"], "quote or backslash"),
+            (&["Müller"], "printable ASCII"),
+            (&["%\"%ff\""], "UTF-8"),
+            (&[""], "1 to 255 bytes"),
+            (&["a", "b"], "once"),
+        ] {
+            let header = |text: &&str| {
+                (
+                    IDEMPOTENCY_KEY,
+                    HeaderValue::from_bytes(text.as_bytes()).unwrap(),
+                )
+            };
+            let problem = name(&values.iter().map(header).collect()).unwrap_err();
+            assert!(problem.detail().contains(cause), "{values:?}: {problem:?}");
         }
     }
 

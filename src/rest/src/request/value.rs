@@ -7,6 +7,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use configuration::item::is_too_deep;
 use model::{KeyValue, RangeResponse};
 use recipes::{is_managed, json_memory};
 use serde::{Deserialize, Serialize};
@@ -27,7 +28,7 @@ pub(crate) enum RequestedEncoding {
     #[default]
     Auto,
     Base64,
-    /// JSON if the value is valid JSON, and the same as `Auto` otherwise.
+    /// JSON if the value is valid JSON that clients can parse, and the same as `Auto` otherwise.
     Json,
 }
 
@@ -37,7 +38,7 @@ pub(crate) enum RequestedEncoding {
 pub(crate) struct EncodingParams {
     /// How to encode values in the response. `auto` (the default) returns UTF-8 as text and
     /// anything else as base64. `base64` always uses base64. `json` returns parsed JSON if the
-    /// value is valid JSON, and falls back to `auto` otherwise.
+    /// value is valid JSON nested at most 100 levels deep, and falls back to `auto` otherwise.
     #[serde(default)]
     #[param(value_type = Option<String>)]
     pub(crate) encoding: RequestedEncoding,
@@ -87,6 +88,7 @@ impl RequestedEncoding {
     pub(crate) fn show(self, bytes: &[u8]) -> EncodedValue {
         if self == Self::Json
             && let Ok(value) = serde_json::from_slice(bytes)
+            && !is_too_deep(&value)
         {
             return EncodedValue {
                 value,

@@ -327,3 +327,22 @@ async fn lock_wait_fails_on_member_shutdown() {
     assert_eq!(stopped["outcome"], Value::Null, "the claim was withdrawn");
     member.stop().await;
 }
+
+#[tokio::test]
+async fn responses_never_embed_json_too_deep_to_parse() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let nested = |levels: usize| r#"{"a":"#.repeat(levels) + "1" + &"}".repeat(levels);
+    let claim = |levels| format!(r#"{{"ttl":"5m","meta":{}}}"#, nested(levels));
+    let rejected = client.post(CLAIMS, &claim(101)).await;
+    rejected.problem(400, "invalid-request");
+    client.post(CLAIMS, &claim(100)).await.expect(201);
+    assert!(client.get(ORDERS).await.expect(200)["holder"]["meta"].is_object());
+
+    for (levels, encoding) in [(100, "json"), (126, "utf8")] {
+        client.put("/v1/kv/deep", &nested(levels)).await;
+        let page = client.get("/v1/kv?prefix=deep&encoding=json").await;
+        assert_eq!(page.expect(200)["items"][0]["encoding"], encoding);
+    }
+    member.stop().await;
+}

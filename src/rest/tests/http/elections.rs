@@ -119,6 +119,53 @@ async fn repeated_candidacy_is_idempotent_and_keeps_fencing_token() {
 }
 
 #[tokio::test]
+async fn repeated_candidacy_must_have_the_original_or_current_value() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let path = candidate(&client.session().await);
+    let with = |value: &str| format!(r#"{{"value":"{value}"}}"#);
+    let made = client.put(&path, &with("first")).await.expect(201);
+    let conflict = client.put(&path, &with("other")).await;
+    conflict.problem(409, "claim-conflict");
+    assert_eq!(made["revision"], member.handle().revision().get());
+
+    let token = format!("\"{}\"", made["token"]);
+    for value in ["second", "third"] {
+        proclaim(client, &token, value).await.expect(200);
+    }
+    for (value, status) in [("first", 200), ("second", 409), ("third", 200), ("", 409)] {
+        let response = client.put(&path, &with(value)).await;
+        assert_eq!(response.status, status, "{value}");
+    }
+    client.put(&path, "{}").await.expect(200);
+
+    let handle = member.handle();
+    let maintenance = handle.maintenance();
+    let compacted = maintenance.compact(model::Identity::default(), handle.revision(), false);
+    compacted.await.unwrap();
+    client.put(&path, &with("third")).await.expect(200);
+    let conflict = client.put(&path, &with("other")).await;
+    conflict.problem(409, "claim-conflict");
+    let election = client.get(SHARDS).await.expect(200);
+    assert_eq!(election["leader"]["value"], "third");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn conflicting_repeat_leaves_a_waiting_candidate_in_line() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    client.post(CANDIDATES, r#"{"ttl":"5m"}"#).await.expect(201);
+    let path = candidate(&client.session().await);
+    let queued = r#"{"value":"a","keep_position":true}"#;
+    client.put(&path, queued).await.expect(202);
+    let conflict = client.put(&path, r#"{"value":"b","wait":"10m"}"#).await;
+    conflict.problem(409, "claim-conflict");
+    assert_eq!(client.get(&path).await.expect(200)["position"], 1);
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn losing_candidate_gets_409_with_current_leader() {
     let member = RestMember::start().await;
     let client = member.client;

@@ -5,7 +5,7 @@ use model::{Access, AuthCommand, Identity, KeyRange, Permission};
 use serde_json::{Value, json};
 use testkit::Poller;
 
-use crate::support::{Issuer, KEEP, RestMember, SUFFIX, secured};
+use crate::support::{Issuer, KEEP, RestMember, SUFFIX, key_path, secured};
 use crate::tenants::User;
 
 /// Opens a session that holds the lock `name`, and returns the paths of the session and the claim.
@@ -58,7 +58,8 @@ async fn history_records_why_each_hold_ended() {
     let (_, claim) = hold(&owner, "break").await;
     delete(&operator, &format!("{claim}?force=true&reason=stuck")).await;
     let (_, claim) = hold(&owner, "foreign-release").await;
-    delete(&operator, &claim).await;
+    let key = claim.replace("/v1/ns", "").replace("/claims", "");
+    delete(&operator, &key_path(&key)).await;
     let (session, _) = hold(&owner, "foreign-close").await;
     delete(&operator, &session).await;
     let (session, _) = hold(&owner, "expiry").await;

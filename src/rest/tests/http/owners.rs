@@ -154,6 +154,43 @@ async fn denial_says_whether_the_session_is_foreign_or_the_namespace_is_wrong() 
 }
 
 #[tokio::test]
+async fn only_the_owner_can_release_without_force() {
+    let issuer = Issuer::new("default");
+    let member = secured(issuer.access_tokens()).await;
+    let owner = issuer.token("billing", "locks:acquire elections:acquire sync:acquire");
+    let admin = issuer.token("operator", "locks:admin elections:admin sync:admin");
+    let writer = log_in(&member, "svc").await;
+    let limit = r#"{"limit":1}"#;
+    send(&member, &writer, Method::PUT, "/v1/semaphores/a", limit).await;
+    for collection in [
+        "locks/a/claims",
+        "rw-locks/a/claims",
+        "semaphores/a/claims",
+        "elections/a/candidates",
+    ] {
+        let collection = format!("/v1/ns/default/{collection}");
+        for breaker in [&admin, &writer] {
+            let made = send(&member, &owner, Method::POST, &collection, TTL).await;
+            let path = format!("{collection}/{}", text_of(&made["id"]));
+            let unforced = call(member.client, breaker, Method::DELETE, &path, "").await;
+            let problem = unforced.problem(403, "permission-denied");
+            assert!(text_of(&problem["detail"]).contains("force=true"));
+            send(&member, &owner, Method::GET, &path, "").await;
+
+            let forced = format!("{path}?force=true&reason=stuck");
+            send(&member, breaker, Method::DELETE, &forced, "").await;
+            let gone = call(member.client, &owner, Method::GET, &path, "").await;
+            gone.problem(404, "claim-not-found");
+            send(&member, breaker, Method::DELETE, &path, "").await;
+        }
+        let made = send(&member, &owner, Method::POST, &collection, TTL).await;
+        let path = format!("{collection}/{}", text_of(&made["id"]));
+        send(&member, &owner, Method::DELETE, &path, "").await;
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn breaking_a_claim_fails_in_the_wrong_namespace_and_is_otherwise_idempotent() {
     let member = RestMember::start().await;
     let client = member.client;

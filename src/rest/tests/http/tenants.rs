@@ -301,7 +301,9 @@ async fn session_stays_closed_when_another_client_reuses_its_id() {
         .await
         .expect(200);
     svc.call(Method::GET, &session, "").await.expect(200);
-    svc.call(Method::DELETE, &claim, "").await.expect(204);
+    svc.call(Method::DELETE, &claim, "").await.expect(403);
+    let forced = format!("{claim}?force=true");
+    svc.call(Method::DELETE, &forced, "").await.expect(204);
     svc.call(Method::DELETE, &session, "").await.expect(204);
     assert!(handle.leases().info(lease).is_none());
     drop(handle);
@@ -812,15 +814,15 @@ async fn prefix_admin_can_remove_contender_whose_session_holds_other_keys() {
     )
     .await
     .expect(201);
-    for (path, document, status) in [
+    for (path, query) in [
         (
             "/v1/ns/default/elections/zz/candidates/1f.0123456789abcdef",
-            "",
-            201,
+            "?force=true",
         ),
-        ("/v1/ns/default/groups/zz/members/1f", "", 201),
+        ("/v1/ns/default/groups/zz/members/1f", ""),
     ] {
-        svc.call(Method::PUT, path, document).await.expect(status);
+        svc.call(Method::PUT, path, "").await.expect(201);
+        let path = &format!("{path}{query}");
         participant
             .call(Method::DELETE, path, "")
             .await
@@ -829,8 +831,8 @@ async fn prefix_admin_can_remove_contender_whose_session_holds_other_keys() {
     }
     assert_eq!(
         member.handle().leases().keys(LeaseId::new(0x1f)).len(),
-        2,
-        "the record and the lock"
+        3,
+        "the record, the lock, and the notice"
     );
     member.stop().await;
 }

@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
+use crate::lock::holder::is_valid_meta;
 use crate::problem::documents::{Holder, Mode};
 use crate::session::lifetime::{Lifetime, expires_in};
 use crate::state::Rest;
@@ -123,7 +124,7 @@ impl ClaimDocument {
             lifetime: Lifetime::from_lease(rest, caller, claim.id.lease()),
             mode: mode_of(claim),
             permits: record.permits,
-            meta: record.meta.filter(Value::is_object),
+            meta: record.meta.filter(is_valid_meta),
             etcd_key: String::from_utf8_lossy(&claim.key).into_owned(),
             resource: resource.url(),
             revision: claim.revision.get(),

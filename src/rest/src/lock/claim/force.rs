@@ -1,4 +1,4 @@
-//! Breaks another client's claim when a release request sets `force=true`.
+//! Breaks another client's claim or candidacy, which a request has to ask for with `force=true`.
 
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -8,7 +8,7 @@ use model::{KeyRange, PermissionKind, RangeRequest, Revision, namespace_of};
 use recipes::lock::{ClaimId, Unlock, Withdraw, WithdrawExtent, WithdrawOutcome, readers, writers};
 use recipes::{Resource, ResourceKind};
 
-use crate::lock::claim::{not_found, release, stale, token_in};
+use crate::lock::claim::{not_found, stale, token_in, withdraw};
 use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
 use crate::request::path::ClaimPath;
@@ -17,13 +17,42 @@ use crate::state::Rest;
 /// The maximum length of `reason`, in bytes.
 const REASON_BYTES_MAX: usize = 1024;
 
+/// Rejects a release without `force` if the claim belongs to another client. Otherwise, an
+/// administrator could break a claim by accident, without a notice or an audit entry.
+pub(crate) async fn permit_unforced(
+    rest: &Rest,
+    caller: &Caller,
+    ClaimPath { resource, id }: &ClaimPath,
+) -> Result<(), Problem> {
+    if !rest.handle().auth().is_enabled() {
+        return Ok(());
+    }
+    let is_of_another = || {
+        let lease = rest.handle().leases().info(id.lease());
+        lease.map(|lease| lease.is_of_another(caller))
+    };
+    if is_of_another() == Some(false) {
+        return Ok(());
+    }
+    // This member may not have seen the session yet, and the read makes it catch up. A claim that's
+    // already gone isn't an error.
+    match Box::pin(find(rest, caller, resource, *id)).await {
+        Ok(_) if is_of_another() == Some(true) => Err(Problem::denied_because(format!(
+            "claim {id} belongs to another client; to break it, add ?force=true, which requires \
+             the admin scope or a role that can write the claim's key"
+        ))),
+        Err(problem) if problem.kind() != Kind::ClaimNotFound => Err(problem),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
 async fn find(
     rest: &Rest,
     caller: &Caller,
     resource: &Resource,
     id: ClaimId,
 ) -> Result<Claim, Problem> {
-    let found = lock::claim_of(&rest.coordinator, caller, &resource.claimable(), id).await;
+    let found = lock::claim_to_break(&rest.coordinator, caller, &resource.claimable(), id).await;
     found
         .map_err(Problem::from_read_error)?
         .ok_or_else(|| not_found(resource, id))
@@ -81,7 +110,7 @@ pub(crate) async fn force(
                 resource: resource.clone(),
                 id,
             };
-            let released = release(rest.clone(), caller.clone(), of, headers).await?;
+            let released = withdraw(rest.clone(), caller.clone(), of, headers).await?;
             Box::pin(break_unlisted(&rest, &caller, &resource, id, seen, meant)).await?;
             if let Some(other) = namespace_elsewhere(&rest, &caller, &resource, id) {
                 return Err(Problem::invalid(format!(
@@ -104,14 +133,17 @@ pub(crate) async fn force(
         by: caller.user.clone(),
     };
     let stored = notice.stored(&resource.namespace, id.session());
-    let withdraw = |extent| Withdraw {
+    let withdrawal = |extent| Withdraw {
         record: claim.record.clone(),
         token: Some(claim.token),
         extent,
     };
     let broken = match rest
         .handle()
-        .run(caller.identity(), withdraw(WithdrawExtent::Broken(stored)))
+        .run(
+            caller.identity(),
+            withdrawal(WithdrawExtent::Broken(stored)),
+        )
         .await
     {
         // The notice is a new key on the holder's session, so a session limit can reject it. In
@@ -120,7 +152,7 @@ pub(crate) async fn force(
         Err(error) if error.limit().is_some_and(|limit| !limit.is_temporary()) => {
             Box::pin(
                 rest.handle()
-                    .run(caller.identity(), withdraw(WithdrawExtent::Whole)),
+                    .run(caller.identity(), withdrawal(WithdrawExtent::Whole)),
             )
             .await
         }

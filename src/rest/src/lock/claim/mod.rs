@@ -8,7 +8,7 @@
 //! already confirmed it.
 
 pub(crate) mod document;
-mod force;
+pub(crate) mod force;
 pub(crate) mod request;
 pub(crate) mod routes;
 
@@ -297,8 +297,19 @@ pub(crate) fn token_in(headers: &HeaderMap) -> Result<Option<Revision>, Problem>
     })
 }
 
-/// Releases a claim, whether it's held or queued.
+/// Releases the caller's own claim, whether it's held or queued.
 pub(crate) async fn release(
+    rest: Rest,
+    caller: Caller,
+    of: ClaimPath,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    force::permit_unforced(&rest, &caller, &of).await?;
+    withdraw(rest, caller, of, headers).await
+}
+
+/// Withdraws a claim without notifying its session.
+async fn withdraw(
     rest: Rest,
     caller: Caller,
     ClaimPath { resource, id }: ClaimPath,

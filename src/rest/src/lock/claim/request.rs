@@ -1,6 +1,7 @@
 //! Defines the bodies of claim requests, validates them, and fills in their defaults.
 
 use bytes::Bytes;
+use configuration::item::{DEPTH_MAX, is_too_deep};
 use coordination::session::SessionRequest as OwnerSession;
 use recipes::lock::{ClaimTarget, Suffix};
 use recipes::{Resource, ResourceKind};
@@ -39,8 +40,8 @@ bodies! {
         mode: Option<Mode>,
         /// The number of permits to acquire. Defaults to 1.
         permits: Option<u32>,
-        /// A JSON object of up to 4,096 bytes that other clients can see alongside the claim. If
-        /// the claim already exists, its `meta` isn't changed.
+        /// A JSON object of up to 4,096 bytes and 100 levels that other clients can see alongside
+        /// the claim. If the claim already exists, its `meta` isn't changed.
         #[schema(value_type = Option<serde_json::Map<String, Value>>)]
         meta: Option<Map<String, Value>>,
     }
@@ -103,6 +104,12 @@ fn meta_value(meta: Option<Map<String, Value>>) -> Result<Bytes, Problem> {
     let Some(meta) = meta else {
         return Ok(Bytes::new());
     };
+    let meta = Value::Object(meta);
+    if is_too_deep(&meta) {
+        return Err(Problem::invalid(format!(
+            "`meta` must be nested at most {DEPTH_MAX} levels deep"
+        )));
+    }
     let value = serde_json::to_vec(&meta).expect("an object that was JSON is JSON");
     if value.len() > META_BYTES_MAX {
         return Err(Problem::invalid(format!(
