@@ -1,6 +1,10 @@
 //! Tests the CLI against a running member. This covers environment variables, the hints it gives
 //! after a mistake, and how it prints text supplied by other clients.
 
+use std::io::{BufRead, BufReader, Seek, Write};
+use std::net::TcpListener;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
@@ -168,4 +172,108 @@ fn values_are_escaped_on_terminal() {
         .expect("script runs");
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(text.contains(r"\u001b[2Jforged"), "{text:?}");
+}
+
+/// Builds a client command that reads `input` from stdin. Two spaces in `line` make an empty word.
+fn client(url: &str, line: &str, input: &str) -> Command {
+    let mut file = tempfile::tempfile().expect("a file");
+    file.write_all(input.as_bytes()).expect("input");
+    file.rewind().expect("a file");
+    let mut command = quorate(Path::new("/"), line);
+    command.env("ETCDCTL_ENDPOINTS", url).stdin(file);
+    command
+}
+
+#[test]
+fn wide_deletions_need_an_explicit_flag() {
+    let (_dir, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let run = |line: &str, input: &str| client(&server.url, line, input);
+    run("txn", "\nput a 1\nput b 1\nput c 1\nput d 1\nput e 1\n\n\n").succeeds();
+    for (line, input, advice) in [
+        ("del a c", "", "add --range"),
+        ("del a c --in-parts", "", "add --range"),
+        ("del a --range", "", "RANGE_END"),
+        ("del a  --range", "", "RANGE_END"),
+        ("del  --prefix", "", "del --all"),
+        ("del  --from-key --in-parts", "", "del --all"),
+        ("del a --all", "", "cannot be used with"),
+        ("txn", "\ndel a c\n\n\n", "add --range"),
+        (
+            "txn",
+            "\ndel \"\\x00\" \"\\x00\" --range\n\n\n",
+            "del --all",
+        ),
+    ] {
+        run(line, input).fails_with(advice);
+    }
+    assert_eq!(run("del a c --range", "").succeeds(), "2\n");
+    assert_eq!(run("del c d", "").arg0("etcdctl").succeeds(), "1\n");
+    assert_eq!(run("del --all", "").succeeds(), "2\n");
+    run("del  --prefix", "").arg0("etcdctl").succeeds();
+}
+
+#[test]
+fn input_that_etcdctl_drops_is_rejected() {
+    let (_dir, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let run = |line: &str, input: &str| client(&server.url, line, input);
+    run("elect -l db me", "").fails_with("--listen");
+    run("elect -l db --wait 1s", "").fails_with("--listen");
+    run("watch -i key", "").fails_with("--interactive");
+    let two_conditions = "mod(\"a\") = \"0\" && mod(\"b\") = \"9\"\n\nput c 1\n\n\n";
+    let dropped = [
+        ("put greeting hello world", "", "put quotes"),
+        ("txn", "\nput greeting hello world\n\n\n", "put quotes"),
+        ("txn", two_conditions, "own line"),
+        ("user add a --interactive=false", "two words\n", "spaces"),
+        (
+            "user add b --no-password --new-user-password x",
+            "",
+            "together",
+        ),
+    ];
+    for (line, input, advice) in dropped {
+        run(line, input).fails_with(advice);
+    }
+    assert_eq!(run("get  --prefix", "").succeeds(), "");
+    for (line, input, _) in dropped {
+        run(line, input).arg0("etcdctl").succeeds();
+    }
+    assert_eq!(run("get greeting", "").succeeds(), "greeting\nhello\n");
+}
+
+#[test]
+fn lock_with_deeply_nested_meta_can_be_listed_and_broken() {
+    let (_dir, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let run = |line: &str, input: &str| client(&server.url, line, input);
+    let granted = run("lease grant 600", "").succeeds();
+    let lease = granted.split(' ').nth(1).expect("a lease ID");
+    let id = lease.trim_start_matches('0');
+    let nested = "[".repeat(125) + &"]".repeat(125);
+    let record = format!(r#"{{"held_at":1,"meta":{{"a":{nested}}}}}"#);
+    let put = format!("put /default/locks/job/{id} --lease {lease}");
+    run(&put, &record).succeeds();
+    assert!(run("list locks", "").succeeds().contains(id));
+    run("unlock job", "").succeeds();
+    run("unlock job", "").fails_with("not held");
+}
+
+#[test]
+fn unparsable_response_is_reported() {
+    let deep = "[".repeat(200) + &"]".repeat(200);
+    for (kind, body) in [("application/json", &*deep), ("text/html", "<p>Log in")] {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let address = listener.local_addr().expect("an address").to_string();
+        let response = format!("HTTP/1.0 200 OK\r\ncontent-type: {kind}\r\n\r\n{body}");
+        let server = std::thread::spawn(move || {
+            let (mut connection, _) = listener.accept().expect("a connection");
+            let mut lines = BufReader::new(&connection).lines();
+            lines.find(|line| line.as_ref().is_ok_and(String::is_empty));
+            connection.write_all(response.as_bytes()).expect("a write");
+        });
+        client(&address, "unlock job", "").fails_with("failed to parse the response");
+        server.join().expect("the response was sent");
+    }
 }

@@ -60,7 +60,7 @@ impl Site {
 
     fn apply(&self, yaml: &str) -> Command {
         self.write("values.yaml", yaml);
-        self.config("apply -f values.yaml")
+        self.config("apply -f values.yaml --yes")
     }
 
     fn values(&self) -> Value {
@@ -148,6 +148,29 @@ fn apply_merges_files_into_one_release() {
     );
     site.apply("a: 1").arg("--prune").succeeds();
     assert_eq!(site.config("get --format env").succeeds(), "a=1\n");
+}
+
+#[test]
+fn script_needs_a_flag_to_delete_keys() {
+    let site = Site::start();
+    let flag = json!({"state": "ENABLED", "variants": {"on": true}, "defaultVariant": "on"});
+    site.write("a.yaml", "a: 1");
+    site.write("b.yaml", "b: 2");
+    site.write("old.json", json!({"flags": {"old": flag}}).to_string());
+    site.write("new.json", json!({"flags": {"new": flag}}).to_string());
+    site.config("apply -f a.yaml -f b.yaml --flags old.json")
+        .succeeds();
+    let before = site.values();
+    for (line, key) in [("apply -f a.yaml", "b"), ("apply --flags new.json", "old")] {
+        site.config(line).fails_with(&format!("\n  {key}\n"));
+        let preview = site.notices(&format!("{line} --dry-run"));
+        assert!(preview.contains("--yes or --prune"), "{preview}");
+    }
+    assert_eq!(site.values(), before);
+    site.config("apply -f a.yaml --yes").succeeds();
+    assert_eq!(site.values(), json!({"a": 1, "old": flag}));
+    site.config("apply -f b.yaml --prune").succeeds();
+    assert_eq!(site.values(), json!({"b": 2}));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use std::fs::File;
 use std::io::{Read, Write};
-use std::os::unix::process::ExitStatusExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 
@@ -95,10 +95,7 @@ impl Shell {
     /// terminal, then returns both PIDs.
     fn ready(&mut self) -> (Pid, Pid) {
         self.read_until("ready ");
-        let [watchdog, other] = [" ", "\r\n"].map(|end| {
-            let id = self.read_until(end).parse().expect("a number");
-            Pid::from_raw(id).expect("a process id")
-        });
+        let [watchdog, other] = [" ", "\r\n"].map(|end| pid(&self.read_until(end)));
         let poller = Poller::start();
         while getsid(Some(watchdog)) != Ok(watchdog) {
             poller.wait_blocking("the watchdog shall have its own session");
@@ -142,6 +139,10 @@ fn quorate(server: &Server, line: &str) -> Command {
     let mut command = testkit_process::quorate(Path::new("/"), line);
     command.env("QUORATE", &server.url);
     command
+}
+
+fn pid(text: &str) -> Pid {
+    Pid::from_raw(text.parse().expect("a number")).expect("a process id")
 }
 
 fn is_running(pid: Pid) -> bool {
@@ -287,14 +288,56 @@ fn detached_child_is_terminated_before_next_holder_starts() {
 }
 
 #[test]
-fn script_exiting_normally_can_leave_service_running() {
+fn leftover_workers_are_terminated_but_daemons_are_not() {
+    let (_dir, data) = fresh();
+    let server = Server::start(&data, &[]);
+    // `timeout` moves to a new process group, but stays in the script's session.
+    let job = r#"timeout 60 sleep 60 & worker=$!
+        daemon=$(setsid sh -c 'echo $$; exec sleep 60 >&-' &)
+        echo "left $worker $daemon ."; exit"#;
+    let holders = [
+        (Place::Service, "lock a", 0),
+        (Place::Service, "lock --raw b", 3),
+        (Place::Terminal, "lock c", 3),
+    ]
+    .map(|(place, lock, code)| {
+        let shell = Shell::wrap(&server, place, lock, &format!("{job} {code}"));
+        (shell, lock, code)
+    });
+    for (mut shell, lock, code) in holders {
+        shell.read_until("left ");
+        let [worker, daemon] = [" ", " ."].map(|end| pid(&shell.read_until(end)));
+        assert_next_holder_is_alone(&server, lock, worker);
+        assert_eq!(shell.status().code(), Some(code), "{lock}");
+        assert!(is_running(daemon), "{lock}");
+        kill_process(daemon, Signal::KILL).expect("a signal");
+    }
+}
+
+#[test]
+fn etcdctl_lock_leaves_background_processes_running() {
     let (_dir, data) = fresh();
     let server = Server::start(&data, &[]);
     let job = "sleep 60 >/dev/null 2>&1 & printf $!";
-    let id = quorate(&server, "lock job sh -c").arg(job).succeeds();
-    let service = Pid::from_raw(id.parse().expect("a number")).expect("a process id");
+    let mut lock = quorate(&server, "lock job -- sh -c");
+    lock.arg0("etcdctl").env("ETCDCTL_ENDPOINTS", &server.url);
+    let service = pid(&lock.arg(job).succeeds());
     assert!(is_running(service));
     kill_process(service, Signal::KILL).expect("a signal");
+}
+
+#[test]
+fn claim_broken_just_before_the_program_exits_is_reported() {
+    let (_dir, data) = fresh();
+    let server = Server::start(&data, &[]);
+    // The wrapper is frozen until the program exits, so it can't react to the loss in time.
+    let job = r#"wrapper=$(cut -d' ' -f4 /proc/$PPID/stat); kill -STOP $wrapper
+        "$Q" del "$ETCD_LOCK_KEY"; kill -CONT $wrapper"#;
+    for command in ["lock a/b", "lock --raw c", "elect db me"] {
+        let mut shell = Shell::wrap(&server, Place::Service, command, job);
+        assert_eq!(shell.status().code(), Some(125), "{command}");
+        shell.read_until("lost");
+    }
 }
 
 #[test]
@@ -371,6 +414,24 @@ fn rejection_message_and_terminal_wait_message_both_name_the_holder() {
     waiter.read_until(&format!("waiting: currently {HOLDER}"));
     holder.signal(Signal::TERM);
     assert_eq!(waiter.status().code(), Some(7));
+}
+
+#[test]
+fn config_apply_deletes_keys_only_if_the_user_agrees() {
+    let (dir, data) = fresh();
+    let server = Server::start(&data, &[]);
+    quorate(&server, "config set shop/prod a=1 b=2").succeeds();
+    let file = dir.path().join("values.yaml");
+    std::fs::write(&file, "a: 1").expect("a file");
+    let line = format!(r#"exec "$Q" config apply shop/prod -f {}"#, file.display());
+    for (answer, code, left) in [("n\n", 1, "a=1\nb=2\n"), ("y\n", 0, "a=1\n")] {
+        let mut shell = Shell::start(&server, Place::Terminal, &line, "");
+        shell.read_until("  b\r\nContinue?");
+        shell.press(answer);
+        assert_eq!(shell.status().code(), Some(code));
+        let values = quorate(&server, "config get shop/prod --format env").succeeds();
+        assert_eq!(values, left);
+    }
 }
 
 #[test]

@@ -63,9 +63,11 @@ pub(crate) struct Expiry {
 /// they're always terminated.
 #[derive(Clone, Copy)]
 pub(crate) enum Leftovers {
-    /// Leave them running. A deployment that runs under a lock may have started a service on
-    /// purpose, even if a later step fails.
+    /// Leave them running, as etcdctl does.
     Keep,
+    /// Terminate them, unless they've called `setsid`. A job's workers must not overlap with the
+    /// next holder, but a deployment may start a daemon on purpose.
+    EndExceptDaemons,
     /// Terminate them if the program failed. A failed program will be run again, and its old
     /// workers would interfere.
     EndAfterFailure,
@@ -226,17 +228,15 @@ impl ChildProcess {
                 && status.signal() == Some(Signal::INT.as_raw());
         }
         self.result.get_or_insert(result);
-        let ends_leftovers = match self.leftovers {
-            Leftovers::Keep => false,
-            Leftovers::EndAfterFailure => !status.success(),
-            Leftovers::End => true,
+        let stop = Order::Stop {
+            grace: self.grace(),
         };
-        let order = if self.ending.is_some() || status.signal().is_some() || ends_leftovers {
-            Order::Stop {
-                grace: self.grace(),
-            }
-        } else {
-            Order::Detach
+        let order = match self.leftovers {
+            _ if self.ending.is_some() || status.signal().is_some() => stop,
+            Leftovers::Keep => Order::Detach,
+            Leftovers::EndExceptDaemons => Order::StopExceptDaemons,
+            Leftovers::EndAfterFailure if status.success() => Order::Detach,
+            Leftovers::EndAfterFailure | Leftovers::End => stop,
         };
         self.link.send(order).await;
     }

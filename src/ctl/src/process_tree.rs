@@ -5,7 +5,7 @@
 //! and we also signal each descendant outside that group.
 
 use std::collections::VecDeque;
-use std::fs::{read_dir, read_to_string};
+use std::fs::{read, read_dir, read_to_string};
 use std::time::Duration;
 
 use rustix::process::{
@@ -24,6 +24,10 @@ pub(crate) struct ProcessTree {
     /// This process's children that have nothing to do with the program. Any other child belongs to
     /// the program. This is `None` if we aren't adopting orphans.
     unrelated: Option<Vec<Pid>>,
+    /// The session that this process was in when it started adopting orphans.
+    first_session: Option<i32>,
+    /// Whether to leave out processes that have called `setsid`, along with their descendants.
+    spares_daemons: bool,
 }
 
 impl ProcessTree {
@@ -33,6 +37,8 @@ impl ProcessTree {
         Self {
             program: Some(program),
             unrelated: None,
+            first_session: None,
+            spares_daemons: false,
         }
     }
 
@@ -48,7 +54,14 @@ impl ProcessTree {
             // We may already have children, because they survive an `exec`. The `tee` in
             // `> >(tee log)` is one example.
             unrelated: Some(children(getpid())),
+            first_session: session(getpid()),
+            spares_daemons: false,
         }
+    }
+
+    /// Removes daemons from the tree, including any processes that become daemons later.
+    pub(crate) const fn spare_daemons(&mut self) {
+        self.spares_daemons = true;
     }
 
     pub(crate) const fn set_program(&mut self, program: Option<Pid>) {
@@ -104,12 +117,18 @@ impl ProcessTree {
         let mut pending: VecDeque<Pid> = self.program.into_iter().chain(adopted).collect();
         let mut found = Vec::new();
         while let Some(pid) = pending.pop_front() {
-            if !found.contains(&pid) {
+            if !found.contains(&pid) && !self.spares(pid) {
                 found.push(pid);
                 pending.extend(children(pid));
             }
         }
         found
+    }
+
+    /// Returns `true` if we're sparing daemons and `pid` has left the program's session. That's
+    /// either our current session or, in a terminal, the one we left after spawning the program.
+    fn spares(&self, pid: Pid) -> bool {
+        self.spares_daemons && ![self.first_session, session(getpid())].contains(&session(pid))
     }
 
     fn adopted(&self) -> Vec<Pid> {
@@ -120,6 +139,18 @@ impl ProcessTree {
         adopted.retain(|pid| !unrelated.contains(pid));
         adopted
     }
+}
+
+/// Returns the ID of a process's session. This only works on Linux. See `proc_pid_stat(5)`.
+///
+/// We can't use rustix's `getsid`, which assumes a nonzero result. The ID is zero if the session
+/// leader is outside our PID namespace.
+fn session(pid: Pid) -> Option<i32> {
+    let stat = read(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
+    // The process name may contain any bytes, including spaces and parentheses.
+    let after_name = stat.rsplit(|byte| *byte == b')').next()?;
+    let mut fields = str::from_utf8(after_name).ok()?.split_whitespace();
+    fields.nth(3)?.parse().ok()
 }
 
 /// Returns the children of `parent`. This only works on Linux. See `proc_tid_children(5)`.

@@ -32,12 +32,18 @@ use crate::watchdog_link::{Deadline, Launch, Link, Order, Program, Report};
 
 pub(crate) const ARGUMENT: &str = "--internal-watchdog";
 
+/// How long leftover processes get to become daemons or exit. A script that ends with
+/// `setsid daemon &` usually exits before its child has got as far as calling `setsid`.
+const SETTLING_TIME: Duration = Duration::from_secs(1);
+
 /// The watchdog's state once the program has started.
 struct Watchdog {
     /// The program's process ID, or `None` once it has exited.
     program: Option<Pid>,
     tree: ProcessTree,
     deadline: Deadline,
+    /// The uptime at which to start stopping the program's leftover processes.
+    settles_at: Option<Duration>,
     /// The uptime at which to send SIGKILL, or `None` if we aren't stopping the program.
     kill_at: Option<Duration>,
 }
@@ -137,6 +143,7 @@ impl Watchdog {
             program: Some(program),
             tree,
             deadline,
+            settles_at: None,
             kill_at: None,
         }
     }
@@ -147,6 +154,9 @@ impl Watchdog {
         let mut has_wrapper = true;
         loop {
             self.reap(link).await;
+            if self.has_settled() {
+                self.stop(grace);
+            }
             if let Some(kill_at) = self.kill_at {
                 if self.program.is_none() && !self.tree.has_survivors() {
                     return;
@@ -165,7 +175,11 @@ impl Watchdog {
                     Some(Order::Forward { signal, .. }) => self.forward(signal),
                     Some(Order::Extend(deadline)) => self.deadline = self.deadline.max(deadline),
                     Some(Order::Stop { grace }) => self.stop(grace),
-                    Some(Order::Detach) if is_stopping => {}
+                    Some(Order::StopExceptDaemons | Order::Detach) if is_stopping => {}
+                    Some(Order::StopExceptDaemons) => {
+                        self.tree.spare_daemons();
+                        self.settles_at = Some(uptime() + SETTLING_TIME);
+                    }
                     Some(Order::Detach) => return,
                     None => {
                         has_wrapper = false;
@@ -179,7 +193,7 @@ impl Watchdog {
                     }
                 }
                 _ = exits.recv() => {}
-                () = sleep(POLL_INTERVAL), if is_stopping => {}
+                () = sleep(POLL_INTERVAL), if is_stopping || self.settles_at.is_some() => {}
             }
         }
     }
@@ -195,6 +209,11 @@ impl Watchdog {
         if self.program.is_none() {
             self.tree.refresh();
         }
+    }
+
+    fn has_settled(&self) -> bool {
+        self.settles_at
+            .is_some_and(|at| uptime() >= at || !self.tree.has_survivors())
     }
 
     /// Returns `true` if the program is in the wrapper's process group and therefore gets terminal

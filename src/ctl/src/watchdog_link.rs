@@ -58,6 +58,9 @@ pub(crate) enum Order {
     Extend(Deadline),
     /// Sends SIGTERM to the program and its descendants, followed by SIGKILL after `grace`.
     Stop { grace: Duration },
+    /// Stops the descendants after the program has exited, except for those that have called
+    /// `setsid`. Has no effect if a stop has already begun.
+    StopExceptDaemons,
     /// Leaves the descendants running after the program has exited, unless a stop has already
     /// begun.
     Detach,

@@ -73,7 +73,7 @@ async fn delete_batches_shrink_to_budget_and_stay_in_range() {
     bob(DELETE).arg("--prev-kv").fails_with("--prev-kv");
     bob("del --in-parts old/").fails_with("add --prefix");
     assert_eq!(
-        bob("del old/00100 old/01100 --in-parts").succeeds(),
+        bob("del old/00100 old/01100 --range --in-parts").succeeds(),
         "1000\n"
     );
     assert_eq!(bob(DELETE).succeeds(), "1500\n");

@@ -23,7 +23,7 @@ pub(crate) async fn run(context: &Context, task: &User) -> Result<(), Exit> {
         }
         User::Passwd(flags) => {
             let name = only(&flags.words, "user", "passwd")?.to_owned();
-            let password = password(&name, flags.interactive)?;
+            let password = password(context, &name, flags.interactive)?;
             let request = AuthUserChangePasswordRequest {
                 name,
                 password,
@@ -64,9 +64,15 @@ pub(crate) async fn run(context: &Context, task: &User) -> Result<(), Exit> {
 
 async fn add(context: &Context, flags: &UserAdd) -> Result<Confirmation, Exit> {
     let word = only(&flags.words, "user", "add")?;
+    let has_password = !flags.new_user_password.is_empty();
+    if flags.no_password && has_password && !context.is_etcdctl {
+        return Err(Exit::bad_args(
+            "--no-password and --new-user-password can't be used together",
+        ));
+    }
     let (name, password) = if flags.no_password {
         (word, String::new())
-    } else if !flags.new_user_password.is_empty() {
+    } else if has_password {
         (word, non_empty(&flags.new_user_password)?)
     } else if let Some((name, password)) = word.split_once(':') {
         if name.is_empty() {
@@ -74,7 +80,7 @@ async fn add(context: &Context, flags: &UserAdd) -> Result<Confirmation, Exit> {
         }
         (name, non_empty(password)?)
     } else {
-        (word, password(word, flags.interactive)?)
+        (word, password(context, word, flags.interactive)?)
     };
     let options = Some(UserAddOptions {
         no_password: flags.no_password,
@@ -93,15 +99,22 @@ async fn add(context: &Context, flags: &UserAdd) -> Result<Confirmation, Exit> {
     ))
 }
 
-/// Reads a new password, either by prompting twice on the terminal or by taking the first word from
-/// stdin.
-fn password(name: &str, interactive: bool) -> Result<String, Exit> {
+/// Reads a new password, either by prompting twice on the terminal or by reading one word from
+/// stdin. etcdctl drops the rest of the line.
+fn password(context: &Context, name: &str, interactive: bool) -> Result<String, Exit> {
     if !interactive {
         let mut line = String::new();
         std::io::stdin()
             .read_line(&mut line)
             .map_err(|error| Exit::io(&error))?;
-        return non_empty(line.split_whitespace().next().unwrap_or_default());
+        let mut words = line.split_whitespace();
+        let first = words.next().unwrap_or_default();
+        if words.next().is_some() && !context.is_etcdctl {
+            return Err(Exit::bad_args(
+                "a password on stdin must not contain spaces; enter it at the prompt instead",
+            ));
+        }
+        return non_empty(first);
     }
     let first = non_empty(&prompt_password(&format!("Password of {name}: "))?)?;
     let second = prompt_password(&format!("Type password of {name} again for confirmation: "))?;

@@ -81,7 +81,7 @@ pub(crate) struct Put {
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Del {
-    /// Key to delete, or the range from KEY up to but not including RANGE_END
+    /// Key to delete. With --range, the keys from KEY up to but not including RANGE_END
     #[arg(value_name = "KEY [RANGE_END]")]
     pub(crate) words: Vec<OsString>,
     /// Delete all keys that start with KEY
@@ -93,9 +93,12 @@ pub(crate) struct Del {
     /// Delete all keys greater than or equal to KEY, in byte order
     #[arg(long)]
     pub(crate) from_key: bool,
-    /// Accepted for etcdctl compatibility. KEY and RANGE_END are always treated as a range
+    /// Delete all keys from KEY up to but not including RANGE_END
     #[arg(long)]
     pub(crate) range: bool,
+    /// Delete every key in the cluster, including all locks, queues, and configurations
+    #[arg(long, conflicts_with_all = ["words", "prefix", "from_key", "range"])]
+    pub(crate) all: bool,
     /// Delete a range or prefix of any size in batches of about 1,000 keys. Also requires
     /// permission to read the keys. The deletion isn't atomic, so run the command again if it's
     /// interrupted

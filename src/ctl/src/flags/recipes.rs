@@ -64,12 +64,11 @@ pub(crate) enum Recipe {
     },
     /// Raise the revision so that fencing tokens aren't reused
     ///
-    /// Use this after undoing a recovery, rolling back the cluster's volumes, or replacing a
-    /// cluster with an empty one. It ensures that new fencing tokens are higher than any that were
-    /// issued before the data was lost. Run it as the root user, before clients start acquiring
-    /// locks again.
+    /// Quorate does this automatically before the first /v1 claim after the whole cluster has
+    /// started. Run it as the root user if you abandoned writes while some members kept running, or
+    /// if etcd clients use revisions as fencing tokens and the cluster has lost data.
     ///
-    /// The new revision is derived from the member's clock, just as it is after a restore. Existing
+    /// The new revision is derived from the members' clocks, just as it is after a restore. Existing
     /// keys, held locks, and watches aren't affected, and it's safe to run the command more than
     /// once.
     RaiseRevision {
@@ -261,7 +260,7 @@ pub(crate) struct Apply {
     pub(crate) set: String,
     /// YAML, JSON, TOML, .properties, or .env file to read values from. Nested keys are flattened
     /// into dotted keys. Can be repeated, with later files taking precedence. Existing values that
-    /// aren't in any of the files are deleted
+    /// aren't in any of the files are deleted, after confirmation
     #[arg(short = 'f', long, group = "input", value_name = "PATH")]
     pub(crate) values: Vec<PathBuf>,
     /// Spring profiles to activate. They're matched against each document's
@@ -278,16 +277,19 @@ pub(crate) struct Apply {
     #[arg(long, group = "input", value_name = "PATH", value_parser = keyed_file)]
     pub(crate) file: Vec<(String, PathBuf)>,
     /// Read feature flags from this flagd file (JSON or YAML). Existing flags that aren't in the
-    /// file are deleted
+    /// file are deleted, after confirmation
     #[arg(long, group = "input", value_name = "PATH")]
     pub(crate) flags: Option<PathBuf>,
     /// JSON Schema file to validate the items against
     #[arg(long, group = "input", value_name = "PATH")]
     pub(crate) schema: Option<PathBuf>,
-    /// Delete any values, feature flags, files, or schema that this command doesn't provide.
-    /// Secrets are kept
+    /// Delete any values, feature flags, files, or schema that this command doesn't provide,
+    /// without asking. Secrets are kept
     #[arg(long)]
     pub(crate) prune: bool,
+    /// Don't ask before deleting values or feature flags that are missing from the files
+    #[arg(short, long)]
+    pub(crate) yes: bool,
     #[arg(long, group = "input", value_name = "KEY=@FILE", help = SECRET)]
     pub(crate) secret: Vec<String>,
     #[command(flatten)]

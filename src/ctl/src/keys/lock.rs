@@ -22,11 +22,11 @@ use crate::argument;
 use crate::child_process::{ChildProcess, Expiry, Leftovers};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::flags::{Elect, Lock};
+use crate::flags::{ClaimFlags, Elect, Lock};
 use crate::interrupts::Interrupts;
 use crate::namespace::{Namespace, namespace_flag};
 use crate::recipes;
-use crate::recipes::lock::clean_up;
+use crate::recipes::lock::{clean_up, unless_lost};
 use crate::watchdog_link::Program;
 
 /// The TTL that etcdctl uses for a candidacy. If the process is killed, the candidacy expires after
@@ -242,7 +242,12 @@ async fn run(
         ttl: Duration::from_secs(ttl_secs.max(1).unsigned_abs()),
         remaining: Box::new(session.countdown()),
     };
-    let mut running = ChildProcess::prepare(stdin(), Some(expiry), Leftovers::Keep)?;
+    let leftovers = if context.is_etcdctl {
+        Leftovers::Keep
+    } else {
+        Leftovers::EndExceptDaemons
+    };
+    let mut running = ChildProcess::prepare(stdin(), Some(expiry), leftovers)?;
     if interrupts.take_pending().is_some() {
         return Err(Exit::failed("context canceled"));
     }
@@ -251,7 +256,8 @@ async fn run(
         biased;
         ended = running.wait() => return match ended {
             Err(exit) if exit.is_loss => Err(lost(context, &Error::LeaseExpired)),
-            ended => ended,
+            ended if context.is_etcdctl => ended,
+            ended => unless_lost(ended, is_held(context, claim), session.countdown()()).await,
         },
         expiring = session.expiring() => expiring,
         () = claim.broken() => (Error::ClaimLost, Duration::MAX),
@@ -260,7 +266,15 @@ async fn run(
     Err(lost(context, &error))
 }
 
+/// Asks the cluster whether the claim that we acquired still exists.
+async fn is_held(context: &Context, claim: &Claim) -> Result<bool, Exit> {
+    let own = context.client.range(get(claim.key().clone())).await?;
+    let created = own.kvs.first().map(|kv| kv.create_revision);
+    Ok(created == Some(claim.revision()))
+}
+
 pub(crate) async fn elect(context: &Context, flags: &Elect) -> Result<(), Exit> {
+    check_listen(context, flags)?;
     let (name, proposal) = match &flags.words[..] {
         [name] => (name, None),
         // Without this check, we'd become the leader but never run the program, and the other
@@ -337,6 +351,19 @@ pub(crate) async fn elect(context: &Context, flags: &Elect) -> Result<(), Exit> 
     let led = hold(context, &claim, &mut session, &mut interrupts, "no leader").await;
     clean_up(&led, &[], release(claim, session)).await;
     led
+}
+
+/// Rejects arguments that only apply to candidates if `--listen` is set.
+fn check_listen(context: &Context, flags: &Elect) -> Result<(), Exit> {
+    let ClaimFlags { wait, client, .. } = &context.claim_flags;
+    let describes_candidate = flags.words.len() > 1 || wait.is_some() || client.is_some();
+    if flags.listen && describes_candidate && !context.is_etcdctl {
+        return Err(Exit::bad_args(
+            "--listen doesn't join the election, so it can't be used with a proposal, --wait, or \
+             --client",
+        ));
+    }
+    Ok(())
 }
 
 /// Returns `true` if `word` is a path to an executable file.

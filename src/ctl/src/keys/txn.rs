@@ -40,11 +40,20 @@ pub(crate) async fn txn(context: &Context, flags: &Txn) -> Result<(), Exit> {
         }
     };
     prompt("compares:\n")?;
-    let compares = lines(compare)?;
+    let compares = lines(|line| {
+        let compared = compare(line)?;
+        match text_after_comparison(line) {
+            Some(rest @ [_, ..]) if !context.is_etcdctl => Err(Exit::invalid_input(format!(
+                "unexpected {} after a comparison; put each comparison on its own line",
+                quoted(rest.trim_ascii_start())
+            ))),
+            _ => Ok(compared),
+        }
+    })?;
     prompt("success requests (get, put, del):\n")?;
-    let success = lines(op)?;
+    let success = lines(|line| op(context, line))?;
     prompt("failure requests (get, put, del):\n")?;
-    let failure = lines(op)?;
+    let failure = lines(|line| op(context, line))?;
     context.out.show_message(
         &context
             .client
@@ -69,7 +78,7 @@ fn lines<T>(parse: impl Fn(&[u8]) -> Result<T, Exit>) -> Result<Vec<T>, Exit> {
     }
 }
 
-fn op(input: &[u8]) -> Result<RequestOp, Exit> {
+fn op(context: &Context, input: &[u8]) -> Result<RequestOp, Exit> {
     let line = String::from_utf8_lossy(input);
     let words =
         split(input).ok_or_else(|| Exit::invalid_input(format!("invalid txn request: {line}")))?;
@@ -87,13 +96,21 @@ fn op(input: &[u8]) -> Result<RequestOp, Exit> {
         .map_err(|_| Exit::invalid_input(format!("invalid txn request: {line}")))?
     {
         Op::Get(flags) => get::request(&flags).map(request::then_range),
-        Op::Put(flags) => put::request(&flags).map(request::then_put),
+        Op::Put(flags) => put::request(context, &flags).map(request::then_put),
         Op::Del(flags) if flags.in_parts => Err(Exit::invalid_input(
             "--in-parts can't be used in a transaction because it isn't atomic; run \"del \
              --in-parts\" separately",
         )),
-        Op::Del(flags) => put::del_request(&flags).map(request::then_delete),
+        Op::Del(flags) => put::del_request(context, &flags).map(request::then_delete),
     }
+}
+
+/// Returns whatever follows a comparison's value. etcdctl ignores this text, even if it's a second
+/// condition.
+fn text_after_comparison(input: &[u8]) -> Option<&[u8]> {
+    let (_, after_key) = unquote(split_once(input, b'(')?.1)?;
+    let (_, value) = first_word(after_key.strip_prefix(b")")?.trim_ascii_start());
+    Some(unquote(value.trim_ascii_start())?.1)
 }
 
 /// Parses a comparison of the form `TARGET("KEY") OPERATOR "VALUE"`.

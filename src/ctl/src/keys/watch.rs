@@ -38,6 +38,13 @@ pub(crate) async fn watch(context: &Context, flags: &Watch) -> Result<(), Exit> 
         (key, end) => key.into_iter().chain(end).collect::<Vec<_>>(),
     };
     if flags.interactive {
+        let has_words = !flags.words.is_empty() || !flags.exec.is_empty();
+        let has_flags = flags.prefix || flags.rev != 0 || flags.prev_kv || flags.progress_notify;
+        if (has_words || has_flags) && !context.is_etcdctl {
+            return Err(Exit::bad_args(
+                "--interactive reads each watch from stdin, so put the key and its options there",
+            ));
+        }
         return interactive(context, &range).await;
     }
     if std::env::args_os()

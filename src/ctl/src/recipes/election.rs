@@ -6,8 +6,9 @@ use crate::child_process::Leftovers;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Campaign;
-use crate::recipes::lock::{Hold, check_connection, clean_up, connect, show_claim};
+use crate::recipes::lock::{Claims, Hold, check_connection, clean_up, connect, show_claim};
 use crate::recipes::probe::Probe;
+use crate::recipes::rest::escaped;
 
 /// Campaigns in an election and leads for as long as the user's command runs. If there's no
 /// command, leads until a signal arrives.
@@ -22,7 +23,18 @@ pub(crate) async fn campaign(
         None => Probe::default(),
     };
     let client = connect(context, flags.ttl).await?;
-    let mut hold = Hold::new(context, flags.ttl, &flags.exec, Leftovers::End, probe)?;
+    let claims = Claims {
+        client: &client,
+        path: format!("elections/{}/candidates", escaped(name)),
+    };
+    let mut hold = Hold::new(
+        context,
+        claims,
+        flags.ttl,
+        &flags.exec,
+        Leftovers::End,
+        probe,
+    )?;
     let campaigns_again = flags.probe.is_some() && flags.exec.is_empty();
     let result = loop {
         match hold
@@ -35,7 +47,7 @@ pub(crate) async fn campaign(
             result => break result,
         }
     };
-    clean_up(&result, &flags.exec, hold.close(&client)).await;
+    clean_up(&result, &flags.exec, hold.close()).await;
     result.map_err(|exit| hold.with_history_hint(exit, "election", name))
 }
 

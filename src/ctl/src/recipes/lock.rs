@@ -21,6 +21,7 @@ use crate::exit::{Exit, held_by};
 use crate::interrupts::Interrupts;
 use crate::namespace::{Namespace, namespace_flag};
 use crate::recipes::probe::Probe;
+use crate::recipes::rest::{escaped, send};
 use crate::watchdog_link::Program;
 
 /// How long cleanup may delay our exit after a claim is lost. When the client's deadline passes,
@@ -43,15 +44,21 @@ pub(crate) async fn lock(
     command: &[OsString],
 ) -> Result<(), Exit> {
     let client = connect(context, ttl_secs).await?;
+    let claims = Claims {
+        client: &client,
+        path: format!("locks/{}/claims", escaped(name)),
+    };
+    let leftovers = Leftovers::EndExceptDaemons;
     let mut hold = Hold::new(
         context,
+        claims,
         ttl_secs,
         command,
-        Leftovers::Keep,
+        leftovers,
         Probe::default(),
     )?;
     let result = hold.once(|| client.lock(name), b"").await;
-    clean_up(&result, command, hold.close(&client)).await;
+    clean_up(&result, command, hold.close()).await;
     result.map_err(|exit| hold.with_history_hint(exit, "lock", name))
 }
 
@@ -102,9 +109,68 @@ pub(super) async fn check_connection(client: &Quorate) -> Result<(), Exit> {
     Ok(())
 }
 
+/// Returns a command's `result`, unless its claim turns out to have been lost. We may not have
+/// heard yet about a claim that was broken just before the command exited, so we ask the cluster.
+///
+/// `is_held` must be a linearizable read. If the read fails, we warn and keep the result, since
+/// reporting a loss could cause a finished job to be run again.
+pub(crate) async fn unless_lost(
+    result: Result<(), Exit>,
+    is_held: impl Future<Output = Result<bool, Exit>>,
+    expires_in: Duration,
+) -> Result<(), Exit> {
+    if result
+        .as_ref()
+        .is_err_and(|exit| exit.is_loss || exit.is_ctrl_c)
+    {
+        return result;
+    }
+    let answer = if expires_in.is_zero() {
+        Ok(Ok(false))
+    } else {
+        timeout(expires_in, is_held).await
+    };
+    let reason = match answer {
+        Ok(Ok(true)) => return result,
+        Ok(Ok(false)) => {
+            let mut exit = Exit::conflict(
+                "claim lost: it was already gone when the command finished, so another client may \
+                 have taken over in the meantime",
+            );
+            exit.is_loss = true;
+            return Err(exit);
+        }
+        Ok(Err(exit)) => exit.text.unwrap_or_default(),
+        Err(_elapsed) => "no member responded in time".to_owned(),
+    };
+    eprintln!("warning: failed to check whether the claim was broken during the command: {reason}");
+    result
+}
+
+/// The claims on one lock, or the candidacies in one election.
+pub(super) struct Claims<'a> {
+    pub(super) client: &'a Quorate,
+    /// The path of the collection, relative to the namespace.
+    pub(super) path: String,
+}
+
+impl Claims<'_> {
+    /// Asks the cluster whether `held` still has its fencing token.
+    async fn is_held(&self, held: &Held) -> Result<bool, Exit> {
+        let id = held.key().rsplit('/').next().unwrap_or_default();
+        let path = format!("{}/{id}", self.path);
+        match send(self.client.request(Method::GET, &path)).await {
+            Ok(claim) => Ok(claim["token"] == held.token()),
+            Err(exit) if exit.is_absent() => Ok(false),
+            Err(exit) => Err(exit),
+        }
+    }
+}
+
 /// The claim handling that `lock` and `elect` have in common.
 pub(super) struct Hold<'a> {
     context: &'a Context,
+    claims: Claims<'a>,
     ttl: Duration,
     command: &'a [OsString],
     leftovers: Leftovers,
@@ -118,6 +184,7 @@ pub(super) struct Hold<'a> {
 impl<'a> Hold<'a> {
     pub(super) fn new(
         context: &'a Context,
+        claims: Claims<'a>,
         ttl_secs: i64,
         command: &'a [OsString],
         leftovers: Leftovers,
@@ -125,6 +192,7 @@ impl<'a> Hold<'a> {
     ) -> Result<Self, Exit> {
         Ok(Self {
             context,
+            claims,
             ttl: Duration::from_secs(ttl_secs.unsigned_abs()),
             command,
             leftovers,
@@ -157,13 +225,16 @@ impl<'a> Hold<'a> {
         self.namespace = model::namespace_of(held.key().as_bytes())
             .map(|(name, _)| String::from_utf8_lossy(name).into_owned());
         self.probe.announce(held.grant());
-        let result = match self.command.split_first() {
+        let mut result = match self.command.split_first() {
             Some((program, arguments)) => self.run(Program::new(program, arguments), &held).await,
             None => self.idle(value, &held).await,
         };
         self.probe.withdraw();
+        if !self.command.is_empty() {
+            result = unless_lost(result, self.claims.is_held(&held), held.expires_in()).await;
+        }
         if held.check().is_ok() {
-            // The work is done, so it no longer matters if the claim has been lost.
+            // The work is done, so it no longer matters if the claim is lost from now on.
             let _ = held.release().await;
         }
         result
@@ -171,13 +242,13 @@ impl<'a> Hold<'a> {
 
     /// Closes the session. A signal cuts this short, even one that arrived earlier, while we were
     /// releasing the claim.
-    pub(super) async fn close(&mut self, client: &Quorate) {
+    pub(super) async fn close(&mut self) {
         let interrupted = async {
             self.interrupts.next().await;
             sleep(CLEANUP_AFTER_SIGNAL_MAX).await;
         };
         tokio::select! {
-            () = client.close_within(Duration::ZERO) => {}
+            () = self.claims.client.close_within(Duration::ZERO) => {}
             () = interrupted => {
                 eprintln!("interrupted while releasing; the lock or leadership may stay held \
                      until the session expires");
@@ -229,10 +300,11 @@ impl<'a> Hold<'a> {
             biased;
             never = self.withdraw_at_shutdown() => match never {},
             ended = running.wait() => return match (ended, held.check()) {
-                // The watchdog has the same deadline, but only the client knows why the deadline
-                // was missed.
-                (Err(exit), Err(loss)) if exit.is_loss => Err(loss.into()),
-                (ended, _) => ended,
+                (Err(exit), _) if exit.is_ctrl_c => Err(exit),
+                // The watchdog may have noticed a missed deadline too, but only the client knows
+                // the cause.
+                (_, Err(loss)) => Err(loss.into()),
+                (ended, Ok(())) => ended,
             },
             loss = held.lost() => loss,
         };

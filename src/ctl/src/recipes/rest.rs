@@ -185,17 +185,14 @@ pub(crate) fn with_key(request: RawRequest) -> RawRequest {
     request.header("idempotency-key", &format!("{key:032x}"))
 }
 
-/// Sends the request and returns the response body as JSON, or as raw text if it isn't JSON.
+/// Sends the request and returns the response's JSON, or null if the response has no body.
 pub(crate) async fn send(request: RawRequest) -> Result<Value, Exit> {
     let response = request.await?;
-    let kind = response
-        .headers
-        .get("content-type")
-        .and_then(|kind| kind.to_str().ok());
-    Ok(match response.json() {
-        Ok(json) if kind.is_some_and(|kind| kind.contains("json")) => json,
-        _ => String::from_utf8_lossy(&response.body).into(),
-    })
+    if response.body.is_empty() {
+        return Ok(Value::Null);
+    }
+    serde_json::from_slice(&response.body)
+        .map_err(|error| Exit::failed(format!("failed to parse the response as JSON: {error}")))
 }
 
 /// Fetches every page of a list and returns the items. `path` may already include a query string.

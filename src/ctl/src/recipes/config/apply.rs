@@ -60,13 +60,18 @@ pub(crate) async fn run(context: &Context, flags: &Apply) -> Result<(), Exit> {
             schema => body["schema"] = schema,
         }
     }
+    let mut unconfirmed = Vec::new();
     for (key, item) in &current.items {
         if !is_named(&body, key) && !current.secret_keys.contains(key) && is_deleted(item, flags) {
             body["changes"][key] = Value::Null;
+            if !flags.prune && !flags.yes {
+                unconfirmed.push(key.as_str());
+            }
         }
     }
     Publication::new(context, &flags.set, &flags.release, body)
         .after(current.newest)
+        .asking_to_delete(unconfirmed)
         .run()
         .await
 }

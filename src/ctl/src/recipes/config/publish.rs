@@ -4,6 +4,7 @@
 use client::Method;
 use serde_json::{Value, json};
 
+use crate::confirmation::ask_to_continue;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Release;
@@ -18,6 +19,8 @@ pub(crate) struct Publication<'a> {
     flags: &'a Release,
     body: Value,
     expected_newest: Option<u64>,
+    /// The keys that the release deletes without the user having asked for it.
+    unconfirmed: Vec<&'a str>,
 }
 
 impl<'a> Publication<'a> {
@@ -37,6 +40,7 @@ impl<'a> Publication<'a> {
             flags,
             body,
             expected_newest: None,
+            unconfirmed: Vec::new(),
         }
     }
 
@@ -44,6 +48,12 @@ impl<'a> Publication<'a> {
     /// releases yet.
     pub(crate) fn after(mut self, version: u64) -> Self {
         self.expected_newest = Some(version);
+        self
+    }
+
+    /// Asks for confirmation before publishing, if the release deletes any `keys`.
+    pub(crate) fn asking_to_delete(mut self, keys: Vec<&'a str>) -> Self {
+        self.unconfirmed = keys;
         self
     }
 
@@ -59,6 +69,7 @@ impl<'a> Publication<'a> {
                 self.set
             )));
         }
+        self.confirm_deletions()?;
         if self.flags.dry_run {
             warn_of_secrets(&planned);
             eprintln!("dry run: nothing was published");
@@ -85,6 +96,22 @@ impl<'a> Publication<'a> {
             rollout::watch_rollout(self.context, self.set, &version).await?;
         }
         Ok(())
+    }
+
+    /// Lists the unconfirmed deletions and, unless this is a dry run, asks whether to continue.
+    fn confirm_deletions(&self) -> Result<(), Exit> {
+        if self.unconfirmed.is_empty() {
+            return Ok(());
+        }
+        eprintln!("This release deletes the following keys, which aren't in your files:");
+        for key in &self.unconfirmed {
+            eprintln!("  {}", printable::line(key));
+        }
+        if self.flags.dry_run {
+            eprintln!("To publish it from a script, pass --yes or --prune.");
+            return Ok(());
+        }
+        ask_to_continue().map_err(|error| Exit::failed(error.to_string()))
     }
 
     async fn check(&self) -> Result<Value, Exit> {
