@@ -208,7 +208,7 @@ async fn empty_cluster_keeps_earlier_backups_and_warns_about_them() {
             status.contains(BEGAN_EMPTY) && status.contains(earlier),
             "{status}"
         );
-        assert!(status.contains("raise-revision"), "{status}");
+        assert!(status.contains("data is missing"), "{status}");
         empty.terminate().await;
     }
     assert!(listed(&mut list).starts_with(&before));
@@ -223,7 +223,7 @@ async fn empty_cluster_keeps_earlier_backups_and_warns_about_them() {
 }
 
 #[tokio::test]
-async fn cluster_saves_no_backup_while_it_is_behind_the_newest_backup() {
+async fn backups_that_are_ahead_of_cluster_stop_new_ones_and_are_never_pruned() {
     let (dir, data) = fresh();
     let run = |line: &str| quorate(dir.path(), line);
     let mut list = run("snapshot list backups -w json");
@@ -250,7 +250,27 @@ async fn cluster_saves_no_backup_while_it_is_behind_the_newest_backup() {
         emptied.url
     ))
     .fails_with(reason);
-    assert_eq!(listed(&mut list), before);
+    let files = |all: &[Manifest]| all.iter().map(|one| one.file.clone()).collect::<Vec<_>>();
+    assert_eq!(files(&listed(&mut list)), files(&before));
+
+    // The first claim raises the revision above that of every backup.
+    let claim = http::request(
+        &emptied.url,
+        "POST",
+        "/v1/locks/a/claims",
+        "",
+        r#"{"ttl": "9s"}"#,
+    )
+    .await;
+    assert_eq!(claim.expect("a response").status, 201);
+    wait_for_backups(&emptied, 4).await;
+    let mut ahead = before;
+    ahead.retain(|backup| backup.revision >= revision);
+    let kept = files(&listed(&mut list));
+    assert!(
+        files(&ahead).iter().all(|file| kept.contains(file)),
+        "{kept:?}"
+    );
 }
 
 #[tokio::test]

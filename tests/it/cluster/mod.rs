@@ -30,6 +30,7 @@ mod deletion_in_parts;
 mod disk;
 mod divergence;
 mod failover;
+mod fencing_tokens;
 mod force_new_cluster;
 mod issuers;
 mod leases;

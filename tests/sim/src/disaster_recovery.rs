@@ -6,8 +6,10 @@
 //!
 //! The new cluster's history differs from what the clients recorded, so we give that cluster its
 //! own watches and invariants. We also compare its data with the old cluster's: every key must
-//! still exist, and fencing tokens must keep increasing.
+//! still exist, and fencing tokens must keep increasing. REST clients hold on to their locks
+//! throughout.
 
+mod claimants;
 mod mistakes;
 mod recovery_mistakes;
 
@@ -15,8 +17,9 @@ use std::time::Duration;
 
 use model::{Identity, KeyValue, RangeRequest};
 use testkit::Rng;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
+use self::claimants::Claimants;
 use self::mistakes::Mistake;
 use self::recovery_mistakes::RecoveryMistake;
 use crate::cluster::{Cluster, ExitCause};
@@ -47,6 +50,8 @@ enum Disaster {
     FalseAlarm,
     /// Every disk is lost, but there's a backup.
     Restoration,
+    /// Every disk is rolled back to a snapshot, and one member's clock is wrong.
+    VolumeRollback,
     /// The operator makes a mistake during a recovery.
     RecoveryMistake(RecoveryMistake),
     /// The operator makes a mistake on a minority of the members in a healthy cluster.
@@ -58,6 +63,7 @@ const DISASTERS: &[Disaster] = &[
     Disaster::LostMajority,
     Disaster::FalseAlarm,
     Disaster::Restoration,
+    Disaster::VolumeRollback,
     Disaster::RecoveryMistake(RecoveryMistake::FlagOnAll),
     Disaster::RecoveryMistake(RecoveryMistake::FlagBesideSuccessor),
     Disaster::RecoveryMistake(RecoveryMistake::TwoSuccessors),
@@ -93,24 +99,31 @@ pub(crate) async fn check(seed: u64, cluster: &Cluster) {
         let mut tokens = Tokens::default();
         let node = rng.pick(&cluster.nodes());
         tokens.take(cluster, node).await;
-        let before = written(cluster).await;
-        let _watch = match disaster {
-            Disaster::LostMajority => Some(lose_majority(&mut rng, cluster).await),
-            Disaster::Restoration => Some(restore(&mut rng, cluster)),
-            Disaster::RecoveryMistake(mistake) => {
-                recovery_mistakes::make(mistake, &mut rng, cluster, &mut tokens).await;
-                None
-            }
-            Disaster::Mistake(mistake) => {
-                mistakes::make(mistake, seed, &mut rng, cluster).await;
-                None
-            }
-            Disaster::FalseAlarm => {
-                go_on_beside(&mut rng, cluster, &mut tokens).await;
-                None
-            }
-        };
+        let mut claimants = Claimants::claim(seed, cluster).await;
+        if disaster == Disaster::VolumeRollback {
+            // Each member saves a copy of its disks when it starts.
+            kill_all(cluster);
+            all_serve(cluster, &Recording::default()).await;
+        }
+        claimants.take_new_token().await;
+        // Every member needs the claims, since any of them may become the source of a backup.
         all_serve(cluster, &Recording::default()).await;
+        let before = written(cluster).await;
+        let struck = Instant::now();
+        let survive = async {
+            let watch = strike(disaster, seed, &mut rng, cluster, &mut tokens).await;
+            all_serve(cluster, &Recording::default()).await;
+            if disaster == Disaster::Restoration {
+                claimants.outwait(struck).await;
+            }
+            watch
+        };
+        let _watch = tokio::select! {
+            biased;
+            watch = survive => watch,
+            () = claimants.persist() => None,
+        };
+        claimants.take_new_token().await;
         let after = written(cluster).await;
         if before != after {
             violation!(
@@ -128,6 +141,7 @@ pub(crate) async fn check(seed: u64, cluster: &Cluster) {
         Disaster::LostMajority
         | Disaster::FalseAlarm
         | Disaster::Restoration
+        | Disaster::VolumeRollback
         | Disaster::RecoveryMistake(_) => TIMEOUT,
     };
     if timeout(limit, recover).await.is_err() {
@@ -138,6 +152,27 @@ pub(crate) async fn check(seed: u64, cluster: &Cluster) {
         );
     }
     cluster.network.forget_observers();
+}
+
+/// Brings about the disaster. Returns the invariants to check until the end of the run, if any.
+async fn strike(
+    disaster: Disaster,
+    seed: u64,
+    rng: &mut Rng,
+    cluster: &Cluster,
+    tokens: &mut Tokens,
+) -> Option<Invariants> {
+    match disaster {
+        Disaster::LostMajority => return Some(lose_majority(rng, cluster).await),
+        Disaster::Restoration => return Some(restore(rng, cluster)),
+        Disaster::VolumeRollback => roll_back(rng, cluster),
+        Disaster::RecoveryMistake(mistake) => {
+            recovery_mistakes::make(mistake, rng, cluster, tokens).await;
+        }
+        Disaster::Mistake(mistake) => mistakes::make(mistake, seed, rng, cluster).await,
+        Disaster::FalseAlarm => go_on_beside(rng, cluster, tokens).await,
+    }
+    None
 }
 
 /// Returns the keys that the clients wrote, as seen by the first member that's able to read them.
@@ -200,6 +235,21 @@ fn restore(rng: &mut Rng, cluster: &Cluster) -> Invariants {
         cluster.restore(*node, &backup, &nodes, None);
     }
     Invariants::watch(cluster)
+}
+
+fn roll_back(rng: &mut Rng, cluster: &Cluster) {
+    let voters = cluster.voters();
+    kill_all(cluster);
+    let nodes = cluster.nodes();
+    nodes.iter().for_each(|node| cluster.roll_disks_back(*node));
+    if nodes
+        .iter()
+        .filter(|node| voters.contains_key(node))
+        .count()
+        == voters.len().max(3)
+    {
+        cluster.configure(rng.pick(&nodes), |setup| setup.late = 3_600_000);
+    }
 }
 
 /// Makes one member continue alone while the others are paused. Once they resume, they must yield

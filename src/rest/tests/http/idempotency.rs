@@ -396,14 +396,17 @@ async fn take_retried_after_a_lost_response_returns_the_same_message() {
     assert!(futures::poll!(pin!(take())).is_pending());
     let taken = take().await.expect("a response").1;
     let TakeOutcome::Taken {
-        hold, attempt: 1, ..
+        message,
+        hold,
+        attempt: 1,
+        ..
     } = taken
     else {
         panic!("{taken:?}")
     };
     let claim = format!(
         "/v1/queues/jobs/claims/{:016}.{}",
-        hold.create_revision.get() - 1,
+        message.create_revision.get(),
         hold.create_revision
     );
     client.delete(&claim).await.expect(204);

@@ -36,7 +36,7 @@ impl Log {
         }
         let mut expected = 2;
         for revision in log.revisions.keys() {
-            if *revision != expected {
+            if *revision != expected && !is_floor(revision - 1) {
                 violations.push(violation(format!(
                     "revisions {expected} to {} were seen by nobody",
                     revision - 1
@@ -93,12 +93,27 @@ impl Log {
             .map(|(revision, seen)| (*revision, seen.events.as_slice()))
     }
 
+    /// Iterates over the revisions strictly between `after` and `before`.
+    pub fn between(&self, after: Revision, before: Revision) -> impl Iterator<Item = Revision> {
+        let later = self
+            .revisions
+            .range(after + 1..)
+            .map(|(revision, _)| *revision);
+        later.take_while(move |revision| *revision < before)
+    }
+
     /// Returns the last revision, or 1 if the store is empty.
     pub fn head(&self) -> Revision {
         self.revisions
             .last_key_value()
             .map_or(1, |(revision, _)| *revision)
     }
+}
+
+/// Returns whether the cluster can have jumped to `revision`, as it does before its first REST
+/// claim. Such a floor is 200 times the number of milliseconds since the start of 2025.
+pub(crate) const fn is_floor(revision: Revision) -> bool {
+    revision > 1_000_000_000_000 && revision % 200 == 0
 }
 
 /// Returns whether two watchers saw the same changes. Previous values are ignored, because a

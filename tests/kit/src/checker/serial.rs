@@ -16,13 +16,13 @@
 //!
 //! A serializable read may be stale, but it must still match the state at its revision.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Violation;
 use super::history::{
     Consistency, Event, History, Instant, Op, Outcome, Record, Request, Revision,
 };
-use super::log::{Log, same};
+use super::log::{Log, is_floor, same};
 use super::model::State;
 
 #[derive(Debug, Default)]
@@ -47,7 +47,12 @@ pub(crate) fn check(history: &History, log: &Log, violations: &mut Vec<Violation
     }
     let mut unknown = Unknown::new(history, &observed);
     let mut replay = Replay::default();
-    for revision in 1..=log.head() {
+    let answered = by_revision.keys().copied();
+    let mut revisions: BTreeSet<_> = answered
+        .filter(|revision| (1..=log.head()).contains(revision) || is_floor(*revision))
+        .collect();
+    revisions.extend(log.iter().map(|(revision, _)| revision));
+    for revision in revisions {
         let events = log.events(revision);
         let mut records = by_revision.remove(&revision).unwrap_or_default();
         check_events(&replay.last, events, violations);

@@ -634,3 +634,16 @@ fn checker_detects_out_of_order_guarded_writes() {
         "{found:?}"
     );
 }
+
+#[test]
+fn revisions_may_only_be_skipped_up_to_a_floor() {
+    for (revision, is_allowed) in [(12_000_000_000_000, true), (12_000_000_000_001, false)] {
+        let mut store = good();
+        store.revision = revision;
+        store.request(get("a"));
+        store.request(put("a", "after the jump"));
+        store.progress();
+        let found = check(&store.history);
+        assert_eq!(found.is_empty(), is_allowed, "{found:#?}");
+    }
+}

@@ -79,7 +79,8 @@ fn one_message(
 /// Returns the first revision strictly between `after` and `before` that has an event for this
 /// watcher.
 fn missed(watch: &WatchRecord, after: Revision, before: Revision, log: &Log) -> Option<Revision> {
-    (after + 1..before).find(|revision| expected(watch, *revision, log).next().is_some())
+    log.between(after, before)
+        .find(|revision| expected(watch, *revision, log).next().is_some())
 }
 
 fn expected<'a>(

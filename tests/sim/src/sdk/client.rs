@@ -64,14 +64,19 @@ impl Client {
         }
     }
 
-    /// Returns a client that has its own endpoint and may use any member.
-    pub(crate) fn elsewhere(&self) -> Self {
-        let node = self.rng().pick(&self.cluster.nodes());
+    /// Returns a client whose own endpoint is `node`.
+    pub(crate) fn through(&self, node: NodeIndex) -> Self {
         Self {
             pinned: None,
             endpoint: Arc::new(Mutex::new(node)),
             ..self.clone()
         }
+    }
+
+    /// Returns a client that has its own endpoint and may use any member.
+    pub(crate) fn elsewhere(&self) -> Self {
+        let node = self.rng().pick(&self.cluster.nodes());
+        self.through(node)
     }
 
     pub(crate) fn rng(&self) -> MutexGuard<'_, Rng> {
