@@ -274,6 +274,23 @@ tests:
         exp_samples:
           - labels: '{alertname="QuorateRevisionFell", job="quorate"}'
             value: 1
+  - name: rolled-back volumes page, although a claim has raised the revision
+    interval: 1m
+    input_series:
+      - series: up{job="quorate", instance="a"}
+        values: 1x30
+      - series: etcd_debugging_mvcc_current_revision{job="quorate", instance="a"}
+        values: 12630892652001x5 12630992652001x9
+      - series: etcd_server_proposals_committed_total{job="quorate", instance="a"}
+        values: 900x5 500+10x9
+      - series: etcd_server_is_leader{job="quorate", instance="a"}
+        values: 1x15
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - labels: '{alertname="QuorateRevisionFell", job="quorate"}'
+            value: 1
   - name: connections alert if the survivors of a failure couldn't hold them, except on a single member
     interval: 1m
     input_series:

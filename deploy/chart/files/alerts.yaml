@@ -58,18 +58,22 @@ groups:
       # Use only the leader's current revision, since followers may still be catching up. The 7-day
       # window reaches back to before any downtime. The offset is needed because members are scraped
       # at different times, so a follower's latest sample can be ahead of the leader's.
+      # The first /v1 claim raises the revision again, so we check the log index too. Its window is
+      # short because the index can take weeks to catch up, even after a restore.
       - alert: QuorateRevisionFell
         expr: |
           max by (job) (etcd_debugging_mvcc_current_revision{job=~".*quorate.*"} and etcd_server_is_leader{job=~".*quorate.*"} == 1)
             < max by (job) (max_over_time(etcd_debugging_mvcc_current_revision{job=~".*quorate.*"}[7d] offset 2m))
+          or max by (job) (etcd_server_proposals_committed_total{job=~".*quorate.*"} and etcd_server_is_leader{job=~".*quorate.*"} == 1)
+            < max by (job) (max_over_time(etcd_server_proposals_committed_total{job=~".*quorate.*"}[3h] offset 2m))
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: >-
             Cluster {{ $labels.job }} has lost data.
           description: >-
-            Its revision has gone backward. Find out what happened to the disks, and consider
-            restoring a backup from before the loss.
+            Its revision or log index has gone backward. Find out what happened to the disks, and
+            consider restoring a backup from before the loss.
           runbook: docs/operations/runbooks.md#quoraterevisionfell
       - alert: QuorateHighNumberOfLeaderChanges
         expr: max by (job) (increase(etcd_server_leader_changes_seen_total{job=~".*quorate.*"}[15m])) >= 4
