@@ -8,7 +8,7 @@ use model::{LeaseId, namespace_of};
 use crate::lock::Guard;
 use crate::names::META;
 use crate::queue::HOLDS;
-use crate::session::is_session_record;
+use crate::session::{Session, is_session_record};
 use crate::{Command, ResourceKind, wait_queue_of};
 
 impl Command {
@@ -20,6 +20,12 @@ impl Command {
         matches!(command, Self::Take(_))
             || matches!(command, Self::Claim(claim) if claim.is_dated)
             || matches!(command, Self::Campaign(campaign) if campaign.about.is_some())
+    }
+
+    /// Returns the session for which the command makes a claim, a candidacy, or a group membership.
+    #[must_use]
+    pub fn claimant(&self) -> Option<LeaseId> {
+        self.unwrapped().party().map(Session::lease)
     }
 
     /// Returns the fencing token that the command itself presents, along with its wait queue.

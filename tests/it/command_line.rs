@@ -226,6 +226,11 @@ fn input_that_etcdctl_drops_is_rejected() {
         ("put greeting hello world", "", "put quotes"),
         ("txn", "\nput greeting hello world\n\n\n", "put quotes"),
         ("txn", two_conditions, "own line"),
+        (
+            "txn",
+            "\n\n\nput greeting hello\n\n",
+            "after the failure requests",
+        ),
         ("user add a --interactive=false", "two words\n", "spaces"),
         (
             "user add b --no-password --new-user-password x",

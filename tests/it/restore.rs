@@ -7,7 +7,6 @@ use std::time::Duration;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{PutRequest, RangeRequest, SnapshotRequest};
 use testkit::free_port;
-use testkit_process::http::request;
 use testkit_process::{Outcome, Server, fresh, quorate};
 
 /// A very generous limit on how long the members can take to converge.
@@ -206,50 +205,6 @@ async fn failed_restore_prints_one_line_error() {
     assert!(rejection(&location).contains("file is truncated"));
     assert!(rejection(&["status", name]).contains("file is truncated"));
     assert!(!after.exists());
-}
-
-/// Demonstrates the limitation of fencing that's described in `docs/concepts/guarantees.md`.
-#[tokio::test]
-async fn restore_revives_old_claims_and_issues_higher_fencing_tokens() {
-    let send = async |server: &Server, method: &str, path: &str, body: &str| {
-        let response = request(&server.url, method, path, "", body).await.unwrap();
-        assert!(response.status < 300, "{response:?}");
-        response.body
-    };
-    let token = async |server: &Server, claim: &str| {
-        send(server, "PUT", claim, "{}").await["token"]
-            .as_i64()
-            .unwrap()
-    };
-    let (dir, data) = fresh();
-    let server = Server::start(&data, &[]);
-    let mut claims = Vec::new();
-    for _ in 0..2 {
-        let session = send(&server, "POST", "/v1/sessions", r#"{"ttl":"10m"}"#).await;
-        claims.push(format!(
-            "/v1/locks/job/claims/{}.0123456789abcdef",
-            session["id"].as_str().unwrap()
-        ));
-    }
-    let saved_token = token(&server, &claims[0]).await;
-    let file = dir.path().join("saved");
-    save(&server, &file).await;
-    send(&server, "DELETE", &claims[0], "").await;
-    let lost_token = token(&server, &claims[1]).await;
-    drop(server);
-
-    let data = dir.path().join("restored");
-    let output = snapshot(&[
-        "restore",
-        file.to_str().unwrap(),
-        "--data-dir",
-        data.to_str().unwrap(),
-    ]);
-    assert!(output.status.success(), "{output:?}");
-    let server = Server::start(&data, &[]);
-    assert_eq!(token(&server, &claims[0]).await, saved_token);
-    send(&server, "DELETE", &claims[0], "").await;
-    assert!(token(&server, &claims[1]).await > lost_token);
 }
 
 #[tokio::test]

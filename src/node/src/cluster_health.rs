@@ -19,13 +19,13 @@ use state::Reader;
 use tokio::sync::watch as latest;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
+use crate::config::Protection;
 use crate::context::Context;
 use crate::ids::WallClock;
 use crate::metrics::Metrics;
 use crate::peer_checks::clocks::Clocks;
-use crate::protection::Protection;
+use crate::token_floor::TokenFloor;
 use crate::traffic::ClusterTraffic;
-use crate::writes::fencing::TokenFloor;
 
 /// The minimum time between the start of one survey and the next. We need a limit because any user
 /// can trigger a survey.

@@ -10,7 +10,6 @@ pub use transport::Tls as PeerTls;
 
 use crate::auth::auth_config::AuthConfig;
 use crate::lifecycle::discovery::Discovery;
-use crate::protection::Protection;
 
 /// The settings that a member starts with.
 #[derive(Clone, Debug)]
@@ -95,6 +94,18 @@ pub struct Config {
     pub auth: AuthConfig,
     /// Sizes that can't be set with a flag.
     pub tuning: Tuning,
+}
+
+/// Which APIs reject remote clients while authentication is disabled. A client with a verified
+/// certificate is never rejected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protection {
+    /// Everything except health checks.
+    Everything,
+    /// Only the REST API, so that the rest of the client port behaves as etcd's does.
+    RestApi,
+    /// Nothing, because the operator has allowed unauthenticated access.
+    Off,
 }
 
 /// Sizes that only tests change, in order to reach rare code paths with little data.

@@ -8,7 +8,7 @@ use state::Reader;
 use crate::metrics::Metrics;
 use crate::peer_checks::clocks::Clocks;
 use crate::proposer::Proposer;
-use crate::writes::fencing::TokenFloor;
+use crate::token_floor::TokenFloor;
 use crate::writes::writer::Writer;
 
 /// Provides access to the replicated state on this member's behalf.

@@ -72,6 +72,7 @@ mod staleness;
 mod sub_handles;
 mod tasks;
 pub mod testing;
+mod token_floor;
 mod traffic;
 mod watched_keys;
 mod writes;
@@ -92,7 +93,7 @@ pub use backup::{Backup, BackupPart};
 pub use cluster_health::{ClusterHealth, MemberHealth, STORE_FAILED};
 pub use config::{
     AutoCompaction, ClusterState, Config, HASH_CHECK_INTERVAL, InitialCluster, MaintenanceConfig,
-    PeerListen, PeerTls, QUOTA_BYTES, Tuning,
+    PeerListen, PeerTls, Protection, QUOTA_BYTES, Tuning,
 };
 pub use consensus::{
     CATCH_UP_ENTRIES, CertificateValidity, DiskSpace, LeaseLifetime, Member, MemberChange,
@@ -117,7 +118,6 @@ pub use maintenance::store_quota::StoreUsage;
 pub use metrics::{BackupHealth, IssuerHealth, Metrics};
 pub use peer_checks::clocks::CLOCK_OFFSET_MS_MAX;
 pub use permission_watch::PermissionWatch;
-pub use protection::Protection;
 pub use range_stream::{RangeEnd, RangePart, RangeStream};
 pub use read_memory::{ReadMemory, UNRESERVED_BYTES_MAX, keys_bytes, txn_bytes};
 pub use staleness::{Consistency, Freshness, LeaderTimeout};

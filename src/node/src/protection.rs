@@ -3,19 +3,8 @@
 //! The `server` crate enforces the mode. This module only works out which members would turn
 //! clients away if authentication were disabled.
 
+use crate::config::Protection;
 use crate::sub_handles::Cluster;
-
-/// Which APIs reject remote clients while authentication is disabled. A client with a verified
-/// certificate is never rejected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Protection {
-    /// Everything except health checks.
-    Everything,
-    /// Only the REST API, so that the rest of the client port behaves as etcd's does.
-    RestApi,
-    /// Nothing, because the operator has allowed unauthenticated access.
-    Off,
-}
 
 impl Protection {
     /// Returns whether disabling authentication would cut off this member's remote clients, given

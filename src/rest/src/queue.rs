@@ -12,7 +12,7 @@ use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
 use coordination::{ReadAt, queue, session};
-use model::{Identity, KeyRange, PutRequest, RangeRequest, Revision};
+use model::{Identity, KeyRange, PutRequest, RangeRequest};
 use recipes::names::{Namespace, SessionId};
 use recipes::queue::{
     DEAD_SUFFIX, MESSAGES_MAX, QueueKeys, Send, SendOutcome, Settle, SettleOutcome, Take,
@@ -675,11 +675,15 @@ async fn settle(
         token,
         verdict,
     };
-    let (_, outcome): (Revision, _) = rest
+    let is_superseded = rest
         .handle()
-        .run(caller.0, settle)
-        .await
-        .map_err(Problem::from_write_error)?;
+        .is_token_superseded(settle.hold.clone(), token);
+    let outcome = if is_superseded.map_err(Problem::from_read_error)? {
+        SettleOutcome::Lost
+    } else {
+        let settled = rest.handle().run(caller.0, settle).await;
+        settled.map_err(Problem::from_write_error)?.1
+    };
     match outcome {
         SettleOutcome::Settled => Ok(StatusCode::NO_CONTENT.into_response()),
         SettleOutcome::Lost => Err(Problem::new(

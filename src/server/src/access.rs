@@ -39,6 +39,7 @@ use tower::Service;
 
 use crate::auth::client_info::Secured;
 use crate::json_errors::refusal;
+use crate::paths::is_below;
 use crate::protected_mode::Untrusted;
 
 /// The request headers that CORS allows, covering both the etcd API and the REST API.
@@ -279,11 +280,6 @@ fn is_private(host: &str) -> bool {
             .iter()
             .any(|private| private.eq_ignore_ascii_case(domain))
     })
-}
-
-pub(crate) fn is_below(path: &str, folder: &str) -> bool {
-    path.strip_prefix(folder)
-        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// Returns the host and port that the client used, which come from the URI in HTTP/2 and from the

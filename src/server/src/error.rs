@@ -2,11 +2,14 @@
 //!
 //! Clients match on both the code and the message, so both must be identical to etcd's.
 
+use http::HeaderMap;
+use http::header::RETRY_AFTER;
 use model::Rejection;
 use node::{Error, MembersError, TransferError, Unavailable};
 use tonic::{Code, Status};
 
 use crate::connection::account::report_rejection;
+use crate::rates::{Allowance, RateExceeded};
 
 /// Converts an error to a gRPC status. If a limit caused the error, this also reports the
 /// rejection.
@@ -119,6 +122,18 @@ const fn code_of_unavailable(unavailable: Unavailable) -> Code {
         Unavailable::ResponseDropped => Code::Unknown,
         // Although etcd declares `ResourceExhausted`, every etcd release sends `Unknown`.
         Unavailable::TooManyRequests => Code::Unknown,
+    }
+}
+
+/// Converts a rejection to etcd's `too many requests` error, with the rate limit headers as
+/// metadata. As a side effect, this also reports the rejection.
+impl From<RateExceeded> for Status {
+    fn from(exceeded: RateExceeded) -> Self {
+        let mut status = status(exceeded.limit);
+        let headers: &mut HeaderMap = status.metadata_mut().as_mut();
+        headers.insert(RETRY_AFTER, Allowance::RETRY_AFTER.as_secs().into());
+        Allowance::write_headers(&[exceeded.allowance], headers);
+        status
     }
 }
 

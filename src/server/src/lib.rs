@@ -30,6 +30,7 @@
 
 mod apis;
 mod options;
+mod paths;
 mod served_apis;
 mod server;
 

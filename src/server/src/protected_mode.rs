@@ -8,9 +8,8 @@ use node::{Handle, Protection, Unavailable};
 use tonic::Status;
 use tonic::metadata::MetadataValue;
 
-use crate::access::is_below;
 use crate::error::status;
-use crate::ops;
+use crate::paths::{is_below, is_probe};
 
 /// The path prefix of the gRPC health service.
 const GRPC_HEALTH: &str = "/grpc.health.v1.Health/";
@@ -24,7 +23,7 @@ impl Untrusted {
     /// The explanation that the client receives.
     pub const REASON: &str = "authentication is disabled, so this member only serves clients that \
          use loopback, a Unix socket, or a verified certificate; to serve others, enable \
-         authentication (with `quorate auth enable` over loopback, or with \
+         authentication (with `quorate auth enable` through a loopback listen URL, or with \
          --initial-root-password-file), require client certificates with --trusted-ca-file, or, \
          if you trust everyone on the network, restart the member with \
          QUORATE_ALLOW_UNAUTHENTICATED=true (or `allow-unauthenticated: true` in its config \
@@ -58,7 +57,7 @@ impl Untrusted {
 /// Returns whether `protection` keeps untrusted clients away from `path`.
 pub(crate) fn covers(protection: Protection, path: &str) -> bool {
     match protection {
-        Protection::Everything => !ops::is_probe(path) && !path.starts_with(GRPC_HEALTH),
+        Protection::Everything => !is_probe(path) && !path.starts_with(GRPC_HEALTH),
         Protection::RestApi => is_below(path, "/v1"),
         Protection::Off => false,
     }

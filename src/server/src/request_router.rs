@@ -46,7 +46,7 @@ use crate::frame::{CallBody, Inbound, Outbound, STREAMS};
 use crate::limit_rejections::LimitRejection;
 use crate::methods;
 use crate::namespace_header::rewrite_namespace;
-use crate::ops;
+use crate::paths::is_probe;
 use crate::protected_mode::{self, Untrusted};
 use crate::request_log::RequestLog;
 use crate::rest_operations::{NoMemory, RestOperations};
@@ -226,7 +226,7 @@ impl RequestRouter {
             Some(client) => accounts.open_at(network(client), identity, purpose),
             None => accounts.open(identity, purpose),
         };
-        if account.is_admitted() || !account.may_wait() || ops::is_probe(request.uri().path()) {
+        if account.is_admitted() || !account.may_wait() || is_probe(request.uri().path()) {
             return future::Either::Left(self.respond(
                 request,
                 destination,
@@ -306,7 +306,7 @@ impl RequestRouter {
         if is_untrusted {
             request.extensions_mut().insert(Untrusted);
         }
-        let lacks_memory = !account.is_admitted() && !ops::is_probe(request.uri().path());
+        let lacks_memory = !account.is_admitted() && !is_probe(request.uri().path());
         if lacks_memory {
             request.extensions_mut().insert(NoMemory);
         }

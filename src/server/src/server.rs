@@ -16,8 +16,10 @@ use crate::apis::{ApiContext, EtcdApi, RestApi};
 use crate::connection::Connections;
 use crate::connection::account::Accounts;
 use crate::connection::admission::Admission;
+use crate::connection::http2::STREAMS_MAX;
 use crate::connection::listener;
 use crate::draining::Draining;
+use crate::limit_rejections::LimitRejections;
 use crate::metrics::Metrics;
 use crate::ops::{self, Scrapers};
 use crate::options::Options;
@@ -69,8 +71,17 @@ impl Server {
             options.requests_per_second,
         )
         .trusting(options.trusted_proxies.clone())
-        .with_streams_max(options.max_concurrent_streams);
-        let accounts = Arc::new(Accounts::new(handle, &options, admission.clone()));
+        .with_streams_max(options.max_concurrent_streams.min(STREAMS_MAX));
+        let accounts = Arc::new(Accounts {
+            member: handle.memory().clone(),
+            limit_rejections: LimitRejections::new(
+                handle.config(),
+                options.requests_per_second,
+                options.requests_per_second_per_user,
+            ),
+            stalled_readers: Arc::default(),
+            connections: admission.clone(),
+        });
         let metrics = Metrics::new(
             coordinator,
             &context.metrics,

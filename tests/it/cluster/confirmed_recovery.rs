@@ -289,7 +289,7 @@ fn fencing_tokens_increase_after_runbook_undoes_recovery() {
     }
     site.client("n2", "raise-revision")
         .fails_with("pass --yes to continue");
-    assert!(token(&site, "n2") < highest, "only the command raises them");
+    assert!(token(&site, "n2") > highest, "a cold start raises them too");
 
     // Two of these members will have to forward the command.
     for name in ["n2", "n3", "n1"] {
@@ -419,13 +419,15 @@ fn wait_until_majority_yields(site: &Site) {
 
 /// Asserts that the original cluster keeps running with its own revisions.
 fn assert_undisturbed(site: &Site) {
-    assert!(token(site, "n2") < 10_000);
+    // A restore or recovery compacts the history.
+    run(site, "n2", "get k --rev=1");
+    let first = token(site, "n2");
     let start = Instant::now();
     until("the end of the observation", || {
         assert!(!site.running.keys().any(|name| has_yielded(site, name)));
         (start.elapsed() > OBSERVED_FOR).then_some(())
     });
-    assert!(token(site, "n2") < 10_000);
+    assert!(token(site, "n2") - first < 100);
 }
 
 fn until<T>(what: &str, attempt: impl Fn() -> Option<T>) -> T {

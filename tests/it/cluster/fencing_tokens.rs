@@ -75,7 +75,7 @@ async fn each_kind_of_token_increases_after_disk_is_wiped() {
             "POST /v1/elections/a/candidates",
             json!({"ttl": "9s", "value": "a"}),
         ),
-        ("POST /v1/queues/a/claims", json!({})),
+        ("POST /v1/queues/a/claims", json!({"ttl": "9s"})),
     ] {
         let (_dir, data) = fresh();
         let server = Server::start(&data, &[]);
@@ -146,14 +146,20 @@ struct Backed {
     holder: String,
     waiter: String,
     idle: String,
+    delivery: String,
     token: i64,
     term: i64,
     /// The token of a lock that an etcd client holds.
     etcd_token: i64,
 }
 
+async fn take(url: &str) -> Reply {
+    let (key, ttl) = ("Idempotency-Key: take\r\n", json!({"ttl": "10m"}));
+    call(url, "POST /v1/queues/q/claims", key, &ttl).await
+}
+
 async fn claim_everything(url: &str) -> Backed {
-    let holder = open_session(url, "4s").await;
+    let holder = open_session(url, "6s").await;
     let waiter = open_session(url, "10m").await;
     let claim = |session| format!("PUT /v1/locks/pay/claims/{}", claim_id(session));
     let held = succeed(url, &claim(&holder), &json!({})).await;
@@ -166,8 +172,11 @@ async fn claim_everything(url: &str) -> Backed {
     let lock = json!({"name": "L2RlZmF1bHQvbG9ja3MvZXRjZA==", "lease": 7});
     succeed(url, "POST /v3/lock/lock", &lock).await;
     let etcd = succeed(url, "GET /v1/locks/etcd", &Value::Null).await;
+    succeed(url, "POST /v1/queues/q/messages", &json!({})).await;
+    let taken = take(url).await.body;
     let number = |value: &Value| value.as_i64().expect("a token");
     Backed {
+        delivery: taken["claim"].as_str().expect("a delivery").to_owned(),
         token: number(&held["token"]),
         term: number(&elected["token"]),
         etcd_token: number(&etcd["holder"]["token"]),
@@ -190,12 +199,18 @@ async fn assert_superseded(url: &str, backed: &Backed, started: Instant) {
             format!("GET /v1/locks/pay/claims/{claim}?wait=1s"),
             format!("PUT /v1/locks/pay/claims/{claim}"),
             format!("PUT /v1/locks/other/claims/{claim}"),
+            format!("DELETE /v1/locks/pay/claims/{claim}"),
+            format!("DELETE /v1/elections/e/candidates/{claim}"),
         ] {
             assert_eq!(status(url, &line).await, 404, "{line}");
         }
         // A client that gives up on its session must not free the lock early.
         status(url, &format!("DELETE /v1/sessions/{session}?lost=true")).await;
         let lease = i64::from_str_radix(session, 16).expect("a lease ID");
+        let lock = json!({"name": "YQ==", "lease": lease});
+        assert_eq!(call(url, "POST /v3/lock/lock", "", &lock).await.status, 404);
+        let keys = succeed(url, "GET /v1/kv?prefix=a%2F", &Value::Null).await;
+        assert_eq!(keys["items"], json!([]));
         let body = json!({"ID": lease}).to_string();
         let renewed = exchange(url, "POST", "/v3/lease/keepalive", "", &body).await;
         let renewed = renewed.expect("a response");
@@ -204,6 +219,14 @@ async fn assert_superseded(url: &str, backed: &Backed, started: Instant) {
             "{renewed}"
         );
     }
+    let retried = take(url).await;
+    assert!(retried.status >= 400, "{retried:?}");
+    let ack = format!("DELETE /v1/queues/q/claims/{}", backed.delivery);
+    assert_eq!(status(url, &ack).await, 404);
+    let history = succeed(url, "GET /v1/elections/e/history", &Value::Null).await;
+    assert_eq!(history["items"], json!([]));
+    let lock = succeed(url, "GET /v1/locks/pay", &Value::Null).await;
+    assert_eq!(lock["holder"]["restored"], true);
     let keepalive = format!("POST /v1/sessions/{}/keepalive", backed.idle);
     assert_eq!(status(url, &keepalive).await, 200);
     assert!(write_fenced(url, "etcd", backed.etcd_token).await < 300);
@@ -217,7 +240,7 @@ async fn assert_superseded(url: &str, backed: &Backed, started: Instant) {
         &json!({"ttl": "9s", "wait": "25s"}),
     )
     .await;
-    assert!(started.elapsed() >= Duration::from_secs(4));
+    assert!(started.elapsed() >= Duration::from_secs(6));
     assert!(next["token"].as_i64() > Some(backed.etcd_token), "{next}");
 }
 

@@ -227,12 +227,16 @@ impl Recorder {
     fn load(&self, keys: &[Bytes]) -> Result<(), ReadError> {
         for key in keys.iter().filter(|key| is_claim_or_session(key)) {
             // The store is ahead of the tracker. Any newer keys will arrive with their batch.
-            if let Some(kv) = self.reader.get_at(key, Revision::ZERO)?
+            if let Some(mut kv) = self.reader.get_at(key, Revision::ZERO)?
                 && kv.create_revision <= self.revision
                 && kv.lease.is_some()
             {
                 let since_ms = wait_queue_of(key)
                     .and_then(|(_, prefix)| self.reader.first_since(prefix, kv.create_revision));
+                // Like a key without a lease, a superseded claim blocks its lock without holding it.
+                if self.reader.is_superseded(kv.lease) {
+                    kv.lease = LeaseId::NONE;
+                }
                 self.recorded.tracker.lock().insert(&kv, since_ms);
             }
         }

@@ -121,6 +121,7 @@ async fn take_now(
     identity: &Identity,
     take: &Take,
 ) -> Result<(Revision, TakeOutcome), Error> {
+    let reader = coordinator.reader();
     loop {
         let (reply, response) = oneshot::channel();
         let coordinator = coordinator.clone();
@@ -138,6 +139,10 @@ async fn take_now(
         });
         match response.await.map_err(|_stopped| Unavailable::Stopped)?? {
             (_, TakeOutcome::Empty { try_again: true }) => {}
+            // A retry with an idempotency key can return a delivery from before a restore.
+            (revision, TakeOutcome::Taken { hold, .. }) if reader.is_superseded(hold.lease) => {
+                return Ok((revision, TakeOutcome::Over));
+            }
             taken => return Ok(taken),
         }
     }

@@ -18,7 +18,8 @@ const CHECK_PATH: &str = "cluster/auth-check";
 
 const WOULD_BREAK: &str = "enabling authentication now would break the sessions listed above; \
      first restart their clients with access tokens that grant access to the keys they use (if a \
-     client uses a password or certificate, check its roles instead)";
+     client uses a password or certificate, check its roles instead). If a client has already \
+     stopped, wait for its session to expire or run `quorate session end ID`";
 
 pub(crate) async fn status(context: &Context) -> Result<(), Exit> {
     context

@@ -3,7 +3,7 @@
 //! The command reads three lists from stdin, each ending with a blank line: the comparisons, the
 //! requests to run on success, and the requests to run on failure.
 
-use std::io::BufRead;
+use std::io::{BufRead, IsTerminal, read_to_string, stdin};
 
 use bytes::Bytes;
 use clap::{FromArgMatches, Subcommand};
@@ -54,6 +54,17 @@ pub(crate) async fn txn(context: &Context, flags: &Txn) -> Result<(), Exit> {
     let success = lines(|line| op(context, line))?;
     prompt("failure requests (get, put, del):\n")?;
     let failure = lines(|line| op(context, line))?;
+    if !context.is_etcdctl && !flags.interactive && !stdin().is_terminal() {
+        let rest =
+            read_to_string(stdin()).map_err(|error| Exit::invalid_input(error.to_string()))?;
+        if let Some(line) = rest.trim_start().lines().next() {
+            return Err(Exit::invalid_input(format!(
+                "unexpected {} after the failure requests; a blank line ends each of the three \
+                 sections, so remove any extra ones",
+                quoted(line.as_bytes())
+            )));
+        }
+    }
     context.out.show_message(
         &context
             .client
@@ -66,7 +77,7 @@ fn lines<T>(parse: impl Fn(&[u8]) -> Result<T, Exit>) -> Result<Vec<T>, Exit> {
     let mut found = Vec::new();
     loop {
         let mut line = Vec::new();
-        let read = std::io::stdin().lock().read_until(b'\n', &mut line);
+        let read = stdin().lock().read_until(b'\n', &mut line);
         read.map_err(|error| Exit::invalid_input(error.to_string()))?;
         if !line.ends_with(b"\n") {
             return Err(Exit::invalid_input("EOF"));

@@ -106,7 +106,6 @@ impl Lease {
             requests,
             end,
             renewals: FuturesOrdered::new(),
-            received: 0,
             outcome: None,
         };
         Ok(responses(keep_alives, call, large))
@@ -183,7 +182,6 @@ struct KeepAlives {
     requests: Streaming<pb::LeaseKeepAliveRequest>,
     end: StreamEnd,
     renewals: FuturesOrdered<BoxFuture<'static, Result<pb::LeaseKeepAliveResponse, Status>>>,
-    received: u64,
     /// The result to return once the renewals in flight are done, or `None` while we're still
     /// accepting requests.
     outcome: Option<Result<(), Status>>,
@@ -208,12 +206,7 @@ impl KeepAlives {
             .context
             .caller(Method::LeaseKeepAlive, &self.metadata, &self.extensions)
             .await?;
-        self.received += 1;
-        // Many clients open a stream for each renewal, so it takes a second request to show that
-        // this one will stay open.
-        if self.received == 2 {
-            Account::current().stay_open_for_keepalives();
-        }
+        Account::current().count_renewal();
         let renewal = renew(self.context.clone(), caller, id);
         let memory = Account::current()
             .memory()

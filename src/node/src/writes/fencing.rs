@@ -6,55 +6,19 @@
 //! knowledge on in their reports, so it survives a rolling restart but not a cold start.
 //!
 //! A restore or recovery is known to lose history, so we also reject the tokens that it inherited
-//! (see [`Reader::is_superseded`]).
+//! (see [`state::Reader::is_superseded`]).
 
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use consensus::revision_by_clock;
 use model::{ClusterRecord, ClusterVersion, Command, KeyRange, RangeRequest, Rejection, Revision};
 use recipes::lock::{Guard, decode_guards};
-use state::Reader;
-use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use crate::error::{Error, Unavailable};
 use crate::handle::Handle;
 use crate::peer_checks;
-
-/// What this member knows about the floor. None of it outlives the process.
-#[derive(Debug)]
-pub(crate) struct TokenFloor {
-    /// New tokens are safe once the local revision has reached this value.
-    safe_from: AtomicI64,
-    /// Whether the member has caught up with the leader since it started.
-    has_caught_up: AtomicBool,
-    /// Held while raising the revision, so that concurrent claims share one jump.
-    raising: Mutex<()>,
-}
-
-impl Default for TokenFloor {
-    fn default() -> Self {
-        Self {
-            safe_from: AtomicI64::new(i64::MAX),
-            has_caught_up: AtomicBool::new(false),
-            raising: Mutex::new(()),
-        }
-    }
-}
-
-impl TokenFloor {
-    /// Returns the local revision if new tokens are safe.
-    pub(crate) fn raised_revision(&self, reader: &Reader) -> Option<Revision> {
-        let revision = reader.revision();
-        (revision.get() >= self.safe_from.load(Ordering::Relaxed)).then_some(revision)
-    }
-
-    /// Records that tokens above `revision` are safe. We keep the revision instead of a flag, so
-    /// that a member that kept running can't vouch for others that were rolled back.
-    pub(crate) fn learn(&self, revision: Revision) {
-        self.safe_from.fetch_min(revision.get(), Ordering::Relaxed);
-    }
-}
 
 impl Handle {
     /// Rejects a command that relies on a superseded session, and raises the revision first if the
@@ -77,7 +41,7 @@ impl Handle {
         {
             Box::pin(self.catch_up()).await?;
         }
-        self.reject_superseded(command, presented)?;
+        self.reject_superseded(command, recipe)?;
         if needs_floor && self.may_raise_floor() {
             let raise = timeout(self.config().request_timeout(), self.raise_floor());
             Box::pin(raise).await.map_err(not_proposed)??;
@@ -92,32 +56,50 @@ impl Handle {
         Ok(())
     }
 
-    fn reject_superseded(&self, command: &Command, presented: Option<Guard>) -> Result<(), Error> {
-        let reader = &self.context().reader;
-        let guards = match command {
-            Command::LeaseTtl { id, .. } if reader.is_superseded(*id) => {
-                return Err(Rejection::LeaseNotFound.into());
+    fn reject_superseded(
+        &self,
+        command: &Command,
+        recipe: Option<&recipes::Command>,
+    ) -> Result<(), Error> {
+        let (lease, guards) = match command {
+            Command::LeaseTtl { id, .. } => (Some(*id), Vec::new()),
+            Command::Guarded { guards, .. } => {
+                (None, decode_guards(guards.clone()).unwrap_or_default())
             }
-            Command::Guarded { guards, .. } => decode_guards(guards.clone()).unwrap_or_default(),
-            _ => Vec::new(),
+            _ => (None, Vec::new()),
         };
+        let lease = lease.or_else(|| recipe?.claimant());
+        if lease.is_some_and(|lease| self.leases().is_superseded(lease)) {
+            return Err(Rejection::LeaseNotFound.into());
+        }
+        let presented = recipe.and_then(recipes::Command::presented_token);
         for (guard, Guard { prefix, token }) in (0..).zip(guards.into_iter().chain(presented)) {
-            if token <= Revision::ZERO || Some(token) > reader.superseded_through() {
-                continue;
-            }
-            let claim = RangeRequest {
-                min_create_revision: token,
-                max_create_revision: token,
-                keys_only: true,
-                ..RangeRequest::new(KeyRange::prefix(prefix))
-            };
-            let claims = reader.range(&claim)?.kvs;
-            if claims.iter().any(|kv| reader.is_superseded(kv.lease)) {
+            if self.is_token_superseded(prefix, token)? {
                 let current = None;
                 return Err(Rejection::ClaimNotHeld { guard, current }.into());
             }
         }
         Ok(())
+    }
+
+    /// Returns whether `token` was issued for a key under `prefix` whose session is now superseded.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Fault`] if this member can't read its state. Ask another member instead.
+    pub fn is_token_superseded(&self, prefix: Bytes, token: Revision) -> Result<bool, Error> {
+        let reader = &self.context().reader;
+        if token <= Revision::ZERO || Some(token) > reader.superseded_through() {
+            return Ok(false);
+        }
+        let claim = RangeRequest {
+            min_create_revision: token,
+            max_create_revision: token,
+            keys_only: true,
+            ..RangeRequest::new(KeyRange::prefix(prefix))
+        };
+        let claims = reader.range(&claim)?.kvs;
+        Ok(claims.iter().any(|kv| reader.is_superseded(kv.lease)))
     }
 
     /// Returns `false` while the cluster could still go back to 0.1, whose compaction doesn't allow

@@ -12,7 +12,7 @@
 pub(crate) mod backpressure;
 pub(crate) mod budget;
 mod estimate;
-pub(crate) mod fencing;
+mod fencing;
 pub(crate) mod idempotency;
 pub(crate) mod response_leases;
 mod response_limits;

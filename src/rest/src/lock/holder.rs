@@ -97,6 +97,11 @@ impl Holder {
             permits,
             value,
             encoding,
+            restored: coordinator
+                .handle()
+                .leases()
+                .is_superseded(kv.lease)
+                .then_some(true),
             meta: record.meta.filter(is_valid_meta),
         }
     }

@@ -53,6 +53,10 @@ pub(crate) struct Holder {
     /// How `value` is encoded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) encoding: Option<Encoding>,
+    /// Present and `true` if the claim is left over from before a restore or recovery. It blocks
+    /// others until its session expires, but its owner can't use it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) restored: Option<bool>,
 }
 
 /// How a read-write lock is held: `exclusive` for a single writer, or `shared` for any number of

@@ -18,17 +18,15 @@ use std::sync::{Arc, OnceLock};
 
 use admission::{FairLimiter, Limit, MemoryAccount, MemoryReservation, Purpose, Share, Tenant};
 use model::Identity;
-use node::Handle;
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::connection::activity::Activity;
+use crate::connection::activity::{Activity, KeepaliveStream};
 use crate::connection::admission::Pin;
 use crate::connection::pins::{PinKind, PinRequest};
 use crate::connection::shares::ConnectionUser;
 use crate::connection::stalled_readers::StalledReaders;
 use crate::limit_rejections::{LimitRejection, LimitRejections};
-use crate::options::Options;
 
 /// The memory charged for each request until its response has been sent.
 pub(super) const REQUEST_BYTES: usize = 8 * 1024;
@@ -99,6 +97,7 @@ pub(super) struct RequestState {
     admission: Mutex<Admission>,
     body: Mutex<BodyMemory>,
     pin: OnceLock<Pin>,
+    keepalives: OnceLock<KeepaliveStream>,
 }
 
 /// The memory for a request's body. It stays reserved after the body has arrived, because the
@@ -158,25 +157,6 @@ pub(crate) fn report_dropped_response() -> LimitRejection {
     limit_rejections.report_with_advice(Limit::ClientMemory, account.user(), advice)
 }
 
-impl Accounts {
-    pub(crate) fn new(
-        handle: &Handle,
-        options: &Options,
-        connections: super::admission::Admission,
-    ) -> Self {
-        Self {
-            member: handle.memory().clone(),
-            limit_rejections: LimitRejections::new(
-                handle.config(),
-                options.requests_per_second,
-                options.requests_per_second_per_user,
-            ),
-            stalled_readers: Arc::default(),
-            connections,
-        }
-    }
-}
-
 impl Default for ConnectionAccounts {
     fn default() -> Self {
         Self::new(
@@ -233,6 +213,7 @@ impl ConnectionAccounts {
             admission: Mutex::new(Admission { memory, pass }),
             body: Mutex::default(),
             pin: OnceLock::new(),
+            keepalives: OnceLock::new(),
         }))
     }
 
@@ -314,9 +295,19 @@ impl Account {
         Err(Limit::Connections)
     }
 
-    /// Works like [`Self::stay_open`], but for a keepalive stream, which is never rejected.
-    pub fn stay_open_for_keepalives(&self) {
-        self.pin(PinKind::Keepalive);
+    /// Records a renewal on a keepalive stream. Such a stream is never rejected, but unless it can
+    /// pin its connection, it may be evicted to let in another keepalive or a release.
+    pub fn count_renewal(&self) {
+        let mut is_first = false;
+        self.0.keepalives.get_or_init(|| {
+            is_first = true;
+            self.connection().activity.begin_keepalives()
+        });
+        // Many clients open a stream for each renewal, so it takes a second one to show that this
+        // stream will stay open.
+        if !is_first {
+            self.pin(PinKind::Keepalive);
+        }
     }
 
     /// Pins the request's connection, and returns `false` if there's no room for it.
@@ -326,10 +317,10 @@ impl Account {
         let Some(client) = self.0.client.get() else {
             return true;
         };
-        let activity = &self.connection().activity;
-        if self.0.pin.get().is_some() || !activity.is_limited() {
+        let seat = self.connection().activity.seat();
+        let Some(seat) = seat.filter(|_| self.0.pin.get().is_none()) else {
             return true;
-        }
+        };
         let user = if client.name.is_empty() {
             client.address.to_string().into()
         } else {
@@ -337,7 +328,8 @@ impl Account {
         };
         let tenant = client.identity.tenant().into();
         let owner = ConnectionUser { tenant, user };
-        let pin = activity.pin(PinRequest { kind, owner });
+        let connections = &self.connection().server.connections;
+        let pin = connections.pin(seat, PinRequest { kind, owner });
         pin.map(|pin| self.0.pin.set(pin)).is_some()
     }
 

@@ -4,7 +4,7 @@
 //! authenticated. `admission.rs` uses this to decide which connection to evict when the member
 //! reaches its connection limit.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Instant;
@@ -16,8 +16,6 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{AbortHandle, yield_now};
 
-use crate::connection::admission::{Pin, Seat};
-use crate::connection::pins::PinRequest;
 use crate::connection::shares::{ConnectionUser, Shares};
 
 /// The number of passes each connection has. A pass lets a small request through even when its
@@ -38,6 +36,8 @@ pub(crate) struct Activity(Arc<Inner>);
 struct Inner {
     /// The number of requests whose responses haven't finished yet.
     requests: AtomicUsize,
+    /// How many of those requests are keepalive streams.
+    keepalive_streams: AtomicUsize,
     /// The total number of requests started on this connection.
     begun: AtomicU64,
     /// The total number of response writes on this connection.
@@ -65,7 +65,6 @@ struct Inner {
     /// Lets a request verify its token before the request is charged to any account. There's only
     /// one permit, because no memory limit applies at that stage.
     early_check: Arc<Semaphore>,
-    /// The connection's place among the admitted connections.
     seat: OnceLock<Seat>,
     /// Whether a request has been rejected because it couldn't pin the connection.
     is_turned_away: AtomicBool,
@@ -85,6 +84,19 @@ pub(crate) struct ActiveRequest {
     activity: Activity,
 }
 
+/// A guard that counts a request as a keepalive stream, which doesn't prevent an eviction.
+#[derive(Debug)]
+pub(super) struct KeepaliveStream(Activity);
+
+/// A connection's place among the admitted connections.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Seat {
+    pub(super) network: IpAddr,
+    pub(super) number: u64,
+    /// How many connections this one's address may pin.
+    pub(super) address_max: usize,
+}
+
 impl Default for Activity {
     fn default() -> Self {
         Self::new(None)
@@ -102,6 +114,7 @@ impl Activity {
     fn new(listed: Option<(Arc<Mutex<Shares>>, u64)>) -> Self {
         Self(Arc::new(Inner {
             requests: AtomicUsize::new(0),
+            keepalive_streams: AtomicUsize::new(0),
             begun: AtomicU64::new(0),
             writes: AtomicU64::new(0),
             used_at: AtomicU64::new(now()),
@@ -240,15 +253,15 @@ impl Activity {
         self.0.seat.get_or_init(|| seat);
     }
 
-    /// Returns whether the connection limits apply, which they don't for a default activity.
-    pub(super) fn is_limited(&self) -> bool {
-        self.0.seat.get().is_some()
+    /// Returns `None` for a default activity, to which the connection limits don't apply.
+    pub(super) fn seat(&self) -> Option<Seat> {
+        self.0.seat.get().copied()
     }
 
-    /// Pins the connection until the result is dropped, or returns `None` if there's no room (see
-    /// `pins.rs`).
-    pub(crate) fn pin(&self, request: PinRequest) -> Option<Pin> {
-        self.0.seat.get()?.pin(request)
+    /// Marks one of the requests in flight as a keepalive stream, until the result is dropped.
+    pub(super) fn begin_keepalives(&self) -> KeepaliveStream {
+        self.0.keepalive_streams.fetch_add(1, Ordering::Relaxed);
+        KeepaliveStream(self.clone())
     }
 
     /// Takes the connection off the list of connections by owner, now that it's one of `pinned`
@@ -315,12 +328,14 @@ impl Activity {
     }
 
     /// Returns the connection's eviction priority, or `None` if it can't be evicted. We can't evict
-    /// an authenticated connection with a request in flight, or a connection that has only just
-    /// been accepted.
+    /// an authenticated connection with a request in flight (other than a keepalive stream), or a
+    /// connection that has only just been accepted.
     pub(crate) fn priority(&self) -> Option<Priority> {
         let is_known = self.is_known();
         let is_busy = self.is_busy();
-        let may_be_closed = !(is_known && is_busy) && self.0.task.get().is_some();
+        let is_working = self.0.requests.load(Ordering::Relaxed)
+            > self.0.keepalive_streams.load(Ordering::Relaxed);
+        let may_be_closed = !(is_known && is_working) && self.0.task.get().is_some();
         // A client that was turned away is only waiting to retry, so it should make way for
         // connections that are waiting for their next keepalive.
         let used_at = if self.is_turned_away() {
@@ -358,6 +373,12 @@ impl Activity {
         if let Some(task) = self.0.task.get() {
             task.abort();
         }
+    }
+}
+
+impl Drop for KeepaliveStream {
+    fn drop(&mut self) {
+        self.0.0.keepalive_streams.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

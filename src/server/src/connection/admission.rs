@@ -37,8 +37,7 @@ use admission::Limit;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::connection::activity::{Activity, Priority};
-use crate::connection::http2::STREAMS_MAX;
+use crate::connection::activity::{Activity, Priority, Seat};
 use crate::connection::pins::{PinKind, PinRequest, Pins, pinnable};
 use crate::connection::shares::{Connections, Shares, WARNINGS};
 use crate::methods::Method;
@@ -105,17 +104,6 @@ pub(crate) struct Usage {
     pub(crate) pinned_max: usize,
     /// How many new connections have been rejected.
     pub(crate) rejected: u64,
-}
-
-/// Lets a connection's requests pin it.
-#[derive(Debug)]
-pub(super) struct Seat {
-    addresses: Arc<Addresses>,
-    network: IpAddr,
-    number: u64,
-    /// How many connections this one's address may pin.
-    address_max: usize,
-    streams_max: usize,
 }
 
 /// Keeps a connection pinned until it's dropped.
@@ -200,9 +188,25 @@ impl Admission {
     /// Sets how many streams an HTTP/2 connection may have.
     pub(crate) fn with_streams_max(self, streams_max: u32) -> Self {
         Self {
-            streams_max: pinnable(streams_max.min(STREAMS_MAX) as usize),
+            streams_max: pinnable(streams_max as usize),
             ..self
         }
+    }
+
+    /// Pins a connection until the result is dropped, or returns `None` if there's no room.
+    pub(super) fn pin(&self, seat: Seat, request: PinRequest) -> Option<Pin> {
+        let kind = request.kind;
+        let is_pinned = self
+            .addresses
+            .open
+            .lock()
+            .pin(seat, self.streams_max, request);
+        is_pinned.then(|| Pin {
+            addresses: Arc::clone(&self.addresses),
+            network: seat.network,
+            number: seat.number,
+            kind,
+        })
     }
 
     pub(crate) fn usage(&self) -> Usage {
@@ -290,11 +294,9 @@ impl Admission {
         }
         let (number, activity) = open.add(network);
         activity.set_seat(Seat {
-            addresses: Arc::clone(&self.addresses),
             network,
             number,
             address_max: pinnable(connections_max),
-            streams_max: self.streams_max,
         });
         let slot = Arc::clone(&self.slots).try_acquire_owned().ok();
         Ok(Admitted {
@@ -350,10 +352,10 @@ impl Open {
     }
 
     /// Tries to pin a connection for one more request, and returns whether it succeeded.
-    fn pin(&mut self, seat: &Seat, request: PinRequest) -> bool {
+    fn pin(&mut self, seat: Seat, streams_max: usize, request: PinRequest) -> bool {
         let (network, number) = (seat.network, seat.number);
         if let Some(streams) = self.pins.streams_on(number) {
-            let fits = request.kind == PinKind::Keepalive || streams < seat.streams_max;
+            let fits = request.kind == PinKind::Keepalive || streams < streams_max;
             if fits {
                 self.pins.begin(number, request.kind);
             }
@@ -424,19 +426,6 @@ impl Open {
 fn rank(address: IpAddr, of: &Connections) -> Option<Rank> {
     let (oldest, _) = of.by_number.first_key_value()?;
     Some((of.by_number.len(), Reverse(*oldest), address))
-}
-
-impl Seat {
-    pub(super) fn pin(&self, request: PinRequest) -> Option<Pin> {
-        let kind = request.kind;
-        let is_pinned = self.addresses.open.lock().pin(self, request);
-        is_pinned.then(|| Pin {
-            addresses: Arc::clone(&self.addresses),
-            network: self.network,
-            number: self.number,
-            kind,
-        })
-    }
 }
 
 impl Drop for Pin {

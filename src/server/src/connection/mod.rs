@@ -23,7 +23,7 @@ mod frame_limit;
 mod handshakes;
 pub(crate) mod head_deadline;
 mod http1;
-mod http2;
+pub(crate) mod http2;
 pub(crate) mod listener;
 mod pins;
 pub(crate) mod protocol_sniff;

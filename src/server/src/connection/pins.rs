@@ -11,7 +11,7 @@
 //! - Within a tenant, a user displaces a stream of the user with the most. While authentication is
 //!   disabled, each address counts as a user.
 //! - A keepalive stream displaces any of its tenant's other streams. If there's nothing to
-//!   displace, it's still served, but it competes with the unpinned connections.
+//!   displace, it's still served, but it can be evicted once no idle connections are left.
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
@@ -269,6 +269,7 @@ mod tests {
 
     /// A connection with a request in flight.
     struct Client {
+        admission: Admission,
         activity: Activity,
         task: JoinHandle<()>,
         request: Option<ActiveRequest>,
@@ -293,6 +294,7 @@ mod tests {
             }
             yield_now().await;
             Self {
+                admission: admission.clone(),
                 activity,
                 task,
                 request,
@@ -305,7 +307,8 @@ mod tests {
                 tenant: tenant.into(),
                 user: user.into(),
             };
-            self.activity.pin(PinRequest { kind, owner })
+            self.admission
+                .pin(self.activity.seat()?, PinRequest { kind, owner })
         }
     }
 
@@ -466,5 +469,20 @@ mod tests {
         is_withdrawn.store(true, Ordering::Relaxed);
         assert_eq!(pinned(&admission, 2, Stream, SHOP).await.len(), 1);
         assert!(streams[3].task.is_finished());
+    }
+
+    #[tokio::test]
+    async fn keepalive_streams_without_a_pin_make_way_for_new_connections() {
+        let admission = Admission::new(3, usize::MAX, None);
+        let mut streams = Vec::new();
+        for _ in 0..3 {
+            let mut client = Client::connect(&admission, 1, ("", "")).await;
+            let keepalives = client.activity.begin_keepalives();
+            client.pin = client.pin(Keepalive, ("", "a"));
+            streams.push((client, keepalives));
+        }
+        Client::connect(&admission, 1, ("", "")).await;
+        let evicted = streams.iter().map(|(client, _)| client.task.is_finished());
+        assert_eq!(evicted.collect::<Vec<_>>(), [false, false, true]);
     }
 }

@@ -116,17 +116,6 @@ pub(crate) fn router<M: Member>(member: M, metrics: Arc<Metrics>, scrapers: Scra
         })
 }
 
-/// Returns whether `path` is a health probe. We answer probes even if the caller's address is at
-/// its limits.
-///
-/// The orchestrator may share an address with a client that isn't reading its responses. If we
-/// rejected its probes, it would kill a healthy member.
-pub(crate) fn is_probe(path: &str) -> bool {
-    ["/health", "/livez", "/readyz"]
-        .iter()
-        .any(|probe| path.starts_with(probe))
-}
-
 async fn versions(_: GetOnly) -> impl IntoResponse {
     let body = format!(
         r#"{{"etcdserver":"{}","etcdcluster":"{}","storage":"{}"}}"#,

@@ -10,11 +10,7 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use admission::Limit;
-use http::header::RETRY_AFTER;
 use http::{HeaderMap, HeaderName, HeaderValue};
-use tonic::Status;
-
-use crate::error::status;
 
 pub(crate) const RATE_LIMIT: HeaderName = HeaderName::from_static("ratelimit");
 pub(crate) const RATE_LIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
@@ -94,17 +90,5 @@ impl Allowance {
             let value = HeaderValue::try_from(text).expect("names and numbers are a header value");
             headers.append(name, value);
         }
-    }
-}
-
-/// Converts a rejection to etcd's `too many requests` error, with the rate limit headers as
-/// metadata. As a side effect, this also reports the rejection.
-impl From<RateExceeded> for Status {
-    fn from(exceeded: RateExceeded) -> Self {
-        let mut status = status(exceeded.limit);
-        let headers: &mut HeaderMap = status.metadata_mut().as_mut();
-        headers.insert(RETRY_AFTER, Allowance::RETRY_AFTER.as_secs().into());
-        Allowance::write_headers(&[exceeded.allowance], headers);
-        status
     }
 }

@@ -24,6 +24,14 @@ pub(crate) async fn permit_unforced(
     caller: &Caller,
     ClaimPath { resource, id }: &ClaimPath,
 ) -> Result<(), Problem> {
+    // Whoever held the lock in the lost history may still be working.
+    if rest.handle().leases().is_superseded(id.lease()) {
+        let detail = format!(
+            "claim {id} ended when the cluster was restored, and only blocks others until its \
+             session expires; to end that early, add ?force=true"
+        );
+        return Err(Problem::new(Kind::ClaimNotFound, detail));
+    }
     if !rest.handle().auth().is_enabled() {
         return Ok(());
     }

@@ -47,7 +47,7 @@ const SEND_BUFFER_BYTES: usize = 512 * 1024;
 
 /// A hard cap on the streams per connection, even if the options allow more. Each stream uses
 /// memory before it has been authenticated.
-pub(super) const STREAMS_MAX: u32 = 65_536;
+pub(crate) const STREAMS_MAX: u32 = 65_536;
 
 /// Limits how many requests a client may cancel before they start (the rapid reset attack,
 /// CVE-2023-44487). We allow `STREAMS_MAX` every five seconds.

@@ -1,0 +1,18 @@
+//! Recognizes request paths that get special treatment.
+
+/// Returns whether `path` is a health probe. We answer probes even if the caller's address is at
+/// its limits.
+///
+/// The orchestrator may share an address with a client that isn't reading its responses. If we
+/// rejected its probes, it would kill a healthy member.
+pub(crate) fn is_probe(path: &str) -> bool {
+    ["/health", "/livez", "/readyz"]
+        .iter()
+        .any(|probe| path.starts_with(probe))
+}
+
+/// Returns whether `path` is `folder` or a path inside it.
+pub(crate) fn is_below(path: &str, folder: &str) -> bool {
+    path.strip_prefix(folder)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
