@@ -207,8 +207,10 @@ async fn assert_superseded(url: &str, backed: &Backed, started: Instant) {
         // A client that gives up on its session must not free the lock early.
         status(url, &format!("DELETE /v1/sessions/{session}?lost=true")).await;
         let lease = i64::from_str_radix(session, 16).expect("a lease ID");
-        let lock = json!({"name": "YQ==", "lease": lease});
-        assert_eq!(call(url, "POST /v3/lock/lock", "", &lock).await.status, 404);
+        let lock = json!({"name": "YQ==", "lease": lease}).to_string();
+        let locked = request(url, "POST", "/v3/lock/lock", "", &lock).await;
+        let error = &locked.expect("a response").body["error"];
+        assert_eq!(error, "etcdserver: requested lease not found");
         let keys = succeed(url, "GET /v1/kv?prefix=a%2F", &Value::Null).await;
         assert_eq!(keys["items"], json!([]));
         let body = json!({"ID": lease}).to_string();
@@ -224,7 +226,7 @@ async fn assert_superseded(url: &str, backed: &Backed, started: Instant) {
     let ack = format!("DELETE /v1/queues/q/claims/{}", backed.delivery);
     assert_eq!(status(url, &ack).await, 404);
     let history = succeed(url, "GET /v1/elections/e/history", &Value::Null).await;
-    assert_eq!(history["items"], json!([]));
+    assert_eq!(history["holds"], json!([]));
     let lock = succeed(url, "GET /v1/locks/pay", &Value::Null).await;
     assert_eq!(lock["holder"]["restored"], true);
     let keepalive = format!("POST /v1/sessions/{}/keepalive", backed.idle);
