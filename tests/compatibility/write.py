@@ -286,7 +286,8 @@ def locks(data, base, session):
     data.call("PUT", f"{base}/locks/broken/claims/{claim}", {})
     data.call("DELETE", f"{base}/locks/broken/claims/{claim}?force=true&reason=stuck")
     data.call("PUT", f"{base}/rw-locks/catalog/claims/{claim}", {"mode": "shared"})
-    data.call("PUT", f"{base}/semaphores/workers", {"declared_limit": 4})
+    if data.call("GET", "/v1/cluster")["cluster_version"] >= 2:
+        data.call("PUT", f"{base}/semaphores/workers", {"declared_limit": 4})
     data.call("PUT", f"{base}/semaphores/workers", {"limit": 3})
     data.call("PUT", f"{base}/semaphores/workers/claims/{claim}", {"permits": 2})
     data.call("PUT", f"{base}/elections/primary/candidates/{claim}", {"value": "billing-1"})
