@@ -119,7 +119,12 @@ def check_stopped_member(member):
     member.log_in()
     # These requests show that each token has exactly the keys and leases that it had, and
     # that a retried promotion gets its stored response.
-    repeat(member, json.loads((DATA / "stopped-member.json").read_text()))
+    reads = json.loads((DATA / "stopped-member.json").read_text())
+    for read in reads:
+        # The session has a claim, so after a restore, not even its owner can renew it.
+        if read["request"][1].endswith("/keepalive") and read["status"] == 200:
+            read.update(status=404, body={"code": "session-not-found"})
+    repeat(member, reads)
     compare(
         "the delayed lock",
         {"state": "held"},

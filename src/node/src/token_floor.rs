@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use model::Revision;
 use state::Reader;
-use tokio::sync::Mutex;
+use tokio::sync::Semaphore;
 
 /// What this member knows about the floor. None of it outlives the process.
 #[derive(Debug)]
@@ -14,8 +14,8 @@ pub(crate) struct TokenFloor {
     safe_from: AtomicI64,
     /// Whether the member has caught up with the leader since it started.
     pub(crate) has_caught_up: AtomicBool,
-    /// Held while raising the revision, so that concurrent claims share one jump.
-    pub(crate) raising: Mutex<()>,
+    /// Has one permit, which is held while raising the revision, so that claims share one jump.
+    pub(crate) raising: Semaphore,
 }
 
 impl Default for TokenFloor {
@@ -23,7 +23,7 @@ impl Default for TokenFloor {
         Self {
             safe_from: AtomicI64::new(i64::MAX),
             has_caught_up: AtomicBool::new(false),
-            raising: Mutex::new(()),
+            raising: Semaphore::new(1),
         }
     }
 }

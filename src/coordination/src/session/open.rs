@@ -135,16 +135,23 @@ pub async fn is_open(
     lease: LeaseId,
     record: &[u8],
 ) -> Result<bool, Unavailable> {
+    Ok(exists(coordinator, lease, record).await? && !coordinator.reader().is_superseded(lease))
+}
+
+async fn exists(
+    coordinator: &Coordinator,
+    lease: LeaseId,
+    record: &[u8],
+) -> Result<bool, Unavailable> {
     let reader = coordinator.reader();
-    let is_open = || reader.is_attached(lease, record) && !reader.is_superseded(lease);
-    if is_open() {
+    if reader.is_attached(lease, record) {
         return Ok(true);
     }
     // If we find the session locally, we save a round trip. Not finding it proves nothing, though,
     // since it may have just been opened through another member. Catch up with the leader and check
     // again.
     coordinator.handle.confirm_reads().await?;
-    Ok(is_open())
+    Ok(reader.is_attached(lease, record))
 }
 
 /// Finds a session that the caller is allowed to renew and watch, given its record key.
@@ -183,7 +190,7 @@ pub async fn find_to_close(
     lease: LeaseId,
     record: &[u8],
 ) -> Result<Option<LeaseInfo>, Error> {
-    let is_open = is_open(coordinator, lease, record).await?;
+    let exists = exists(coordinator, lease, record).await?;
     let auth = coordinator.handle.auth();
     let find = || {
         // We check permissions even if the session is missing. Otherwise, the difference between
@@ -192,19 +199,20 @@ pub async fn find_to_close(
         auth.current()
             .current_permissions(identity)?
             .may_participate(record)?;
-        // Since we called `is_open`, the session may have ended (while we were catching up, for
+        // Since we called `exists`, the session may have ended (while we were catching up, for
         // example) and its ID may have been reused. Check again that the record is attached to this
         // lease.
         let leases = coordinator.handle.leases();
         let check = || {
             let info = leases
                 .info(lease)
-                .filter(|_| is_open && coordinator.reader().is_attached(lease, record))?;
+                .filter(|_| exists && coordinator.reader().is_attached(lease, record))?;
             Some(auth.permit_renewal(identity, lease).map(|()| info))
         };
         leases.with_lease(lease, check).transpose()
     };
-    Ok(auth.with_catch_up(identity, find).await?)
+    let found = auth.with_catch_up(identity, find).await?;
+    Ok(found.filter(|_| !coordinator.reader().is_superseded(lease)))
 }
 
 /// Reads a session's record. The key is ignored if it's attached to a different lease.

@@ -124,7 +124,7 @@ impl Handle {
     async fn raise_floor(&self) -> Result<(), Unavailable> {
         let context = self.context();
         let (floor, reader) = (&context.token_floor, &context.reader);
-        let _raising = floor.raising.lock().await;
+        let _raising = floor.raising.acquire().await;
         if floor.raised_revision(reader).is_some() {
             return Ok(());
         }
