@@ -31,7 +31,7 @@ def main(program):
     follower = kinds.ConfigExec(program)
     cases = [
         (move_a_replica_to_another_namespace, lock, history.ONE_HOLDER, "while"),
-        (erase_the_cluster, lock, history.TOKENS_RISE, "got the token"),
+        (erase_the_cluster, go, history.TOKENS_RISE, "got the token"),
         (delete_the_claims, go, history.NO_LOSS, "has no claim"),
         (refuse_the_keepalives, kinds.Plain(), history.NO_LOSS, ""),
         (revoke_the_role, go, history.COMPLETE_WATCH, "the stream ended"),
@@ -78,15 +78,18 @@ class Site:
         self.cluster = stack.enter_context(cluster)
         self.member = cluster.members[0]
         cluster.start()
-        cluster.run("role", "add", "app")
-        permission = ["readwrite", "--prefix=true", "/default/"]
-        cluster.run("role", "grant-permission", "app", *permission)
-        cluster.run("user", "add", "app:secret")
-        cluster.run("user", "grant-role", "app", "app")
+        self.add_user()
         token = self.issue_token("default")
         self.access = Access(cluster.urls, Path(cluster.ca), token, "app", "secret")
         self.store = stack.enter_context(Store(cluster, self.admin_token()))
         self.store.advance()
+
+    def add_user(self):
+        self.cluster.run("role", "add", "app")
+        permission = ["readwrite", "--prefix=true", "/default/"]
+        self.cluster.run("role", "grant-permission", "app", *permission)
+        self.cluster.run("user", "add", "app:secret")
+        self.cluster.run("user", "grant-role", "app", "app")
 
     def admin_token(self):
         return self.cluster.create_token("admin", "--scope=cluster:admin")
@@ -137,6 +140,7 @@ def move_a_replica_to_another_namespace(site, client):
 
 
 def erase_the_cluster(site, client):
+    """Erase the data under an etcd client. Tokens from /v1 would keep rising."""
     # Further writes would advance the new cluster's revision, and on a slower run, they
     # would advance it further.
     site.store.stop_writing()
@@ -144,6 +148,7 @@ def erase_the_cluster(site, client):
     site.member.kill()
     shutil.rmtree(site.member.data_dir)
     site.cluster.start()
+    site.add_user()
     site.issue_token("default")
     site.store.token = site.admin_token()
     client.deploy(site.access)
