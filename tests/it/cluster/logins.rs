@@ -153,6 +153,10 @@ async fn logout_revokes_single_token_on_all_members() {
             cluster.until("the expected status", attempt).await;
         }
     };
+    // A member can't tell the age of a login from before it started serving, so it ignores those.
+    for number in 0..3 {
+        cluster.wait_for_log(number, "ready to serve").await;
+    }
     let mut tokens = Vec::new();
     for url in &urls {
         tokens.push(log_in(url).await);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::{AuthCommand, Identity};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::error::Error;
 use crate::sub_handles::AccessControl;
@@ -35,7 +35,10 @@ impl AccessControl<'_> {
 
     async fn create_root(self, password: &str) -> Result<(), Error> {
         // Catch up first, since a member that is joining will get the root user from the log.
+        let begun = Instant::now();
         self.handle.confirm_reads().await?;
+        // Client ports open next, and a member that serves must honor new logins from the others.
+        self.handle.was_current(begun);
         if !self.is_initialized() {
             let password = self.hash_password(password.to_owned()).await?;
             self.change(Identity::default(), AuthCommand::Initialize { password })
