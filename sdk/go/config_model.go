@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"reflect"
 	"strings"
-	"time"
 )
 
 // bind converts the release to the application's type. Unlike encoding/json, it never leaves a
@@ -52,9 +51,11 @@ func (n node) bind(target reflect.Value) error {
 	isList := !isObject && value[0] == '['
 	isNumberOrBool := !isObject && !isList && value[0] != '"'
 	switch kind := target.Kind(); {
+	case kind == reflect.Interface && target.NumMethod() == 0:
+		return n.bindUntyped(target, value)
 	case isNumberOrBool && wantsText(target):
 		// Properties files are untyped, so password=123456 arrives as a number.
-		return n.redact(json.Unmarshal(fmt.Appendf(nil, `"%s"`, value), target.Addr().Interface()))
+		return n.explain(bindText(target, value))
 	case hasDecoder(target):
 		return n.unmarshal(target)
 	case isObject && kind == reflect.Struct:
@@ -66,8 +67,33 @@ func (n node) bind(target reflect.Value) error {
 	case isList && (kind == reflect.Slice || kind == reflect.Array):
 		return n.bindList(target, value)
 	default:
-		return n.redact(bindScalar(target, value))
+		return n.explain(bindScalar(target, value))
 	}
+}
+
+// bindUntyped sets a target of type any. The value is nil if the node is an object.
+func (n node) bindUntyped(target reflect.Value, value json.RawMessage) error {
+	var result any
+	var err error
+	switch {
+	case value == nil:
+		var object map[string]any
+		err = n.bindMap(reflect.ValueOf(&object).Elem())
+		result = object
+	case value[0] == '[':
+		var list []any
+		err = n.bindList(reflect.ValueOf(&list).Elem(), value)
+		result = list
+	case numberPattern.Match(value):
+		result, err = untypedNumber(string(value))
+		err = n.explain(err)
+	default:
+		err = n.explain(json.Unmarshal(value, &result))
+	}
+	if err == nil {
+		target.Set(reflect.ValueOf(result))
+	}
+	return err
 }
 
 // unmarshal lets encoding/json decode the whole node.
@@ -107,17 +133,67 @@ func (n node) bindField(target reflect.Value, field reflect.StructField) error {
 }
 
 func (n node) bindMap(target reflect.Value) error {
+	members, err := n.membersFor(target.Type().Elem())
+	if err != nil {
+		return err
+	}
 	target.Set(reflect.MakeMap(target.Type()))
-	for name, member := range n.members() {
-		quoted, err := json.Marshal(name)
+	for name, member := range members {
 		key := reflect.New(target.Type().Key()).Elem()
 		value := reflect.New(target.Type().Elem()).Elem()
-		if err := cmp.Or(err, node{member[0].part(quoted)}.bind(key), member.bind(value)); err != nil {
+		if err := cmp.Or(member.bindKey(key, name), member.bind(value)); err != nil {
 			return err
+		}
+		if target.MapIndex(key).IsValid() {
+			return member.explain(errors.New("another map entry has the same key"))
 		}
 		target.SetMapIndex(key, value)
 	}
 	return nil
+}
+
+func (n node) bindKey(target reflect.Value, name string) error {
+	quoted, err := json.Marshal(name)
+	if err := cmp.Or(err, node{n[0].part(quoted)}.bind(target)); err != nil {
+		return err
+	}
+	if hasDecoder(target) || target.Type() == durationType {
+		return nil
+	}
+	if target.CanInt() && fmt.Sprint(target.Int()) != name || target.CanUint() && fmt.Sprint(target.Uint()) != name {
+		return n.explain(errors.New("expected an integer key in plain digits"))
+	}
+	return nil
+}
+
+// membersFor returns a map's members. The type of its values determines where its keys end.
+func (n node) membersFor(values reflect.Type) (map[string]node, error) {
+	sample := allocated(reflect.New(values).Elem())
+	_, isText := sample.Addr().Interface().(encoding.TextUnmarshaler)
+	switch kind := sample.Kind(); {
+	case isText:
+		return n.flatMembers(), nil
+	case kind == reflect.Struct && !hasDecoder(sample):
+		return n.structMembers(fieldNames(sample))
+	case kind == reflect.Struct, kind == reflect.Map, kind == reflect.Interface, kind == reflect.Slice && hasDecoder(sample):
+		return n.members(), nil
+	default:
+		return n.flatMembers(), nil
+	}
+}
+
+// fieldNames returns the names that bindStruct looks for.
+func fieldNames(sample reflect.Value) (names []string) {
+	for i := range sample.NumField() {
+		field := sample.Type().Field(i)
+		tagged, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+		if field.Anonymous && tagged == "" && allocated(sample.Field(i)).Kind() == reflect.Struct {
+			names = append(names, fieldNames(allocated(sample.Field(i)))...)
+		} else if field.IsExported() && tagged != "-" {
+			names = append(names, cmp.Or(tagged, field.Name))
+		}
+	}
+	return names
 }
 
 func (n node) bindList(target reflect.Value, encoded []byte) error {
@@ -135,31 +211,6 @@ func (n node) bindList(target reflect.Value, encoded []byte) error {
 		if err := (node{n[0].part(value)}).bind(target.Index(i)); err != nil {
 			return fmt.Errorf("element %d: %w", i, err)
 		}
-	}
-	return nil
-}
-
-// bindScalar decodes a single value. It also parses durations, numbers, and booleans from strings.
-func bindScalar(target reflect.Value, encoded []byte) error {
-	var text string
-	isText := json.Unmarshal(encoded, &text) == nil
-	if target.Type() == durationType {
-		duration, err := time.ParseDuration(text)
-		if err != nil {
-			return errors.New(`expected a duration in ms, s, m, or h, such as "30s" or "1h30m"`)
-		}
-		target.SetInt(int64(duration))
-		return nil
-	}
-	isUnquoted := target.CanInt() || target.CanUint() || target.CanFloat() || target.Kind() == reflect.Bool
-	if isText && isUnquoted && strings.TrimSpace(text) != "null" {
-		encoded = []byte(text)
-	}
-	if err := json.Unmarshal(encoded, target.Addr().Interface()); err != nil {
-		if target.Kind() == reflect.Bool {
-			return errors.New("expected true or false")
-		}
-		return err
 	}
 	return nil
 }
@@ -185,7 +236,7 @@ func hasDecoder(target reflect.Value) bool {
 
 func wantsText(target reflect.Value) bool {
 	switch target.Addr().Interface().(type) {
-	case json.Unmarshaler:
+	case json.Unmarshaler, *json.Number:
 		return false
 	case encoding.TextUnmarshaler:
 		return true

@@ -1,6 +1,7 @@
 package quorate
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -20,6 +21,12 @@ type nodeEntry struct {
 	path     string          // rest of the dotted key; empty for the field's own value
 	value    json.RawMessage // nil for a hidden secret
 	isSecret bool
+}
+
+// keyReading is one way to divide an entry into a map key and a remainder.
+type keyReading struct {
+	key  string
+	rest nodeEntry
 }
 
 func (r release) root() (n node) {
@@ -70,10 +77,76 @@ func (n node) members() map[string]node {
 	return members
 }
 
+// flatMembers returns the members of a map of scalars, whose keys are the whole paths.
+func (n node) flatMembers() map[string]node {
+	members := map[string]node{}
+	for _, readings := range n.readings() {
+		last := readings[len(readings)-1]
+		members[last.key] = append(members[last.key], last.rest)
+	}
+	return members
+}
+
+// structMembers returns the members of a map of structs, whose keys end just before a field.
+func (n node) structMembers(fields []string) (map[string]node, error) {
+	startsField := func(r keyReading) bool {
+		return slices.ContainsFunc(fields, func(name string) bool { return r.rest.find(normalize(name)) != nil })
+	}
+	all := n.readings()
+	keys := map[string]bool{}
+	for _, readings := range all {
+		if i := slices.IndexFunc(readings, startsField); i >= 0 {
+			keys[readings[i].key] = true
+		}
+	}
+	members := map[string]node{}
+	for _, readings := range all {
+		i := slices.IndexFunc(readings, func(r keyReading) bool { return keys[r.key] })
+		switch first := readings[0].rest; {
+		case i < 0 && first.isObject():
+			i = len(readings) - 1
+		case i < 0: // the item ends in an unknown field
+			i = max(len(readings)-2, 0)
+		case i < slices.IndexFunc(readings, startsField):
+			return nil, fmt.Errorf("%s could belong to two map entries; put its map key in brackets, as in hosts[example.com].port", first.item)
+		}
+		members[readings[i].key] = append(members[readings[i].key], readings[i].rest)
+	}
+	return members, nil
+}
+
+// readings lists the node's map members, each with all of its readings from the shortest key to the
+// longest.
+func (n node) readings() (all [][]keyReading) {
+	for _, entry := range n {
+		_, _, isBracketed := cutSegment(entry.path)
+		for key, rest := range entry.children {
+			readings := []keyReading{{key, rest}}
+			for rest.path != "" && !isBracketed {
+				key = entry.path
+				if _, rest.path, _ = cutSegment(rest.path); rest.path != "" {
+					key = strings.TrimSuffix(strings.TrimSuffix(key, rest.path), ".")
+				}
+				readings = append(readings, keyReading{key, rest})
+			}
+			all = append(all, readings)
+		}
+	}
+	return all
+}
+
 func (n node) field(name string) (found node) {
 	wanted := normalize(name)
 	for _, entry := range n {
 		found = append(found, entry.find(wanted)...)
+	}
+	if found == nil {
+		// We can't see inside a hidden secret, so "pool" may contain "poolSize".
+		for _, entry := range n {
+			if entry.value == nil && normalize(entry.path) != "" && strings.HasPrefix(wanted, normalize(entry.path)) {
+				return node{entry.part(nil)}
+			}
+		}
 	}
 	// Given both log=true and log.level, a field named "log" only gets the value true. The
 	// log.level item belongs to some other field, such as "logLevel".
@@ -90,6 +163,14 @@ func (n node) redact(err error) error {
 		return errors.New("invalid value (details hidden because they may contain a secret)")
 	}
 	return err
+}
+
+// explain prepares an error about the node's single value for the application.
+func (n node) explain(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w (item %s)", n.redact(err), n[0].item)
 }
 
 // find returns the entries whose next key segments spell the normalized name when joined together.
@@ -114,7 +195,7 @@ func (e nodeEntry) find(wanted string) (found node) {
 // children yields the key's next segment if there is one, or else the members of the value.
 func (e nodeEntry) children(yield func(string, nodeEntry) bool) {
 	if e.path != "" {
-		segment, rest, _ := strings.Cut(e.path, ".")
+		segment, rest, _ := cutSegment(e.path)
 		e.path = rest
 		yield(segment, e)
 		return
@@ -124,7 +205,9 @@ func (e nodeEntry) children(yield func(string, nodeEntry) bool) {
 		return
 	}
 	for key, value := range members {
-		if !yield(key, e.part(value)) {
+		child := e.part(value)
+		child.item = cmp.Or(e.item, key) // the members of a whole release are items
+		if !yield(key, child) {
 			return
 		}
 	}
@@ -135,6 +218,22 @@ func (e nodeEntry) part(value json.RawMessage) nodeEntry {
 }
 
 func (e nodeEntry) isObject() bool { return len(e.value) > 0 && e.value[0] == '{' }
+
+// cutSegment returns the first segment of a key, and the rest.
+func cutSegment(path string) (segment, rest string, isBracketed bool) {
+	start := 0
+	if strings.HasPrefix(path, "[") {
+		segment, rest, isClosed := strings.Cut(path[1:], "]")
+		if isClosed && segment != "" && (rest == "" || rest[0] == '.' || rest[0] == '[') {
+			return segment, strings.TrimPrefix(rest, "."), true
+		}
+		start = 1
+	}
+	if i := strings.IndexAny(path[start:], ".["); i >= 0 {
+		return path[:start+i], strings.TrimPrefix(path[start+i:], "."), false
+	}
+	return path, "", false
+}
 
 func normalize(name string) string {
 	return strings.Map(func(r rune) rune {

@@ -3,17 +3,20 @@
 import json
 from dataclasses import dataclass
 from datetime import timedelta
+from decimal import Decimal
 from pathlib import Path
-from typing import Any, Literal
+from typing import Annotated, Any, Literal
 
 import pytest
-from pydantic import BaseModel, SecretStr
+from pydantic import BaseModel, BeforeValidator, SecretStr, field_validator
 
 from quorate_client import ConfigError
 from quorate_client._core.recipes.config.binding import bind
 from quorate_client._core.recipes.config.release import Release
 
-CASES = json.loads((Path(__file__).parents[2] / "tests/bindings.json").read_text())
+TABLE = json.loads((Path(__file__).parents[2] / "tests/bindings.json").read_text())
+CASES = [case for case in TABLE if "items" in case]
+SCALARS = [case for case in TABLE if "field" in case]
 
 
 class Tls(BaseModel):
@@ -26,7 +29,9 @@ class Server(BaseModel):
     tls: Tls = Tls()
 
 
-class Table(BaseModel, strict=True):
+class Table(BaseModel):
+    count: int | None = None
+    label: str | None = None
     pool_size: int | None = None
     ratio: float | None = None
     debug: bool = False
@@ -35,19 +40,91 @@ class Table(BaseModel, strict=True):
     ups: list[Server] = []
     zones: dict[str, Server] = {}
     ports: list[int] = []
+    limits: dict[str, int] = {}
+    routes: dict[str, list[str]] = {}
+    groups: dict[str, dict[str, int]] = {}
+    extra: Any = None
 
 
-@pytest.mark.parametrize("case", CASES, ids=lambda case: case["name"])
-def test_model_binding_matches_shared_test_cases(case: dict[str, Any]) -> None:
-    release = Release(1, case["items"])
-    if "error" in case:
-        with pytest.raises(ConfigError, match=case["error"]):
-            bind(Table, release)
-        return
-    fields = bind(Table, release).model_dump(exclude_unset=True)
+class StrictTable(Table, strict=True):
+    pass
+
+
+def bound_fields(model: type[Table], items: dict[str, Any]) -> Any:
+    fields = bind(model, Release(1, items)).model_dump(exclude_unset=True)
     if "timeout" in fields:
         fields["timeout"] /= timedelta(milliseconds=1)
-    assert fields == case["fields"]
+    return fields
+
+
+@pytest.mark.parametrize("model", [Table, StrictTable])
+@pytest.mark.parametrize("case", CASES, ids=lambda case: case["name"])
+def test_model_binding_matches_shared_test_cases(
+    model: type[Table], case: dict[str, Any]
+) -> None:
+    if "error" in case:
+        with pytest.raises(ConfigError, match=case["error"]):
+            bound_fields(model, case["items"])
+    else:
+        assert bound_fields(model, case["items"]) == case["fields"]
+
+
+@pytest.mark.parametrize("model", [Table, StrictTable])
+@pytest.mark.parametrize("case", SCALARS, ids=lambda case: case["name"])
+def test_scalars_match_shared_test_cases(
+    model: type[Table], case: dict[str, Any]
+) -> None:
+    field = case["field"]
+    for value, result in case["accepts"]:
+        assert bound_fields(model, {field: value}) == {field: result}, value
+    for value in case["rejects"]:
+        with pytest.raises(ConfigError, match=field):
+            bound_fields(model, {field: value})
+
+
+def test_pydantic_validators_can_parse_their_own_syntax() -> None:
+    size = BeforeValidator(lambda text: int(text.removesuffix("MB")))
+
+    class Custom(BaseModel):
+        heap: Annotated[int, size]
+        caches: dict[str, Annotated[int, size]]
+        prices: dict[str, Decimal]
+        wait: timedelta
+
+        @field_validator("wait", mode="before")
+        @classmethod
+        def in_seconds(cls, value: int) -> timedelta:
+            return timedelta(seconds=value)
+
+    values = {"heap": "1MB", "caches.a.b": "2MB", "prices.v1.2": "1.10"}
+    custom = bind(Custom, Release(1, values | {"wait": 30}))
+    assert (custom.heap, custom.caches) == (1, {"a.b": 2})
+    assert (custom.prices, custom.wait.seconds) == ({"v1.2": Decimal("1.10")}, 30)
+
+
+def test_short_duration_never_becomes_zero() -> None:
+    assert bind(Table, Release(1, {"timeout": "1ns"})).timeout == timedelta.resolution
+
+
+def test_map_keys_are_converted_without_merging_entries() -> None:
+    @dataclass
+    class Maps:
+        codes: dict[int, str]
+        steps: dict[timedelta, int]
+
+    values = {"codes.44": "uk", "steps.1m": 1}
+    assert bind(Maps, Release(1, values)) == Maps({44: "uk"}, {timedelta(minutes=1): 1})
+    for key in ("codes.+1", "steps.60s"):
+        with pytest.raises(ConfigError, match=key[:5]):
+            bind(Maps, Release(1, values | {key: 2}))
+
+
+def test_union_does_not_fall_back_when_a_secret_is_hidden() -> None:
+    class Either(BaseModel):
+        db: Server | Tls
+
+    with pytest.raises(ConfigError, match=r"db\.host is a secret"):
+        bind(Either, Release(1, {}, {"db.host"}))
 
 
 def test_pydantic_types_are_converted_and_errors_do_not_leak_values() -> None:

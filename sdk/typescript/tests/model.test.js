@@ -1,7 +1,11 @@
 // Tests typed settings with models that the shared table doesn't cover.
 
 const { z } = require("zod");
-const { bind } = require("../dist/recipes/config/model.js");
+const {
+  parseExact,
+  stringifyExact,
+} = require("../dist/recipes/config/json.js");
+const { bind, toMilliseconds } = require("../dist/recipes/config/model.js");
 
 const release = {
   values: { db: { "max-conns": "9", host: "a" } },
@@ -49,4 +53,38 @@ test("the error for a simple type lists the accepted formats", async () => {
   await expect(bind({ dbHost: "duration" }, release)).rejects.toThrow(
     /ms, s, m, or h/,
   );
+});
+
+test("numbers must fit their fields", async () => {
+  const text = '{"big": 9007199254740993, "near": "1.0000000000000000001"}';
+  const numbers = { values: parseExact(text), secrets: [] };
+  expect(await bind({ big: z.bigint(), near: "number" }, numbers)).toEqual({
+    big: 9007199254740993n,
+    near: 1,
+  });
+  for (const type of ["integer", "number", z.int(), z.coerce.number()]) {
+    await expect(bind({ big: type }, numbers)).rejects.toThrow("item big");
+  }
+  for (const type of ["integer", z.number().int()]) {
+    await expect(bind({ near: type }, numbers)).rejects.toThrow("item near");
+  }
+});
+
+test("dotted map keys work with wrapped and combined schemas", async () => {
+  const levels = { values: { "map.a.b": "1s" }, secrets: [] };
+  for (const [schema, value] of [
+    [z.preprocess(toMilliseconds, z.number()), 1000],
+    [z.enum(["1s"]).optional(), "1s"],
+    [z.union([z.number(), z.string()]), "1s"],
+  ]) {
+    const model = { map: z.record(z.string(), schema) };
+    expect(await bind(model, levels)).toEqual({ map: { "a.b": value } });
+  }
+});
+
+test("exact JSON survives a round trip", () => {
+  const text = String.raw`{"a":[2.0,-0.0,1e+300,18446744073709551615,"\\","\"2.0"]}`;
+  expect(stringifyExact(parseExact(text))).toBe(text);
+  const long = { text: '"1.0\n'.repeat(500_000) };
+  expect(parseExact(JSON.stringify(long)).text === long.text).toBe(true);
 });

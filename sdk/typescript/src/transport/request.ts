@@ -20,6 +20,8 @@ export interface RequestParts {
     isBackground?: boolean;
     /** Pins the request to this endpoint. A timeout there won't trigger a failover. */
     endpoint?: Endpoint;
+    /** Parses each event of a stream. Defaults to `JSON.parse`. */
+    parse?: (line: string) => ReturnType<typeof JSON.parse>;
 }
 
 /**
@@ -34,6 +36,7 @@ export class Request {
     readonly isRepeatable: boolean;
     readonly isBackground: boolean;
     readonly endpoint?: Endpoint;
+    readonly parse: NonNullable<RequestParts["parse"]>;
     /**
      * Whether to log in at the request's own `endpoint` without needing a quorum. This only works
      * for reads.
@@ -64,6 +67,7 @@ export class Request {
     ) {
         const { body, headers = {}, pollMs = 0 } = parts;
         this.endpoint = parts.endpoint;
+        this.parse = parts.parse ?? JSON.parse;
         this.pollMs = pollMs;
         this.pool = pollMs ? "long" : "short";
         this.isMeasured = !pollMs;

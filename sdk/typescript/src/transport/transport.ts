@@ -120,7 +120,7 @@ export class Transport {
                 request.detour = undefined;
                 this.#noteConnected();
                 for await (const line of exchange.lines()) {
-                    const event = line.trim() ? JSON.parse(line) : undefined;
+                    const event = line.trim() ? request.parse(line) : undefined;
                     if (event?.event === "goaway") {
                         this.#failOver(
                             exchange.endpoint,

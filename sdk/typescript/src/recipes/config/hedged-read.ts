@@ -15,6 +15,7 @@ import type { Endpoint } from "../../transport/endpoint.js";
 import { ATTEMPT_MS } from "../../transport/pacing.js";
 import { AttemptFailed, Request } from "../../transport/request.js";
 import { traced } from "../../transport/tracing.js";
+import { parseExact } from "./json.js";
 import { type Release, releaseOf } from "./release.js";
 
 /** A healthy member answers faster than this, so we normally send only one request. */
@@ -141,7 +142,8 @@ export class HedgedRead {
                     signal,
                 );
                 const isStale = "quorate-stale" in response.headers;
-                this.#record(releaseOf(response.json(), isStale), endpoint);
+                const document = parseExact(response.body.toString());
+                this.#record(releaseOf(document, isStale), endpoint);
             } catch (error) {
                 if (signal.aborted) return;
                 isUnauthorized = hasStatus(error, 401);

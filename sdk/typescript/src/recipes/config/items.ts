@@ -1,6 +1,7 @@
 // Finds the items that belong to a field, treating dotted keys and nested objects as equivalent.
 
 import { ConfigError } from "../../base/errors.js";
+import { ExactNumber, plainValue } from "./json.js";
 import type { Release } from "./release.js";
 
 interface Entry {
@@ -11,6 +12,18 @@ interface Entry {
     value: unknown;
     isSecret: boolean;
 }
+
+/** A map key, and the entry for what's left after it. */
+type Member = [key: string, rest: Entry];
+
+/**
+ * Determines where a map's keys end: after one segment, at the end of the item's key, or just
+ * before one of the given fields.
+ */
+export type MapLayout = "nested" | "flat" | string[];
+
+const BRACKETED_SEGMENT = /^\[([^\]]+)\](?:\.|(?=\[)|$)/;
+const PLAIN_SEGMENT = /^(\[?[^.[]*)\.?/;
 
 /**
  * The items in a release that belong to one field. `name` identifies the field in error messages.
@@ -49,19 +62,32 @@ export class ItemNode {
         throw new ConfigError(`${this.name} matches multiple items: ${items}`);
     }
 
+    /** Returns the key of the node's item, unless it has several. */
+    item(): string | undefined {
+        return this.entries.length === 1 ? this.entries[0]!.item : undefined;
+    }
+
+    /** Returns the value as it was parsed, for a node that isn't an object. */
+    leafValue(): unknown {
+        return this.entries[0]!.value;
+    }
+
     value(): unknown {
         return this.isObject()
-            ? this.mapMembers((member) => member.value())
-            : this.entries[0]!.value;
+            ? this.mapMembers("nested", (member) => member.value())
+            : plainValue(this.leafValue());
     }
 
     element(value: unknown): ItemNode {
         return new ItemNode(`${this.name}[]`, [{ ...this.entries[0]!, value }]);
     }
 
-    mapMembers(convert: (member: ItemNode) => unknown): object {
+    mapMembers(
+        layout: MapLayout,
+        convert: (member: ItemNode) => unknown,
+    ): object {
         const members = new Map<string, ItemNode>();
-        for (const [key, entry] of this.entries.flatMap(children)) {
+        for (const [key, entry] of this.#members(layout)) {
             if (!members.has(key))
                 members.set(key, new ItemNode(`${this.name}[]`, []));
             members.get(key)!.entries.push(entry);
@@ -74,7 +100,15 @@ export class ItemNode {
     field(name: string): ItemNode | undefined {
         const wanted = normalize(name);
         const found = this.entries.flatMap((entry) => find(entry, wanted));
-        if (found.length === 0) return undefined;
+        if (found.length === 0) {
+            // We can't see inside a hidden secret, so `pool` may contain `poolSize`.
+            for (const { item, path, value } of this.entries) {
+                const prefix = value === undefined && normalize(path);
+                if (prefix && wanted.startsWith(prefix))
+                    throw hiddenSecret(item);
+            }
+            return undefined;
+        }
         const own = found.filter((entry) => !entry.path);
         // If the item `log` has a scalar value, it's the only item that goes into the field `log`.
         // The item `log.level` then belongs to a different field, such as `logLevel`.
@@ -82,6 +116,35 @@ export class ItemNode {
             ({ value }) => value !== null && !isObject(value),
         );
         return new ItemNode(`${this.name}.${name}`, isLeaf ? own : found);
+    }
+
+    #members(layout: MapLayout): Member[] {
+        if (layout === "nested") return this.entries.flatMap(children);
+        const members = this.entries.flatMap(readingsOf);
+        if (layout === "flat") return members.map((each) => each.at(-1)!);
+        const wanted = layout.map(normalize);
+        const keysBeforeField = members.map(
+            (readings) =>
+                readings.find(([, rest]) =>
+                    wanted.some((name) => find(rest, name).length),
+                )?.[0],
+        );
+        const keys = new Set(keysBeforeField);
+        return members.map((readings, index) => {
+            const member = readings.find(([key]) => keys.has(key));
+            if (!member) {
+                // The item sets no field. Unless it's an object, it ends in an unknown one.
+                const endsInField =
+                    readings.length > 1 && !isObject(readings[0]![1].value);
+                return readings.at(endsInField ? -2 : -1)!;
+            }
+            const [key, { item }] = member;
+            if (key === (keysBeforeField[index] ?? key)) return member;
+            throw new ConfigError(
+                `${this.name}: ${item} could belong to two map entries; put ` +
+                    "its map key in brackets, as in hosts[example.com].port",
+            );
+        });
     }
 }
 
@@ -107,17 +170,44 @@ function find(entry: Entry, wanted: string): Entry[] {
     });
 }
 
-function children(entry: Entry): [string, Entry][] {
-    if (entry.path) {
-        const [segment, ...rest] = entry.path.split(".");
-        return [[segment!, { ...entry, path: rest.join(".") }]];
+/**
+ * Lists the map members in an entry, each with all the ways to divide it into a map key and a
+ * remainder, from the shortest key to the longest.
+ */
+function readingsOf(entry: Entry): Member[][] {
+    const { path } = entry;
+    const readings = children(entry);
+    if (!path || BRACKETED_SEGMENT.test(path))
+        return readings.map((member) => [member]);
+    let [, rest] = readings[0]!;
+    while (rest.path) {
+        [, rest] = children(rest)[0]!;
+        const key = rest.path
+            ? path.slice(0, -rest.path.length).replace(/\.$/, "")
+            : path;
+        readings.push([key, rest]);
+    }
+    return [readings];
+}
+
+function children(entry: Entry): Member[] {
+    const { path } = entry;
+    if (path) {
+        const [text, segment] =
+            BRACKETED_SEGMENT.exec(path) ?? PLAIN_SEGMENT.exec(path)!;
+        return [[segment!, { ...entry, path: path.slice(text.length) }]];
     }
     const members = isObject(entry.value) ? Object.entries(entry.value) : [];
     return members.map(([key, value]) => [key, { ...entry, value }]);
 }
 
 export function isObject(value: unknown): value is Record<string, unknown> {
-    return typeof value === "object" && value !== null && !Array.isArray(value);
+    return (
+        typeof value === "object" &&
+        value !== null &&
+        !Array.isArray(value) &&
+        !(value instanceof ExactNumber)
+    );
 }
 
 /** Lowercases a name and strips its punctuation, so that `pool_size` matches `poolSize`. */

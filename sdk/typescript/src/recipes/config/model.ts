@@ -1,8 +1,17 @@
 // Binds a release to typed fields.
 
 import { ConfigError } from "../../base/errors.js";
-import { ItemNode } from "./items.js";
+import { ItemNode, type MapLayout } from "./items.js";
+import { plainValue } from "./json.js";
 import type { Release } from "./release.js";
+import {
+    isNumeric,
+    toBoolean,
+    toDuration,
+    toFloat,
+    toInteger,
+    toText,
+} from "./scalars.js";
 
 /** The names of the scalar types that a {@link Model} can use. */
 export interface FieldTypes {
@@ -62,6 +71,9 @@ interface Issue {
 /** The schema metadata that Zod 4 exposes to libraries. */
 interface Definition {
     type?: string;
+    format?: string;
+    checks?: Schema[];
+    options?: Schema[];
     shape?: Record<string, Schema>;
     element?: Schema;
     items?: Schema[];
@@ -77,16 +89,15 @@ interface Definition {
 
 type FieldType = keyof FieldTypes | Schema;
 
-const UNIT_MS: Record<string, number> = {
-    ms: 1,
-    s: 1000,
-    m: 60_000,
-    h: 3_600_000,
-};
-const DURATION_PART = /(\d+(?:\.\d+)?)(ms|s|m|h)/gy;
 const DURATION_FORMS = 'a duration in ms, s, m, or h, such as "30s" or "1h30m"';
 const BOOLEAN_FORMS = "true or false";
-const NUMBER = /^-?(0|[1-9]\d*)(\.\d+)?(e[+-]?\d+)?$/i;
+
+/** The Zod types that are never read from an object. */
+const FLAT_TYPES = new Set(
+    "string number bigint boolean date null enum literal template_literal array tuple".split(
+        " ",
+    ),
+);
 
 /**
  * Converts a duration such as `"1m30s"` to milliseconds. For any other input, returns NaN and
@@ -98,15 +109,10 @@ export function toMilliseconds(
     text: unknown,
     context?: { addIssue(message: string): void },
 ): number {
-    if (!text || typeof text !== "string" || text.replace(DURATION_PART, "")) {
+    const milliseconds = toDuration(text);
+    if (milliseconds === undefined)
         context?.addIssue(`expected ${DURATION_FORMS}`);
-        return NaN;
-    }
-    let total = 0;
-    for (const [, amount, unit] of text.matchAll(DURATION_PART)) {
-        total += Number(amount) * UNIT_MS[unit!]!;
-    }
-    return total;
+    return milliseconds ?? NaN;
 }
 
 /** @internal */
@@ -138,9 +144,14 @@ function refusal(root: ItemNode, prefix: string[], issue: Issue): ConfigError {
             `${node.name}: invalid value (details hidden because they ` +
                 "may contain a secret)",
         );
+    const item = names
+        .slice(1)
+        .reduce((at, name) => at.field(name) ?? at, node)
+        .item();
+    const source = item === undefined ? "" : ` (item ${item})`;
     const forms = issue.expected === "boolean" ? ` (${BOOLEAN_FORMS})` : "";
     return new ConfigError(
-        `${[root.name, ...names].join(".")}: ${issue.message}${forms}`,
+        `${[root.name, ...names].join(".")}: ${issue.message}${forms}${source}`,
     );
 }
 
@@ -187,43 +198,79 @@ function inputFor(node: ItemNode, expected?: FieldType): unknown {
               )
             : published;
     }
-    const inner =
-        definition.innerType ?? definition.in ?? definition.getter?.();
+    const inner = innerOf(definition);
     if (inner) return inputFor(node, inner);
     if (node.isObject()) {
         if (!shape)
-            return node.mapMembers((member) => inputFor(member, valueType));
+            return node.mapMembers(layoutFor(valueType), (member) =>
+                inputFor(member, valueType),
+            );
         const fields = Object.entries(shape).flatMap(([name, schema]) => {
             const field = node.field(name);
             return field ? [[name, inputFor(field, schema)]] : [];
         });
         return Object.fromEntries(fields);
     }
-    const value = node.value();
+    const value = node.leafValue();
     if (Array.isArray(value)) {
         return value.map((each, index) =>
             inputFor(node.element(each), element ?? items?.[index]),
         );
     }
-    if (type === "duration") return toMilliseconds(value);
-    if (type === "boolean" && (value === "true" || value === "false"))
-        return value === "true";
-    const isChoice = Object.values(definition.entries ?? {}).includes(
-        String(value),
-    );
-    if ((type === "string" || isChoice) && hasExactText(value))
-        return String(value);
-    const isNumeric = type === "number" || type === "integer";
-    return isNumeric && NUMBER.test(String(value)) ? Number(value) : value;
+    return scalarFor(value, definition) ?? plainValue(value);
 }
 
-/**
- * Returns whether `String(value)` is exact. A huge integer may have lost digits when it was parsed.
- */
-function hasExactText(value: unknown): boolean {
-    return typeof value === "number"
-        ? Math.abs(value) <= Number.MAX_SAFE_INTEGER
-        : typeof value === "boolean";
+/** Converts a scalar, or returns `undefined` to leave it to the validator. */
+function scalarFor(value: unknown, definition: Definition): unknown {
+    switch (definition.type) {
+        case "string":
+            return toText(value);
+        case "boolean":
+            return toBoolean(value);
+        case "duration":
+            return toMilliseconds(value);
+        case "bigint":
+            return toInteger(value);
+        case "integer":
+        case "number":
+            if (!isNumeric(value)) return undefined;
+            // The validator rejects NaN, whereas it might accept a rounded number.
+            return isInteger(definition)
+                ? Number(toInteger(value))
+                : (toFloat(value) ?? NaN);
+        default: {
+            const text = toText(value);
+            return Object.values(definition.entries ?? {}).includes(text)
+                ? text
+                : undefined;
+        }
+    }
+}
+
+function isInteger({ type, format, checks = [] }: Definition): boolean {
+    return (
+        type === "integer" ||
+        Boolean(format?.includes("int")) ||
+        checks.map(definitionOf).some(isInteger)
+    );
+}
+
+/** Returns the layout of a map whose values have the given schema. */
+function layoutFor(schema?: Schema): MapLayout {
+    const definition = definitionOf(schema);
+    const { type = "", shape, options } = definition;
+    const isPreprocessed = definitionOf(definition.in).type === "transform";
+    const inner = isPreprocessed ? definition.out : innerOf(definition);
+    if (inner) return layoutFor(inner);
+    if (shape) return Object.keys(shape);
+    const isFlat =
+        options?.every((each) => layoutFor(each) === "flat") ??
+        FLAT_TYPES.has(type);
+    return isFlat ? "flat" : "nested";
+}
+
+function innerOf(definition: Definition): Schema | undefined {
+    return definition.innerType ?? definition.in ?? definition.getter?.();
 }
 
 function definitionOf(type?: FieldType): Definition {

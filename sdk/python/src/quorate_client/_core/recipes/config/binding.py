@@ -5,9 +5,7 @@ are reported to the server.
 """
 
 import dataclasses
-import json
-import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import timedelta
 from enum import Enum
@@ -16,25 +14,42 @@ from types import NoneType, UnionType
 from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_type_hints
 
 from ....errors import ConfigError
-from .node import Node
+from . import scalars
+from .annotations import (
+    alternatives,
+    fields_of,
+    has_parser,
+    is_flat,
+    is_parser,
+    is_pydantic,
+)
+from .node import HiddenSecret, Node
 from .release import Release
 
-UNIT_SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600}
-DURATION_PART = r"(\d+(?:\.\d+)?)(ms|s|m|h)"
 BOOLEAN_FORMS = "true or false"
 DURATION_FORMS = 'a duration in ms, s, m, or h, such as "30s" or "1h30m"'
 COLLECTIONS = (list, set, frozenset, tuple, Sequence)
+
+# Each scalar type's parser, and what its errors say was expected.
+PARSERS: dict[Any, tuple[Callable[[object], Any], str]] = {
+    str: (scalars.to_text, "a string"),
+    bool: (scalars.to_boolean, BOOLEAN_FORMS),
+    int: (scalars.to_integer, "an integer"),
+    float: (scalars.to_float, "a number that fits in a float"),
+    timedelta: (scalars.to_duration, DURATION_FORMS),
+}
 
 
 class WrongType(ConfigError):
     """This module can't convert the value, although Pydantic might be able to."""
 
     def __init__(self, node: Node, expected: Any) -> None:
-        if expected is bool:
-            expected = BOOLEAN_FORMS
-        elif expected is timedelta:
-            expected = DURATION_FORMS
-        super().__init__(f"{node.name}: expected {expected}")
+        items = ", ".join(entry.item for entry in node.entries)
+        super().__init__(f"{node.name}: expected {expected} (item {items})")
+
+
+class InvalidScalar(WrongType):
+    """The value is outside the grammar that all of the SDKs share."""
 
 
 def check_model(model: object) -> None:
@@ -52,7 +67,7 @@ def convert(node: Node, expected: Any) -> Any:
     if expected in (Any, object):
         return node.value()
     if origin is Annotated:
-        return convert(node, arguments[0])
+        return to_annotated(node, arguments[0], arguments[1:])
     if origin in (Union, UnionType):
         return to_union(node, arguments)
     if not node.is_object():
@@ -61,12 +76,20 @@ def convert(node: Node, expected: Any) -> Any:
         return to_scalar(node, expected)
     if dataclasses.is_dataclass(expected):
         return to_dataclass(node, expected)
-    if getattr(expected, "__pydantic_root_model__", None) is False:
+    if is_pydantic(expected):
         return to_pydantic(node, expected)
     if origin in (dict, Mapping):
-        kind = arguments[1] if arguments else Any
-        return {key: convert(member, kind) for key, member in node.members().items()}
-    raise WrongType(node, expected)
+        return to_dict(node, *(arguments or (Any, Any)))
+    raise wrong_type(node, expected)
+
+
+def to_annotated(node: Node, expected: Any, metadata: Sequence[Any]) -> Any:
+    try:
+        return convert(node, expected)
+    except InvalidScalar:
+        if any(map(is_parser, metadata)):
+            raise WrongType(node, expected) from None
+        raise
 
 
 def to_dataclass(node: Node, model: Any) -> Any:
@@ -100,8 +123,11 @@ def to_pydantic(node: Node, model: Any) -> Any:
             if found := node.field(choice):
                 try:
                     arguments[choice] = convert(found, field.annotation)
-                except WrongType:
-                    arguments[choice] = found.value()
+                except WrongType as error:
+                    # Pydantic would accept values that the other SDKs reject.
+                    if isinstance(error, InvalidScalar) and not has_parser(model, name):
+                        raise ConfigError(str(error)) from None
+                    arguments[choice] = unconverted(found, field.annotation)
     try:
         return model.model_validate(arguments)
     except ValidationError as error:
@@ -110,6 +136,16 @@ def to_pydantic(node: Node, model: Any) -> Any:
             for fault in error.errors()
         )
         raise ConfigError(f"{node.name}: {'; '.join(faults)}") from None
+
+
+def unconverted(node: Node, expected: Any) -> Any:
+    """Return a node's value for Pydantic to convert, keeping any map keys whole."""
+    match alternatives(expected):
+        case [kind] if get_origin(kind) in (dict, Mapping) and node.is_object():
+            values = (get_args(kind) or (Any,))[-1]
+            members = members_of(node, values).items()
+            return {key: unconverted(member, values) for key, member in members}
+    return node.value()
 
 
 def explain(fault: Mapping[str, Any]) -> str:
@@ -125,19 +161,46 @@ def to_union(node: Node, options: tuple[Any, ...]) -> Any:
     if not node.is_object() and type(node.value()) in options:
         return node.value()
     errors = []
-    # Try `str` last, since it also accepts numbers.
-    for option in sorted(options, key=lambda option: option is str):
+    # Try `bool` and `str` last, since they also accept numbers.
+    for option in sorted(options, key=lambda option: (option is str, option is bool)):
         if option is not NoneType:
             try:
                 return convert(node, option)
+            except HiddenSecret:
+                raise
             except ConfigError as error:
                 errors.append(error)
-    # Prefer an error from a nested model, since it names the exact field.
-    raise min(errors, key=lambda error: isinstance(error, WrongType))
+    # Prefer an error from a nested model, since it names the exact field, and then one
+    # that lets Pydantic try.
+    raise min(
+        errors, key=lambda e: (isinstance(e, WrongType), type(e) is InvalidScalar)
+    )
+
+
+def to_dict(node: Node, keys: Any, values: Any) -> dict[Any, Any]:
+    result = {}
+    for name, member in members_of(node, values).items():
+        key = to_scalar(member.element(name), keys) if is_scalar(keys) else name
+        if keys is int and str(key) != name:
+            raise InvalidScalar(member, "an integer key in plain digits")
+        if key in result:
+            raise InvalidScalar(member, "a key that no other entry has")
+        result[key] = convert(member, values)
+    return result
+
+
+def members_of(node: Node, values: Any) -> dict[str, Node]:
+    """Return a map's members. The type of its values determines where its keys end."""
+    kinds = alternatives(values)
+    if all(map(is_flat, kinds)):
+        return node.flat_members()
+    if all(dataclasses.is_dataclass(kind) or is_pydantic(kind) for kind in kinds):
+        return node.model_members([name for kind in kinds for name in fields_of(kind)])
+    return node.members()
 
 
 def to_collection(node: Node, origin: Any, arguments: tuple[Any, ...]) -> Any:
-    elements = node.elements()
+    elements = list(map(node.element, node.value()))
     kinds = (arguments[:1] or (Any,)) * len(elements)
     if origin is tuple and arguments and ... not in arguments:
         kinds = arguments
@@ -149,25 +212,32 @@ def to_collection(node: Node, origin: Any, arguments: tuple[Any, ...]) -> Any:
 
 def to_scalar(node: Node, expected: Any) -> Any:
     value = node.value()
-    # String fields accept numbers, because `password=123456` in a file is parsed as a
-    # number.
-    if isinstance(value, int | float | bool) and is_text(expected):
-        value = json.dumps(value)
-    with suppress(ValueError, OverflowError):
-        if expected in (int, float, bool) and isinstance(value, str):
-            value = json.loads(value)
+    with suppress(ValueError):
+        if is_scalar(expected):
+            return PARSERS[expected][0](value)
+        # These types accept numbers, because `password=123456` in a file is parsed as a
+        # number.
+        if isinstance(value, int | float) and is_text(expected):
+            value = scalars.to_text(value)
         if expected is type(value):
             return value
         if get_origin(expected) is Literal and value in get_args(expected):
             return value
-        if expected is timedelta and isinstance(value, str):
-            return to_duration(value)
         is_enum = isinstance(expected, type(Enum))
-        if is_enum or (expected, type(value)) == (float, int):
+        if is_enum or (isinstance(value, str) and wraps_text(expected)):
             return expected(value)
-        if isinstance(value, str) and wraps_text(expected):
-            return expected(value)
-    raise WrongType(node, expected)
+    raise wrong_type(node, expected)
+
+
+def wrong_type(node: Node, expected: Any) -> WrongType:
+    if is_scalar(expected):
+        return InvalidScalar(node, PARSERS[expected][1])
+    return WrongType(node, expected)
+
+
+def is_scalar(expected: Any) -> bool:
+    # An annotation that isn't a class may not be hashable.
+    return type(expected) is type and expected in PARSERS
 
 
 def is_text(expected: Any) -> bool:
@@ -176,16 +246,9 @@ def is_text(expected: Any) -> bool:
     if isinstance(expected, type(Enum)):
         members: Any = expected
         return all(isinstance(member.value, str) for member in members)
-    return expected is str or wraps_text(expected)
+    return wraps_text(expected)
 
 
 def wraps_text(expected: Any) -> bool:
     # Pydantic is optional, so we match its type by name.
     return expected is Path or getattr(expected, "__name__", "") == "SecretStr"
-
-
-def to_duration(text: str) -> timedelta:
-    if not re.fullmatch(f"({DURATION_PART})+", text):
-        raise ValueError("invalid duration")
-    parts = re.findall(DURATION_PART, text)
-    return timedelta(seconds=sum(float(n) * UNIT_SECONDS[unit] for n, unit in parts))

@@ -6,10 +6,10 @@ import java.lang.reflect.ParameterizedType;
 import java.lang.reflect.RecordComponent;
 import java.lang.reflect.Type;
 import java.math.BigDecimal;
+import java.math.BigInteger;
 import java.net.URI;
 import java.nio.file.Path;
 import java.time.Duration;
-import java.time.format.DateTimeParseException;
 import java.util.Collections;
 import java.util.LinkedHashMap;
 import java.util.LinkedHashSet;
@@ -19,8 +19,6 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
 import java.util.function.Function;
-import java.util.regex.Matcher;
-import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import quorate.ConfigException;
 
@@ -29,27 +27,24 @@ import quorate.ConfigException;
  * missing value. Its errors leave out values, since they may be secret.
  */
 final class Binder {
-  private static final Pattern DURATION_PART = Pattern.compile("(\\d+(?:\\.\\d+)?)(ms|s|m|h)");
-  private static final Map<String, Double> UNIT_NANOS =
-      Map.of("ms", 1e6, "s", 1e9, "m", 60e9, "h", 3600e9);
+  private static final Map<Class<?>, Function<Object, ?>> PARSERS =
+      Map.ofEntries(
+          Map.entry(String.class, Scalars::toText),
+          Map.entry(Boolean.class, Scalars::toBoolean),
+          Map.entry(Byte.class, value -> Scalars.toInteger(value).byteValueExact()),
+          Map.entry(Short.class, value -> Scalars.toInteger(value).shortValueExact()),
+          Map.entry(Integer.class, value -> Scalars.toInteger(value).intValueExact()),
+          Map.entry(Long.class, value -> Scalars.toInteger(value).longValueExact()),
+          Map.entry(BigInteger.class, Scalars::toInteger),
+          Map.entry(Float.class, value -> Scalars.toFloat(value, Float::valueOf)),
+          Map.entry(Double.class, value -> Scalars.toFloat(value, Double::valueOf)),
+          Map.entry(BigDecimal.class, Scalars::toDecimal),
+          Map.entry(Duration.class, Scalars::toDuration),
+          Map.entry(URI.class, value -> URI.create(Scalars.toText(value))),
+          Map.entry(Path.class, value -> Path.of(Scalars.toText(value))));
 
-  /**
-   * Parsers for booleans and numbers, which may be quoted. A null result means the value is
-   * invalid.
-   */
-  private static final Map<Class<?>, Function<String, ?>> LITERAL_PARSERS =
-      Map.of(
-          Boolean.class, Map.of("true", true, "false", false)::get,
-          Byte.class, Byte::valueOf,
-          Short.class, Short::valueOf,
-          Integer.class, Integer::valueOf,
-          Long.class, Long::valueOf,
-          Float.class, text -> new BigDecimal(text).floatValue(),
-          Double.class, text -> new BigDecimal(text).doubleValue(),
-          BigDecimal.class, BigDecimal::new);
-
-  private static final Map<Class<?>, Function<String, ?>> TEXT_PARSERS =
-      Map.of(Duration.class, Binder::toDuration, URI.class, URI::create, Path.class, Path::of);
+  private static final Set<Type> INTEGERS =
+      Set.of(Byte.class, Short.class, Integer.class, Long.class, BigInteger.class);
 
   private static final Map<Type, String> ACCEPTED_FORMS =
       Map.of(
@@ -127,10 +122,33 @@ final class Binder {
 
   private static Map<Object, Object> toMap(ConfigNode node, Type keys, Type values) {
     Map<Object, Object> map = new LinkedHashMap<>();
-    node.members()
-        .forEach(
-            (key, member) -> map.put(convert(node.element(key), keys), convert(member, values)));
+    for (var entry : membersOf(node, values).entrySet()) {
+      ConfigNode member = entry.getValue();
+      Object key = convert(member.element(entry.getKey()), keys);
+      if (INTEGERS.contains(keys) && !key.toString().equals(entry.getKey())) {
+        throw member.expected("under an integer key in plain digits");
+      }
+      if (map.containsKey(key)) {
+        throw member.expected("under a key that no other entry has");
+      }
+      map.put(key, convert(member, values));
+    }
     return Collections.unmodifiableMap(map);
+  }
+
+  /** Returns a map's members. The type of its values determines where its keys end. */
+  private static Map<String, ConfigNode> membersOf(ConfigNode node, Type values) {
+    if (values instanceof ParameterizedType generic) {
+      if (generic.getRawType() == Optional.class) {
+        return membersOf(node, generic.getActualTypeArguments()[0]);
+      }
+      return generic.getRawType() == Map.class ? node.members() : node.flatMembers();
+    }
+    if (values instanceof Class<?> model && model.isRecord()) {
+      return node.recordMembers(
+          Stream.of(model.getRecordComponents()).map(RecordComponent::getName).toList());
+    }
+    return values == Object.class ? node.members() : node.flatMembers();
   }
 
   private static Optional<?> toScalar(Object value, Class<?> type) {
@@ -138,47 +156,20 @@ final class Binder {
     if (boxed.isInstance(value)) {
       return Optional.of(value);
     }
-    if (type == String.class && (value instanceof Number || value instanceof Boolean)) {
-      return Optional.of(value instanceof Double number ? toText(number) : value.toString());
-    }
     if (type.isEnum() && value instanceof String text) {
       String wanted = ConfigNode.normalize(text);
       return Stream.of(type.getEnumConstants())
           .filter(each -> ConfigNode.normalize(each.toString()).equals(wanted))
           .findFirst();
     }
-    Function<String, ?> parser = LITERAL_PARSERS.get(boxed);
-    if (parser == null && value instanceof String) {
-      parser = TEXT_PARSERS.get(type);
-    }
     try {
-      return Optional.ofNullable(parser == null ? null : parser.apply(value.toString()));
-    } catch (IllegalArgumentException | DateTimeParseException e) {
+      return Optional.ofNullable(PARSERS.get(boxed)).map(parser -> parser.apply(value));
+    } catch (IllegalArgumentException | ArithmeticException e) {
       return Optional.empty();
     }
   }
 
-  /** Formats a number as you'd write it in a file: 0.0001 rather than 1.0E-4. */
-  private static String toText(double number) {
-    BigDecimal decimal = BigDecimal.valueOf(number).stripTrailingZeros();
-    return decimal.setScale(Math.max(1, decimal.scale())).toPlainString();
-  }
-
-  private static Duration toDuration(String text) {
-    Matcher parts = DURATION_PART.matcher(text);
-    if (text.isEmpty() || !parts.replaceAll("").isEmpty()) {
-      return Duration.parse(text);
-    }
-    double nanos =
-        parts
-            .reset()
-            .results()
-            .mapToDouble(part -> Double.parseDouble(part.group(1)) * UNIT_NANOS.get(part.group(2)))
-            .sum();
-    return Duration.ofNanos(Math.round(nanos));
-  }
-
   private static ConfigException wrongType(ConfigNode node, Type type) {
-    return node.invalid("must be " + ACCEPTED_FORMS.getOrDefault(type, type.getTypeName()));
+    return node.expected(ACCEPTED_FORMS.getOrDefault(type, type.getTypeName()));
   }
 }

@@ -5,7 +5,11 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import quorate.ConfigException;
 
@@ -17,6 +21,12 @@ import quorate.ConfigException;
 record ConfigNode(String name, List<Entry> entries) {
   private static final Object HIDDEN = new Object();
   private static final Pattern PUNCTUATION = Pattern.compile("[^\\p{L}\\p{N}]");
+  private static final Pattern BRACKETED_SEGMENT =
+      Pattern.compile("\\[([^\\]]+)\\](?:\\.|(?=\\[)|\\z)");
+  private static final Pattern PLAIN_SEGMENT = Pattern.compile("(\\[?[^.\\[]*)\\.?");
+
+  /** One way to divide an entry into a map key and a remainder. */
+  private record Reading(String key, Entry rest) {}
 
   /**
    * One item's contribution to a field. {@code path} is the rest of the dotted key, and is empty if
@@ -27,12 +37,36 @@ record ConfigNode(String name, List<Entry> entries) {
     Map<String, Entry> children() {
       Map<String, Entry> children = new LinkedHashMap<>();
       if (!path.isEmpty()) {
-        String[] parts = path.split("\\.", 2);
-        children.put(parts[0], new Entry(item, parts.length > 1 ? parts[1] : "", value));
+        Reading first = split();
+        children.put(first.key, first.rest);
       } else if (value instanceof Map<?, ?> members) {
         members.forEach((key, member) -> children.put(key.toString(), new Entry(item, "", member)));
       }
       return children;
+    }
+
+    /** Returns the entry's map members, each with its readings from shortest key to longest. */
+    private Stream<List<Reading>> readings() {
+      if (path.isEmpty() || BRACKETED_SEGMENT.matcher(path).lookingAt()) {
+        return children().entrySet().stream()
+            .map(child -> List.of(new Reading(child.getKey(), child.getValue())));
+      }
+      List<Reading> readings = new ArrayList<>(List.of(split()));
+      Entry rest = readings.get(0).rest;
+      while (!rest.path.isEmpty()) {
+        rest = rest.split().rest;
+        String key = path.substring(0, path.length() - rest.path.length());
+        readings.add(new Reading(rest.path.isEmpty() ? key : key.replaceFirst("\\.\\z", ""), rest));
+      }
+      return Stream.of(readings);
+    }
+
+    private Reading split() {
+      Matcher segment = BRACKETED_SEGMENT.matcher(path);
+      if (!segment.lookingAt()) {
+        segment.usePattern(PLAIN_SEGMENT).lookingAt();
+      }
+      return new Reading(segment.group(1), new Entry(item, path.substring(segment.end()), value));
     }
 
     Stream<Entry> find(String wanted) {
@@ -96,20 +130,39 @@ record ConfigNode(String name, List<Entry> entries) {
     return new ConfigNode(name + "[]", List.of(new Entry(entries.get(0).item, "", value)));
   }
 
+  /** Returns the members of a map of maps, whose keys are single segments. */
   Map<String, ConfigNode> members() {
-    Map<String, ConfigNode> members = new LinkedHashMap<>();
-    for (Entry entry : entries) {
-      for (var child : entry.children().entrySet()) {
-        members.putIfAbsent(child.getKey(), new ConfigNode(name + "[]", new ArrayList<>()));
-        members.get(child.getKey()).entries.add(child.getValue());
-      }
-    }
-    return members;
+    return group(readings().map(each -> each.get(0)));
+  }
+
+  /** Returns the members of a map of scalars, whose keys are the whole paths. */
+  Map<String, ConfigNode> flatMembers() {
+    return group(readings().map(each -> each.get(each.size() - 1)));
+  }
+
+  /** Returns the members of a map of records, whose keys end just before a field. */
+  Map<String, ConfigNode> recordMembers(List<String> fields) {
+    List<String> wanted = fields.stream().map(ConfigNode::normalize).toList();
+    Set<String> keys =
+        readings()
+            .flatMap(each -> keyBeforeField(each, wanted).stream())
+            .collect(Collectors.toSet());
+    return group(readings().map(each -> choose(each, keys, wanted)));
   }
 
   ConfigNode field(String field) {
     String wanted = normalize(field);
     List<Entry> found = entries.stream().flatMap(entry -> entry.find(wanted)).toList();
+    if (found.isEmpty()) {
+      // We can't see inside a hidden secret, so "pool" may contain "poolSize".
+      found =
+          entries.stream()
+              .filter(entry -> entry.value == HIDDEN && !normalize(entry.path).isEmpty())
+              .filter(entry -> wanted.startsWith(normalize(entry.path)))
+              .map(entry -> new Entry(entry.item, "", HIDDEN))
+              .limit(1)
+              .toList();
+    }
     // If a release has both log=true and log.level, the field "log" only takes the first. The
     // second is meant for another field, such as "logLevel".
     if (found.stream().anyMatch(entry -> entry.isLeaf() && entry.value != null)) {
@@ -120,5 +173,48 @@ record ConfigNode(String name, List<Entry> entries) {
 
   ConfigException invalid(String reason) {
     return new ConfigException(name + " " + reason, null);
+  }
+
+  ConfigException expected(String form) {
+    String items = entries.stream().map(Entry::item).collect(Collectors.joining(", "));
+    return invalid("must be " + form + " (item " + items + ")");
+  }
+
+  private Stream<List<Reading>> readings() {
+    return entries.stream().flatMap(Entry::readings);
+  }
+
+  private static Optional<String> keyBeforeField(List<Reading> readings, List<String> wanted) {
+    return readings.stream()
+        .filter(reading -> wanted.stream().flatMap(reading.rest::find).findAny().isPresent())
+        .map(Reading::key)
+        .findFirst();
+  }
+
+  private Reading choose(List<Reading> readings, Set<String> keys, List<String> wanted) {
+    for (Reading reading : readings) {
+      if (!keys.contains(reading.key)) {
+        continue;
+      }
+      if (keyBeforeField(readings, wanted).orElse(reading.key).equals(reading.key)) {
+        return reading;
+      }
+      throw invalid(
+          "has two map entries that "
+              + reading.rest.item
+              + " could belong to; put its map key in brackets, as in hosts[example.com].port");
+    }
+    // The item sets no field. Unless it's an object, it ends in an unknown one.
+    boolean endsInField = readings.size() > 1 && !(readings.get(0).rest.value instanceof Map);
+    return readings.get(readings.size() - (endsInField ? 2 : 1));
+  }
+
+  private Map<String, ConfigNode> group(Stream<Reading> readings) {
+    Map<String, ConfigNode> members = new LinkedHashMap<>();
+    for (Reading reading : readings.toList()) {
+      members.putIfAbsent(reading.key, new ConfigNode(name + "[]", new ArrayList<>()));
+      members.get(reading.key).entries.add(reading.rest);
+    }
+    return members;
   }
 }

@@ -10,8 +10,8 @@ import com.google.gson.JsonParseException;
 import com.google.gson.JsonParser;
 import com.google.gson.JsonPrimitive;
 import com.google.gson.JsonSerializer;
-import com.google.gson.ToNumberPolicy;
 import java.math.BigDecimal;
+import java.math.BigInteger;
 import java.time.Duration;
 import java.util.Base64;
 import java.util.Collections;
@@ -32,7 +32,7 @@ final class Json {
       new GsonBuilder()
           .serializeNulls()
           .disableHtmlEscaping()
-          .setObjectToNumberStrategy(ToNumberPolicy.LONG_OR_DOUBLE)
+          .setObjectToNumberStrategy(reader -> toNumber(reader.nextString()))
           .registerTypeAdapter(Duration.class, DURATION)
           .registerTypeAdapter(Optional.class, OPTIONAL)
           .create();
@@ -143,6 +143,15 @@ final class Json {
       return duration.getSeconds() + "s";
     }
     return BigDecimal.valueOf(duration.toNanos(), 6).stripTrailingZeros().toPlainString() + "ms";
+  }
+
+  /** Parses a number, keeping all the digits of an integer that's too large for a long. */
+  private static Number toNumber(String text) {
+    if (text.chars().anyMatch(letter -> ".eE".indexOf(letter) >= 0)) {
+      return Double.valueOf(text);
+    }
+    BigInteger integer = new BigInteger(text);
+    return integer.bitLength() < Long.SIZE ? Long.valueOf(integer.longValue()) : integer;
   }
 
   private static Object plain(JsonElement element) {

@@ -21,7 +21,7 @@ record Command(Map<String, Object> fields) {
   private static final JsonSerializer<Optional<?>> CONTENT =
       (optional, type, json) -> json.serialize(optional.orElse(null));
   private static final JsonSerializer<Duration> MILLIS =
-      (duration, type, json) -> json.serialize(duration.toMillis());
+      (duration, type, json) -> json.serialize(duration.toNanos() / 1e6);
   private static final Gson GSON =
       new GsonBuilder()
           .serializeNulls()
