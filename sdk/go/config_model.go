@@ -106,24 +106,28 @@ func (n node) unmarshal(target reflect.Value) error {
 }
 
 func (n node) bindStruct(target reflect.Value) error {
+	return n.fields(fieldNames(reflect.New(target.Type()).Elem())).bindFields(target)
+}
+
+func (index fieldIndex) bindFields(target reflect.Value) error {
 	for i := range target.NumField() {
 		field := target.Type().Field(i)
-		if err := n.bindField(target.Field(i), field); err != nil {
+		if err := index.bindField(target.Field(i), field); err != nil {
 			return fmt.Errorf("field %s: %w", field.Name, err)
 		}
 	}
 	return nil
 }
 
-func (n node) bindField(target reflect.Value, field reflect.StructField) error {
+func (index fieldIndex) bindField(target reflect.Value, field reflect.StructField) error {
 	tagged, flags, _ := strings.Cut(field.Tag.Get("json"), ",")
 	if field.Anonymous && tagged == "" && allocated(target).Kind() == reflect.Struct {
-		return n.bindStruct(allocated(target))
+		return index.bindFields(allocated(target))
 	}
 	if !field.IsExported() || tagged == "-" {
 		return nil
 	}
-	if found := n.field(cmp.Or(tagged, field.Name)); found != nil {
+	if found := index.field(cmp.Or(tagged, field.Name)); found != nil {
 		return found.bind(target)
 	}
 	if target.Kind() == reflect.Pointer || strings.Contains(flags, "omit") {

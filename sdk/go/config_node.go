@@ -29,6 +29,12 @@ type keyReading struct {
 	rest nodeEntry
 }
 
+// fieldIndex holds a struct's entries and the hidden secrets next to them, by normalized name.
+type fieldIndex struct {
+	found  map[string]node
+	hidden map[string]nodeEntry
+}
+
 func (r release) root() (n node) {
 	for key, value := range r.Values {
 		n = append(n, nodeEntry{key, key, value, r.Items[key].Secret})
@@ -89,8 +95,13 @@ func (n node) flatMembers() map[string]node {
 
 // structMembers returns the members of a map of structs, whose keys end just before a field.
 func (n node) structMembers(fields []string) (map[string]node, error) {
-	startsField := func(r keyReading) bool {
-		return slices.ContainsFunc(fields, func(name string) bool { return r.rest.find(normalize(name)) != nil })
+	wanted, longest := wantedFields(fields)
+	startsField := func(r keyReading) (starts bool) {
+		r.rest.visitNames("", longest, func(name string, _ nodeEntry) {
+			_, isField := wanted[name]
+			starts = starts || isField
+		})
+		return starts
 	}
 	all := n.readings()
 	keys := map[string]bool{}
@@ -135,16 +146,41 @@ func (n node) readings() (all [][]keyReading) {
 	return all
 }
 
-func (n node) field(name string) (found node) {
-	wanted := normalize(name)
+// fields finds the entries for all of the named fields in one pass.
+func (n node) fields(names []string) fieldIndex {
+	found, longest := wantedFields(names)
+	hidden := map[string]nodeEntry{}
 	for _, entry := range n {
-		found = append(found, entry.find(wanted)...)
+		entry.visitNames("", longest, func(name string, rest nodeEntry) {
+			if entries, isField := found[name]; isField {
+				found[name] = append(entries, rest)
+			}
+			if rest.value == nil && rest.path == "" {
+				hidden[name] = rest
+			}
+		})
 	}
+	return fieldIndex{found, hidden}
+}
+
+// wantedFields returns an empty node for each normalized name, and the length of the longest name.
+func wantedFields(names []string) (wanted map[string]node, longest int) {
+	wanted = make(map[string]node, len(names))
+	for _, name := range names {
+		name = normalize(name)
+		wanted[name], longest = nil, max(longest, len(name))
+	}
+	return wanted, longest
+}
+
+func (index fieldIndex) field(name string) node {
+	name = normalize(name)
+	found := index.found[name]
 	if found == nil {
 		// We can't see inside a hidden secret, so "pool" may contain "poolSize".
-		for _, entry := range n {
-			if entry.value == nil && normalize(entry.path) != "" && strings.HasPrefix(wanted, normalize(entry.path)) {
-				return node{entry.part(nil)}
+		for end := range name {
+			if secret, ok := index.hidden[name[:end]]; ok {
+				return node{secret}
 			}
 		}
 	}
@@ -152,7 +188,7 @@ func (n node) field(name string) (found node) {
 	// log.level item belongs to some other field, such as "logLevel".
 	isPlain := func(e nodeEntry) bool { return e.path == "" && !e.isObject() && string(e.value) != "null" }
 	if slices.ContainsFunc(found, isPlain) {
-		return slices.DeleteFunc(found, func(e nodeEntry) bool { return e.path != "" })
+		return slices.DeleteFunc(slices.Clone(found), func(e nodeEntry) bool { return e.path != "" })
 	}
 	return found
 }
@@ -173,23 +209,22 @@ func (n node) explain(err error) error {
 	return fmt.Errorf("%w (item %s)", n.redact(err), n[0].item)
 }
 
-// find returns the entries whose next key segments spell the normalized name when joined together.
-// For example, "poolsize" matches "pool_size", "pool.size", and "size" inside an object named
-// "pool".
-func (e nodeEntry) find(wanted string) (found node) {
+// visitNames calls visit with each normalized field name that the entry could fill, along with the
+// remainder. A name can span several levels, so "pool.size" has both "pool" and "poolsize". The
+// search stops once a name is as long as longest.
+func (e nodeEntry) visitNames(prefix string, longest int, visit func(string, nodeEntry)) {
+	if len(prefix) >= longest {
+		return
+	}
 	for key, child := range e.children {
-		rest, isPrefix := strings.CutPrefix(wanted, normalize(key))
-		switch {
-		case e.path == "":
+		if e.path == "" {
 			child.path = key
-			found = append(found, child.find(wanted)...)
-		case rest == "":
-			found = append(found, child)
-		case isPrefix && rest != wanted:
-			found = append(found, child.find(rest)...)
+			child.visitNames(prefix, longest, visit)
+		} else if name := prefix + normalize(key); name != prefix {
+			visit(name, child)
+			child.visitNames(name, longest, visit)
 		}
 	}
-	return found
 }
 
 // children yields the key's next segment if there is one, or else the members of the value.
@@ -201,7 +236,7 @@ func (e nodeEntry) children(yield func(string, nodeEntry) bool) {
 		return
 	}
 	var members map[string]json.RawMessage
-	if json.Unmarshal(e.value, &members) != nil {
+	if !e.isObject() || json.Unmarshal(e.value, &members) != nil {
 		return
 	}
 	for key, value := range members {

@@ -98,17 +98,36 @@ export class ItemNode {
     }
 
     field(name: string): ItemNode | undefined {
-        const wanted = normalize(name);
-        const found = this.entries.flatMap((entry) => find(entry, wanted));
-        if (found.length === 0) {
+        return this.fields([name])(name);
+    }
+
+    /** Finds the items for all of `names` in one pass, and returns a function to look them up. */
+    fields(names: string[]): (name: string) => ItemNode | undefined {
+        const wanted = names.map(normalize);
+        const longest = longestOf(wanted);
+        const found = new Map(wanted.map((name) => [name, [] as Entry[]]));
+        const hidden = new Map<string, string>();
+        for (const entry of this.entries) {
+            for (const [name, rest] of namesOf(entry, longest)) {
+                found.get(name)?.push(rest);
+                if (rest.value === undefined && !rest.path)
+                    hidden.set(name, rest.item);
+            }
+        }
+        return (field) => {
+            const name = normalize(field);
+            const entries = found.get(name)!;
+            if (entries.length) return this.#field(field, entries);
             // We can't see inside a hidden secret, so `pool` may contain `poolSize`.
-            for (const { item, path, value } of this.entries) {
-                const prefix = value === undefined && normalize(path);
-                if (prefix && wanted.startsWith(prefix))
-                    throw hiddenSecret(item);
+            for (let end = 1; end < name.length; end++) {
+                const item = hidden.get(name.slice(0, end));
+                if (item) throw hiddenSecret(item);
             }
             return undefined;
-        }
+        };
+    }
+
+    #field(name: string, found: Entry[]): ItemNode {
         const own = found.filter((entry) => !entry.path);
         // If the item `log` has a scalar value, it's the only item that goes into the field `log`.
         // The item `log.level` then belongs to a different field, such as `logLevel`.
@@ -122,11 +141,12 @@ export class ItemNode {
         if (layout === "nested") return this.entries.flatMap(children);
         const members = this.entries.flatMap(readingsOf);
         if (layout === "flat") return members.map((each) => each.at(-1)!);
-        const wanted = layout.map(normalize);
+        const wanted = new Set(layout.map(normalize));
+        const longest = longestOf([...wanted]);
         const keysBeforeField = members.map(
             (readings) =>
                 readings.find(([, rest]) =>
-                    wanted.some((name) => find(rest, name).length),
+                    namesOf(rest, longest).some(([name]) => wanted.has(name)),
                 )?.[0],
         );
         const keys = new Set(keysBeforeField);
@@ -156,18 +176,32 @@ export function hiddenSecret(key: string): ConfigError {
 }
 
 /**
- * Searches under `entry` for the normalized name `wanted`. A name can span several levels, so
- * `poolsize` matches `size` inside `pool`.
+ * Lists each normalized field name that `entry` could fill, along with the remainder. A name can
+ * span several levels, so `pool.size` has both `pool` and `poolsize`. The search stops once a name
+ * has `longest` characters.
  */
-function find(entry: Entry, wanted: string): Entry[] {
-    return children(entry).flatMap(([key, child]) => {
-        if (!entry.path) return find({ ...child, path: key }, wanted);
-        const segment = normalize(key);
-        if (segment === wanted) return [child];
-        return segment && wanted.startsWith(segment)
-            ? find(child, wanted.slice(segment.length))
-            : [];
-    });
+function namesOf(
+    entry: Entry,
+    longest: number,
+    prefix = "",
+    names: Member[] = [],
+): Member[] {
+    if (prefix.length >= longest) return names;
+    for (const [key, child] of children(entry)) {
+        if (!entry.path) {
+            namesOf({ ...child, path: key }, longest, prefix, names);
+            continue;
+        }
+        const name = prefix + normalize(key);
+        if (name === prefix) continue;
+        names.push([name, child]);
+        namesOf(child, longest, name, names);
+    }
+    return names;
+}
+
+function longestOf(names: string[]): number {
+    return names.reduce((longest, name) => Math.max(longest, name.length), 0);
 }
 
 /**

@@ -124,8 +124,9 @@ export async function bind(model: Model, release: Release): Promise<unknown> {
         return value;
     }
     const values: Record<string, unknown> = {};
+    const nodeFor = root.fields(Object.keys(model));
     for (const [field, type] of Object.entries(model)) {
-        const { value, issues } = await validate(root.field(field), type);
+        const { value, issues } = await validate(nodeFor(field), type);
         if (issues) throw refusal(root, [field], issues[0]!);
         values[field] = value;
     }
@@ -205,8 +206,9 @@ function inputFor(node: ItemNode, expected?: FieldType): unknown {
             return node.mapMembers(layoutFor(valueType), (member) =>
                 inputFor(member, valueType),
             );
+        const nodeFor = node.fields(Object.keys(shape));
         const fields = Object.entries(shape).flatMap(([name, schema]) => {
-            const field = node.field(name);
+            const field = nodeFor(name);
             return field ? [[name, inputFor(field, schema)]] : [];
         });
         return Object.fromEntries(fields);

@@ -94,11 +94,12 @@ def to_annotated(node: Node, expected: Any, metadata: Sequence[Any]) -> Any:
 
 def to_dataclass(node: Node, model: Any) -> Any:
     types = get_type_hints(model)
+    nodes = node.fields(fields_of(model))
     arguments = {}
     for field in dataclasses.fields(model):
         if not field.init:
             continue
-        if found := node.field(field.name):
+        if found := nodes.get(field.name):
             try:
                 arguments[field.name] = convert(found, types[field.name])
             except WrongType as error:
@@ -111,6 +112,7 @@ def to_dataclass(node: Node, model: Any) -> Any:
 def to_pydantic(node: Node, model: Any) -> Any:
     from pydantic import ValidationError
 
+    nodes = node.fields(fields_of(model))
     arguments = {}
     for name, field in model.model_fields.items():
         alias = field.validation_alias or name
@@ -120,7 +122,7 @@ def to_pydantic(node: Node, model: Any) -> Any:
                     f"{node.name}.{name}: AliasPath is not supported; "
                     "use a dotted alias instead"
                 )
-            if found := node.field(choice):
+            if found := nodes.get(choice):
                 try:
                     arguments[choice] = convert(found, field.annotation)
                 except WrongType as error:

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from itertools import accumulate
 from typing import Any, NamedTuple
 
 from ....errors import ConfigError
@@ -28,21 +29,22 @@ class Entry(NamedTuple):
     path: str
     value: Any
 
-    def find(self, wanted: str) -> Iterator["Entry"]:
-        """Yield the matches for a normalized name, which may span several key
-        segments.
+    def names(self, longest: int, prefix: str = "") -> Iterator["Member"]:
+        """Yield each normalized field name that this entry could fill, along with the
+        remainder. A name may span several segments, so `pool.size` yields both `pool`
+        and `poolsize`. The search stops once a name has `longest` characters.
         """
-        if self.path:
-            segment, path = split(self.path)
-            segment = normalize(segment)
-            rest = self._replace(path=path)
-            if segment == wanted:
-                yield rest
-            elif segment and wanted.startswith(segment):
-                yield from rest.find(wanted.removeprefix(segment))
-        elif isinstance(self.value, dict):
-            for key, value in self.value.items():
-                yield from Entry(self.item, key, value).find(wanted)
+        item, path, value = self
+        name = prefix
+        while path and len(name) < longest:
+            segment, path = split(path)
+            if not (segment := normalize(segment)):
+                return
+            name += segment
+            yield name, Entry(item, path, value)
+        if isinstance(value, dict) and len(name) < longest:
+            for key, each in value.items():
+                yield from Entry(item, key, each).names(longest, name)
 
     def readings(self) -> list[list["Member"]]:
         """List the map members in this entry, each with all the ways to divide it into
@@ -107,13 +109,14 @@ class Node:
 
     def model_members(self, fields: list[str]) -> dict[str, "Node"]:
         """Return the members of a map of models, whose keys end before a field."""
-        wanted = list(map(normalize, fields))
+        wanted = set(map(normalize, fields))
+        longest = max(map(len, wanted), default=0)
 
         def key_before_field(readings: list[Member]) -> str | None:
-            keys = (
-                k for k, rest in readings for name in wanted if any(rest.find(name))
-            )
-            return next(keys, None)
+            for key, rest in readings:
+                if any(name in wanted for name, _ in rest.names(longest)):
+                    return key
+            return None
 
         def choose(readings: list[Member]) -> Member:
             for key, rest in readings:
@@ -133,23 +136,36 @@ class Node:
         keys = set(map(key_before_field, members))
         return self._group(map(choose, members))
 
-    def field(self, name: str) -> "Node | None":
-        wanted = normalize(name)
-        found = [match for entry in self.entries for match in entry.find(wanted)]
-        # We can't see inside a hidden secret, so `pool` may contain `pool_size`.
-        found = found or [
-            Entry(item, "", value)
-            for item, path, value in self.entries
-            if value is HIDDEN
-            and normalize(path)
-            and wanted.startswith(normalize(path))
-        ]
+    def fields(self, names: list[str]) -> dict[str, "Node"]:
+        """Return the fields that have any items, using one pass over the entries."""
+        wanted = {name: normalize(name) for name in names}
+        longest = max(map(len, wanted.values()), default=0)
+        found: dict[str, list[Entry]] = {name: [] for name in wanted.values()}
+        hidden = {}
+        for entry in self.entries:
+            for name, rest in entry.names(longest):
+                if name in found:
+                    found[name].append(rest)
+                if rest.value is HIDDEN and not rest.path:
+                    hidden[name] = rest
+        for name, entries in found.items():
+            # We can't see inside a hidden secret, so `pool` may contain `pool_size`.
+            if hidden and not entries:
+                prefixes = accumulate(name)
+                entries += [hidden[prefix] for prefix in prefixes if prefix in hidden]
+        return {
+            name: self._field(name, found[normalized])
+            for name, normalized in wanted.items()
+            if found[normalized]
+        }
+
+    def _field(self, name: str, found: list[Entry]) -> "Node":
         own = [entry for entry in found if not entry.path]
         # If the item `log` isn't an object, it fills the `log` field on its own.
         # `log.level` must then belong to some other field, such as `log_level`.
         if any(not isinstance(entry.value, dict | None) for entry in own):
             found = own
-        return Node(f"{self.name}.{name}", found) if found else None
+        return Node(f"{self.name}.{name}", found)
 
     def _readings(self) -> list[list[Member]]:
         return [member for entry in self.entries for member in entry.readings()]

@@ -60,11 +60,12 @@ final class Binder {
 
   private static <T> T toRecord(ConfigNode node, Class<T> model) {
     RecordComponent[] components = model.getRecordComponents();
+    List<ConfigNode> fields = node.fields(fieldsOf(model));
     Class<?>[] types = new Class<?>[components.length];
     Object[] arguments = new Object[components.length];
     for (int i = 0; i < components.length; i++) {
       types[i] = components[i].getType();
-      arguments[i] = convert(node.field(components[i].getName()), components[i].getGenericType());
+      arguments[i] = convert(fields.get(i), components[i].getGenericType());
     }
     try {
       Constructor<T> constructor = model.getDeclaredConstructor(types);
@@ -145,10 +146,13 @@ final class Binder {
       return generic.getRawType() == Map.class ? node.members() : node.flatMembers();
     }
     if (values instanceof Class<?> model && model.isRecord()) {
-      return node.recordMembers(
-          Stream.of(model.getRecordComponents()).map(RecordComponent::getName).toList());
+      return node.recordMembers(fieldsOf(model));
     }
     return values == Object.class ? node.members() : node.flatMembers();
+  }
+
+  private static List<String> fieldsOf(Class<?> model) {
+    return Stream.of(model.getRecordComponents()).map(RecordComponent::getName).toList();
   }
 
   private static Optional<?> toScalar(Object value, Class<?> type) {

@@ -1,6 +1,7 @@
 package quorate.internal;
 
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Locale;
@@ -25,8 +26,20 @@ record ConfigNode(String name, List<Entry> entries) {
       Pattern.compile("\\[([^\\]]+)\\](?:\\.|(?=\\[)|\\z)");
   private static final Pattern PLAIN_SEGMENT = Pattern.compile("(\\[?[^.\\[]*)\\.?");
 
-  /** One way to divide an entry into a map key and a remainder. */
+  /** One way to divide an entry into a map key or field name, and a remainder. */
   private record Reading(String key, Entry rest) {}
+
+  /** A record's normalized field names, and the length of the longest one. */
+  private record Wanted(Set<String> names, int longest) {
+    static Wanted of(List<String> fields) {
+      Set<String> names = fields.stream().map(ConfigNode::normalize).collect(Collectors.toSet());
+      return new Wanted(names, names.stream().mapToInt(String::length).max().orElse(0));
+    }
+
+    boolean isFilledBy(Entry entry) {
+      return entry.names(longest).stream().map(Reading::key).anyMatch(names::contains);
+    }
+  }
 
   /**
    * One item's contribution to a field. {@code path} is the rest of the dotted key, and is empty if
@@ -69,22 +82,33 @@ record ConfigNode(String name, List<Entry> entries) {
       return new Reading(segment.group(1), new Entry(item, path.substring(segment.end()), value));
     }
 
-    Stream<Entry> find(String wanted) {
-      return children().entrySet().stream()
-          .flatMap(child -> find(wanted, child.getKey(), child.getValue()));
+    /**
+     * Returns each normalized field name that the entry could fill, along with the remainder. A
+     * name can span several levels, so "pool.size" has both "pool" and "poolsize". The search stops
+     * once a name has {@code longest} characters.
+     */
+    private List<Reading> names(int longest) {
+      List<Reading> names = new ArrayList<>();
+      addNames(names, "", longest);
+      return names;
     }
 
-    private Stream<Entry> find(String wanted, String key, Entry child) {
+    private void addNames(List<Reading> names, String prefix, int longest) {
+      if (prefix.length() >= longest) {
+        return;
+      }
       if (path.isEmpty()) {
-        return new Entry(item, key, child.value).find(wanted);
+        children()
+            .forEach(
+                (key, child) -> new Entry(item, key, child.value).addNames(names, prefix, longest));
+        return;
       }
-      String segment = normalize(key);
-      if (segment.isEmpty() || !wanted.startsWith(segment)) {
-        return Stream.empty();
+      Reading first = split();
+      String name = prefix + normalize(first.key);
+      if (!name.equals(prefix)) {
+        names.add(new Reading(name, first.rest));
+        first.rest.addNames(names, name, longest);
       }
-      return segment.equals(wanted)
-          ? Stream.of(child)
-          : child.find(wanted.substring(segment.length()));
     }
 
     boolean isLeaf() {
@@ -142,7 +166,7 @@ record ConfigNode(String name, List<Entry> entries) {
 
   /** Returns the members of a map of records, whose keys end just before a field. */
   Map<String, ConfigNode> recordMembers(List<String> fields) {
-    List<String> wanted = fields.stream().map(ConfigNode::normalize).toList();
+    Wanted wanted = Wanted.of(fields);
     Set<String> keys =
         readings()
             .flatMap(each -> keyBeforeField(each, wanted).stream())
@@ -150,18 +174,28 @@ record ConfigNode(String name, List<Entry> entries) {
     return group(readings().map(each -> choose(each, keys, wanted)));
   }
 
-  ConfigNode field(String field) {
+  /** Returns a node for each of the fields, using one pass over the entries. */
+  List<ConfigNode> fields(List<String> fields) {
+    int longest = Wanted.of(fields).longest;
+    Map<String, List<Entry>> found = new HashMap<>();
+    Map<String, Entry> hidden = new HashMap<>();
+    for (Entry entry : entries) {
+      for (Reading each : entry.names(longest)) {
+        found.computeIfAbsent(each.key, key -> new ArrayList<>()).add(each.rest);
+        if (each.rest.value == HIDDEN && each.rest.path.isEmpty()) {
+          hidden.put(each.key, each.rest);
+        }
+      }
+    }
+    return fields.stream().map(field -> field(field, found, hidden)).toList();
+  }
+
+  private ConfigNode field(String field, Map<String, List<Entry>> all, Map<String, Entry> hidden) {
     String wanted = normalize(field);
-    List<Entry> found = entries.stream().flatMap(entry -> entry.find(wanted)).toList();
-    if (found.isEmpty()) {
-      // We can't see inside a hidden secret, so "pool" may contain "poolSize".
-      found =
-          entries.stream()
-              .filter(entry -> entry.value == HIDDEN && !normalize(entry.path).isEmpty())
-              .filter(entry -> wanted.startsWith(normalize(entry.path)))
-              .map(entry -> new Entry(entry.item, "", HIDDEN))
-              .limit(1)
-              .toList();
+    List<Entry> found = all.getOrDefault(wanted, List.of());
+    // We can't see inside a hidden secret, so "pool" may contain "poolSize".
+    for (int end = 1; found.isEmpty() && end < wanted.length(); end++) {
+      found = Stream.ofNullable(hidden.get(wanted.substring(0, end))).toList();
     }
     // If a release has both log=true and log.level, the field "log" only takes the first. The
     // second is meant for another field, such as "logLevel".
@@ -184,14 +218,14 @@ record ConfigNode(String name, List<Entry> entries) {
     return entries.stream().flatMap(Entry::readings);
   }
 
-  private static Optional<String> keyBeforeField(List<Reading> readings, List<String> wanted) {
+  private static Optional<String> keyBeforeField(List<Reading> readings, Wanted wanted) {
     return readings.stream()
-        .filter(reading -> wanted.stream().flatMap(reading.rest::find).findAny().isPresent())
+        .filter(reading -> wanted.isFilledBy(reading.rest))
         .map(Reading::key)
         .findFirst();
   }
 
-  private Reading choose(List<Reading> readings, Set<String> keys, List<String> wanted) {
+  private Reading choose(List<Reading> readings, Set<String> keys, Wanted wanted) {
     for (Reading reading : readings) {
       if (!keys.contains(reading.key)) {
         continue;
