@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -46,6 +47,9 @@ type configOptions struct {
 // Secrets includes secret items in the release, which the access token must permit. Since the
 // application's errors could then contain a secret, reports replace them with a fixed message. The
 // real error is still logged.
+//
+// Without this option, a release is rejected if it turns one of the application's items into a
+// secret.
 func Secrets() ConfigOption { return func(o *configOptions) { o.hasSecrets = true } }
 
 // Cache uses a file to store the last live release that the application accepted, leaving out any
@@ -55,7 +59,8 @@ func Secrets() ConfigOption { return func(o *configOptions) { o.hasSecrets = tru
 // none arrives, it starts from the cached release. It also falls back to the cache if the
 // application rejects the member's release. Errors reading or writing the file are only logged.
 //
-// If the client uses an access token, you must also set its namespace explicitly.
+// If the client uses an access token, you must also set its namespace explicitly. The client logs a
+// warning if the application needs a secret, since the cache can't start it.
 func Cache(file string) ConfigOption { return func(o *configOptions) { o.cacheFile = file } }
 
 // Health sets a function that checks whether the service works with a release. The release is only
@@ -120,7 +125,11 @@ func Config[T any](ctx context.Context, c *Client, name string, apply func(T) er
 	s.subscriber = newSubscriber(c, path, o, s.accept)
 	c.appliers.Store(s.applier, nil)
 	go s.reporter.run(s.watching)
-	if err := s.start(ctx); err != nil {
+	cached := s.cache.load()
+	if cached != nil {
+		s.inUse = *cached
+	}
+	if err := s.start(ctx, cached); err != nil {
 		// The rollout has to find out that its release keeps the service from starting.
 		s.close()
 		return nil, err
@@ -142,6 +151,9 @@ type settings[T any] struct {
 	*subscriber
 	program func(T) error // the application's apply function, or nil
 	current atomic.Pointer[versioned[T]]
+
+	inUse               release // the last accepted release, or else the cached one
+	hasWarnedAboutCache bool
 }
 
 type versioned[T any] struct {
@@ -173,11 +185,50 @@ func (s *settings[T]) accept(r release) error {
 	if err := r.bind(&next.values, s.hasSecrets); err != nil {
 		return err
 	}
+	if err := s.checkOmitted(r); err != nil {
+		return err
+	}
 	if s.program != nil {
 		if err := recovered(func() error { return s.program(next.values) }); err != nil {
 			return err
 		}
 	}
 	s.current.Store(next)
+	s.inUse = r
+	s.warnIfCacheCannotStart(r)
 	return nil
+}
+
+// checkOmitted rejects a release if a map would lose one of its items to a hidden secret. Other
+// hidden secrets are only logged, so that adding one can't break a service that never used it.
+func (s *settings[T]) checkOmitted(r release) error {
+	// A struct names the items it needs, so it's the only type that binds even if we ask for all of
+	// the secrets.
+	if len(r.Secrets) == 0 || r.bind(new(T), true) == nil {
+		return nil
+	}
+	for _, key := range r.Secrets {
+		if _, isInUse := s.inUse.Values[key]; isInUse {
+			return fmt.Errorf("%w: %s is now a secret; restart with the Secrets option or, if the "+
+				"application doesn't use it, delete any cache file and restart", ErrConfig, key)
+		}
+	}
+	if s.current.Load() == nil || !slices.Equal(r.Secrets, s.inUse.Secrets) {
+		s.client.observer.logger.Warn("quorate: leaving out secrets; use the Secrets option to read them", "path", s.path, "keys", r.Secrets)
+	}
+	return nil
+}
+
+func (s *settings[T]) warnIfCacheCannotStart(r release) {
+	if s.cacheFile == "" || !s.hasSecrets || s.hasWarnedAboutCache {
+		return
+	}
+	public := r.withoutSecrets()
+	if len(public.Secrets) == 0 {
+		return
+	}
+	if err := public.bind(new(T), s.hasSecrets); err != nil {
+		s.hasWarnedAboutCache = true
+		s.client.observer.logger.Warn("quorate: the cache can't start this service during an outage", "path", s.path, "reason", err)
+	}
 }

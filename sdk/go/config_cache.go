@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
-	"maps"
 	"os"
 	"path/filepath"
 )
@@ -46,14 +45,7 @@ func (c configCache) store(r release) {
 	if c.file == "" {
 		return
 	}
-	public := release{Version: r.Version, Revision: r.Revision, Values: maps.Clone(r.Values), Secrets: r.Secrets}
-	for name := range r.Values {
-		if r.Items[name].Secret {
-			delete(public.Values, name)
-			public.Secrets = append(public.Secrets, name)
-		}
-	}
-	if err := c.replace(cacheDocument{c.source, public}); err != nil {
+	if err := c.replace(cacheDocument{c.source, r.withoutSecrets()}); err != nil {
 		c.logger.Warn("quorate: failed to write cache file", "file", c.file, "reason", err)
 	}
 }

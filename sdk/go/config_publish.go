@@ -14,6 +14,9 @@ type releaseRequest struct {
 	Changes any          `json:"changes"`
 	Message string       `json:"message,omitempty"`
 	Rollout *RolloutPlan `json:"rollout,omitempty"`
+
+	Secret       []string `json:"secret,omitempty"`
+	AllowExposed bool     `json:"allow_exposed,omitempty"`
 }
 
 // RolloutPlan describes a rollout in two stages: first to the named canaries, and then to all
@@ -60,6 +63,15 @@ func ReleaseMessage(text string) PublishOption { return func(r *releaseRequest) 
 
 // Rollout rolls the release out in stages instead of making it live immediately.
 func Rollout(plan RolloutPlan) PublishOption { return func(r *releaseRequest) { r.Rollout = &plan } }
+
+// SecretKeys stores the given keys of the changes as secrets.
+func SecretKeys(keys ...string) PublishOption {
+	return func(r *releaseRequest) { r.Secret = append(r.Secret, keys...) }
+}
+
+// AllowExposed lets a key become secret with a value that an earlier release shows. By default,
+// that results in a [*Problem] with the code "secret-exposed".
+func AllowExposed() PublishOption { return func(r *releaseRequest) { r.AllowExposed = true } }
 
 // Publish creates a release by applying changes to the live configuration, and returns the new
 // version. A nil value deletes an item. If the release violates the schema, Publish returns a

@@ -2,7 +2,9 @@ package quorate
 
 import (
 	"encoding/json"
+	"maps"
 	"reflect"
+	"slices"
 )
 
 type release struct {
@@ -26,6 +28,18 @@ func (r release) isAbsent() bool { return r.Version == 0 }
 // isLive reports whether the release is safe to cache. A release that is being rolled out may be
 // withdrawn, and a stale one could be older than what another process has stored.
 func (r release) isLive() bool { return !r.isStale && !r.InRollout }
+
+// withoutSecrets returns the release as the cache stores it.
+func (r release) withoutSecrets() release {
+	public := release{Version: r.Version, Revision: r.Revision, Values: maps.Clone(r.Values), Secrets: slices.Clone(r.Secrets)}
+	for name := range r.Values {
+		if r.Items[name].Secret {
+			delete(public.Values, name)
+			public.Secrets = append(public.Secrets, name)
+		}
+	}
+	return public
+}
 
 func (r release) isSameAs(other release) bool {
 	return r.Version == other.Version && reflect.DeepEqual(r.Values, other.Values)

@@ -14,7 +14,7 @@ type servedRelease struct {
 
 // start applies the first release, which can come from the cluster or the cache. It tries whichever
 // has the newer release first, and falls back to the other if that fails.
-func (f *subscriber) start(ctx context.Context) error {
+func (f *subscriber) start(ctx context.Context, cached *release) error {
 	ctx, cancel := bind(ctx, f.client.lifetime)
 	defer cancel()
 	read := f.client.transport.hedge(ctx, f.target(""), f.quorumWait())
@@ -29,7 +29,6 @@ func (f *subscriber) start(ctx context.Context) error {
 		f.finishRead(read, served)
 	}
 
-	cached := f.cache.load()
 	switch {
 	case cached == nil:
 		return f.useMember(ctx, read, served)

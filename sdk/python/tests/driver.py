@@ -68,6 +68,12 @@ class Table:
     ups: list[Server] | None = None
     zones: dict[str, Server] | None = None
     ports: tuple[int, ...] | None = None
+    count: int | None = None
+    label: str | None = None
+    limits: dict[str, int] | None = None
+    routes: dict[str, list[str]] | None = None
+    groups: dict[str, dict[str, int]] | None = None
+    extra: Any = None
 
 
 MODELS = {False: None, True: Shop, "table": Table}
@@ -107,8 +113,9 @@ def encoded(data: bytes | None) -> str | None:
 
 def values_of(current: Any) -> dict[str, Any]:
     if isinstance(current, Table):
-        timeout = current.timeout and current.timeout / timedelta(milliseconds=1)
-        return asdict(current) | {"timeout": timeout}
+        timeout = current.timeout
+        millis = None if timeout is None else timeout / timedelta(milliseconds=1)
+        return asdict(current) | {"timeout": millis}
     return (
         {"pool.size": current.pool_size} if isinstance(current, Shop) else dict(current)
     )
@@ -401,6 +408,9 @@ class Command:
             values=values_of(settings.current),
         )
 
+    async def setting(self, key: str) -> None:
+        self.emit("setting", value=made[self.id].current.get(key))
+
     async def crash(self) -> None:
         with suppress(ValueError):
             if USES_THREADS:
@@ -410,8 +420,9 @@ class Command:
                 raise ValueError("crashed")
         self.emit("closed")
 
-    async def publish(self, set: str, values: Any) -> None:
-        self.emit("published", version=await result(self.q.publish(set, values)))
+    async def publish(self, set: str, values: Any, **options: Any) -> None:
+        version = await result(self.q.publish(set, values, **options))
+        self.emit("published", version=version)
 
     async def kv_get(self, key: str) -> None:
         if entry := await result(self.q.kv.get(key)):

@@ -71,6 +71,15 @@ def test_member_uses_free_ports_and_ignores_the_environment(helper):
     assert helper.url.port != 2379
 
 
+def test_member_stores_secrets(helper):
+    client = helper.connect()
+    values = {"password": "hunter2"}
+    publish = client.do("publish", set="shop/prod", values=values, secret=["password"])
+    publish.expect("published")
+    client.config(secrets=True).expect("ready", values=values)
+    client.config().expect("ready", values={})
+
+
 def test_actions_apply_to_the_namespace_of_the_client(helper):
     client = helper.connect(namespace="shop")
     held = client.hold(NAME)

@@ -45,6 +45,12 @@ async function tableModel() {
     ups: z.array(server),
     zones: z.record(z.string(), server),
     ports: z.array(z.int()),
+    count: z.int64(),
+    label: z.string(),
+    limits: z.record(z.string(), z.int()),
+    routes: z.record(z.string(), z.array(z.string())),
+    groups: z.record(z.string(), z.record(z.string(), z.int())),
+    extra: z.unknown(),
   });
   return table.partial();
 }
@@ -70,7 +76,11 @@ class Command {
   }
 
   emit(is, fields) {
-    console.log(JSON.stringify({ id: this.id, is, at: Date.now(), ...fields }));
+    const event = { id: this.id, is, at: Date.now(), ...fields };
+    const line = JSON.stringify(event, (_, value) =>
+      typeof value === "bigint" ? `bigint:${value}` : value,
+    );
+    console.log(line.replace(/"bigint:(-?\d+)"/g, "$1"));
   }
 
   fail(error) {
@@ -363,14 +373,20 @@ class Command {
     this.emit(event, { version, stale, values: valuesOf(current) });
   }
 
+  setting({ key }) {
+    const value = made.get(this.id).settings.current[key] ?? null;
+    this.emit("setting", { value });
+  }
+
   async crash() {
     await made.get(this.id).settings.reportFailure(new Error("crashed"));
     await q.close();
     this.emit("closed");
   }
 
-  async publish({ set, values }) {
-    this.emit("published", { version: await q.publish(set, values) });
+  async publish({ set, values, secret, allow_exposed }) {
+    const options = { secret, allowExposed: allow_exposed };
+    this.emit("published", { version: await q.publish(set, values, options) });
   }
 
   async kv_get({ key }) {

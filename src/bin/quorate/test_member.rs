@@ -30,7 +30,11 @@ pub(crate) fn run() -> Result<()> {
         .prefix("quorate-test-")
         .tempdir()
         .context("failed to create a temporary directory")?;
-    let arguments: [OsString; 6] = [
+    let key_file = dir.path().join("secret.key");
+    let [high, low]: [u128; 2] = rand::random();
+    std::fs::write(&key_file, format!("{high:032x}{low:032x}"))
+        .with_context(|| format!("failed to write {}", key_file.display()))?;
+    let arguments: [OsString; 8] = [
         "quorate".into(),
         "--listen-client-urls=http://127.0.0.1:0".into(),
         "--listen-peer-urls=http://127.0.0.1:0".into(),
@@ -38,6 +42,8 @@ pub(crate) fn run() -> Result<()> {
         "--log-outputs=discard".into(),
         "--data-dir".into(),
         dir.path().join("data").into(),
+        "--config-secret-key-file".into(),
+        key_file.into(),
     ];
     let (cli, warnings) = config_sources::read(arguments, &Variables::new())?;
     let (report, outcome) = std::sync::mpsc::sync_channel::<Result<()>>(1);

@@ -169,7 +169,11 @@ var commands = map[string]func(*call) error{
 		return watchConfig(c, func(values fields) fields { return values })
 	},
 	"publish": func(c *call) error {
-		version, err := c.q.Publish(c.ctx, c.Set, c.Values)
+		options := []quorate.PublishOption{quorate.SecretKeys(c.Secret...)}
+		if c.AllowExposed {
+			options = append(options, quorate.AllowExposed())
+		}
+		version, err := c.q.Publish(c.ctx, c.Set, c.Values, options...)
 		return c.reply(err, "published", fields{"version": version})
 	},
 	"kv_get": func(c *call) error {

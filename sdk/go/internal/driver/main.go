@@ -24,7 +24,7 @@ func (s seconds) duration() time.Duration { return time.Duration(float64(s) * fl
 
 type command struct {
 	ID, Do                                     string
-	Endpoints, Names                           []string
+	Endpoints, Names, Secret                   []string
 	Namespace, CA, User, Password, Traceparent string
 	Name, Party, Reason, Mode, Method, Path    string
 	Queue, Cron, Set, Cache, Gate              string
@@ -40,6 +40,7 @@ type command struct {
 	Wait, Drain                                *seconds
 
 	ApplyTimeout     seconds `json:"apply_timeout"`
+	AllowExposed     bool    `json:"allow_exposed"`
 	EndpointsInOrder *bool   `json:"endpoints_in_order"`
 	HoldAtMost       seconds `json:"hold_at_most"`
 	IdempotencyKey   *string `json:"idempotency_key"`

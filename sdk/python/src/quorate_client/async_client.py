@@ -2,7 +2,14 @@
 
 import os
 import ssl
-from collections.abc import AsyncGenerator, Callable, Coroutine, Iterable, Mapping
+from collections.abc import (
+    AsyncGenerator,
+    Callable,
+    Collection,
+    Coroutine,
+    Iterable,
+    Mapping,
+)
 from typing import Any, TypeVar, overload
 
 from ._core.base.diagnostics import OnError, log
@@ -235,12 +242,16 @@ class AsyncQuorate(BaseClient):
         *,
         message: str | None = None,
         rollout: Mapping[str, Any] | None = None,
+        secret: Collection[str] = (),
+        allow_exposed: bool = False,
     ) -> int:
         """Publish `changes` on top of the live release, and return the new version.
 
         See `Quorate.publish` for the arguments and errors.
         """
-        return await _publish(self._context, name, changes, message, rollout)
+        return await _publish(
+            self._context, name, changes, message, rollout, secret, allow_exposed
+        )
 
     @property
     def kv(self) -> AsyncKV:

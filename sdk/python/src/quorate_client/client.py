@@ -2,7 +2,7 @@
 
 import os
 import ssl
-from collections.abc import Callable, Generator, Iterable, Mapping
+from collections.abc import Callable, Collection, Generator, Iterable, Mapping
 from typing import Any, TypeVar, overload
 
 from ._core.base.diagnostics import OnError
@@ -271,13 +271,15 @@ class Quorate(BaseClient):
                 also passes it to `on_error`. Nothing is canceled, but the rollout still
                 counts the failure even if the release succeeds later.
             secrets: Whether to read secrets too. If so, reports omit error messages,
-                since those could contain a secret.
+                since those could contain a secret. If not, a release is rejected when
+                it turns one of the application's items into a secret.
             cache: A file in which to store the last accepted live release, without its
                 secrets. At startup, the client waits up to 3 seconds for a member to
                 supply a release that's up to date or newer than the cached one. It
                 falls back to the cache if no such release arrives, or if the member's
                 release is rejected. If you use an access token, you must also set the
-                namespace explicitly.
+                namespace explicitly. The client logs a warning if the application needs
+                a secret, since the cache can't start it.
 
         Raises:
             ConfigError: A field is missing, has the wrong type, or is a hidden secret.
@@ -297,6 +299,8 @@ class Quorate(BaseClient):
         *,
         message: str | None = None,
         rollout: Mapping[str, Any] | None = None,
+        secret: Collection[str] = (),
+        allow_exposed: bool = False,
     ) -> int:
         """Publish `changes` on top of the live release, and return the new version.
 
@@ -309,13 +313,18 @@ class Quorate(BaseClient):
                 to all clients, rolling it back if either stage fails. It has the same
                 fields as in the REST API, for example
                 `{"canaries": ["shop-canary-*"], "bake": "5m"}`.
+            secret: The keys in `changes` to store as secrets.
+            allow_exposed: Whether a key may become secret with a value that an earlier
+                release shows. By default, that fails with `secret-exposed`.
 
         Raises:
             Problem: The release was rejected, for example with `schema-violation` or
                 `rollout-active`.
         """
         return self._runtime.run(
-            _publish(self._context, name, changes, message, rollout)
+            _publish(
+                self._context, name, changes, message, rollout, secret, allow_exposed
+            )
         )
 
     @property

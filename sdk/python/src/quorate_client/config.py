@@ -1,7 +1,7 @@
 """Load a configuration and keep it up to date while the application runs."""
 
 import json
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import aclosing, suppress
 from datetime import timedelta
 from typing import Any, Generic, TypeVar
@@ -191,9 +191,19 @@ async def _publish(
     changes: Mapping[str, Any],
     message: str | None,
     rollout: Mapping[str, Any] | None,
+    secret: Collection[str],
+    allow_exposed: bool,
 ) -> int:
+    if isinstance(secret, str | bool):
+        raise TypeError('secret must be a list of keys, such as ["db.password"]')
     changes = json.loads(json.dumps(dict(changes), default=_duration_text))
-    body = fields(changes=changes, message=message, rollout=rollout)
+    body = fields(
+        changes=changes,
+        message=message,
+        rollout=rollout,
+        secret=list(secret) or None,
+        allow_exposed=allow_exposed or None,
+    )
     release = await context.channel.call("POST", f"{_path_of(name)}/releases", body)
     return int(release["version"])
 

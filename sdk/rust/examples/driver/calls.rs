@@ -325,10 +325,7 @@ async fn single(q: &Quorate, c: &Command) -> Result<()> {
             send.await?;
             c.say("sent");
         }
-        "publish" => {
-            let version = q.publish(c.text("set"), c.0["values"].clone()).await?;
-            c.emit("published", json!({ "version": version }));
-        }
+        "publish" => c.emit("published", json!({ "version": publish(q, c).await? })),
         "kv_get" => match q.kv().get(c.text("key")).await? {
             Some(entry) => c.emit(
                 "entry",
@@ -340,6 +337,17 @@ async fn single(q: &Quorate, c: &Command) -> Result<()> {
         _ => barrier(q, c).await?,
     }
     Ok(())
+}
+
+async fn publish(q: &Quorate, c: &Command) -> Result<u64> {
+    let mut call = q.publish(c.text("set"), c.0["values"].clone());
+    for key in c.texts("secret") {
+        call = call.secret(&key);
+    }
+    if c.0["allow_exposed"] == true {
+        call = call.allow_exposed();
+    }
+    call.await
 }
 
 async fn barrier(q: &Quorate, c: &Command) -> Result<()> {

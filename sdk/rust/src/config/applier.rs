@@ -29,7 +29,8 @@ pub(super) const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 
-pub(super) type Accept = Box<dyn FnMut(&Release) -> Result<(), String> + Send>;
+/// Receives a new release, followed by the one that's in use.
+pub(super) type Accept = Box<dyn FnMut(&Release, &Release) -> Result<(), String> + Send>;
 
 pub(super) struct ApplyOptions {
     pub(super) health: Option<Health>,
@@ -48,6 +49,8 @@ pub(super) struct Applier {
     /// The last release delivered to the application, whether it was accepted or rejected.
     last: Arc<Release>,
     is_rejected: bool,
+    /// The last release that the application accepted, or else the cached one.
+    in_use: Arc<Release>,
     /// If the application rejects a release at startup, we keep retrying until this deadline
     /// without reporting a failure. That's because a sidecar often starts before the service it
     /// reloads.
@@ -87,6 +90,7 @@ impl Applier {
             cache,
             last: Arc::default(),
             is_rejected: false,
+            in_use: Arc::default(),
             start_limit: None,
             in_rollout: watch::Sender::new(false),
             is_healthy: Arc::default(),
@@ -111,8 +115,9 @@ impl Applier {
         })
     }
 
-    pub(super) async fn load_cache(&self) -> Option<Release> {
-        self.cache.clone()?.load().await
+    pub(super) async fn load_cache(&mut self) -> Option<Arc<Release>> {
+        self.in_use = Arc::new(self.cache.clone()?.load().await?);
+        Some(self.in_use.clone())
     }
 
     /// Starts the application with the cached release. We don't report a rejection here, since the
@@ -256,11 +261,11 @@ impl Applier {
         result
     }
 
-    async fn call(&self, release: &Arc<Release>) -> Result<(), String> {
-        let (accept, own) = (self.accept.clone(), release.clone());
+    async fn call(&mut self, release: &Arc<Release>) -> Result<(), String> {
+        let (accept, own, in_use) = (self.accept.clone(), release.clone(), self.in_use.clone());
         let mut call = spawn_blocking(move || {
             let mut accept = accept.lock();
-            (*accept)(&own)
+            (*accept)(&own, &in_use)
         });
         let result = match timeout(self.options.timeout, &mut call).await {
             Ok(result) => result,
@@ -272,7 +277,9 @@ impl Applier {
                 call.await
             }
         };
-        result.unwrap_or_else(|_| Err("the apply callback panicked".to_owned()))
+        result.unwrap_or_else(|_| Err("the apply callback panicked".to_owned()))?;
+        self.in_use = release.clone();
+        Ok(())
     }
 
     /// Reports the last release as applied. If there's a health check, the report is deferred until
@@ -343,7 +350,7 @@ mod tests {
             retries: false,
         };
         let (sender, mut applied) = mpsc::channel(3);
-        let accept = move |release: &Release| {
+        let accept = move |release: &Release, _: &Release| {
             sender
                 .try_send(release.version)
                 .map_err(|error| error.to_string())

@@ -7,6 +7,7 @@ mod health;
 mod node;
 mod publish;
 mod release;
+mod secrets;
 mod status;
 mod subscriber;
 
@@ -26,6 +27,7 @@ use self::applier::{APPLY_TIMEOUT, ApplyOptions};
 use self::binder::bind;
 pub use self::publish::Publish;
 pub use self::release::{Item, Release};
+use self::secrets::SecretChecks;
 use self::status::Outcome;
 use self::subscriber::{Selection, Subscriber, Subscription};
 use crate::client::Quorate;
@@ -163,7 +165,8 @@ impl<T> Follow<T> {
     /// Sets whether to include secret items, which the access token must permit.
     ///
     /// When secrets are included, reports omit the application's error messages, since those could
-    /// contain a secret.
+    /// contain a secret. When they aren't, a release is rejected if it turns one of the
+    /// application's items into a secret.
     pub fn secrets(mut self, reveal: bool) -> Self {
         self.selection.has_secrets = reveal;
         self
@@ -177,7 +180,8 @@ impl<T> Follow<T> {
     /// arrives, or if the application rejects the member's release. Errors reading or writing the
     /// file are only logged.
     ///
-    /// If you use an access token, you must also set the namespace explicitly.
+    /// If you use an access token, you must also set the namespace explicitly. The client logs a
+    /// warning if the application needs a secret, since the cache can't start it.
     pub fn cache(mut self, file: impl Into<PathBuf>) -> Self {
         self.selection.cache = Some(file.into());
         self
@@ -193,10 +197,14 @@ impl<T: DeserializeOwned + Send + Sync + 'static> IntoFuture for Follow<T> {
         let current = Arc::new(Mutex::new(None));
         let accepted = current.clone();
         let has_secrets = self.selection.has_secrets;
-        let accept = Box::new(move |release: &Release| {
+        let checks_cache = has_secrets && self.selection.cache.is_some();
+        let mut secrets = SecretChecks::new(self.selection.name.clone(), checks_cache);
+        let accept = Box::new(move |release: &Release, in_use: &Release| {
             let values = bind(release, has_secrets)?;
+            secrets.check_omitted::<T>(release, in_use)?;
             apply(&values, release).map_err(|error| error.to_string())?;
             *accepted.lock() = Some((release.version, Arc::new(values)));
+            secrets.warn_if_cache_cannot_start::<T>(release);
             Ok(())
         });
         let context = self.client.context;

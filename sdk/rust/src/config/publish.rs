@@ -51,6 +51,22 @@ impl Publish {
         self.body["rollout"] = plan;
         self
     }
+
+    /// Stores `key`, which must be one of the changes, as a secret. Call this once for each secret.
+    pub fn secret(mut self, key: &str) -> Self {
+        match &mut self.body["secret"] {
+            Value::Array(keys) => keys.push(key.into()),
+            unset => *unset = json!([key]),
+        }
+        self
+    }
+
+    /// Lets a key become secret with a value that an earlier release shows. By default, that fails
+    /// with `secret-exposed`.
+    pub fn allow_exposed(mut self) -> Self {
+        self.body["allow_exposed"] = true.into();
+        self
+    }
 }
 
 impl IntoFuture for Publish {

@@ -43,6 +43,9 @@ pub struct Item {
     pub secret: bool,
     /// How the item's value encodes the stored bytes: `json`, `utf8`, or `base64`.
     pub encoding: Option<String>,
+    /// The item's media type, which is `application/octet-stream` for a file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub content_type: Option<String>,
 }
 
 impl Release {

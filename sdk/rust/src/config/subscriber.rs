@@ -149,7 +149,7 @@ impl Subscriber {
     /// Starts the application with an up-to-date release or, failing that, the newest copy from a
     /// member or the cache.
     async fn load(&self, applier: &mut Applier) -> Result<()> {
-        let mut cached = applier.load_cache().await.map(Arc::new);
+        let mut cached = applier.load_cache().await;
         let context = &self.context;
         let timeout = context.options().timeout;
         let quorum_wait = CALL_TIME_MIN.min(timeout / 2);

@@ -7,7 +7,8 @@ import { dirname } from "node:path";
 import { messageOf } from "../../base/caught.js";
 import type { Context } from "../../transport/context.js";
 import { isObject } from "./items.js";
-import type { Release } from "./release.js";
+import { parseExact, stringifyExact } from "./json.js";
+import { type Release, withoutSecrets } from "./release.js";
 
 export class Cache {
     private readonly source: string;
@@ -33,7 +34,7 @@ export class Cache {
 
     async load(): Promise<Release | undefined> {
         try {
-            const { source, version, values, secrets, revision } = JSON.parse(
+            const { source, version, values, secrets, revision } = parseExact(
                 await readFile(this.path, "utf8"),
             );
             const isRelease =
@@ -53,18 +54,15 @@ export class Cache {
     }
 
     async store(release: Release): Promise<void> {
-        const { version, values, secrets, revision } = release;
-        const plain = Object.entries(values).filter(
-            ([key]) => !secrets.includes(key),
-        );
+        const { version, values, secrets, revision } = withoutSecrets(release);
         const document = {
             source: this.source,
             version,
-            values: Object.fromEntries(plain),
+            values,
             secrets,
             revision,
         };
-        await this.#replace(JSON.stringify(document)).catch((error) =>
+        await this.#replace(stringifyExact(document)).catch((error) =>
             this.#warn("write", error),
         );
     }

@@ -20,8 +20,14 @@ import { Applier } from "./applier.js";
 import { Cache } from "./cache.js";
 import { HedgedRead } from "./hedged-read.js";
 import { hiddenSecret } from "./items.js";
+import { parseExact, plainValue } from "./json.js";
 import { bind, type Model, type Values } from "./model.js";
-import { type ConfigDocument, type Release, releaseOf } from "./release.js";
+import {
+    type ConfigDocument,
+    type Release,
+    releaseOf,
+    withoutSecrets,
+} from "./release.js";
 import { Reporter } from "./reporter.js";
 
 /** The newest release that the application has accepted. It updates automatically. */
@@ -80,6 +86,8 @@ export interface ConfigOptions<M extends Model> extends CallOptions {
     /**
      * Whether to fetch secrets too. If so, reports leave out the error text in case it contains a
      * secret. The log and `onError` still receive it.
+     *
+     * If not, a release is rejected when it turns one of the application's items into a secret.
      */
     secrets?: boolean;
     /**
@@ -89,7 +97,8 @@ export interface ConfigOptions<M extends Model> extends CallOptions {
      * or newer than the cached one. If none does, the client starts from this file. It also falls
      * back on the file if the member's release is rejected.
      *
-     * If you use an access token, you must set the namespace explicitly.
+     * If you use an access token, you must set the namespace explicitly. The client logs a warning
+     * if the application needs a secret, since the cache can't start it.
      */
     cache?: string;
 }
@@ -100,6 +109,13 @@ export interface PublishOptions extends CallOptions {
     message?: string;
     /** Rolls the release out in stages instead of making it live immediately. */
     rollout?: Rollout;
+    /** The keys in `changes` to store as secrets. */
+    secret?: readonly string[];
+    /**
+     * Lets a key become secret with a value that an earlier release shows. By default, that fails
+     * with `secret-exposed`.
+     */
+    allowExposed?: boolean;
 }
 
 /**
@@ -157,9 +173,15 @@ export class Follower<M extends Model> extends Service {
     readonly #cache?: Cache;
     readonly #state = { current: {} as Values<M>, version: 0, isStale: true };
     readonly #backoff = new Backoff();
-    readonly #request = new Request("GET", this.path, { pollMs: SILENCE_MS });
+    readonly #request = new Request("GET", this.path, {
+        pollMs: SILENCE_MS,
+        parse: parseExact,
+    });
     /** The revision of the newest copy we've seen, even if the application rejected it. */
     #revision = 0;
+    /** The keys that had values in the last accepted release, or else in the cache. */
+    #keysInUse = new Set<string>();
+    #hasWarnedAboutCache = false;
 
     constructor(
         private readonly core: Core,
@@ -265,6 +287,7 @@ export class Follower<M extends Model> extends Service {
         const { signal } = this.options;
         signal?.throwIfAborted();
         const cached = await this.#cache?.load();
+        this.#keysInUse = new Set(Object.keys(cached?.values ?? {}));
         const quorumWaitMs = Math.min(
             SHORTEST_CALL_MS,
             context.options.timeoutMs / 2,
@@ -336,26 +359,51 @@ export class Follower<M extends Model> extends Service {
     }
 
     async #accept(release: Release): Promise<void> {
-        const { model, apply } = this.options;
-        freezeJson(release.values);
-        const values = model
-            ? await bind(model, release)
-            : this.#allItems(release);
-        const current = Object.freeze(values) as Values<M>;
+        const { apply } = this.options;
+        const current = Object.freeze(await this.#bind(release)) as Values<M>;
         await apply?.(current);
         this.#state.current = current;
         this.#state.version = release.version;
+        this.#keysInUse = new Set(Object.keys(release.values));
+        await this.#warnIfCacheCannotStart(release);
+    }
+
+    async #bind(release: Release): Promise<unknown> {
+        const { model } = this.options;
+        return model ? bind(model, release) : this.#allItems(release);
+    }
+
+    async #warnIfCacheCannotStart(release: Release): Promise<void> {
+        const hasSecrets = this.options.secrets && release.secrets.length > 0;
+        if (!this.#cache || !hasSecrets || this.#hasWarnedAboutCache) return;
+        try {
+            await this.#bind(withoutSecrets(release));
+        } catch (error) {
+            this.#hasWarnedAboutCache = true;
+            this.context.diagnostics.warn(
+                `${this.path}: the cache can't start this service during an ` +
+                    `outage: ${messageOf(error)}`,
+            );
+        }
     }
 
     /**
-     * Returns every item by key. Reading a hidden secret throws, so it can't be mistaken for
-     * undefined.
+     * Returns every item by key, or throws if the application would lose one. Reading any other
+     * hidden secret throws, so it can't be mistaken for undefined.
      */
     #allItems(release: Release): Values {
-        const values = { ...release.values };
+        const values = plainValue(release.values) as Record<string, unknown>;
+        Object.values(values).forEach(freezeJson);
         for (const key of release.secrets) {
             if (Object.hasOwn(values, key)) continue;
             if (this.options.secrets) throw hiddenSecret(key);
+            if (this.#keysInUse.has(key)) {
+                throw new ConfigError(
+                    `${key} is now a secret; restart with "secrets: true" ` +
+                        "or, if the application doesn't use it, delete any " +
+                        "cache file and restart",
+                );
+            }
             Object.defineProperty(values, key, {
                 get() {
                     throw hiddenSecret(key);
@@ -373,13 +421,21 @@ export async function publish(
     changes: object,
     options: PublishOptions = {},
 ): Promise<number> {
-    checkOptionNames(options, ["message", "rollout", "signal"]);
-    const { message, rollout, signal } = options;
+    checkOptionNames(options, [
+        "message",
+        "rollout",
+        "secret",
+        "allowExposed",
+        "signal",
+    ]);
+    const { message, rollout, secret, allowExposed, signal } = options;
     const path = `${pathOf(name)}/releases`;
     const body = {
         changes: { ...changes },
         message,
         rollout: rollout && encodeRollout(rollout),
+        secret,
+        allow_exposed: allowExposed || undefined,
     };
     const release = await context.call<Release>(
         "POST",

@@ -37,3 +37,10 @@ export function releaseOf(document: ConfigDocument, stale = false): Release {
         secrets: [...secrets, ...revealed],
     };
 }
+
+export function withoutSecrets(release: Release): Release {
+    const plain = Object.entries(release.values).filter(
+        ([key]) => !release.secrets.includes(key),
+    );
+    return { ...release, values: Object.fromEntries(plain) };
+}

@@ -199,10 +199,11 @@ public interface Quorate extends AutoCloseable {
    * called {@code pool}.
    *
    * <p>A component can be a {@code String} (also converted from a number or a boolean), a primitive
-   * number or boolean (also parsed from a string) or its wrapper, a {@code BigDecimal}, a {@code
-   * Duration} (written like {@code 30s} or in ISO 8601), a {@code URI}, a {@code Path}, an enum, a
-   * record, or an {@code Object}. It can also be a {@code List}, {@code Set}, {@code Map}, or
-   * {@code Optional} of any of these. Only an {@code Optional} may be missing from the release.
+   * number or boolean (also parsed from a string) or its wrapper, a {@code BigInteger} or {@code
+   * BigDecimal}, a {@code Duration} (written like {@code 30s} or in ISO 8601), a {@code URI}, a
+   * {@code Path}, an enum, a record, or an {@code Object}. It can also be a {@code List}, {@code
+   * Set}, {@code Map}, or {@code Optional} of any of these. Only an {@code Optional} may be missing
+   * from the release.
    *
    * @param name the application and environment, such as {@code shop/prod}
    * @param apply called with the first release before this method returns, and from then on with
@@ -218,17 +219,26 @@ public interface Quorate extends AutoCloseable {
 
   /**
    * Watches a configuration without binding it to a model. The map's values have the same types as
-   * in {@link Response#json()}. See {@link #config(String, Class, Handler, ConfigOptions)}.
+   * in {@link Response#json()}, and reading a secret that wasn't fetched throws {@link
+   * ConfigException}. See {@link #config(String, Class, Handler, ConfigOptions)}.
    */
   Settings<Map<String, Object>> config(
       String name, Handler<Map<String, Object>> apply, ConfigOptions options);
 
   /**
-   * Publishes a release to all clients immediately. See {@link #publish(String, Map, String,
-   * Rollout)}.
+   * Publishes a release to all clients immediately. See {@link #publish(String, Map,
+   * PublishOptions)}.
    */
   default long publish(String name, Map<String, ?> changes) {
-    return publish(name, changes, "", null);
+    return publish(name, changes, PublishOptions.DEFAULT);
+  }
+
+  /**
+   * Publishes a release with a message and a rollout, which may be null. See {@link
+   * #publish(String, Map, PublishOptions)}.
+   */
+  default long publish(String name, Map<String, ?> changes, String message, Rollout rollout) {
+    return publish(name, changes, PublishOptions.DEFAULT.withMessage(message).withRollout(rollout));
   }
 
   /**
@@ -236,18 +246,17 @@ public interface Quorate extends AutoCloseable {
    *
    * <pre>{@code
    * var rollout = Rollout.DEFAULT.withCanaries("shop-canary-*").withBake(Duration.ofMinutes(5));
-   * quorate.publish("shop/prod", Map.of("pool.size", 50), "larger pool", rollout);
+   * var options = PublishOptions.DEFAULT.withRollout(rollout);
+   * quorate.publish("shop/prod", Map.of("pool.size", 50), options);
    * }</pre>
    *
    * @param changes the new value for each item, or null to delete the item. A {@link Duration} is
    *     written as text, such as {@code 45s}.
-   * @param message a human-readable description of the release
-   * @param rollout how to roll out the release, or null to make it live immediately
    * @return the new release's version
    * @throws ProblemException if the release is rejected, for example with {@code schema-violation}
    *     or {@code rollout-active}
    */
-  long publish(String name, Map<String, ?> changes, String message, Rollout rollout);
+  long publish(String name, Map<String, ?> changes, PublishOptions options);
 
   /** Returns the key-value store. */
   KeyValueStore kv();

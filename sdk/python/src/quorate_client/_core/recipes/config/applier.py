@@ -8,7 +8,6 @@ import os
 from collections.abc import Callable
 from copy import deepcopy
 from dataclasses import dataclass, replace
-from types import MappingProxyType
 from typing import Any
 
 from ....errors import Closed
@@ -20,9 +19,9 @@ from ..service import Service
 from .binding import bind, check_model
 from .cache import Cache
 from .health import HealthChecks
-from .node import hidden_secret
 from .release import Release
 from .report import Reporter
+from .untyped import to_mapping
 
 
 @dataclass(frozen=True)
@@ -82,6 +81,9 @@ class Applier(Service):
         self._last = self._newest
         self._is_refused = False
         self._running_version = 0
+        # The keys that had values in the last accepted release, or else in the cache.
+        self._keys_in_use: set[str] = set()
+        self._has_warned_about_cache = False
         self._checks: HealthChecks | None = None
         self._changed = Event(self.channel.runtime)
 
@@ -122,7 +124,9 @@ class Applier(Service):
     async def load_cache(self) -> Release | None:
         if not self._cache:
             return None
-        return await self.channel.runtime.offload(self._cache.load)
+        if cached := await self.channel.runtime.offload(self._cache.load):
+            self._keys_in_use = set(cached.values)
+        return cached
 
     async def start_from(self, cached: Release) -> Exception | None:
         """Apply a cached release. A rejection is returned rather than reported."""
@@ -208,6 +212,7 @@ class Applier(Service):
                 self.reporter.record_failure(release.version, cause=refusal)
                 return refusal
             self._report_applied(deadline)
+            self._warn_if_cache_cannot_start(release)
         elif self._checks:
             self._checks.set_in_rollout(release.in_rollout)
         is_uncached = release.is_cacheable and (needs_apply or not before.is_cacheable)
@@ -232,15 +237,29 @@ class Applier(Service):
         finally:
             returned.set()
         self._running_version = release.version
+        self._keys_in_use = set(release.values)
         self._swap(current, release)
         return None
 
     def _bind(self, release: Release) -> Any:
         if self._subscription.model:
             return bind(self._subscription.model, release)
-        if self._subscription.secrets and release.hidden:
-            raise hidden_secret(", ".join(release.hidden))
-        return MappingProxyType(release.values)
+        wants_secrets = self._subscription.secrets
+        return to_mapping(release, self._keys_in_use, wants_secrets=wants_secrets)
+
+    def _warn_if_cache_cannot_start(self, release: Release) -> None:
+        has_secrets = self._subscription.secrets and release.secrets
+        if not self._cache or not has_secrets or self._has_warned_about_cache:
+            return
+        try:
+            self._bind(deepcopy(release.without_secrets()))
+        except Exception as error:
+            self._has_warned_about_cache = True
+            log.warning(
+                "%s: the cache can't start this service during an outage: %s",
+                self.subject,
+                error,
+            )
 
     async def _report_if_late(
         self, release: Release, returned: Event, deadline: float

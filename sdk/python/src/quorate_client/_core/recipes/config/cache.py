@@ -47,15 +47,10 @@ class Cache:
             return None
 
     def store(self, release: Release) -> None:
-        values = {
-            key: value
-            for key, value in release.values.items()
-            if key not in release.secrets
-        }
         document = {
             "source": self._source,
             "version": release.version,
-            "values": values,
+            "values": release.without_secrets().values,
             "secrets": sorted(release.secrets),
             "revision": release.revision,
         }

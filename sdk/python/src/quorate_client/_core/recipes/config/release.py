@@ -1,7 +1,7 @@
 """The client's representation of a configuration release."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 
@@ -48,6 +48,10 @@ class Release:
         overwrite a newer release cached by another process.
         """
         return bool(self.version) and not (self.is_stale or self.in_rollout)
+
+    def without_secrets(self) -> "Release":
+        values = {k: v for k, v in self.values.items() if k not in self.secrets}
+        return replace(self, values=values)
 
     def has_content_of(self, other: "Release") -> bool:
         return (self.version, self.values) == (other.version, other.values)

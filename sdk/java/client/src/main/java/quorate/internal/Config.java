@@ -3,6 +3,7 @@ package quorate.internal;
 import java.util.LinkedHashMap;
 import java.util.Map;
 import quorate.ConfigOptions;
+import quorate.PublishOptions;
 import quorate.Rollout;
 
 /** Builds the requests for one configuration. */
@@ -25,11 +26,14 @@ record Config(String path) {
     return new Request("PUT", path + "/clients/" + Resource.encode(client)).body(report);
   }
 
-  Request publish(Map<String, ?> changes, String message, Rollout rollout) {
-    Json body = new Json().put("changes", new LinkedHashMap<>(changes)).put("message", message);
-    if (rollout != null) {
-      body.put("rollout", encode(rollout));
-    }
+  Request publish(Map<String, ?> changes, PublishOptions options) {
+    Json body =
+        new Json()
+            .put("changes", new LinkedHashMap<>(changes))
+            .put("message", options.message())
+            .put("rollout", options.rollout() == null ? null : encode(options.rollout()))
+            .put("secret", options.secret().isEmpty() ? null : options.secret())
+            .put("allow_exposed", options.allowExposed() ? true : null);
     return new Request("POST", path + "/releases").body(body);
   }
 

@@ -2,7 +2,9 @@ package quorate.internal;
 
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
-import java.util.function.Function;
+import java.util.function.BiFunction;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
 import quorate.ConfigException;
 import quorate.Handler;
 
@@ -15,8 +17,13 @@ import quorate.Handler;
 final class ConfigApplier<T> {
   record Versioned<T>(long version, T values) {}
 
+  private static final Logger LOG = LoggerFactory.getLogger(ConfigApplier.class);
+
   private final ConfigContext context;
-  private final Function<Release, T> binder;
+
+  /** Receives a new release, followed by the one that's in use. */
+  private final BiFunction<Release, Release, T> binder;
+
   private final Handler<T> apply;
   private final Optional<ConfigCache> cache;
   private final Signal stop;
@@ -29,14 +36,18 @@ final class ConfigApplier<T> {
   /** The last release offered to the application, even if it was rejected. */
   private Release last = Release.absent(0);
 
+  /** The last release that the application accepted, or else the cached one. */
+  private Release inUse = Release.absent(0);
+
   private boolean isRefused;
+  private boolean hasWarnedAboutCache;
 
   /** Resends the report for the last release. */
   private Runnable repeatReport;
 
   ConfigApplier(
       ConfigContext context,
-      Function<Release, T> binder,
+      BiFunction<Release, Release, T> binder,
       Handler<T> apply,
       Optional<ConfigCache> cache,
       Signal stop) {
@@ -49,6 +60,12 @@ final class ConfigApplier<T> {
 
   Versioned<T> current() {
     return current;
+  }
+
+  Optional<Release> readCache() {
+    Optional<Release> cached = cache.flatMap(ConfigCache::read);
+    inUse = cached.orElse(inUse);
+    return cached;
   }
 
   /** Applies an initial release that came from a member. */
@@ -177,11 +194,28 @@ final class ConfigApplier<T> {
     }
     isRefused = false;
     reportWhenHealthy(release, deadline);
+    warnIfCacheCannotStart(release);
+  }
+
+  private void warnIfCacheCannotStart(Release release) {
+    boolean hasSecrets = context.options().secrets() && !release.secrets().isEmpty();
+    if (cache.isEmpty() || !hasSecrets || hasWarnedAboutCache) {
+      return;
+    }
+    try {
+      binder.apply(release.withoutSecrets(), inUse);
+    } catch (ConfigException e) {
+      hasWarnedAboutCache = true;
+      LOG.warn(
+          "{}: the cache can't start this service during an outage: {}",
+          cache.get().file(),
+          e.getMessage());
+    }
   }
 
   private void call(Release release, long deadline) {
     Call.until(stop).check();
-    T values = binder.apply(release);
+    T values = binder.apply(release, inUse);
     Alarm alarm = Alarm.at(deadline, context.core().background, () -> onTimeout(release));
     try {
       apply.handle(values);
@@ -196,6 +230,7 @@ final class ConfigApplier<T> {
       alarm.cancel();
     }
     current = new Versioned<>(release.version(), values);
+    inUse = release;
   }
 
   private void onTimeout(Release release) {

@@ -5,8 +5,6 @@ import java.nio.file.Files;
 import java.nio.file.NoSuchFileException;
 import java.nio.file.Path;
 import java.nio.file.StandardCopyOption;
-import java.util.LinkedHashMap;
-import java.util.Map;
 import java.util.Optional;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
@@ -47,14 +45,12 @@ record ConfigCache(Path file, String source) {
   }
 
   void write(Release release) {
-    Map<String, Object> values = new LinkedHashMap<>(release.values());
-    values.keySet().removeAll(release.secrets());
     Json document =
         new Json()
             .put("source", source)
             .put("version", release.version())
             .put("revision", release.revision())
-            .put("values", values)
+            .put("values", release.withoutSecrets().values())
             .put("secrets", release.secrets());
     try {
       replaceFile(Json.encode(document));

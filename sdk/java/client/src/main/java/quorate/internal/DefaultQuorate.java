@@ -6,7 +6,7 @@ import java.util.Collection;
 import java.util.Locale;
 import java.util.Map;
 import java.util.concurrent.CompletionStage;
-import java.util.function.Function;
+import java.util.function.BiFunction;
 import quorate.Barrier;
 import quorate.ConfigOptions;
 import quorate.Counter;
@@ -19,12 +19,12 @@ import quorate.HeldLocks;
 import quorate.KeyValueStore;
 import quorate.LockOptions;
 import quorate.Message;
+import quorate.PublishOptions;
 import quorate.Queue;
 import quorate.Quorate;
 import quorate.ReadWriteLock;
 import quorate.ReentrantLock;
 import quorate.Response;
-import quorate.Rollout;
 import quorate.Semaphore;
 import quorate.Settings;
 import quorate.Subscription;
@@ -93,7 +93,11 @@ record DefaultQuorate(Core core) implements Quorate {
   public <T extends Record> Settings<T> config(
       String name, Class<T> model, Handler<T> apply, ConfigOptions options) {
     return new DefaultSettings<>(
-            core, Config.named(name), release -> Binder.bind(release, model), apply, options)
+            core,
+            Config.named(name),
+            (release, inUse) -> Binder.bind(release, model),
+            apply,
+            options)
         .start();
   }
 
@@ -105,14 +109,14 @@ record DefaultQuorate(Core core) implements Quorate {
 
   DefaultSettings<Map<String, Object>> untypedSettings(
       String name, Handler<Map<String, Object>> apply, ConfigOptions options) {
-    Function<Release, Map<String, Object>> binder =
-        options.secrets() ? Release::valuesWithSecrets : Release::values;
+    BiFunction<Release, Release, Map<String, Object>> binder =
+        (release, inUse) -> UntypedValues.of(release, inUse, options.secrets());
     return new DefaultSettings<>(core, Config.named(name), binder, apply, options);
   }
 
   @Override
-  public long publish(String name, Map<String, ?> changes, String message, Rollout rollout) {
-    return core.send(Config.named(name).publish(changes, message, rollout)).number("version");
+  public long publish(String name, Map<String, ?> changes, PublishOptions options) {
+    return core.send(Config.named(name).publish(changes, options)).number("version");
   }
 
   @Override

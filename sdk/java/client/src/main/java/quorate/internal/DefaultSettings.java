@@ -3,8 +3,8 @@ package quorate.internal;
 import java.io.IOException;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.function.BiFunction;
 import java.util.function.Consumer;
-import java.util.function.Function;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 import quorate.ConfigException;
@@ -30,7 +30,6 @@ final class DefaultSettings<T> implements Settings<T> {
   private final Core core;
   private final Config configuration;
   private final ConfigOptions options;
-  private final Optional<ConfigCache> cache;
   private final Signal closing;
   private final Signal stop;
   private final ConfigReports reports;
@@ -43,7 +42,7 @@ final class DefaultSettings<T> implements Settings<T> {
   DefaultSettings(
       Core core,
       Config configuration,
-      Function<Release, T> binder,
+      BiFunction<Release, Release, T> binder,
       Handler<T> apply,
       ConfigOptions options) {
     Objects.requireNonNull(apply);
@@ -52,7 +51,7 @@ final class DefaultSettings<T> implements Settings<T> {
     this.configuration = configuration;
     this.options = options;
     reporter = core.background.reporter("Subscription to " + configuration.path());
-    cache =
+    Optional<ConfigCache> cache =
         Optional.ofNullable(options.cache())
             .map(file -> ConfigCache.of(file, core.transport, configuration));
     closing = core.newStopSignal();
@@ -140,7 +139,7 @@ final class DefaultSettings<T> implements Settings<T> {
    * cache.
    */
   private void load(String client) {
-    Optional<Release> cached = cache.flatMap(ConfigCache::read);
+    Optional<Release> cached = applier.readCache();
     Release release;
     try (var read = new HedgedRead(core, () -> configuration.read("", options, client), stop)) {
       Optional<Release> served = read.awaitCurrent();

@@ -1,5 +1,6 @@
 package quorate.internal;
 
+import java.util.LinkedHashMap;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeSet;
@@ -60,14 +61,9 @@ record Release(
     return hidden;
   }
 
-  /**
-   * Returns the values for an application that requires all of the secrets, or throws if any are
-   * missing.
-   */
-  Map<String, Object> valuesWithSecrets() {
-    if (!hiddenSecrets().isEmpty()) {
-      throw new ConfigException("required secrets are unavailable: " + hiddenSecrets(), null);
-    }
-    return values;
+  Release withoutSecrets() {
+    Map<String, Object> plain = new LinkedHashMap<>(values);
+    plain.keySet().removeAll(secrets);
+    return new Release(version, plain, secrets, revision, isInRollout, isStale);
   }
 }

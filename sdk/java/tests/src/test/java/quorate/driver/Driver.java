@@ -21,6 +21,7 @@ import java.time.ZoneOffset;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
@@ -34,6 +35,7 @@ import quorate.Held;
 import quorate.HeldLocks;
 import quorate.LockOptions;
 import quorate.Message;
+import quorate.PublishOptions;
 import quorate.Quorate;
 import quorate.ReadWriteLock;
 import quorate.Response;
@@ -261,9 +263,11 @@ public final class Driver {
         command.emit("closed");
       }
       case "settings" -> emitSettings(command, "settings");
-      case "publish" ->
-          command.emit(
-              "published", "version", client.publish(command.get("set"), command.get("values")));
+      case "setting" -> {
+        var values = (Map<?, ?>) ((Settings<?>) result(command.id())).values();
+        command.emit("setting", "value", values.get(command.get("key")));
+      }
+      case "publish" -> publish(command);
       case "kv_get" ->
           client
               .kv()
@@ -367,6 +371,16 @@ public final class Driver {
             ? client.config(name, model, values -> apply(command, values), options)
             : client.config(name, values -> apply(command, values), options));
     emitSettings(command, "ready");
+  }
+
+  private void publish(Command command) {
+    List<String> secret = Objects.requireNonNullElse(command.get("secret"), List.of());
+    var options =
+        PublishOptions.DEFAULT
+            .withSecret(secret.toArray(String[]::new))
+            .withAllowExposed(command.isTrue("allow_exposed"));
+    command.emit(
+        "published", "version", client.publish(command.get("set"), command.get("values"), options));
   }
 
   private void emitSettings(Command command, String event) {
