@@ -1,6 +1,9 @@
 package quorate;
 
-/** Checks that a service works with its configuration. See {@link ConfigOptions#health()}. */
+/**
+ * Checks that a service works with its configuration. See {@link ConfigOptions#health()}. A check
+ * that returns a boolean is a {@link Condition}.
+ */
 @FunctionalInterface
 public interface HealthCheck {
   /**
@@ -8,4 +11,18 @@ public interface HealthCheck {
    * once the result no longer matters, for example because the next release has arrived.
    */
   void check() throws Exception;
+
+  /** A health check that can also fail by returning false. */
+  @FunctionalInterface
+  interface Condition extends HealthCheck {
+    /** Returns whether the service is healthy. */
+    boolean isHealthy() throws Exception;
+
+    @Override
+    default void check() throws Exception {
+      if (!isHealthy()) {
+        throw new ConfigException("the callback returned false", null);
+      }
+    }
+  }
 }

@@ -126,6 +126,41 @@ class ConfigTest extends MemberFixture {
   }
 
   @Test
+  void healthCheckFailsByReturningFalse() throws Exception {
+    client.publish("shop/prod", Map.of("pool.size", 40));
+    var isReady = new AtomicBoolean();
+    var options =
+        ConfigOptions.DEFAULT
+            .withHealth(() -> isReady.get())
+            .withApplyTimeout(Duration.ofMillis(500));
+    client.config("shop/prod", values -> {}, options);
+    eventually(() -> !read("configs/shop/prod/clients?status=failed", "items").equals(List.of()));
+    isReady.set(true);
+    eventually(() -> !read("configs/shop/prod/clients?status=applied", "items").equals(List.of()));
+  }
+
+  @Test
+  void healthCheckMayBeAnyKindOfLambda() throws Exception {
+    var defaults = ConfigOptions.DEFAULT;
+    var isReady = new AtomicBoolean();
+    for (ConfigOptions failing :
+        List.of(
+            defaults.withHealth(isReady::get),
+            defaults.withHealth(() -> Boolean.FALSE),
+            new ConfigOptions(false, null, () -> isReady.get(), LONG),
+            defaults.withHealth(
+                () -> {
+                  throw new ConfigException("sick", null);
+                }))) {
+      assertThrows(ConfigException.class, failing.health()::check);
+    }
+    defaults.withHealth(() -> {}).health().check();
+    defaults.withHealth(Thread::yield).health().check();
+    defaults.withHealth(() -> isReady.toString()).health().check();
+    assertEquals(defaults, defaults.withHealth(null));
+  }
+
+  @Test
   void canaryRollsBackBadRelease() throws Exception {
     client.publish("shop/prod", Map.of("pool.size", 40));
     String path = "configs/shop/prod/rollout";
