@@ -3,7 +3,6 @@ package quorate.spring;
 import java.util.Collection;
 import java.util.List;
 import java.util.Objects;
-import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import org.springframework.beans.factory.UnsatisfiedDependencyException;
 import org.springframework.beans.factory.annotation.Value;
@@ -18,8 +17,6 @@ import quorate.internal.RedactedException;
 final class Failures {
   /** Limits the search through causes, since they can form a cycle. */
   private static final int CAUSES_MAX = 32;
-
-  private static final Pattern PLACEHOLDER = Pattern.compile("\\$\\{([^:}]+)");
 
   private Failures() {}
 
@@ -45,9 +42,7 @@ final class Failures {
     }
     if (error instanceof UnsatisfiedDependencyException injection) {
       return Stream.ofNullable(injection.getInjectionPoint())
-          .flatMap(point -> Stream.ofNullable(point.getAnnotation(Value.class)))
-          .flatMap(annotation -> PLACEHOLDER.matcher(annotation.value()).results())
-          .map(placeholder -> placeholder.group(1));
+          .flatMap(point -> Placeholders.keysOf(point.getAnnotation(Value.class)));
     }
     return Stream.empty();
   }

@@ -1,15 +1,21 @@
 package quorate.spring;
 
+import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
 import java.util.TreeSet;
+import java.util.function.Predicate;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.core.env.MapPropertySource;
+import org.springframework.core.env.PropertySource;
 import quorate.HealthCheck;
 import quorate.Quorate;
+import quorate.QuorateException;
 import quorate.Settings;
 import quorate.internal.LiveRelease;
 import quorate.internal.RedactedException;
@@ -18,6 +24,8 @@ import quorate.internal.RedactedException;
  * A single imported configuration. It has its own client because it starts before any bean exists.
  */
 final class QuorateImport {
+  private static final Logger LOG = LoggerFactory.getLogger(QuorateImport.class);
+
   private final QuorateConfigData.Source source;
 
   /** Shared by all of the application's imports, so that refreshes never overlap. */
@@ -32,8 +40,14 @@ final class QuorateImport {
   private Map<String, Object> atStart;
   private Map<String, Object> newest;
 
-  /** Null unless the newest release requires a restart. */
-  private volatile RedactedException restartFailure;
+  /**
+   * The properties that were live at startup. An overridden key only fails a release that changes
+   * it from these. They differ from {@code atStart} if the service started during a rollout.
+   */
+  private Map<String, Object> liveAtStart;
+
+  /** Null unless part of the newest release hasn't taken effect. */
+  private volatile RedactedException shortfall;
 
   /** This stays null during startup, so that all beans are built from the same release. */
   private ConfigurableApplicationContext context;
@@ -59,12 +73,17 @@ final class QuorateImport {
   static MapPropertySource readOnce(QuorateConfigData.Source source) {
     try (Quorate client = source.properties.toBuilder().build()) {
       var values = LiveRelease.read(client, source.name, source.options());
-      return new MapPropertySource(source.toString(), toProperties(values));
+      return new ReleaseProperties(source, ReleaseProperties.of(values));
     }
   }
 
-  MapPropertySource propertySource() {
-    return propertySource(active);
+  /**
+   * Returns the properties for an environment that's being prepared. Spring Cloud reads every
+   * listed property at that stage to find encrypted values, so we don't list the hidden secrets
+   * until the properties are in use.
+   */
+  MapPropertySource load(Predicate<PropertySource<?>> isInUse) {
+    return new ReleaseProperties(source, active, isInUse);
   }
 
   /**
@@ -73,11 +92,16 @@ final class QuorateImport {
   void onStarted(ConfigurableApplicationContext started) {
     synchronized (lock) {
       context = started;
-      if (!newest.equals(atStart)) {
+      Set<String> overridden = overriddenKeys(atStart);
+      if (!overridden.isEmpty()) {
+        LOG.warn("{}: other property sources override {}", source, overridden);
+      }
+      liveAtStart = overridden.isEmpty() || settings.isStale() ? atStart : readLive();
+      if (!newest.equals(atStart) || !liveAtStart.equals(atStart)) {
         activateNewest();
       }
-      if (restartFailure != null) {
-        reportFailure(restartFailure);
+      if (shortfall != null) {
+        reportFailure(shortfall);
       }
     }
   }
@@ -91,7 +115,7 @@ final class QuorateImport {
   }
 
   private MapPropertySource propertySource(Map<String, Object> properties) {
-    return new MapPropertySource(source.toString(), properties);
+    return new ReleaseProperties(source, properties);
   }
 
   private void check(HealthCheck health) {
@@ -102,11 +126,29 @@ final class QuorateImport {
     }
     // A release that arrives at the very end of startup may start its checks after onStarted has
     // sent its report.
-    requireNoRestart();
+    requireNoShortfall();
+  }
+
+  private Map<String, Object> readLive() {
+    try {
+      var options = source.options().withCache(null);
+      return ReleaseProperties.of(LiveRelease.read(client, source.name, options));
+    } catch (QuorateException e) {
+      // An outage must not keep the service from starting.
+      LOG.warn("{}: failed to read the live release: {}", source, e.getMessage());
+      return atStart;
+    }
+  }
+
+  private Set<String> overriddenKeys(Map<String, Object> properties) {
+    Set<String> keys =
+        new Overrides(context.getEnvironment(), source.toString()).keysOf(properties);
+    keys.removeIf(key -> RestartKeys.isListed(source.properties.config().live(), key));
+    return keys;
   }
 
   private void apply(Map<String, Object> values) {
-    Map<String, Object> properties = toProperties(values);
+    Map<String, Object> properties = ReleaseProperties.of(values);
     synchronized (lock) {
       newest = properties;
       if (active == null) {
@@ -114,13 +156,13 @@ final class QuorateImport {
         atStart = properties;
       } else if (context != null) {
         activateNewest();
-        requireNoRestart();
+        requireNoShortfall();
       }
     }
   }
 
-  private void requireNoRestart() {
-    RedactedException failure = restartFailure;
+  private void requireNoShortfall() {
+    RedactedException failure = shortfall;
     if (failure != null) {
       throw failure;
     }
@@ -143,14 +185,26 @@ final class QuorateImport {
           .filter(restartKeys::contains)
           .forEach(key -> properties.put(key, atStart.get(key)));
       activateOrRestore(properties);
-      restartFailure =
-          waiting.isEmpty()
-              ? null
-              : new RedactedException(
-                  "restart required to apply: " + String.join(", ", waiting), null);
+      Set<String> overridden = overriddenKeys(newest);
+      overridden.retainAll(changedKeys(liveAtStart, newest));
+      shortfall = shortfallOf(waiting, overridden);
     } catch (RuntimeException | Error e) {
       throw Failures.redact(e, changedKeys(active, newest));
     }
+  }
+
+  private static RedactedException shortfallOf(Set<String> waiting, Set<String> overridden) {
+    List<String> reasons = new ArrayList<>();
+    if (!waiting.isEmpty()) {
+      reasons.add("restart required to apply: " + String.join(", ", waiting));
+    }
+    if (!overridden.isEmpty()) {
+      reasons.add("overridden by another property source: " + String.join(", ", overridden));
+    }
+    String advice = " (to exempt a key, list it in quorate.config.live)";
+    return reasons.isEmpty()
+        ? null
+        : new RedactedException(String.join("; ", reasons) + advice, null);
   }
 
   private void activateOrRestore(Map<String, Object> properties) {
@@ -175,7 +229,10 @@ final class QuorateImport {
     Set<String> keys = changedKeys(active, properties);
     if (!keys.isEmpty()) {
       active = properties;
-      context.getEnvironment().getPropertySources().replace(source.toString(), propertySource());
+      var sources = context.getEnvironment().getPropertySources();
+      sources.replace(source.toString(), propertySource(properties));
+      // A listener can't read a hidden secret, so it has no use for the key.
+      keys.removeIf(key -> properties.get(key) instanceof HiddenSecret);
       context.publishEvent(new ConfigChangeEvent(source.name, Set.copyOf(keys)));
     }
   }
@@ -185,29 +242,5 @@ final class QuorateImport {
     keys.addAll(after.keySet());
     keys.removeIf(key -> Objects.equals(before.get(key), after.get(key)));
     return keys;
-  }
-
-  private static Map<String, Object> toProperties(Map<String, Object> values) {
-    Map<String, Object> properties = new LinkedHashMap<>();
-    values.forEach((key, value) -> flatten(key, value, properties));
-    return properties;
-  }
-
-  /**
-   * Flattens a value into the same names and values that Spring's loader would produce for the
-   * equivalent YAML.
-   */
-  private static void flatten(String key, Object value, Map<String, Object> flat) {
-    if (value instanceof Map<?, ?> map && !map.isEmpty()) {
-      map.forEach(
-          (field, element) ->
-              flatten(key + (field.toString().startsWith("[") ? "" : ".") + field, element, flat));
-    } else if (value instanceof List<?> list && !list.isEmpty()) {
-      for (int i = 0; i < list.size(); i++) {
-        flatten(key + "[" + i + "]", list.get(i), flat);
-      }
-    } else {
-      flat.put(key, value == null || value instanceof Map || value instanceof List ? "" : value);
-    }
   }
 }

@@ -17,6 +17,7 @@ import org.springframework.context.ApplicationEvent;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.event.ContextClosedEvent;
 import org.springframework.core.env.MapPropertySource;
+import org.springframework.core.env.PropertySource;
 import quorate.internal.RedactedException;
 
 /** Ties the imports to the application's lifecycle, so that rollouts can observe it. */
@@ -33,7 +34,7 @@ final class QuorateImports implements SpringApplicationRunListener {
   MapPropertySource follow(QuorateConfigData.Source source) {
     return imports
         .computeIfAbsent(source, it -> new QuorateImport(it, this::checkHealth, refreshLock))
-        .propertySource();
+        .load(this::isInUse);
   }
 
   @Override
@@ -57,6 +58,11 @@ final class QuorateImports implements SpringApplicationRunListener {
   public void failed(ConfigurableApplicationContext failed, Throwable error) {
     imports.values().forEach(each -> each.reportFailure(error));
     close();
+  }
+
+  private boolean isInUse(PropertySource<?> source) {
+    return context != null
+        && context.getEnvironment().getPropertySources().get(source.getName()) == source;
   }
 
   private void close() {

@@ -56,7 +56,7 @@ public record QuorateProperties(
    * @param cacheDirectory the directory for cache files
    * @param applyTimeout how long the service may take to become ready after startup or a refresh
    * @param live keys or prefixes that the service picks up while it's running, even though they
-   *     would normally require a restart
+   *     would normally require a restart, or that it overrides on purpose
    */
   public record Config(
       boolean secrets,

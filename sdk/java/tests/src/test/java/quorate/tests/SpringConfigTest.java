@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import java.math.BigInteger;
 import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
@@ -32,9 +33,12 @@ import org.springframework.cloud.context.refresh.ContextRefresher;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.event.EventListener;
+import org.springframework.core.NestedExceptionUtils;
 import org.springframework.core.env.Environment;
 import org.springframework.core.env.MapPropertySource;
 import org.springframework.core.env.StandardEnvironment;
+import org.springframework.core.env.SystemEnvironmentPropertySource;
+import quorate.PublishOptions;
 import quorate.Rollout;
 import quorate.spring.ConfigChangeEvent;
 
@@ -45,6 +49,7 @@ import quorate.spring.ConfigChangeEvent;
 class SpringConfigTest extends MemberFixture {
   private static final String SHOP = "shop/prod";
   private static final String NO_NUMBER = "java.lang.NumberFormatException for ";
+  private static final String ADVICE = " (to exempt a key, list it in quorate.config.live)";
 
   @ConfigurationProperties("shop")
   static class Shop {
@@ -95,6 +100,22 @@ class SpringConfigTest extends MemberFixture {
     @EventListener
     void onChange(ConfigChangeEvent change) {
       changes.add(change);
+    }
+  }
+
+  /** Captures values in each of the ways that {@code @Value} allows. */
+  static class Singleton {
+    @Value("${in.field:}")
+    String field;
+
+    Singleton(@Value("${in.constructor:}") String value) {}
+
+    @Value("${in.setter:}")
+    void setValue(String value) {}
+
+    @Bean
+    StringBuilder text(@Value("${in.factory-method:}") String value) {
+      return new StringBuilder(value);
     }
   }
 
@@ -188,7 +209,7 @@ class SpringConfigTest extends MemberFixture {
     try (var context = application().properties("quorate.config.secrets=true").run()) {
       awaitReport(1, "applied");
       client.publish(SHOP, Map.of(key, "ten"), "", Rollout.DEFAULT);
-      assertEquals("restart required to apply: " + key, awaitRollback());
+      assertEquals(needsRestart(key), awaitRollback());
       awaitReport(1, "applied");
       assertEquals(List.of(), List.copyOf(context.getBean(Application.class).changes));
     }
@@ -208,7 +229,7 @@ class SpringConfigTest extends MemberFixture {
       client.publish(SHOP, Collections.singletonMap("server.port", null));
       awaitReport(2, "failed");
       client.publish(SHOP, Map.of("pool.size", 2, "shop.greeting", "b", "spring.mail.host", "m"));
-      assertEquals("restart required to apply: server.port", awaitReport(3, "failed"));
+      assertEquals(needsRestart("server.port"), awaitReport(3, "failed"));
       assertValues(context, 2, "b");
       assertEquals("m", environment.getProperty("spring.mail.host"));
       assertEquals("1", environment.getProperty("server.port"));
@@ -217,7 +238,7 @@ class SpringConfigTest extends MemberFixture {
       awaitReport(4, "applied");
 
       client.publish(SHOP, Map.of("db", "other"));
-      assertEquals("restart required to apply: spring.datasource.url", awaitReport(5, "failed"));
+      assertEquals(needsRestart("spring.datasource.url"), awaitReport(5, "failed"));
     }
   }
 
@@ -233,7 +254,7 @@ class SpringConfigTest extends MemberFixture {
                   awaitReport(2, "applying");
                 });
     try (var context = application.run()) {
-      assertEquals("restart required to apply: shop.greeting", awaitReport(2, "failed"));
+      assertEquals(needsRestart("shop.greeting"), awaitReport(2, "failed"));
       assertValues(context, 2, "a");
     }
   }
@@ -261,6 +282,127 @@ class SpringConfigTest extends MemberFixture {
       assertEquals("1", environment.getProperty("list[1][a.b]"));
       awaitReport(3, "applied");
     }
+  }
+
+  @Test
+  void changedKeyFailsWhileSomethingOverridesIt() {
+    client.publish(SHOP, Map.of("pool.size", 1, "hosts", List.of("a"), "shop.greeting", "a"));
+    var variables = Map.of("POOL_SIZE", "7", "HOSTS_0", "x", "SHOP_GREETING", "x");
+    try (var context = application(variables).properties("quorate.config.live=shop").run()) {
+      awaitReport(1, "applied");
+      client.publish(SHOP, Map.of("cart.size", 2, "shop.greeting", "b"));
+      awaitReport(2, "applied");
+      client.publish(SHOP, Map.of("pool.size", 0));
+      assertEquals(overridden("pool.size"), awaitReport(3, "failed"));
+      client.publish(SHOP, Map.of("cart.size", 3));
+      assertEquals(overridden("pool.size"), awaitReport(4, "failed"));
+      assertEquals(3, context.getBean(Cart.class).getSize());
+      client.publish(SHOP, Map.of("pool.size", 7));
+      awaitReport(5, "applied");
+      client.publish(SHOP, Map.of("hosts", List.of("a", "b")));
+      assertEquals(overridden("hosts[1]"), awaitReport(6, "failed"));
+    }
+  }
+
+  @Test
+  void serviceStartingDuringRolloutFailsItsOverriddenChange() throws Exception {
+    client.publish(SHOP, Map.of("pool.size", 1));
+    startRollout(Map.of("pool.size", 0), Rollout.DEFAULT.withCanaries("web-*"));
+    try (var context = application().run("--quorate.name=web-1", "--pool.size=7")) {
+      assertEquals(overridden("pool.size"), awaitRollback());
+      awaitReport(1, "applied");
+      assertValues(context, 7, null);
+    }
+  }
+
+  @Test
+  void capturedValueRequiresRestartButReachesEnvironment() {
+    client.publish(SHOP, Map.of("pool.size", 1));
+    try (var context = application().sources(Singleton.class).run()) {
+      int version = 1;
+      for (String key :
+          List.of(
+              "in.field",
+              "in.constructor",
+              "in.setter",
+              "in.factoryMethod",
+              "logging.group.shop",
+              "logging.level.sql")) {
+        client.publish(SHOP, Map.of(key, "warn"));
+        assertEquals(needsRestart(key), awaitReport(++version, "failed"));
+        assertEquals("warn", context.getEnvironment().getProperty(key));
+        client.publish(SHOP, Collections.singletonMap(key, null));
+        awaitReport(++version, "applied");
+      }
+    }
+  }
+
+  @Test
+  void localValueNeverReplacesHiddenSecret() {
+    client.publish(SHOP, Map.of("pool.size", 1));
+    publishSecret("unused");
+    var application = application().properties("shop.greeting=local");
+    try (var context = application.run()) {
+      awaitReport(2, "applied");
+      assertThrows(RuntimeException.class, () -> context.getEnvironment().getProperty("unused"));
+      context.getBean(ContextRefresher.class).refresh();
+      publishSecret("also.unused");
+      awaitReport(3, "applied");
+      publishSecret("shop.greeting");
+      assertEquals("quorate.ConfigException for shop.greeting", awaitReport(4, "failed"));
+    }
+    var restarted = application().properties("shop.greeting=local");
+    var error = assertThrows(RuntimeException.class, restarted::run);
+    assertEquals(
+        "shop.greeting is a secret; set quorate.config.secrets=true to read it",
+        NestedExceptionUtils.getMostSpecificCause(error).getMessage());
+    try (var context = application().properties("quorate.config.secrets=true").run()) {
+      assertValues(context, 1, "hunter2");
+    }
+  }
+
+  @Test
+  void hiddenSecretMatchesRelaxedName() {
+    client.publish(SHOP, Map.of("pool.size", 1));
+    publishSecret("rate_limit.Burst");
+    var error = assertThrows(RuntimeException.class, application()::run);
+    assertEquals(
+        "rate_limit.Burst is a secret; set quorate.config.secrets=true to read it",
+        NestedExceptionUtils.getMostSpecificCause(error).getMessage());
+  }
+
+  @Test
+  void numbersKeepTheirDigits() {
+    var large = new BigInteger("12345678901234567890");
+    client.publish(SHOP, Map.of("pool.size", 1, "shop.greeting", large));
+    try (var context = application().run()) {
+      assertValues(context, 1, large.toString());
+      client.publish(SHOP, Map.of("shop.greeting", 0.0001));
+      awaitReport(2, "applied");
+      assertValues(context, 1, "0.0001");
+      client.publish(SHOP, Map.of("cart.size", 1.5));
+      assertEquals(NO_NUMBER + "cart.size", awaitReport(3, "failed"));
+    }
+  }
+
+  private void publishSecret(String key) {
+    client.publish(SHOP, Map.of(key, "hunter2"), PublishOptions.DEFAULT.withSecret(key));
+  }
+
+  private static String needsRestart(String key) {
+    return "restart required to apply: " + key + ADVICE;
+  }
+
+  private static String overridden(String key) {
+    return "overridden by another property source: " + key + ADVICE;
+  }
+
+  private SpringApplicationBuilder application(Map<String, String> variables) {
+    var environment = new StandardEnvironment();
+    String name = StandardEnvironment.SYSTEM_ENVIRONMENT_PROPERTY_SOURCE_NAME;
+    var source = new SystemEnvironmentPropertySource(name, Map.copyOf(variables));
+    environment.getPropertySources().replace(name, source);
+    return application().environment(environment);
   }
 
   private SpringApplicationBuilder application() {
