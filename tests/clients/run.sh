@@ -61,7 +61,7 @@ postgresql     | quick | !postgresql.sh     | python postgresql                 
 reference      | quick | !reference.sh      | python                               | the generated pages in docs/reference
 stored-data    | quick | !stored_data.sh    | python                               | the files that past releases stored
 sdk            | quick | !sdk.sh all        | $drivers libfaketime                 | the shared scenarios, with mixed SDKs
-services       | long  | !sdk.sh services   | $drivers nginx                       | rolling restarts of the example services
+services       | long  | !sdk.sh services   | $drivers nginx node-packages         | rolling restarts of the example services
 guides         | quick | !sdk.sh guides     | $drivers                             | the code of the guides, with each SDK
 routine        | quick | !../routine/run.sh quick | python-sdk go-client prometheus | clients through routine work
 sdk-java       | quick | !sdk.sh java       | maven                                | the SDK for Java, its own tests

@@ -3,7 +3,7 @@
 //
 // flagd-core has both a compiler and an interpreter. We only count a case if the two agree and
 // neither one hits an error in the rule. The generator avoids the known differences between Quorate
-// and flagd, and docs/config/flags.md lists the main ones.
+// and flagd, and docs/reference/flagd.md lists the main ones.
 //
 // The last test enables authentication in order to test the OpenFeature web provider.
 import assert from "node:assert/strict";
