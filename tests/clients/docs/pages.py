@@ -135,6 +135,7 @@ SETTINGS = {
     ("docs/security/authentication.md", "Reset the root password"): (WITH_ROOT, None),
     ("docs/security/authentication.md", "With no credentials left"): (f"{WITH_ROOT}; unset QUORATE_USER", None),
     ("docs/config/rollouts.md", "Start a rollout"): (WITH_FOLLOWER, None),
+    ("docs/reference/status-reports.md", "Report your status"): (FIRST_RELEASE, None),
     ("docs/config/streaming.md", "Handle outages"): (FIRST_RELEASE, None),
     ("docs/config/streaming.md", "Subscribe to releases"): (FIRST_RELEASE, None),
     ("docs/config/programs.md", "Configuring existing programs"): (FIRST_RELEASE, None),
