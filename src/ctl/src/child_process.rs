@@ -136,6 +136,17 @@ impl ChildProcess {
         self.link.send(launch).await;
     }
 
+    /// Waits until the watchdog has tried to start the program, and returns whether it's running.
+    /// Call [`Self::wait`] afterward either way.
+    pub(crate) async fn has_started(&mut self) -> bool {
+        let report = self.link.receive().await;
+        let has_started = matches!(report, Some(Report::Started(_)));
+        if let Some(report) = report {
+            self.handle(report).await;
+        }
+        has_started
+    }
+
     /// Waits for the program to exit, forwarding signals to it in the meantime.
     ///
     /// After a terminating signal, the program's descendants are terminated as well. If the
@@ -155,14 +166,8 @@ impl ChildProcess {
                 biased;
                 interrupt = self.interrupts.receive() => self.forward(interrupt).await,
                 report = self.link.receive::<Report>() => match report {
-                    Some(Report::Started(pid)) => self.tree.set_program(Pid::from_raw(pid)),
-                    Some(Report::Failed(reason)) => {
-                        self.has_failed_to_start = true;
-                        self.result = Some(Err(Exit::failed(reason)));
-                    }
-                    Some(Report::Expired) => self.result = Some(Err(Exit::expired())),
-                    Some(Report::Exited(status)) => self.exited(ExitStatus::from_raw(status)).await,
                     Some(Report::Finished) => break,
+                    Some(report) => self.handle(report).await,
                     None => {
                         self.kill_without_watchdog().await;
                         break;
@@ -190,6 +195,19 @@ impl ChildProcess {
     pub(crate) async fn terminate(mut self, grace: Duration) {
         self.link.send(Order::Stop { grace }).await;
         let _ = self.wait().await;
+    }
+
+    async fn handle(&mut self, report: Report) {
+        match report {
+            Report::Started(pid) => self.tree.set_program(Pid::from_raw(pid)),
+            Report::Failed(reason) => {
+                self.has_failed_to_start = true;
+                self.result = Some(Err(Exit::failed(reason)));
+            }
+            Report::Expired => self.result = Some(Err(Exit::expired())),
+            Report::Exited(status) => self.exited(ExitStatus::from_raw(status)).await,
+            Report::Finished => {}
+        }
     }
 
     fn grace(&self) -> Duration {

@@ -4,6 +4,7 @@
 //! own, we report a failure. If an operator stops it, the client simply no longer counts toward the
 //! rollout.
 
+use std::env::var_os;
 use std::future::pending;
 use std::io::stdin;
 use std::pin::pin;
@@ -11,8 +12,8 @@ use std::time::Duration;
 
 use client::{BoxError, Quorate, Release};
 use futures::FutureExt;
+use regex::Regex;
 use rustix::process::Signal;
-use serde_json::Value;
 use tokio::sync::watch;
 use tokio::{join, select};
 
@@ -21,8 +22,10 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Exec;
 use crate::interrupts::Interrupts;
-use crate::recipes::config::formats::env::{self, Variables};
-use crate::recipes::config::{live, script};
+use crate::printable;
+use crate::recipes::config::live::{self, Unbound};
+use crate::recipes::config::script;
+use crate::recipes::config::variables::{self, Variables};
 use crate::watchdog_link::Program;
 
 /// How long the child has to exit during a restart before we send SIGKILL.
@@ -30,6 +33,9 @@ const RESTART_GRACE: Duration = Duration::from_secs(10);
 
 /// Variables that would let a publisher control what code the child executes.
 const SENSITIVE_VARIABLES: [&str; 4] = ["LD_PRELOAD", "LD_AUDIT", "LD_LIBRARY_PATH", "PATH"];
+
+/// The longest `NAME=VALUE` string that Linux passes to a program, not counting the final NUL.
+const VARIABLE_BYTES_MAX: usize = 128 * 1024 - 1;
 
 /// How the child finished, and with what result.
 enum End {
@@ -43,7 +49,7 @@ pub(crate) async fn run(context: &Context, flags: &Exec) -> Result<(), Exit> {
     check_patterns(flags)?;
     if !flags.restart {
         let release = live::read(context, &flags.set, flags.secrets).await?;
-        let variables = variables(flags, &release, None).map_err(Exit::invalid_input)?;
+        let variables = child_variables(flags, &release, None).map_err(Exit::invalid_input)?;
         let mut program = prepare()?;
         program.start(command(flags, variables)).await;
         return program.wait().await;
@@ -62,7 +68,7 @@ async fn watch_config(quorate: &Quorate, flags: &Exec) -> Result<(), Exit> {
     let (wanted, health) = (updates.clone(), flags.health.clone());
     let own_flags = flags.clone();
     let first_release = quorate
-        .config::<Value>(&flags.set)
+        .config::<Unbound>(&flags.set)
         .secrets(flags.secrets)
         .apply_timeout(flags.apply_timeout)
         .spread(flags.spread)
@@ -90,7 +96,7 @@ fn update(
     release: &Release,
     sender: &watch::Sender<Option<Variables>>,
 ) -> Result<(), BoxError> {
-    let next = Some(variables(flags, release, sender.borrow().as_ref())?);
+    let next = Some(child_variables(flags, release, sender.borrow().as_ref())?);
     if *sender.borrow() != next {
         sender.send_replace(next);
     }
@@ -137,7 +143,9 @@ async fn supervise(
         }
         let variables = updates.borrow_and_update().clone().unwrap_or_default();
         program.start(command(flags, variables.clone())).await;
-        started.send_replace(Some(variables));
+        if program.has_started().await {
+            started.send_replace(Some(variables));
+        }
         {
             // This future also forwards signals to the child.
             let mut exited = pin!(program.wait());
@@ -185,7 +193,7 @@ fn check_patterns(flags: &Exec) -> Result<(), Exit> {
 
 /// Returns the child's variables for `release`. If the child has already started, `current` holds
 /// the variables it's running with.
-fn variables(
+fn child_variables(
     flags: &Exec,
     release: &Release,
     current: Option<&Variables>,
@@ -193,24 +201,75 @@ fn variables(
     let is_selected = |name: &str| {
         flags.only.is_empty() || flags.only.iter().any(|pattern| pattern.is_match(name))
     };
+    // Hidden secrets get names too, so that no other key can take their place.
+    let keys = release.values.keys().chain(&release.secrets).collect();
+    let names = variables::names(&keys, flags.prefix.is_some(), is_selected)?;
     let prefix = flags.prefix.as_deref().unwrap_or_default();
-    let variables = env::variables(&release.values, flags.prefix.is_some(), is_selected)?;
-    live::check_hidden(release, |key| {
-        env::variable_name(key, &release.values, flags.prefix.is_some(), is_selected)
-            .filter(|name| !variables.contains_key(name))
-            .zip(current)
-            .is_some_and(|(name, current)| current.contains_key(&format!("{prefix}{name}")))
-    })?;
+    let mut variables = Variables::new();
+    for (name, key) in &names {
+        let full_name = format!("{prefix}{name}");
+        if release.values.contains_key(*key) {
+            let text = variable_text(release, key, &full_name)?;
+            variables.insert(full_name, text);
+        } else {
+            let is_named = flags.only.iter().any(|pattern| written(pattern) == *name);
+            check_unneeded(&printable::line(key), &full_name, is_named, current)?;
+        }
+    }
+    live::name_hidden(release);
     for pattern in &flags.only {
-        if !variables.keys().any(|name| pattern.is_match(name)) {
-            let written = pattern.as_str().replace(['^', '.', '$'], "");
+        if !names.keys().any(|name| pattern.is_match(name)) {
+            let written = written(pattern);
             eprintln!("warning: --only {written} doesn't match any variables");
         }
     }
-    Ok(variables
-        .into_iter()
-        .map(|(name, value)| (format!("{prefix}{name}"), value))
-        .collect())
+    Ok(variables)
+}
+
+/// Returns an `--only` pattern as the user wrote it.
+fn written(pattern: &Regex) -> String {
+    pattern.as_str().replace(['^', '.', '$'], "")
+}
+
+/// Returns the value for the variable `name`, or fails if it can't hold the item exactly.
+fn variable_text(release: &Release, key: &str, name: &str) -> Result<String, String> {
+    let text = variables::text(key, &release.values[key])?;
+    let reason = if live::is_binary(release, key) {
+        "is a binary file, which can't be passed in"
+    } else if cfg!(target_os = "linux") && name.len() + 1 + text.len() > VARIABLE_BYTES_MAX {
+        "exceeds the 128 KiB limit for"
+    } else {
+        return Ok(text);
+    };
+    Err(format!(
+        "{} {reason} an environment variable; use --only to leave it out, and \"config follow \
+         --to\" to deliver it as a file",
+        printable::line(key)
+    ))
+}
+
+/// Rejects a hidden secret if there's any sign that the child uses its variable, `name`.
+///
+/// Any other secrets only produce a notice, so adding a secret can't break a service that never
+/// used it.
+fn check_unneeded(
+    key: &str,
+    name: &str,
+    is_named: bool,
+    current: Option<&Variables>,
+) -> Result<(), String> {
+    if current.is_some_and(|current| current.contains_key(name)) {
+        Err(live::now_secret(key))
+    } else if is_named {
+        Err(format!("{key} is a secret; add --secrets to pass {name}"))
+    } else if var_os(name).is_some() {
+        Err(format!(
+            "{key} is a secret, so the program would get the inherited {name} instead; add \
+             --secrets, or unset {name}"
+        ))
+    } else {
+        Ok(())
+    }
 }
 
 fn command(flags: &Exec, variables: Variables) -> Program {

@@ -7,8 +7,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use client::{BoxError, Error, Method, Quorate, Release};
 use serde_json::Value;
 use tokio::process::Command;
@@ -21,11 +19,11 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Follow;
 use crate::interrupts::Interrupts;
-use crate::recipes::config::formats::env::Variables;
-use crate::recipes::config::live::{self, items};
-use crate::recipes::config::output_dir::{ItemFile, OutputDir};
+use crate::recipes::config::live::{self, Unbound, items};
+use crate::recipes::config::output_dir::{ItemFile, OutputDir, Source};
 use crate::recipes::config::script;
-use crate::recipes::rest::{Document, plain};
+use crate::recipes::config::variables::Variables;
+use crate::recipes::rest::Document;
 
 /// How often we retry after our credentials have been rejected.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
@@ -100,6 +98,7 @@ async fn print_each(context: &Context, quorate: &Quorate, flags: &Follow) -> Res
     let (failures, mut failure) = mpsc::channel(1);
     let print = move |release: &Release| {
         live::name_hidden(release);
+        live::name_binary(release);
         let json = release.values.clone().into();
         if let Err(exit) = out.show(&Document { json, lines: items }) {
             let _ = failures.try_send(exit);
@@ -107,7 +106,7 @@ async fn print_each(context: &Context, quorate: &Quorate, flags: &Follow) -> Res
         Ok(())
     };
     let _settings = quorate
-        .config::<Value>(&flags.set)
+        .config::<Unbound>(&flags.set)
         .secrets(flags.secrets)
         .reports(false)
         .wait_for_release()
@@ -122,7 +121,7 @@ async fn apply_each(quorate: &Quorate, flags: &Follow) -> Result<(), Exit> {
     };
     let dir = flags.to.as_deref().map(open).transpose()?;
     // The existing files may be newer than the release we'd get from a member that has no quorum.
-    let has_files = dir.as_ref().and_then(OutputDir::current).is_some();
+    let has_files = dir.as_ref().is_some_and(|dir| has_usable_files(flags, dir));
     while has_files
         && let Some(outage @ Error::Unavailable { .. }) = probe(quorate, &flags.set).await
     {
@@ -134,11 +133,11 @@ async fn apply_each(quorate: &Quorate, flags: &Follow) -> Result<(), Exit> {
     let own_flags = flags.clone();
     let mut keys_in_use = BTreeSet::new();
     let mut follow = quorate
-        .config::<Value>(&flags.set)
+        .config::<Unbound>(&flags.set)
         .secrets(flags.secrets)
         .apply_timeout(flags.apply_timeout)
         .apply_release(move |release| {
-            live::check_hidden(release, |key| keys_in_use.contains(key))?;
+            check_hidden(release, dir.as_ref(), &keys_in_use)?;
             apply(&own_flags, dir.as_ref(), release)?;
             keys_in_use = release.values.keys().cloned().collect();
             Ok(())
@@ -155,6 +154,36 @@ async fn apply_each(quorate: &Quorate, flags: &Follow) -> Result<(), Exit> {
     pending().await
 }
 
+/// Returns whether the files in `dir` can stand in for the live release during an outage.
+fn has_usable_files(flags: &Follow, dir: &OutputDir) -> bool {
+    let fits = |source: Source| source.set == flags.set && !(flags.secrets && source.lacks_secrets);
+    dir.current().is_some() && dir.source().is_ok_and(|source| source.is_none_or(fits))
+}
+
+/// Rejects the release if it hides a secret that the program has been receiving. With an output
+/// directory, the files tell us which keys those are, even after a restart.
+///
+/// Any other secrets only produce a notice, so adding a secret can't break a service that never
+/// used it.
+fn check_hidden(
+    release: &Release,
+    dir: Option<&OutputDir>,
+    keys_in_use: &BTreeSet<String>,
+) -> Result<(), String> {
+    for key in &release.secrets {
+        match dir {
+            Some(dir) if dir.path().join(key).is_file() => {
+                let error = live::now_secret(key);
+                return Err(format!("{error}, or delete the file if it isn't needed"));
+            }
+            None if keys_in_use.contains(key) => return Err(live::now_secret(key)),
+            Some(_) | None => {}
+        }
+    }
+    live::name_hidden(release);
+    Ok(())
+}
+
 /// Performs a cheap read that requires a quorum, and returns the error if it fails.
 async fn probe(quorate: &Quorate, set: &str) -> Option<Error> {
     let path = format!("configs/{set}/releases?limit=1");
@@ -164,6 +193,7 @@ async fn probe(quorate: &Quorate, set: &str) -> Option<Error> {
 fn apply(flags: &Follow, dir: Option<&OutputDir>, release: &Release) -> Result<(), BoxError> {
     let deadline = Instant::now() + flags.apply_timeout;
     let Some(dir) = dir else {
+        live::name_binary(release);
         return run_command(release, &flags.exec, None, deadline);
     };
     let result = replace_files(flags, dir, release, deadline);
@@ -182,7 +212,11 @@ fn replace_files(
     release: &Release,
     deadline: Instant,
 ) -> Result<(), BoxError> {
-    let staged = dir.stage(&files_of(release)?)?;
+    let source = Source {
+        set: flags.set.clone(),
+        lacks_secrets: !release.secrets.is_empty(),
+    };
+    let staged = dir.stage(source, &files_of(release)?)?;
     if let Some(check) = &flags.check {
         let shell = ["sh", "-c", check].map(str::to_owned);
         run_command(release, &shell, Some(&staged), deadline)?;
@@ -201,18 +235,10 @@ fn replace_files(
 fn files_of(release: &Release) -> Result<Vec<ItemFile<'_>>, BoxError> {
     let mut files = Vec::new();
     for (key, value) in &release.values {
-        let item = release
-            .items
-            .get(key)
-            .ok_or("the server's response is missing metadata for an item")?;
-        let bytes = match item.encoding.as_deref() {
-            Some("base64") => STANDARD.decode(plain(value))?,
-            _ => plain(value).into_bytes(),
-        };
         files.push(ItemFile {
             key,
-            bytes,
-            is_secret: item.secret,
+            bytes: live::bytes(release, key, value)?,
+            is_secret: live::is_secret(release, key),
         });
     }
     Ok(files)

@@ -4,19 +4,24 @@
 //! looks like this:
 //!
 //! ```text
-//! ..release-XXXXXX/KEY    the files of one release
-//! ..data                  a symlink to the current ..release-XXXXXX
-//! KEY                     a symlink to ..data/KEY; only a key's first path segment gets one
+//! ..release-XXXXXX/KEY         the files of one release
+//! ..release-XXXXXX/..manifest  where those files came from, and their owners and modes
+//! ..data                       a symlink to the current ..release-XXXXXX
+//! KEY                          a symlink to ..data/KEY, for a key's first path segment only
 //! ```
 //!
 //! We never replace the directory itself, so it can be a mount point. We also never touch any
 //! unrelated files in it.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::{OpenOptionsExt, symlink};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf, absolute};
+
+use serde::{Deserialize, Serialize};
+
+use crate::recipes::config::ownership::{FILE_MODE, Ownership, SECRET_MODE};
 
 const CURRENT: &str = "..data";
 
@@ -24,6 +29,8 @@ const CURRENT: &str = "..data";
 const NEXT: &str = "..next";
 
 const RELEASE_PREFIX: &str = "..release-";
+
+const MANIFEST: &str = "..manifest";
 
 /// An output directory that this process has locked.
 pub(crate) struct OutputDir {
@@ -35,6 +42,23 @@ pub(crate) struct ItemFile<'a> {
     pub(crate) key: &'a str,
     pub(crate) bytes: Vec<u8>,
     pub(crate) is_secret: bool,
+}
+
+/// Where a release's files came from.
+#[derive(Deserialize, Serialize)]
+pub(crate) struct Source {
+    /// The configuration's name, such as `shop/prod`.
+    pub(crate) set: String,
+    /// Whether the release has secrets that weren't written.
+    pub(crate) lacks_secrets: bool,
+}
+
+/// What we need to know about a release after a restart, stored as JSON. Directories written by
+/// Quorate 0.1 don't have one.
+#[derive(Deserialize, Serialize)]
+struct Manifest {
+    source: Source,
+    paths: Ownership,
 }
 
 impl OutputDir {
@@ -66,22 +90,44 @@ impl OutputDir {
         Some(self.path.join(name)).filter(|release| release.is_dir())
     }
 
+    /// Returns where the current files came from, if that was recorded.
+    pub(crate) fn source(&self) -> io::Result<Option<Source>> {
+        Ok(self.manifest()?.map(|manifest| manifest.source))
+    }
+
     /// Writes and syncs a release's files, and returns the directory that contains them. The files
     /// aren't visible to readers yet.
-    pub(crate) fn stage(&self, files: &[ItemFile<'_>]) -> io::Result<PathBuf> {
+    pub(crate) fn stage(&self, source: Source, files: &[ItemFile<'_>]) -> io::Result<PathBuf> {
+        let mut dirs = BTreeSet::from([""]);
+        for file in files {
+            self.check_key(file.key).map_err(at(file.key))?;
+            dirs.extend(file.key.match_indices('/').map(|(end, _)| &file.key[..end]));
+        }
+        let mut paths = self.choices()?;
         let release = tempfile::Builder::new()
             .prefix(RELEASE_PREFIX)
             .tempdir_in(&self.path)?;
-        let mut dirs = BTreeSet::from([Path::new("")]);
+        // A directory's mode may be all that protects its files, so we set it before writing them.
+        for dir in &dirs {
+            let path = release.path().join(dir);
+            let choice = paths.choice(&format!("{dir}/"), false).while_writing();
+            fs::create_dir_all(&path)
+                .and_then(|()| choice.apply(&File::open(&path)?))
+                .map_err(at(&format!("{dir}/")))?;
+        }
         for file in files {
-            self.check_key(file.key)
-                .and_then(|()| file.write(release.path()))
-                .map_err(|error| io::Error::other(format!("{}: {error}", file.key)))?;
-            dirs.extend(Path::new(file.key).ancestors().skip(1));
+            file.write(release.path(), &mut paths)
+                .map_err(at(file.key))?;
         }
-        for dir in dirs {
-            File::open(release.path().join(dir))?.sync_all()?;
+        let mut manifest = File::create_new(release.path().join(MANIFEST))?;
+        for dir in dirs.iter().rev() {
+            let (name, file) = (format!("{dir}/"), File::open(release.path().join(dir))?);
+            paths.choice(&name, false).apply(&file).map_err(at(&name))?;
+            paths.record(&name, false, &file)?;
+            file.sync_all()?;
         }
+        manifest.write_all(&serde_json::to_vec(&Manifest { source, paths })?)?;
+        manifest.sync_all()?;
         Ok(release.keep())
     }
 
@@ -91,7 +137,7 @@ impl OutputDir {
         // changes.
         for entry in fs::read_dir(release)? {
             let name = entry?.file_name();
-            if !self.is_own_link(name.as_ref()) {
+            if name != MANIFEST && !self.is_own_link(name.as_ref()) {
                 symlink(Path::new(CURRENT).join(&name), self.path.join(&name))?;
             }
         }
@@ -123,10 +169,32 @@ impl OutputDir {
                 .to_string_lossy()
                 .starts_with(RELEASE_PREFIX);
             if is_release && Some(entry.path()) != current {
+                make_writable(&entry.path());
                 fs::remove_dir_all(entry.path())?;
             }
         }
         Ok(())
+    }
+
+    fn manifest(&self) -> io::Result<Option<Manifest>> {
+        let path = self.path.join(CURRENT).join(MANIFEST);
+        let manifest = match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            bytes => bytes.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)),
+        };
+        manifest.map_err(at(&path.display().to_string()))
+    }
+
+    /// Returns the owners and modes that the operator has set so far.
+    fn choices(&self) -> io::Result<Ownership> {
+        let Some(current) = self.current() else {
+            return Ok(Ownership::default());
+        };
+        let paths = match self.manifest()? {
+            Some(manifest) => manifest.paths,
+            None => Ownership::assumed(&current)?,
+        };
+        paths.into_choices(&current)
     }
 
     /// Checks that `key` is safe to use as a path in the directory. We can't rely on the server's
@@ -153,50 +221,37 @@ impl OutputDir {
 }
 
 impl ItemFile<'_> {
-    fn write(&self, release: &Path) -> io::Result<()> {
-        let path = release.join(self.key);
-        fs::create_dir_all(path.parent().unwrap_or(release))?;
-        let mode = if self.is_secret { 0o600 } else { 0o644 };
+    fn write(&self, release: &Path, paths: &mut Ownership) -> io::Result<()> {
+        let choice = paths.choice(self.key, self.is_secret);
+        // Start out private, or someone could open the file before we apply a stricter mode.
+        let is_private = self.is_secret || choice.has_mode();
         let mut file = OpenOptions::new()
             .write(true)
             .create_new(true)
-            .mode(mode)
-            .open(path)?;
+            .mode(if is_private { SECRET_MODE } else { FILE_MODE })
+            .open(release.join(self.key))?;
         file.write_all(&self.bytes)?;
+        choice.apply(&file)?;
+        paths.record(self.key, self.is_secret, &file)?;
         file.sync_all()
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// Returns a function that adds `path` to an error.
+fn at(path: &str) -> impl Fn(io::Error) -> io::Error {
+    move |error| io::Error::other(format!("{path}: {error}"))
+}
 
-    #[test]
-    fn keys_cannot_escape_directory_or_overwrite_unmanaged_files() {
-        let parent = tempfile::tempdir().unwrap();
-        let dir = OutputDir::open(&parent.path().join("out")).unwrap();
-        fs::write(dir.path().join("foreign"), "kept").unwrap();
-        let absolute = parent.path().join("x").display().to_string();
-        for key in [
-            "../../x",
-            "b/../../../x",
-            &absolute,
-            "..data",
-            "",
-            "foreign",
-            "a/b",
-        ] {
-            let files = ["a", key].map(|key| ItemFile {
-                key,
-                bytes: Vec::new(),
-                is_secret: false,
-            });
-            let error = dir.stage(&files).unwrap_err().to_string();
-            assert!(error.starts_with(&format!("{key}: ")), "{error}");
+/// Lets us delete the files in `dir` even if the operator made its directories read-only. We ignore
+/// errors because the deletion will report anything that matters.
+fn make_writable(dir: &Path) {
+    if dir.symlink_metadata().is_ok_and(|found| found.is_dir()) {
+        let _ = fs::set_permissions(dir, Permissions::from_mode(0o700));
+        for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+            make_writable(&entry.path());
         }
-        for path in [parent.path(), dir.path()] {
-            assert_eq!(fs::read_dir(path).unwrap().count(), 1);
-        }
-        assert!(OutputDir::open(dir.path()).is_err(), "it is locked");
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::process_tree::ProcessTree;
-use crate::recipes::config::formats::env::Variables;
+use crate::recipes::config::variables::Variables;
 
 /// The maximum number of bytes from the end of stderr to include in a report. Reports are limited
 /// to 1,000 characters.
