@@ -1,5 +1,9 @@
 //! Tests publishing configuration from files and delivering it to files and environment variables,
-//! using `config apply`, `get`, `follow --to`, and `exec`.
+//! using `config apply`, `copy`, `get`, `follow --to`, and `exec`.
+
+mod copies;
+mod delivery;
+mod secrets;
 
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
@@ -64,7 +68,7 @@ impl Site {
     }
 
     fn values(&self) -> Value {
-        serde_json::from_str(&self.config("get --format json").succeeds()).expect("JSON")
+        serde_json::from_str(&self.config("get -w json").succeeds()).expect("JSON")
     }
 
     fn publish_secret(&self) {
@@ -192,20 +196,19 @@ fn profile_selects_matching_documents() {
 }
 
 #[test]
-fn apply_rejects_a_schema_that_describes_dotted_keys_as_nested_objects() {
-    let site = Site::start();
+fn schema_can_describe_dotted_keys_as_nested_objects_or_by_name() {
     let nested = json!({"properties": {"pool": {"properties": {"size": {"maximum": 5}}}}});
-    site.write("nested.json", nested.to_string());
-    let advice = r#"such as "pool.size""#;
-    site.apply("pool: {size: 9}")
-        .arg("--schema=nested.json")
-        .fails_with(advice);
-    let flat = json!({"properties": {"pool": {"type": "string"}, "pool.size": {"maximum": 9}}});
-    site.write("flat.json", flat.to_string());
-    site.apply("pool: {size: 9}")
-        .arg("--schema=flat.json")
-        .succeeds();
-    site.config("apply --schema nested.json").fails_with(advice);
+    let flat = json!({"properties": {"pool.size": {"maximum": 5}}});
+    let site = Site::start();
+    for schema in [nested, flat] {
+        site.write("schema.json", schema.to_string());
+        site.apply("pool: {size: 9}")
+            .arg("--schema=schema.json")
+            .fails_with("greater than the maximum");
+        site.apply("pool: {size: 5}")
+            .arg("--schema=schema.json")
+            .succeeds();
+    }
 }
 
 #[test]
@@ -665,14 +668,22 @@ fn env_file_variable_names_are_preserved() {
 }
 
 #[test]
-fn rollback_warns_when_it_changes_secret() {
+fn rollback_changes_a_secret_only_on_request() {
     let site = Site::start();
+    site.write("old", "revoked");
+    site.config("set a=1 --secret db/password=@old").succeeds();
     site.publish_secret();
-    site.publish_secret();
-    for (line, is_dry) in [("rollback --dry-run", true), ("rollback", false)] {
-        let notices = site.notices(line);
-        assert!(notices.contains("changes secret db/password"), "{notices}");
-        assert_eq!(notices.contains("nothing was published"), is_dry);
+    site.config("set a=2").succeeds();
+    for line in ["rollback 1 --dry-run", "rollback 1"] {
+        site.config(line).fails_with("these secrets: db/password");
+    }
+    for (option, password) in [("keep", "swordfish"), ("restore", "revoked")] {
+        site.config(&format!("rollback 1 --{option}-secrets"))
+            .succeeds();
+        assert_eq!(
+            site.config("get --secrets").succeeds(),
+            format!("a=1\ndb/password={password}\n")
+        );
     }
 }
 

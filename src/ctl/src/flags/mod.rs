@@ -40,8 +40,8 @@ pub(crate) use keys::{
 };
 pub(crate) use positional::Positional;
 pub(crate) use recipes::{
-    Apply, Config, ConfigFormat, ConfigGet, ConfigSet, Exec, Follow, Queue, Recipe, Release,
-    Schedule, Session, Take,
+    Apply, Config, ConfigCopy, ConfigFormat, ConfigGet, ConfigSet, Exec, Follow, Queue, Recipe,
+    Release, Schedule, Session, Take,
 };
 
 use keys::DEFAULT_TTL;

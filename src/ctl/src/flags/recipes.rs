@@ -44,6 +44,9 @@ const CONFIG_SET: &str = "Configuration name, made up of an application and an e
 const SECRET: &str = "Store the contents of FILE as an encrypted item named KEY. Omit =@FILE to \
      read the value from stdin. Can be repeated";
 
+const ALLOW_EXPOSED: &str = "Make a key secret even though an earlier release shows the same value \
+     in plaintext";
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum Recipe {
     /// Show the cluster's health, members, and any problems
@@ -153,12 +156,19 @@ pub(crate) enum Config {
     Apply(Box<Apply>),
     /// Set values and push them to clients as a new release
     Set(ConfigSet),
+    /// Publish one configuration's live release to another
+    ///
+    /// Copies the values, feature flags, files, schema, and secrets as a single release. Copying
+    /// secrets requires permission to reveal them. Secrets that only exist in TO are kept.
+    Copy(ConfigCopy),
     /// List releases, newest first
     Releases {
         #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
         set: String,
     },
     /// Roll back by republishing an earlier release
+    ///
+    /// If that would change a secret, you have to pass --keep-secrets or --restore-secrets.
     Rollback {
         #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
         set: String,
@@ -166,6 +176,12 @@ pub(crate) enum Config {
         /// previous live release. Required during a rollout or right after a rollback
         #[arg(value_name = "VERSION")]
         version: Option<u64>,
+        /// Leave every secret as it is in the live release
+        #[arg(long, conflicts_with = "restore_secrets")]
+        keep_secrets: bool,
+        /// Roll secrets back too, even though their old values may have been revoked
+        #[arg(long)]
+        restore_secrets: bool,
         #[command(flatten)]
         release: Release,
     },
@@ -225,6 +241,8 @@ pub(crate) struct ConfigSet {
     pub(crate) string: bool,
     #[arg(long, value_name = "KEY=@FILE", help = SECRET)]
     pub(crate) secret: Vec<String>,
+    #[arg(long, help = ALLOW_EXPOSED)]
+    pub(crate) allow_exposed: bool,
     #[command(flatten)]
     pub(crate) release: Release,
 }
@@ -233,11 +251,12 @@ pub(crate) struct ConfigSet {
 pub(crate) struct ConfigGet {
     #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
     pub(crate) set: String,
-    /// Key of the item to print [default: all items]
+    /// Key of the item to print. A file item is printed byte for byte [default: all items]
     // This can't be called `key`, because a global flag already has that name.
     #[arg(value_name = "KEY")]
     pub(crate) item: Option<String>,
-    /// Print the values in this file format, with flat keys
+    /// Print the values in this file format, with flat keys. File items are left out. Fails if a
+    /// value wouldn't read back the same
     #[arg(long, conflicts_with = "item")]
     pub(crate) format: Option<ConfigFormat>,
     /// Include secrets. Requires permission to reveal them
@@ -251,6 +270,28 @@ pub(crate) enum ConfigFormat {
     Yaml,
     Properties,
     Env,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ConfigCopy {
+    /// Configuration to copy from, such as shop/prod
+    #[arg(value_parser = config_set)]
+    pub(crate) from: String,
+    /// Configuration to publish to, such as shop/staging. Its values and feature flags that aren't
+    /// in FROM are deleted, after confirmation
+    #[arg(value_parser = config_set)]
+    pub(crate) to: String,
+    /// Delete any values, feature flags, files, or schema that FROM doesn't have, without asking.
+    /// Secrets are kept
+    #[arg(long)]
+    pub(crate) prune: bool,
+    /// Don't ask before deleting values or feature flags that FROM doesn't have
+    #[arg(short, long)]
+    pub(crate) yes: bool,
+    #[arg(long, help = ALLOW_EXPOSED)]
+    pub(crate) allow_exposed: bool,
+    #[command(flatten)]
+    pub(crate) release: Release,
 }
 
 #[derive(Debug, Args)]
@@ -292,6 +333,8 @@ pub(crate) struct Apply {
     pub(crate) yes: bool,
     #[arg(long, group = "input", value_name = "KEY=@FILE", help = SECRET)]
     pub(crate) secret: Vec<String>,
+    #[arg(long, requires = "secret", help = ALLOW_EXPOSED)]
+    pub(crate) allow_exposed: bool,
     #[command(flatten)]
     pub(crate) release: Release,
 }
@@ -408,7 +451,7 @@ pub(crate) struct Follow {
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
     /// Apply the live release and exit without joining any rollout. If the cluster is unavailable,
-    /// this still succeeds as long as DIR already contains a release
+    /// this still succeeds as long as DIR already contains a release of APP/ENV
     #[arg(long, requires = "receiver")]
     pub(crate) once: bool,
     /// Include secrets. Requires permission to reveal them

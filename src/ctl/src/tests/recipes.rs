@@ -16,7 +16,7 @@ use crate::flags::{ClaimFlags, Ctl, commands};
 use crate::namespace::Namespace;
 use crate::recipes::config::diff::changes;
 use crate::recipes::config::rollout;
-use crate::recipes::config::set::value_of;
+use crate::recipes::config::typed_value::value_of;
 use crate::recipes::config::{clients, releases, script};
 use crate::recipes::resource::{Resources, lines};
 use crate::recipes::rest::{Document, call};
@@ -365,12 +365,36 @@ fn set_command_rejects_value_of_different_type() {
             assert!(value_of(typo, Some(&item)).is_err(), "{typo} for {current}");
         }
     }
-    let secret = json!({"secret": true, "content_type": "application/json"});
+    let mut secret = json!({"secret": true, "content_type": "application/json"});
     assert!(
         !value_of("12E4x", Some(&secret))
             .unwrap_err()
             .contains("12E4x")
     );
+    secret["secret_type"] = "boolean".into();
+    assert_eq!(value_of("true", Some(&secret)), Ok(json!(true)));
+    assert_eq!(
+        value_of("4711", Some(&secret)).unwrap_err(),
+        "expected true or false, got a JSON number"
+    );
+}
+
+#[test]
+fn set_command_never_rounds_a_number() {
+    for number in ["12345678901234567890123", "3.14159265358979323846"] {
+        let list = format!("[{number}]");
+        for (given, item) in [
+            (number, Some(json!({"value": 1}))),
+            (&list, Some(json!({"value": []}))),
+            (&list, None),
+        ] {
+            let error = value_of(given, item.as_ref()).unwrap_err();
+            assert!(error.contains("too many digits"), "{given}: {error}");
+        }
+        let text = json!({"value": "a"});
+        assert_eq!(value_of(number, None), Ok(json!(number)));
+        assert_eq!(value_of(&list, Some(&text)), Ok(json!(list)));
+    }
 }
 
 #[test]

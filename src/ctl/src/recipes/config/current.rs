@@ -32,6 +32,15 @@ impl Current {
             secret_keys: secret_keys.map(plain).collect(),
         })
     }
+
+    /// Fetches the live release again, this time with the values of its secrets.
+    pub(super) async fn reveal(&mut self, context: &Context, set: &str) -> Result<(), Exit> {
+        let path = format!("configs/{set}?view=full&consistency=linearizable&secrets=reveal");
+        let release = call(context, Method::GET, &path, None).await?;
+        self.live = release["version"].as_u64().unwrap_or(0);
+        self.items = release["items"].as_object().cloned().unwrap_or_default();
+        Ok(())
+    }
 }
 
 /// Fetches `path`, which is relative to the config. Returns null if it isn't found.

@@ -1,38 +1,44 @@
-//! Dispatches the subcommands of `config`, and implements the ones that print published values,
-//! releases, and clients.
+//! Dispatches the subcommands of `config`, and implements the ones that list releases and
+//! clients.
 
 mod apply;
+mod copy;
 mod current;
 pub(crate) mod diff;
 mod exec;
+mod export;
 mod follow;
 mod formats;
+mod get;
 pub(super) mod live;
 mod output_dir;
+mod ownership;
 mod publish;
 mod reencrypt;
 pub(crate) mod rollout;
 pub(crate) mod script;
+mod secret_mark;
 mod secrets;
 pub(crate) mod set;
+pub(crate) mod typed_value;
+mod variables;
 
 use serde_json::{Value, json};
 
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::flags::{Config, ConfigGet};
-use crate::recipes::config::live::items;
+use crate::flags::Config;
 use crate::recipes::config::publish::Publication;
 use crate::recipes::config::rollout::reason;
-use crate::recipes::rest::{Document, Exact, effective_namespace, list, plain};
-use crate::{printable, stdout};
+use crate::recipes::rest::{Document, effective_namespace, list, plain};
 
 pub(crate) async fn run(context: &Context, task: &Config) -> Result<(), Exit> {
     match task {
-        Config::Get(flags) => get(context, flags).await,
+        Config::Get(flags) => get::run(context, flags).await,
         Config::Apply(flags) => apply::run(context, flags).await,
         Config::Exec(flags) => exec::run(context, flags).await,
         Config::Set(flags) => set::run(context, flags).await,
+        Config::Copy(flags) => copy::run(context, flags).await,
         Config::Releases { set } => {
             let json = list(context, &format!("configs/{set}/releases")).await?;
             context.out.show(&Document {
@@ -50,13 +56,19 @@ pub(crate) async fn run(context: &Context, task: &Config) -> Result<(), Exit> {
         Config::Rollback {
             set,
             version,
+            keep_secrets,
+            restore_secrets,
             release,
         } => {
             let version = match version {
                 Some(version) => json!(version),
                 None => live_before(context, set).await?,
             };
+            let secrets = keep_secrets
+                .then_some("keep")
+                .or(restore_secrets.then_some("restore"));
             Publication::new(context, set, release, json!({ "rollback_to": version }))
+                .with("rollback_secrets", secrets)
                 .run()
                 .await
         }
@@ -66,34 +78,6 @@ pub(crate) async fn run(context: &Context, task: &Config) -> Result<(), Exit> {
         }
         Config::Follow(flags) => follow::run(context, flags).await,
     }
-}
-
-async fn get(context: &Context, flags: &ConfigGet) -> Result<(), Exit> {
-    let set = &flags.set;
-    let mut release = live::read(context, set, flags.secrets).await?;
-    let Some(key) = &flags.item else {
-        live::name_hidden(&release);
-        if let Some(format) = flags.format {
-            let text = formats::write(&release.values, format).map_err(Exit::failed)?;
-            return stdout::write(&printable::data(text.into_bytes()));
-        }
-        return context.out.show(&Document {
-            json: release.values.into(),
-            lines: items,
-        });
-    };
-    if release.secrets.contains(key) {
-        return Err(Exit::failed(format!(
-            "{key} is a secret; use --secrets to reveal it"
-        )));
-    }
-    let value = release.values.remove(key);
-    let json = value
-        .ok_or_else(|| Exit::absent(format!("key {key} not found in the live release of {set}")))?;
-    context.out.show(&Exact(Document {
-        json,
-        lines: |value| plain(value) + "\n",
-    }))
 }
 
 /// Returns the version that was live before the current live release.
