@@ -102,7 +102,7 @@ jobs:
       - run: rustup toolchain install
       # Skip any crates that an earlier attempt already uploaded.
       - run: |
-          for crate in quorate-tls quorate-dial quorate-client; do
+          for crate in quorate-text quorate-tls quorate-dial quorate-client; do
             cargo info --registry crates-io "$crate@${TAG#v}" || cargo publish --locked -p "$crate"
           done
         env:

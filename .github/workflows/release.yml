@@ -29,7 +29,7 @@ jobs:
           [ "$GITHUB_REF_NAME" = "v$version" ] ||
             { echo "::error::The tag is $GITHUB_REF_NAME, but the version is $version"; exit 1; }
       - name: Check that the Rust SDK builds from its packages
-        run: cargo package --locked -p quorate-tls -p quorate-dial -p quorate-client
+        run: cargo package --locked -p quorate-text -p quorate-tls -p quorate-dial -p quorate-client
 
   test:
     needs: check

@@ -1,8 +1,8 @@
 //! Configures the S3 client from the `AWS_*` environment variables.
 
+use std::env;
 use std::path::Path;
 use std::sync::Arc;
-use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, Checksum};
@@ -54,7 +54,8 @@ pub(crate) fn from_env(bucket: &str) -> Result<AmazonS3> {
 }
 
 fn read_authorities(path: &Path) -> Result<Vec<Certificate>> {
-    let authorities = Certificate::from_pem_bundle(&fs::read(path)?).map_err(describe)?;
+    let pem = text::pem::read(path)?;
+    let authorities = Certificate::from_pem_bundle(pem.as_bytes()).map_err(describe)?;
     ensure!(!authorities.is_empty(), "the file has no PEM certificates");
     Ok(authorities)
 }

@@ -10,7 +10,6 @@ mod inventory;
 #[cfg(test)]
 mod tests;
 
-use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
@@ -185,10 +184,10 @@ fn renew(dir: &Path) -> Result<String> {
 
 /// Returns an error if a member's directory already exists but doesn't belong to this cluster.
 fn check_dirs(dir: &Path, inventory: &Inventory) -> Result<()> {
-    let ca = fs::read(dir.join(ADMIN).join(CA_CERT)).ok();
+    let ca = files::read(&dir.join(ADMIN).join(CA_CERT)).ok();
     for member in &inventory.members {
         let directory = dir.join(&member.name);
-        let is_ours = ca.is_some() && fs::read(directory.join(CA_CERT)).ok() == ca;
+        let is_ours = ca.is_some() && files::read(&directory.join(CA_CERT)).ok() == ca;
         ensure!(
             is_ours || !directory.exists(),
             "{} already exists but doesn't contain this cluster's {CA_CERT}; move it out of the \
@@ -257,9 +256,9 @@ impl<'a> Cluster<'a> {
             (CA_CERT, files::read(&admin.join(CA_CERT))?),
             (CERT, self.certificate(member, &key)?),
         ];
-        let mut secret = vec![(KEY, key.pem())];
+        let mut secret = vec![(KEY, key.pem().into_bytes())];
         for name in SECRETS {
-            secret.push((name, files::read(&admin.join(name))?));
+            secret.push((name, files::read_bytes(&admin.join(name))?));
         }
         files::create_dir_with_files(&dir, &public, &secret)
     }

@@ -29,7 +29,7 @@ pub(crate) fn password(file: Option<&Path>, handle: &Handle) -> Result<Option<St
 }
 
 fn read(file: &Path) -> Result<String> {
-    let text = std::fs::read_to_string(file)?;
+    let text = text::read(file)?;
     let password = text.trim_end_matches(['\r', '\n']);
     ensure!(
         (1..=PASSWORD_BYTES_MAX).contains(&password.len()) && !password.contains('\n'),

@@ -1,6 +1,5 @@
 //! Builds the client configuration from the CLI's flags.
 
-use std::fs::read_to_string;
 use std::future::ready;
 use std::path::Path;
 use std::time::Duration;
@@ -139,7 +138,7 @@ pub(crate) fn with_token_file(mut config: Config, file: Option<&Path>) -> Result
     }
     let read = move || {
         // We leave the path out of the error in case the user passed the token itself by mistake.
-        read_to_string(&file)
+        text::read(&file)
             .map_err(|error| BoxError::from(format!("failed to read --token-file: {error}")))
     };
     config.token = Some(Token::new(move || ready(read())));

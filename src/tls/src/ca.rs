@@ -120,7 +120,7 @@ impl PrivateKey {
     /// Fails if no such key can be read from the file. The error names the file and should be shown
     /// to the operator.
     pub fn read(path: &Path) -> Result<Self, TlsError> {
-        let pem = std::fs::read_to_string(path).map_err(|error| unusable(path, error))?;
+        let pem = text::pem::read_private_key(path).map_err(|error| unusable(path, error))?;
         let pair = KeyPair::from_pem(&pem).map_err(|error| unusable(path, error))?;
         Ok(Self(pair))
     }

@@ -93,7 +93,7 @@ fn ca_certificates_of(path: &Path) -> Result<Vec<Ca>, TlsError> {
             "the cluster secret file is world-readable; restrict it with chmod o-r"
         );
     }
-    let text = fs::read_to_string(path).map_err(failed)?;
+    let text = read_secrets(path).map_err(failed)?;
     let secrets: Vec<&str> = text
         .lines()
         .map(str::trim)
@@ -110,6 +110,22 @@ fn ca_certificates_of(path: &Path) -> Result<Vec<Ca>, TlsError> {
     }
     let ca_certificates: Result<_, rcgen::Error> = secrets.into_iter().map(ca).collect();
     ca_certificates.map_err(|error| unusable(path, error))
+}
+
+/// Reads a secret file, keeping every byte if it's in UTF-8.
+///
+/// Even a byte order mark or a NUL is part of the secret. Members that run different versions have
+/// to derive the same key from the same file, so that can never change.
+fn read_secrets(path: &Path) -> std::io::Result<String> {
+    let text =
+        String::from_utf8(fs::read(path)?).or_else(|other| text::decode(other.as_bytes()))?;
+    if text.contains('\u{feff}') {
+        tracing::warn!(
+            file = %path.display(),
+            "the cluster secret includes a byte order mark, so every member's file needs one too"
+        );
+    }
+    Ok(text)
 }
 
 /// Derives a CA from a secret. This is deterministic, so every member gets the same key and name.
@@ -161,5 +177,25 @@ mod tests {
         assert_eq!(ca_key(secret).unwrap().public_key_raw(), expected);
         let [one, another] = [secret, secret].map(|secret| ca(secret).unwrap().certificate);
         assert_eq!(one, another);
+    }
+
+    #[test]
+    fn every_byte_of_a_utf8_secret_is_key_material() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("secret");
+        let derived = |content: &[u8]| {
+            fs::write(&path, content).unwrap();
+            ca_certificates_of(&path).map(|mut all| all.remove(0).certificate)
+        };
+        let plain = "the secret of a cluster in tests";
+        for secret in [plain, &format!("\u{feff}{plain}"), &format!("{plain}\0ü")] {
+            let found = derived(format!("{secret} \r\n").as_bytes()).unwrap();
+            assert_eq!(found, ca(secret).unwrap().certificate, "{secret:?}");
+        }
+        let marked = format!("\u{feff}{plain}\r\n");
+        let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert_eq!(derived(&utf16).unwrap(), ca(plain).unwrap().certificate);
+        let error = derived(&[plain.as_bytes(), b"\n\xe9"].concat()).unwrap_err();
+        assert!(error.to_string().contains("line 2 is not valid"), "{error}");
     }
 }

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
+use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{
     CertificateDer, CertificateRevocationListDer, PrivateKeyDer,
 };
@@ -12,6 +12,9 @@ use webpki::anchor_from_trusted_cert;
 use crate::TlsError;
 use crate::error::unusable;
 use crate::trust_store::TrustStore;
+
+/// The first byte of a CRL in DER format.
+const DER_SEQUENCE: u8 = 0x30;
 
 pub(crate) fn roots(path: &Path) -> Result<TrustStore, TlsError> {
     let certificates = certificates(path)?;
@@ -62,7 +65,8 @@ pub(crate) fn usable_roots(path: &Path) -> Result<TrustStore, TlsError> {
 
 /// Reads the certificates in a PEM file. The result is never empty.
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    let pem = text::pem::read(path).map_err(|error| unusable(path, error))?;
+    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     let certificates = read.map_err(|error| unusable(path, error))?;
     if certificates.is_empty() {
         return Err(unusable(path, "no certificates found"));
@@ -71,20 +75,25 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
 }
 
 pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
-    PrivateKeyDer::from_pem_file(path).map_err(|error| unusable(path, error))
+    let pem = text::pem::read_private_key(path).map_err(|error| unusable(path, error))?;
+    PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|error| unusable(path, error))
 }
 
-/// Reads the CRLs in a file. A file that isn't PEM is treated as a single CRL in DER format.
+/// Reads the CRLs in a file. A file in DER format holds a single CRL.
 pub(crate) fn revocation_lists(
     path: &Path,
 ) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
     let content = std::fs::read(path).map_err(|error| unusable(path, error))?;
-    let lists: Result<Vec<_>, pem::Error> =
-        CertificateRevocationListDer::pem_slice_iter(&content).collect();
-    let lists = lists.map_err(|error| unusable(path, error))?;
-    Ok(if lists.is_empty() {
-        vec![CertificateRevocationListDer::from(content)]
-    } else {
-        lists
-    })
+    let pem = match text::pem::decode(&content) {
+        Ok(pem) => pem,
+        Err(_) if content.first() == Some(&DER_SEQUENCE) => return Ok(vec![content.into()]),
+        Err(error) => return Err(unusable(path, error)),
+    };
+    let read: Result<Vec<_>, _> =
+        CertificateRevocationListDer::pem_slice_iter(pem.as_bytes()).collect();
+    let lists = read.map_err(|error| unusable(path, error))?;
+    if lists.is_empty() {
+        return Err(unusable(path, "no certificate revocation lists found"));
+    }
+    Ok(lists)
 }

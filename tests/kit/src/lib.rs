@@ -25,6 +25,7 @@ mod poller;
 mod ports;
 mod proposal_log;
 mod rng;
+mod saved_forms;
 
 pub use certificates::{Ca, RSA_KEY, Validity, self_signed};
 pub use clock::with_frozen_clock;
@@ -33,3 +34,4 @@ pub use poller::{Poller, TIMEOUT};
 pub use ports::free_port;
 pub use proposal_log::ProposalLog;
 pub use rng::Rng;
+pub use saved_forms::saved_forms;

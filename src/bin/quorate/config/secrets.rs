@@ -33,7 +33,7 @@ impl SecretFlags {
 }
 
 fn read(path: &Path) -> Result<Vec<server::SecretKey>> {
-    let text = std::fs::read_to_string(path)?;
+    let text = text::read(path)?;
     // An empty file yields one empty line, which is then rejected as an invalid key.
     text.trim().split('\n').map(parse).collect()
 }
@@ -90,7 +90,12 @@ mod tests {
             std::fs::write(&path, text).unwrap();
             flags(Some(path.clone())).keys()
         };
-        let keys = read(&format!("{}\r\n{}\n", "0f".repeat(32), "01".repeat(32))).unwrap();
+        let keys = read(&format!(
+            "\u{feff}{}\r\n{}\n",
+            "0f".repeat(32),
+            "01".repeat(32)
+        ))
+        .unwrap();
         let keys: Vec<_> = keys.iter().map(|key| *key.bytes()).collect();
         assert_eq!(keys, [[15; 32], [1; 32]]);
         for text in [

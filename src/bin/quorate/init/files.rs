@@ -13,17 +13,22 @@ const PUBLIC_MODE: u32 = 0o644;
 const SECRET_MODE: u32 = 0o600;
 
 /// Pairs of file names and contents.
-type Files<'a> = &'a [(&'a str, String)];
+type Files<'a, Content> = &'a [(&'a str, Content)];
 
 pub(super) fn read(path: &Path) -> Result<String> {
-    fs::read_to_string(path).with_context(|| format!("failed to read {}", path.display()))
+    text::read(path).with_context(|| format!("failed to read {}", path.display()))
+}
+
+/// Reads a file that has to be copied byte for byte.
+pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>> {
+    fs::read(path).with_context(|| format!("failed to read {}", path.display()))
 }
 
 /// Creates a directory together with all of its files. Fails if `path` already contains files.
 pub(super) fn create_dir_with_files(
     path: &Path,
-    public: Files<'_>,
-    secret: Files<'_>,
+    public: Files<'_, String>,
+    secret: Files<'_, impl AsRef<[u8]>>,
 ) -> Result<()> {
     let create = || {
         let parent = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
@@ -31,10 +36,11 @@ pub(super) fn create_dir_with_files(
         let mut staged = tempfile::Builder::new()
             .permissions(Permissions::from_mode(DIR_MODE))
             .tempdir_in(parent)?;
-        for (files, mode) in [(public, PUBLIC_MODE), (secret, SECRET_MODE)] {
-            for (name, content) in files {
-                write(staged.path(), name, content, mode)?;
-            }
+        for (name, content) in public {
+            write(staged.path(), name, content, PUBLIC_MODE)?;
+        }
+        for (name, content) in secret {
+            write(staged.path(), name, content, SECRET_MODE)?;
         }
         fs::rename(staged.path(), path)?;
         staged.disable_cleanup(true);
@@ -55,9 +61,9 @@ pub(super) fn write_secret(dir: &Path, name: &str, content: &str) -> Result<()> 
         .with_context(|| format!("failed to write {}", dir.join(name).display()))
 }
 
-fn write(dir: &Path, name: &str, content: &str, mode: u32) -> io::Result<()> {
+fn write(dir: &Path, name: &str, content: impl AsRef<[u8]>, mode: u32) -> io::Result<()> {
     let mut staged = NamedTempFile::new_in(dir)?;
-    staged.write_all(content.as_bytes())?;
+    staged.write_all(content.as_ref())?;
     staged
         .as_file()
         .set_permissions(Permissions::from_mode(mode))?;

@@ -2,6 +2,7 @@
 //! from those files.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use tempfile::{TempDir, tempdir};
@@ -136,6 +137,21 @@ fn add_and_renew_preserve_keys_and_settings() {
         ["n1/cert.pem", "n3/cert.pem"]
     );
     assert!(dir.join("007").join(CERT).exists());
+}
+
+/// A byte order mark is part of a cluster secret, so a member without it couldn't join.
+#[test]
+fn added_member_gets_exact_copy_of_cluster_secret() {
+    let dir = created();
+    let dir = dir.path();
+    for name in ["cluster-secret", CA_CERT, CA_KEY, INVENTORY] {
+        let path = dir.join(ADMIN).join(name);
+        let marked = format!("\u{feff}{}", files::read(&path).unwrap());
+        fs::write(path, marked).unwrap();
+    }
+    add_member(dir, &"n3=db.example.com".parse().unwrap()).unwrap();
+    let secret = |name: &str| fs::read(dir.join(name).join("cluster-secret")).unwrap();
+    assert_eq!(secret("n3"), secret(ADMIN));
 }
 
 #[test]

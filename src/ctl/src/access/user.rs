@@ -1,5 +1,7 @@
 //! Implements the `user` command, which manages users, their passwords, and their roles.
 
+use std::io::{self, BufRead, Read};
+
 use etcd_client::pb::{AuthUserAddRequest, AuthUserChangePasswordRequest, UserAddOptions};
 
 use crate::access::only;
@@ -103,11 +105,11 @@ async fn add(context: &Context, flags: &UserAdd) -> Result<Confirmation, Exit> {
 /// stdin. etcdctl drops the rest of the line.
 fn password(context: &Context, name: &str, interactive: bool) -> Result<String, Exit> {
     if !interactive {
-        let mut line = String::new();
-        std::io::stdin()
-            .read_line(&mut line)
-            .map_err(|error| Exit::io(&error))?;
-        let mut words = line.split_whitespace();
+        let input = read_first_line().map_err(|error| Exit::io(&error))?;
+        let input = text::decode(&input).map_err(|error| {
+            Exit::invalid_input(format!("failed to read a password from stdin: {error}"))
+        })?;
+        let mut words = input.lines().next().unwrap_or_default().split_whitespace();
         let first = words.next().unwrap_or_default();
         if words.next().is_some() && !context.is_etcdctl {
             return Err(Exit::bad_args(
@@ -123,6 +125,18 @@ fn password(context: &Context, name: &str, interactive: bool) -> Result<String, 
     } else {
         Err(Exit::bad_args("given passwords are different"))
     }
+}
+
+/// Reads at least one line from stdin. If the line is UTF-8, we don't wait for the input to end.
+fn read_first_line() -> io::Result<Vec<u8>> {
+    let mut stdin = io::stdin().lock();
+    let mut bytes = Vec::new();
+    stdin.read_until(b'\n', &mut bytes)?;
+    // In UTF-16, that byte is only half of a character.
+    if str::from_utf8(&bytes).is_err() {
+        stdin.read_to_end(&mut bytes)?;
+    }
+    Ok(bytes)
 }
 
 /// Trims any trailing newline, as we do when logging in, and rejects an empty password.

@@ -126,7 +126,8 @@ fn read_file(path: &Path) -> Result<Bytes, String> {
     if document.len() > DOCUMENT_BYTES_MAX {
         return Err(format!("file is larger than {DOCUMENT_BYTES_MAX} bytes"));
     }
-    Ok(document.into())
+    let text = text::decode(&document).map_err(|error| error.to_string())?;
+    Ok(text.into())
 }
 
 impl std::fmt::Display for KeySource {

@@ -119,7 +119,7 @@ impl Settings {
     /// Returns a [`SettingsError`] that describes the problem and names the issuer it applies to,
     /// if any.
     pub fn read(path: &Path) -> Result<Vec<Self>, SettingsError> {
-        let text = std::fs::read_to_string(path).map_err(|source| SettingsError::File {
+        let text = text::read(path).map_err(|source| SettingsError::File {
             path: path.to_owned(),
             source,
         })?;

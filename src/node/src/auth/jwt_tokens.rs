@@ -70,12 +70,12 @@ impl Jwt {
         let private = config
             .private_key
             .as_deref()
-            .map(|path| Ok((path, read(path)?)))
+            .map(|path| Ok((path, read(algorithm, path)?)))
             .transpose()?;
         let public = config
             .public_key
             .as_deref()
-            .map(|path| Ok((path, read(path)?)))
+            .map(|path| Ok((path, read(algorithm, path)?)))
             .transpose()?;
         let signing = private
             .as_ref()
@@ -166,8 +166,14 @@ impl std::fmt::Debug for Jwt {
     }
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, JwtKeyError> {
-    std::fs::read(path).map_err(|source| JwtKeyError::File {
+/// Reads a key file. An HMAC key isn't text, so every byte of it counts, as in etcd.
+fn read(algorithm: Algorithm, path: &Path) -> Result<Vec<u8>, JwtKeyError> {
+    let content = if is_symmetric(algorithm) {
+        std::fs::read(path)
+    } else {
+        text::pem::read_private_key(path).map(String::into_bytes)
+    };
+    content.map_err(|source| JwtKeyError::File {
         path: path.to_owned(),
         source,
     })

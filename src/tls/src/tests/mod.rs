@@ -2,6 +2,7 @@
 
 mod ca;
 mod cluster_secret;
+mod files;
 mod handshakes;
 mod reloads;
 mod trust_store;

@@ -67,6 +67,18 @@ fn signed_token_verifies_with_matching_key() {
     }
 }
 
+#[test]
+fn byte_order_mark_is_dropped_from_pem_keys_but_not_from_hmac_keys() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_, private) = pair(&PKCS_ED25519);
+    for (method, key, is_same) in [("EdDSA", &*private, true), ("HS256", "a secret", false)] {
+        let load = |key: &str| load(directory.path(), method, None, Some(key)).unwrap();
+        let token = load(key).token("u", 7, NOW_MS).unwrap();
+        let marked = load(&format!("\u{feff}{key}"));
+        assert_eq!(marked.identity(&token).is_some(), is_same, "{method}");
+    }
+}
+
 /// The most popular Helm chart only gives etcd a private key, in the format that `openssl genrsa`
 /// produces.
 #[test]
