@@ -15,6 +15,7 @@ mod discovery;
 mod environment;
 mod exposure;
 mod file;
+mod file_syntax;
 mod go_flags;
 pub(crate) mod ignored_flags;
 mod maintenance;

@@ -13,11 +13,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::parser::ValueSource;
-use clap::{Arg, ArgMatches, CommandFactory};
-use serde_json::Value;
+use clap::{Arg, ArgMatches, Command, CommandFactory};
 use strsim::damerau_levenshtein;
 
 use crate::command_line::Cli;
+use crate::config::file_syntax::{self, Value};
 use crate::config::{go_flags, ignored_flags};
 use crate::invocation;
 
@@ -82,8 +82,7 @@ pub(crate) fn with_file(
     matches: &ArgMatches,
     path: &Path,
 ) -> Result<(Vec<OsString>, WithoutEffect)> {
-    let text = std::fs::read_to_string(path)
-        .with_context(|| format!("failed to read {}", path.display()))?;
+    let text = text::read(path).with_context(|| format!("failed to read {}", path.display()))?;
     let Settings { named, unknown } =
         settings(&text).with_context(|| path.display().to_string())?;
     let is_etcd = invocation::is_etcd(arguments.first());
@@ -174,19 +173,16 @@ pub(crate) fn check_syntax(text: &str) -> Result<()> {
 
 /// Parses a config file, treating empty values as absent.
 fn settings(text: &str) -> Result<Settings> {
-    let entries: Option<BTreeMap<String, Value>> = serde_saphyr::from_str(text)
-        .map_err(|error| {
-            anyhow::Error::msg(error.render_with_formatter(&serde_saphyr::UserMessageFormatter))
-        })
-        .context("expected a YAML mapping with no duplicate keys")?;
+    let entries =
+        file_syntax::parse(text).context("expected a YAML mapping with no duplicate keys")?;
     let flags = Cli::command();
     let is_known =
         |name: &str| go_flags::find(&flags, name).is_some() || ignored_flags::is_known(name);
     let mut settings = Settings::default();
-    for (name, value) in entries.unwrap_or_default() {
+    for (name, value) in entries {
         match SECTIONS.iter().find(|(section, _)| *section == name) {
-            Some((section, names)) => add_section(section, names, value, &mut settings)?,
-            None if is_known(&name) => add(name, &value, &mut settings.named)?,
+            Some((section, names)) => add_section(&flags, section, names, value, &mut settings)?,
+            None if is_known(&name) => add(&flags, name, &value, &mut settings.named)?,
             None => settings.unknown.push(name),
         }
     }
@@ -194,6 +190,7 @@ fn settings(text: &str) -> Result<Settings> {
 }
 
 fn add_section(
+    flags: &Command,
     section: &str,
     names: &[(&str, &str)],
     value: Value,
@@ -201,52 +198,56 @@ fn add_section(
 ) -> Result<()> {
     let entries = match value {
         Value::Null => return Ok(()),
-        Value::Object(entries) => entries,
-        Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_) => {
+        Value::Mapping(entries) => entries,
+        Value::Bool { .. } | Value::Number { .. } | Value::String(_) | Value::List(_) => {
             bail!("{section} must be a YAML mapping")
         }
     };
     for (name, value) in entries {
         match names.iter().find(|(known, _)| *known == name) {
-            Some((_, flag)) => add((*flag).to_owned(), &value, &mut settings.named)?,
+            Some((_, flag)) => add(flags, (*flag).to_owned(), &value, &mut settings.named)?,
             None => settings.unknown.push(format!("{section}.{name}")),
         }
     }
     Ok(())
 }
 
-fn add(name: String, value: &Value, named: &mut BTreeMap<String, String>) -> Result<()> {
-    let Some(text) = text_of(value).with_context(|| format!("invalid value for {name}"))? else {
-        return Ok(());
+fn add(
+    flags: &Command,
+    name: String,
+    value: &Value,
+    named: &mut BTreeMap<String, String>,
+) -> Result<()> {
+    // Switches and numbers get the value's meaning rather than its spelling. So do the flags that
+    // we ignore, since all we check is whether they're turned off.
+    let is_typed = go_flags::find(flags, &name).is_none_or(go_flags::needs_value);
+    let text = match value {
+        Value::Bool { meaning, .. } if is_typed => meaning.to_string(),
+        Value::Number { decimal, .. } if DURATIONS.contains(&name.as_str()) => {
+            format!("{decimal}ns")
+        }
+        Value::Number { decimal, .. } if is_typed => decimal.clone(),
+        value => as_written(value).with_context(|| format!("invalid value for {name}"))?,
     };
-    let is_nanoseconds = value.is_number() && DURATIONS.contains(&name.as_str());
-    named.insert(
-        name,
-        if is_nanoseconds {
-            format!("{text}ns")
-        } else {
-            text
-        },
-    );
+    if !text.is_empty() {
+        named.insert(name, text);
+    }
     Ok(())
 }
 
-/// Formats `value` as it would be written in a flag, or returns `None` if it's empty.
-fn text_of(value: &Value) -> Result<Option<String>> {
-    let text = match value {
-        Value::Null => return Ok(None),
-        Value::Bool(value) => value.to_string(),
-        Value::Number(value) => value.to_string(),
-        Value::String(value) => value.clone(),
-        Value::Array(values) => {
-            let parts = values
-                .iter()
-                .map(|value| text_of(value).map(Option::unwrap_or_default));
-            parts.collect::<Result<Vec<_>>>()?.join(",")
+/// Returns `value` as it was spelled in the file, with commas between the elements of a list.
+fn as_written(value: &Value) -> Result<String> {
+    Ok(match value {
+        Value::Null => String::new(),
+        Value::Bool { written, .. } | Value::Number { written, .. } | Value::String(written) => {
+            written.clone()
         }
-        Value::Object(_) => bail!("expected a single value or a list, not a mapping"),
-    };
-    Ok(Some(text).filter(|text| !text.is_empty()))
+        Value::List(values) => {
+            let parts: Result<Vec<_>> = values.iter().map(as_written).collect();
+            parts?.join(",")
+        }
+        Value::Mapping(_) => bail!("expected a single value or a list, not a mapping"),
+    })
 }
 
 #[cfg(test)]
@@ -297,6 +298,44 @@ mod tests {
             settings("# nothing\n").expect("an empty file"),
             Settings::default()
         );
+    }
+
+    #[test]
+    fn values_keep_their_spelling() {
+        let (long, longer) = ("9".repeat(23), "9".repeat(50));
+        for written in [
+            "01", "007", "1.10", "1e3", "12e4567", "0x1F", "1_000", "+1", "-0", ".inf", "no", "y",
+            "On", "TRUE", &long, &longer,
+        ] {
+            let text = format!(
+                "# ü\nname: &a {written} # b\ndata-dir: *a\npeer-transport-security:\n  \
+                 <<: {{cert-file: {written}}}\n  allowed-cn: [{written}, *a]\n"
+            );
+            let named = settings(&text).expect(written).named;
+            for name in ["name", "data-dir", "peer-cert-file"] {
+                assert_eq!(named[name], written, "{name}");
+            }
+            let list = format!("{written},{written}");
+            assert_eq!(named["peer-cert-allowed-cn"], list);
+        }
+    }
+
+    #[test]
+    fn switches_numbers_and_durations_accept_every_yaml_spelling() {
+        for (name, written, expected) in [
+            ("strict-reconfig-check", "no", "false"),
+            ("auto-tls", "On", "true"),
+            ("enable-v2", "No", "false"),
+            ("snapshot-count", "100_000", "100000"),
+            ("max-request-bytes", "0x100000", "1048576"),
+            ("quota-backend-bytes", "8.589934592e+09", "8589934592"),
+            ("max-write-work", "+20_000", "20000"),
+            ("grpc-keepalive-interval", "5_000", "5000ns"),
+            ("grpc-keepalive-interval", "5e+09", "5000000000ns"),
+        ] {
+            let named = settings(&format!("{name}: {written}")).unwrap().named;
+            assert_eq!(named[name], expected, "{name}: {written}");
+        }
     }
 
     #[test]
