@@ -91,6 +91,10 @@ fn parse(name: &str, arguments: Vec<OsString>) -> Result<Ctl, Exit> {
     if connect::token_file_overrides_user(&matches) {
         ctl.global.user = None;
     }
+    // The SDKs read the same variable, and they allow a space after each comma.
+    for endpoint in &mut ctl.global.endpoints {
+        *endpoint = endpoint.trim().to_owned();
+    }
     if name != ETCDCTL {
         connect::default_to_https(&mut ctl.global, &matches);
     }

@@ -43,7 +43,13 @@ impl Url {
         };
         let authority = rest.strip_suffix('/').unwrap_or(rest);
         let uri: Uri = format!("http://{authority}").parse().map_err(|_| wrong())?;
-        let (host, port) = uri.host().zip(uri.port_u16()).ok_or_else(wrong)?;
+        let host = uri.host().ok_or_else(wrong)?;
+        let port = match uri.port_u16() {
+            Some(port) => port,
+            None if host != authority || !text.contains("://") => return Err(wrong()),
+            None if is_tls => 443,
+            None => 80,
+        };
         if uri.path() != "/" || host.is_empty() {
             return Err(wrong());
         }
@@ -143,6 +149,15 @@ mod tests {
             "[2001:db8::1]:1",
         ] {
             assert_eq!(for_credentials(remote), format!("https://{remote}"));
+        }
+    }
+
+    #[test]
+    fn url_without_port_uses_default_port_of_its_scheme() {
+        assert_eq!(parse("https://a/"), Ok(("a".to_owned(), 443, true)));
+        assert_eq!(parse("http://[::1]"), Ok(("::1".to_owned(), 80, false)));
+        for wrong in ["http://", "http://a:", "http://a:b", "https://a:70000"] {
+            assert!(parse(wrong).is_err(), "{wrong}");
         }
     }
 
