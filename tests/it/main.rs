@@ -44,5 +44,6 @@ mod schema_checks;
 mod settings;
 mod stalls;
 mod start;
+mod text_files;
 #[cfg(target_os = "linux")]
 mod wrapper;

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-use super::tree::{DEPTH_MAX, EXPANDED_MAX, is_flag};
+use super::tree::{Budget, DEPTH_MAX, is_flag};
 
 /// Returns the file's flags by key. Every `$ref` is inlined from `$evaluators`, and each flag
 /// inherits the file-level `metadata`.
@@ -11,7 +11,7 @@ pub(super) fn flags_of(file: &Value) -> Result<Map<String, Value>, String> {
     let mut flags = flags
         .ok_or("a flagd file must contain a \"flags\" object")?
         .clone();
-    let mut budget = EXPANDED_MAX;
+    let mut budget = Budget::new();
     for (key, flag) in &mut flags {
         if !is_flag(flag) {
             return Err(format!(
@@ -23,6 +23,8 @@ pub(super) fn flags_of(file: &Value) -> Result<Map<String, Value>, String> {
                 .map_err(|reason| format!("flag {key}: {reason}"))?;
         }
         if let Some(shared) = file["metadata"].as_object() {
+            spend_on(&file["metadata"], &mut budget)
+                .ok_or("metadata expands beyond the limit when it's added to every flag")?;
             inherit(&mut flag["metadata"], shared.clone());
         }
     }
@@ -33,23 +35,35 @@ fn inline(
     rule: &mut Value,
     evaluators: &Value,
     depth: usize,
-    budget: &mut usize,
+    budget: &mut Budget,
 ) -> Result<(), String> {
     let too_large = "$ref references are circular or expand beyond the limit";
     let depth = depth.checked_sub(1).ok_or(too_large)?;
-    *budget = budget.checked_sub(1).ok_or(too_large)?;
-    let mut descend = |inner: &mut Value| inline(inner, evaluators, depth, budget);
     if let Some(name) = rule["$ref"].as_str() {
         let shared = evaluators.get(name);
-        *rule = shared
-            .ok_or_else(|| format!("{name} is not defined in $evaluators"))?
-            .clone();
-        return descend(rule);
+        let shared = shared.ok_or_else(|| format!("{name} is not defined in $evaluators"))?;
+        spend_on(shared, budget).ok_or(too_large)?;
+        *rule = shared.clone();
+        return inline(rule, evaluators, depth, budget);
     }
+    let descend = |inner: &mut Value| inline(inner, evaluators, depth, budget);
     match rule {
         Value::Array(rules) => rules.iter_mut().try_for_each(descend),
         Value::Object(rules) => rules.values_mut().try_for_each(descend),
         _ => Ok(()),
+    }
+}
+
+/// Pays for a copy of `value`.
+fn spend_on(value: &Value, budget: &mut Budget) -> Option<()> {
+    budget.spend(value.as_str().map_or(0, str::len))?;
+    match value {
+        Value::Array(list) => list.iter().try_for_each(|inner| spend_on(inner, budget)),
+        Value::Object(map) => map.iter().try_for_each(|(key, inner)| {
+            budget.spend(key.len())?;
+            spend_on(inner, budget)
+        }),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => Some(()),
     }
 }
 

@@ -1,16 +1,20 @@
-//! Reads JSON files.
+//! Reads JSON files, which may have comments and trailing commas.
 //!
 //! We don't parse into `serde_json::Value`, because it hides duplicate keys and rounds large
-//! integers.
+//! numbers. We only use `jsonc_parser` to find the comments and commas, because its parser accepts
+//! invalid JSON, and would read `[01]` as `[0, 1]`.
 
 use std::cell::Cell;
 use std::fmt;
 use std::io::{self, Read};
 
+use jsonc_parser::tokens::Token;
+use jsonc_parser::{Scanner, ScannerOptions};
 use serde::Deserializer;
 use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
 
+use super::number;
 use super::tree::{Entry, Lines, Node, SyntaxError};
 
 /// Acts as both the parser's input and its visitor. The parser doesn't buffer, so `offset` is its
@@ -22,8 +26,12 @@ struct Source<'a> {
 }
 
 pub(super) fn read(text: &str) -> Result<Node, SyntaxError> {
+    let json = standard_json(text);
+    if json.trim_ascii().is_empty() {
+        return Ok(Node::Scalar(Value::Null));
+    }
     let source = &Source {
-        text: text.as_bytes(),
+        text: &json,
         lines: Lines::new(text),
         offset: Cell::new(0),
     };
@@ -34,14 +42,37 @@ pub(super) fn read(text: &str) -> Result<Node, SyntaxError> {
         .map_err(|error| SyntaxError::new(error.line(), error))
 }
 
+/// Replaces comments and trailing commas with spaces, so that everything else keeps its position.
+fn standard_json(text: &str) -> Vec<u8> {
+    let mut json = text.as_bytes().to_vec();
+    let mut scanner = Scanner::new(text, &ScannerOptions::default());
+    let mut is_after_value = false;
+    let mut comma = None;
+    // If the scanner fails, the parser will too, and its message says what it expected.
+    while let Ok(Some(token)) = scanner.scan() {
+        let range = scanner.token_start()..scanner.token_end();
+        if matches!(token, Token::CommentLine(_) | Token::CommentBlock(_)) {
+            let comment = json[range].iter_mut().filter(|byte| **byte != b'\n');
+            comment.for_each(|byte| *byte = b' ');
+            continue;
+        }
+        if let (Token::CloseBrace | Token::CloseBracket, Some(offset)) = (&token, comma) {
+            json[offset] = b' ';
+        }
+        comma = (token == Token::Comma && is_after_value).then_some(range.start);
+        is_after_value = !matches!(token, Token::OpenBrace | Token::OpenBracket | Token::Comma);
+    }
+    json
+}
+
 impl Source<'_> {
-    /// Returns whether the number we just read has neither a fraction nor an exponent.
-    fn is_after_integer(&self) -> bool {
-        // The parser has already consumed one byte past the number.
-        let backwards = self.text[..self.offset.get()].iter().rev().skip(1);
-        backwards
-            .take_while(|byte| byte.is_ascii_digit() || b"+-.eE".contains(byte))
-            .all(|byte| !b".eE".contains(byte))
+    /// Returns the spelling of the number that we just read.
+    fn last_number(&self) -> &str {
+        let is_in_number = |byte: &u8| byte.is_ascii_digit() || b"+-.eE".contains(byte);
+        // The parser has already consumed one byte past the number, if there is one.
+        let mut runs = self.text[..self.offset.get()].rsplit(|byte| !is_in_number(byte));
+        let number = runs.find(|run| !run.is_empty()).unwrap_or_default();
+        str::from_utf8(number).unwrap_or_default()
     }
 }
 
@@ -85,12 +116,7 @@ impl<'de> Visitor<'de> for &Source<'_> {
     }
 
     fn visit_f64<E: Error>(self, value: f64) -> Result<Node, E> {
-        // The parser also reports the integer -0 as a float, so exclude zero.
-        if value != 0.0 && self.is_after_integer() {
-            return Err(E::custom(
-                "integer doesn't fit in 64 bits; quote it to store it as a string",
-            ));
-        }
+        number::from_decimal(self.last_number()).map_err(E::custom)?;
         Ok(Node::Scalar(value.into()))
     }
 

@@ -11,8 +11,12 @@ use std::path::Path;
 use serde_json::{Map, Value, json};
 
 use super::format_of;
-use super::tree::{DEPTH_MAX, Entry, Node, SyntaxError, check_unique, is_flag};
+use super::tree::{DEPTH_MAX, Entry, Node, Numerals, SyntaxError, check_unique, is_flag};
 use crate::exit::Exit;
+
+/// The member's limit on the length of a key. We check it too because flattening copies a key once
+/// for everything that's nested under it.
+const KEY_BYTES_MAX: usize = 512;
 
 /// Maps each dotted key to its value and the place where it was set.
 pub(super) type Items<'a> = BTreeMap<String, (Value, Origin<'a>)>;
@@ -30,10 +34,13 @@ pub(super) struct Origin<'a> {
 ///
 /// A key can have both a value and children, as when you set log levels for a package and its
 /// subpackages.
+#[derive(Clone)]
 pub(super) struct KeyTree<'a> {
     origin: Origin<'a>,
     /// A scalar, a list, or `{}`.
     value: Option<Value>,
+    /// The node that `value` was read from, and the path of its file.
+    source: Option<(&'a Node, &'a Path)>,
     /// Whether any file has an actual nested mapping here, rather than just dotted keys that pass
     /// through this node.
     is_mapping: bool,
@@ -60,12 +67,12 @@ impl Origin<'_> {
 
 impl<'a> KeyTree<'a> {
     /// Builds a tree from a document, collecting keys like `hosts[0]` into lists.
-    pub(super) fn new(document: &Node, origin: Origin<'a>) -> Result<Self, Exit> {
+    pub(super) fn new(document: &'a Node, origin: Origin<'a>) -> Result<Self, Exit> {
         let mut tree = Self::empty(origin);
         match document {
             Node::Mapping(entries) => tree.insert(entries, "", DEPTH_MAX)?,
             Node::Scalar(Value::Null) => {}
-            Node::Scalar(_) | Node::Sequence(_) => {
+            Node::Scalar(_) | Node::Numeral { .. } | Node::Sequence(_) => {
                 return Err(origin.error("expected a mapping of keys to values at the top level"));
             }
         }
@@ -82,7 +89,7 @@ impl<'a> KeyTree<'a> {
     }
 
     /// Returns the subtree at a dotted key.
-    pub(super) fn subtree(&self, key: &str) -> Option<&Self> {
+    fn subtree(&self, key: &str) -> Option<&Self> {
         let mut tree = self;
         for name in key.split('.') {
             tree = tree.children.get(&format!(".{name}"))?;
@@ -124,6 +131,7 @@ impl<'a> KeyTree<'a> {
         }
         if later.value.is_some() {
             self.value = later.value;
+            self.source = later.source;
         }
         if self.written_parts == 0 {
             self.written_parts = later.written_parts;
@@ -144,13 +152,14 @@ impl<'a> KeyTree<'a> {
         Self {
             origin,
             value: None,
+            source: None,
             is_mapping: false,
             written_parts: 0,
             children: BTreeMap::new(),
         }
     }
 
-    fn insert(&mut self, entries: &[Entry], parent: &str, depth: usize) -> Result<(), Exit> {
+    fn insert(&mut self, entries: &'a [Entry], parent: &str, depth: usize) -> Result<(), Exit> {
         let path = self.origin.path;
         check_unique(entries).map_err(|error| error.in_file(path))?;
         for entry in entries {
@@ -158,6 +167,7 @@ impl<'a> KeyTree<'a> {
                 line: entry.line,
                 ..self.origin
             };
+            check_visible(&entry.key).map_err(|reason| origin.error(reason))?;
             let separator = if entry.key.starts_with('[') { "" } else { "." };
             let name = format!("{separator}{}", entry.key);
             let key = format!("{parent}{name}");
@@ -181,11 +191,13 @@ impl<'a> KeyTree<'a> {
                 tree.insert(inner, &key, depth)?;
                 continue;
             }
-            let value = entry.node.to_value().map_err(|error| error.in_file(path))?;
+            let value = entry.node.to_value(Numerals::AsText);
+            let value = value.map_err(|error| error.in_file(path))?;
             if tree.value.as_ref().is_some_and(|first| *first != value) {
                 return Err(origin.error(format!("duplicate key {}", dotted(&key))));
             }
             tree.value = Some(value);
+            tree.source = Some((&entry.node, path));
         }
         Ok(())
     }
@@ -216,8 +228,14 @@ impl<'a> KeyTree<'a> {
     }
 
     fn flatten_into(&self, items: &mut Items<'a>, key: &str) -> Result<(), Exit> {
+        if dotted(key).len() > KEY_BYTES_MAX {
+            let reason = format!("key is longer than {KEY_BYTES_MAX} bytes");
+            return Err(self.origin.error(reason));
+        }
         if self.is_flag() {
-            items.insert(dotted(key).to_owned(), (self.to_value(key)?, self.origin));
+            let mut flag = self.clone();
+            flag.read_numerals_as_numbers()?;
+            items.insert(dotted(key).to_owned(), (flag.to_value(key)?, self.origin));
             return Ok(());
         }
         let count = items.len();
@@ -234,6 +252,15 @@ impl<'a> KeyTree<'a> {
             }
         }
         Ok(())
+    }
+
+    fn read_numerals_as_numbers(&mut self) -> Result<(), Exit> {
+        if let (Some(value), Some((node, path))) = (&mut self.value, self.source) {
+            let typed = node.to_value(Numerals::AsNumbers);
+            *value = typed.map_err(|error| error.in_file(path))?;
+        }
+        let mut children = self.children.values_mut();
+        children.try_for_each(Self::read_numerals_as_numbers)
     }
 
     fn is_flag(&self) -> bool {
@@ -301,6 +328,24 @@ impl<'a> KeyTree<'a> {
              it, or use dotted keys to keep both",
             dotted(key)
         ))
+    }
+}
+
+/// Rejects a key that looks like a different one, because of a character that was pasted from a web
+/// page or left by joining two files.
+fn check_visible(key: &str) -> Result<(), String> {
+    let ends = key.chars().take(1).chain(key.chars().next_back());
+    let mut spaces = ends.filter(|end| end.is_whitespace() && !end.is_ascii());
+    let mut marks = key
+        .chars()
+        .filter(|mark| matches!(mark, '\u{feff}' | '\u{200b}'));
+    match spaces.next().or_else(|| marks.next()) {
+        Some(character) => Err(format!(
+            "key {key:?} contains the invisible character U+{:04X}; remove it, or use an ordinary \
+             space",
+            u32::from(character)
+        )),
+        None => Ok(()),
     }
 }
 

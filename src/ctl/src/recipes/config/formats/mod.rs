@@ -6,36 +6,38 @@
 //!
 //! - Mappings are sorted by key, and a numeric key becomes `codes.404` rather than `codes[404]`.
 //! - YAML values like `yes`, `1.10`, `0123`, `1_000`, and `22:22` stay strings. Spring then reads
-//!   `0123` as 123 instead of 83, and won't accept the last two as numbers.
+//!   `0123` as 123 instead of 83, and won't accept the last two as numbers. In flags and schemas,
+//!   `1.10` is a number.
 //! - `a: null` removes the key, and a bare `db:` is dropped if there are keys under it. `{}` stays
 //!   as it is, and so does a `null` inside a list. Spring reads all of these as empty strings.
 //! - `spring.profiles.active` selects documents, but the service must still enable its profiles.
-//! - `.properties` files are read as UTF-8 if possible, whereas Spring assumes ISO 8859-1.
-//! - `.env` references never use the process environment, so `PORT=${PORT:-80}` gives 80.
-//!   Single-quoted values aren't expanded, and `\$` stays literal even when another value refers to
-//!   it.
+//! - `.properties` files are UTF-8, like any other text file, whereas Spring assumes ISO 8859-1.
+//! - `.env` references never use the process environment, so `PORT=${PORT:-80}` gives 80 unless an
+//!   earlier file sets it. Single-quoted values aren't expanded, and `\$` stays literal even when
+//!   another value refers to it.
 
-pub(crate) mod env;
+mod env;
 mod expansion;
 mod flagd;
 mod json;
 mod merge;
+mod number;
 mod profiles;
 mod properties;
 mod toml;
 mod tree;
 mod yaml;
 
+use std::io;
 use std::path::Path;
 
 use serde_json::{Map, Value};
 
-use self::env::Variables;
-use self::merge::{Items, KeyTree, Origin};
+use self::merge::{KeyTree, Origin};
 pub(crate) use self::tree::is_flag;
-use self::tree::{Document, SyntaxError};
+use self::tree::{Document, Numerals, SyntaxError};
 use crate::exit::Exit;
-use crate::flags::ConfigFormat;
+use crate::recipes::config::secret_mark;
 
 /// Config values, indexed by dotted key.
 pub(crate) type Values = Map<String, Value>;
@@ -45,28 +47,47 @@ pub(crate) type Values = Map<String, Value>;
 /// A later document overrides earlier ones key by key. If it sets a key to `null`, that deletes the
 /// earlier key and everything under it.
 pub(crate) fn read_values(paths: &[impl AsRef<Path>], profiles: &[String]) -> Result<Values, Exit> {
-    let mut trees = Vec::new();
+    let mut files = Vec::new();
     for path in paths {
         let path = path.as_ref();
-        let bytes = read_bytes(path)?;
-        let documents = parse(path, &bytes, Value::from(""))?;
+        let text = read_text(path)?;
+        files.push((path, parse(path, &text, Value::from(""))?));
         // An empty file often means that a step in a pipeline failed.
-        if bytes.trim_ascii().is_empty() {
+        if text.trim_ascii().is_empty() {
             return Err(Exit::invalid_input(format!(
                 "{}: file is empty; if that's intentional, add a comment or {{}}",
                 path.display()
             )));
         }
-        for (line, node) in documents {
+    }
+    values_of(files, profiles)
+}
+
+/// Reads `text` as [`read_values`] would if it were the only file. `path` only selects the format.
+pub(crate) fn read_back(path: &Path, text: &str) -> Result<Values, Exit> {
+    let text = text::decode(text.as_bytes()).map_err(|error| unreadable(path, &error))?;
+    values_of(vec![(path, parse(path, &text, Value::from(""))?)], &[])
+}
+
+fn values_of(files: Vec<(&Path, Vec<Document>)>, profiles: &[String]) -> Result<Values, Exit> {
+    let paths: Vec<&Path> = files.iter().map(|(path, _)| *path).collect();
+    let mut documents = Vec::new();
+    for (path, parsed) in files {
+        for (line, node) in parsed {
             let origin = Origin {
-                document: trees.len(),
+                document: documents.len(),
                 line,
                 path,
             };
-            trees.push(KeyTree::new(&node, origin)?);
+            documents.push((origin, node));
         }
     }
-    let mut selected = profiles::select(trees, profiles, paths)?.into_iter();
+    let all = documents.iter_mut();
+    expansion::expand(all.filter(|(origin, _)| format_of(origin.path) == "env"))?;
+    let trees = documents.iter();
+    let trees = trees.map(|(origin, node)| KeyTree::new(node, *origin));
+    let trees = trees.collect::<Result<_, _>>()?;
+    let mut selected = profiles::select(trees, profiles, &paths)?.into_iter();
     let Some(mut merged) = selected.next() else {
         return Ok(Values::new());
     };
@@ -80,7 +101,8 @@ pub(crate) fn read_values(paths: &[impl AsRef<Path>], profiles: &[String]) -> Re
              from your files and pass the plaintext with --secret {key}=@FILE"
         )));
     }
-    expand_variables(items)
+    let values = items.into_iter().map(|(key, (value, _))| (key, value));
+    Ok(values.collect())
 }
 
 /// Returns whether the value contains a string that Spring Cloud Config would decrypt before
@@ -102,10 +124,10 @@ pub(crate) fn read_flags(path: &Path) -> Result<Values, Exit> {
 
 /// Reads a whole file as a single value.
 pub(crate) fn read_document(path: &Path) -> Result<Value, Exit> {
-    let documents = parse(path, &read_bytes(path)?, Value::Null)?;
+    let documents = parse(path, &read_text(path)?, Value::Null)?;
     let value = match documents.as_slice() {
         [] => Ok(Value::Null),
-        [(_, node)] => node.to_value(),
+        [(_, node)] => node.to_value(Numerals::AsNumbers),
         [_, (line, _), ..] => Err(SyntaxError::new(
             *line,
             "expected a single document, but found more than one",
@@ -116,57 +138,42 @@ pub(crate) fn read_document(path: &Path) -> Result<Value, Exit> {
 
 /// Reads a file, adding its path to any error.
 pub(crate) fn read_bytes(path: &Path) -> Result<Vec<u8>, Exit> {
-    std::fs::read(path).map_err(|error| Exit::invalid_input(format!("{}: {error}", path.display())))
+    std::fs::read(path).map_err(|error| unreadable(path, &error))
 }
 
-/// Serializes `values` in the given format, with flat keys.
-pub(crate) fn write(values: &Values, format: ConfigFormat) -> Result<String, String> {
-    match format {
-        ConfigFormat::Json => Ok(format!("{:#}\n", Value::from(values.clone()))),
-        ConfigFormat::Yaml => serde_saphyr::to_string(values).map_err(|error| error.to_string()),
-        ConfigFormat::Properties => Ok(properties::write(values)),
-        ConfigFormat::Env => env::write(values),
+fn read_text(path: &Path) -> Result<String, Exit> {
+    if format_of(path).is_empty() {
+        return Err(unsupported(path));
     }
+    let text = text::read(path).map_err(|error| unreadable(path, &error))?;
+    secret_mark::check(path.display(), &text)?;
+    Ok(text)
 }
 
-/// Expands the variable references in `.env` values.
-///
-/// We do this after merging, so that overriding a variable in a later file also affects the values
-/// that refer to it.
-fn expand_variables(items: Items<'_>) -> Result<Values, Exit> {
-    let variables: Variables = items
-        .iter()
-        .filter(|(_, (_, origin))| format_of(origin.path) == "env")
-        .filter_map(|(name, (value, _))| Some((name.clone(), value.as_str()?.to_owned())))
-        .collect();
-    let mut values = Values::new();
-    for (key, (mut value, origin)) in items {
-        if let Some(text) = variables.get(&key) {
-            let expanded = expansion::expand(&key, text, &variables);
-            value = expanded.map_err(|reason| origin.error(reason))?.into();
-        }
-        values.insert(key, value);
-    }
-    Ok(values)
+fn unreadable(path: &Path, error: &io::Error) -> Exit {
+    Exit::invalid_input(format!("{}: {error}", path.display()))
+}
+
+fn unsupported(path: &Path) -> Exit {
+    Exit::bad_args(format!(
+        "{}: unsupported file extension; use .yaml, .yml, .json, .toml, .properties, or .env, or \
+         pass --file to store the whole file as one item",
+        path.display()
+    ))
 }
 
 /// Parses a file into documents. If a YAML key has no value, we use `omitted` as its value.
-fn parse(path: &Path, bytes: &[u8], omitted: Value) -> Result<Vec<Document>, Exit> {
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+fn parse(path: &Path, text: &str, omitted: Value) -> Result<Vec<Document>, Exit> {
+    // A multiline value shouldn't depend on which system checked the file out.
+    let text = &text.replace("\r\n", "\n").replace('\r', "\n");
     let single = |node| vec![(1, node)];
     let documents = match format_of(path) {
-        "yaml" | "yml" => utf8(bytes).and_then(|text| yaml::read(text, omitted)),
-        "json" => utf8(bytes).and_then(json::read).map(single),
-        "toml" => utf8(bytes).and_then(toml::read).map(single),
-        "properties" => properties::read(bytes),
-        "env" => utf8(bytes).and_then(env::read).map(single),
-        _ => {
-            return Err(Exit::bad_args(format!(
-                "{}: unsupported file extension; use .yaml, .yml, .json, .toml, .properties, or \
-                 .env, or pass --file to store the whole file as one item",
-                path.display()
-            )));
-        }
+        "yaml" | "yml" => yaml::read(text, omitted),
+        "json" => json::read(text).map(single),
+        "toml" => toml::read(text).map(single),
+        "properties" => properties::read(text),
+        "env" => env::read(text).map(single),
+        _ => return Err(unsupported(path)),
     };
     documents.map_err(|error| error.in_file(path))
 }
@@ -181,19 +188,6 @@ fn format_of(path: &Path) -> &'static str {
         .into_iter()
         .find(|extension| name.rsplit('.').next() == Some(*extension))
         .unwrap_or(if is_env { "env" } else { "" })
-}
-
-fn utf8(bytes: &[u8]) -> Result<&str, SyntaxError> {
-    str::from_utf8(bytes).map_err(|error| {
-        let lines = bytes[..error.valid_up_to()].split(|&byte| byte == b'\n');
-        SyntaxError::new(lines.count(), "file is not valid UTF-8")
-    })
-}
-
-/// Returns whether the dotted `key` is nested under `parent`.
-pub(crate) fn is_below(key: &str, parent: &str) -> bool {
-    key.strip_prefix(parent)
-        .is_some_and(|rest| rest.starts_with('.'))
 }
 
 #[cfg(test)]

@@ -3,11 +3,13 @@
 //! We strip the condition from each selected document. If we kept the condition as an item, it
 //! would apply to the entire release, and Spring would ignore the release under any other profile.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde_json::Value;
 
+use super::format_of;
 use super::merge::{KeyTree, Origin};
 use super::tree::DEPTH_MAX;
 use crate::exit::Exit;
@@ -26,17 +28,17 @@ struct Condition<'a> {
 /// Returns the active documents. If `profiles` is empty, the files determine which profiles are
 /// active.
 ///
-/// If any document is conditional, this also prints the active profiles to stderr.
+/// If profiles play any part, this also prints the active ones to stderr.
 pub(super) fn select<'a>(
     mut documents: Vec<KeyTree<'a>>,
     profiles: &[String],
-    paths: &[impl AsRef<Path>],
+    paths: &[&Path],
 ) -> Result<Vec<KeyTree<'a>>, Exit> {
     let mut conditions = Vec::new();
     for document in &mut documents {
         conditions.push(take_condition(document)?);
     }
-    if conditions.iter().all(Option::is_none) {
+    if profiles.is_empty() && conditions.iter().all(Option::is_none) {
         return Ok(documents);
     }
     let unconditional: Vec<&KeyTree<'a>> = documents
@@ -45,8 +47,17 @@ pub(super) fn select<'a>(
         .filter(|(_, condition)| condition.is_none())
         .map(|(document, _)| document)
         .collect();
-    check_known(profiles, known_profiles(&documents, &conditions)?, paths)?;
-    let active = active_profiles(&unconditional, profiles)?;
+    let given: Vec<String> = profiles.iter().map(|name| name.trim().to_owned()).collect();
+    let active = active_profiles(&unconditional, &given)?;
+    for profile in &given {
+        let members = with_group_members(&unconditional, vec![profile.clone()])?;
+        if profile != "default" && !selects_something(&members, &active, &conditions, paths)? {
+            return Err(unused_profile(profile, &conditions, paths));
+        }
+    }
+    if !given.is_empty() {
+        check_files_are_active(paths, &active)?;
+    }
     if active.iter().all(|profile| profile == "default") {
         eprintln!("no active profiles; using the default profile");
     } else {
@@ -62,6 +73,14 @@ pub(super) fn select<'a>(
 }
 
 impl Condition<'_> {
+    fn profiles(&self) -> impl Iterator<Item = &str> {
+        let words = self
+            .expressions
+            .iter()
+            .flat_map(|text| text.split(OPERATORS));
+        words.map(str::trim).filter(|word| !word.is_empty())
+    }
+
     fn is_met(&self, active: &BTreeSet<String>) -> Result<bool, Exit> {
         let mut is_met = false;
         for expression in &self.expressions {
@@ -93,6 +112,10 @@ fn take_condition<'a>(document: &mut KeyTree<'a>) -> Result<Option<Condition<'a>
         if expressions.is_empty() {
             continue;
         }
+        // By now, other `.env` files may have used this document's variables.
+        if format_of(origin.path) == "env" {
+            return Err(origin.error("spring.config.activate is not supported in .env files"));
+        }
         if !key
             .replace(['-', '_'], "")
             .eq_ignore_ascii_case("onprofile")
@@ -110,57 +133,65 @@ fn take_condition<'a>(document: &mut KeyTree<'a>) -> Result<Option<Condition<'a>
     Ok(condition)
 }
 
-/// Returns the profiles mentioned in conditions, groups, and other `spring.profiles` keys.
-fn known_profiles(
-    documents: &[KeyTree<'_>],
+/// Returns whether any of `profiles` names a file, or makes a difference to a document's condition.
+/// If none does, a typo or a forgotten file would publish development values.
+fn selects_something(
+    profiles: &BTreeSet<String>,
+    active: &BTreeSet<String>,
     conditions: &[Option<Condition<'_>>],
-) -> Result<BTreeSet<String>, Exit> {
-    let mut known = BTreeSet::from(["default".to_owned()]);
+    paths: &[&Path],
+) -> Result<bool, Exit> {
+    let others = active - profiles;
     for condition in conditions.iter().flatten() {
-        for expression in &condition.expressions {
-            let words = expression.split(OPERATORS).map(str::trim);
-            known.extend(words.filter(|word| !word.is_empty()).map(str::to_owned));
+        // The second case is for a document that the profile excludes, as in `!prod`.
+        if condition.profiles().any(|name| profiles.contains(name))
+            && (condition.is_met(active)? || condition.is_met(&others)?)
+        {
+            return Ok(true);
         }
     }
-    for document in documents {
-        let Some(settings) = document.subtree("spring.profiles") else {
-            continue;
-        };
-        for (key, (value, origin)) in settings.flatten()? {
-            known.extend(key.strip_prefix("group.").map(str::to_owned));
-            // A placeholder isn't a profile name, so we can ignore the error.
-            known.extend(names(&value, origin).unwrap_or_default());
-        }
-    }
-    Ok(known)
+    Ok(paths.iter().any(|path| {
+        let stem = format!("-{}", stem_of(path));
+        let mut suffixes = profiles.iter().map(|name| format!("-{name}"));
+        suffixes.any(|suffix| stem.ends_with(&suffix))
+    }))
 }
 
-/// Rejects a profile that doesn't appear in any document or file name. Otherwise, a typo would
-/// publish development values.
-fn check_known(
-    given: &[String],
-    mut known: BTreeSet<String>,
-    paths: &[impl AsRef<Path>],
-) -> Result<(), Exit> {
-    let mut stems = Vec::new();
+fn unused_profile(profile: &str, conditions: &[Option<Condition<'_>>], paths: &[&Path]) -> Exit {
+    let mut known = BTreeSet::from(["default".to_owned()]);
+    let mentioned = conditions.iter().flatten().flat_map(Condition::profiles);
+    known.extend(mentioned.map(str::to_owned));
+    known.extend(paths.iter().filter_map(|path| profile_of(path)));
+    Exit::invalid_input(format!(
+        "profile {profile:?} selects no file or document (available: {}); check --profile, or add \
+         the profile's file with -f",
+        joined(&known)
+    ))
+}
+
+/// Rejects a file that Spring wouldn't load under the active profiles.
+fn check_files_are_active(paths: &[&Path], active: &BTreeSet<String>) -> Result<(), Exit> {
     for path in paths {
-        let stem = path.as_ref().file_stem().unwrap_or_default();
-        let stem = stem.to_string_lossy();
-        known.extend(stem.strip_prefix("application-").map(str::to_owned));
-        stems.push(format!("-{stem}"));
-    }
-    for profile in given {
-        let profile = profile.trim();
-        let suffix = format!("-{profile}");
-        if !known.contains(profile) && !stems.iter().any(|stem| stem.ends_with(&suffix)) {
+        if let Some(profile) = profile_of(path).filter(|profile| !active.contains(profile)) {
             return Err(Exit::invalid_input(format!(
-                "unknown profile {profile:?} (available: {}); check --profile, or add the \
-                 profile's file with -f",
-                joined(&known)
+                "{}: profile {profile:?} isn't active; leave the file out, or add the profile to \
+                 --profile",
+                path.display()
             )));
         }
     }
     Ok(())
+}
+
+/// Returns the profile in a name like `application-prod.yml`.
+fn profile_of(path: &Path) -> Option<String> {
+    stem_of(path)
+        .strip_prefix("application-")
+        .map(str::to_owned)
+}
+
+fn stem_of(path: &Path) -> Cow<'_, str> {
+    path.file_stem().unwrap_or_default().to_string_lossy()
 }
 
 fn joined(profiles: &BTreeSet<String>) -> String {
@@ -171,13 +202,9 @@ fn joined(profiles: &BTreeSet<String>) -> String {
 /// Returns the given profiles, along with any included profiles and group members. If no profiles
 /// were given, we start from the ones specified in the files.
 fn active_profiles(documents: &[&KeyTree<'_>], given: &[String]) -> Result<BTreeSet<String>, Exit> {
-    let last = |key: &str| match documents.iter().rev().find_map(|tree| tree.get(key)) {
-        Some((value, origin)) => names(value, origin),
-        None => Ok(Vec::new()),
-    };
-    let mut pending: Vec<String> = given.iter().map(|name| name.trim().to_owned()).collect();
+    let mut pending = given.to_vec();
     if pending.is_empty() {
-        pending = last("spring.profiles.active")?;
+        pending = last_names(documents, "spring.profiles.active")?;
     }
     for document in documents {
         if let Some((value, origin)) = document.get("spring.profiles.include") {
@@ -185,19 +212,34 @@ fn active_profiles(documents: &[&KeyTree<'_>], given: &[String]) -> Result<BTree
         }
     }
     if pending.is_empty() {
-        pending = last("spring.profiles.default")?;
+        pending = last_names(documents, "spring.profiles.default")?;
     }
     if pending.is_empty() {
         pending.push("default".to_owned());
     }
+    with_group_members(documents, pending)
+}
+
+fn with_group_members(
+    documents: &[&KeyTree<'_>],
+    mut pending: Vec<String>,
+) -> Result<BTreeSet<String>, Exit> {
     let mut active = BTreeSet::new();
     while let Some(profile) = pending.pop() {
         let group = format!("spring.profiles.group.{profile}");
         if active.insert(profile) {
-            pending.extend(last(&group)?);
+            pending.extend(last_names(documents, &group)?);
         }
     }
     Ok(active)
+}
+
+/// Returns the profile names in the last document that sets `key`.
+fn last_names(documents: &[&KeyTree<'_>], key: &str) -> Result<Vec<String>, Exit> {
+    match documents.iter().rev().find_map(|tree| tree.get(key)) {
+        Some((value, origin)) => names(value, origin),
+        None => Ok(Vec::new()),
+    }
 }
 
 /// Parses profile names from a list or a comma-separated string.

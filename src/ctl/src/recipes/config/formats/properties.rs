@@ -1,27 +1,20 @@
-//! Reads and writes the `java.util.Properties` format, with support for Spring's document
-//! separator.
+//! Reads the `java.util.Properties` format, with support for Spring's document separator.
 
 use std::borrow::Cow;
 use std::mem::take;
 
 use java_properties::{LineContent, PropertiesIter};
 use regex::{Captures, Regex};
-use serde_json::{Map, Number, Value};
+use serde_json::{Number, Value};
 
 use super::tree::{Document, Entry, Node, SyntaxError};
-use crate::recipes::rest::plain;
 
 /// JavaScript rounds integers larger than this.
 const INTEGER_MAX: u64 = (1 << 53) - 1;
 
-/// Parses a properties file. Like Java's resource bundles, we try UTF-8 first and fall back to ISO
-/// 8859-1.
-pub(super) fn read(bytes: &[u8]) -> Result<Vec<Document>, SyntaxError> {
-    let text =
-        str::from_utf8(bytes).map_or_else(|_| encoding_rs::mem::decode_latin1(bytes), Cow::from);
-    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+pub(super) fn read(text: &str) -> Result<Vec<Document>, SyntaxError> {
     // Without the extra newline, the library would drop a final value that ends in a backslash.
-    let text = format!("{}\n\n", join_surrogates(&text));
+    let text = format!("{}\n\n", join_surrogates(text));
     let lines: Vec<&str> = text.lines().collect();
     let line_at = |line: usize| lines.get(line.saturating_sub(1)).copied().unwrap_or("");
     let mut documents = Vec::new();
@@ -51,38 +44,6 @@ pub(super) fn read(bytes: &[u8]) -> Result<Vec<Document>, SyntaxError> {
     }
     documents.push((first_line, Node::Mapping(entries)));
     Ok(documents)
-}
-
-/// Writes a properties file in ASCII. We don't use the library's writer because it emits `\u`
-/// escapes that aren't four digits long.
-pub(super) fn write(values: &Map<String, Value>) -> String {
-    values
-        .iter()
-        .map(|(key, value)| lines_of(key, value))
-        .collect()
-}
-
-/// Formats a value using Spring's binding keys, such as `routes[0].id`. As in Spring, an empty
-/// list, an empty map, or `null` becomes an empty string.
-fn lines_of(key: &str, value: &Value) -> String {
-    let text = match value {
-        Value::Array(list) if !list.is_empty() => {
-            let element =
-                |(index, inner): (usize, &Value)| lines_of(&format!("{key}[{index}]"), inner);
-            return list.iter().enumerate().map(element).collect();
-        }
-        Value::Object(map) if !map.is_empty() => {
-            let member = |(name, inner): (&String, &Value)| {
-                let separator = if name.starts_with('[') { "" } else { "." };
-                lines_of(&format!("{key}{separator}{name}"), inner)
-            };
-            return map.iter().map(member).collect();
-        }
-        Value::Null | Value::Array(_) | Value::Object(_) => String::new(),
-        Value::Bool(_) | Value::Number(_) | Value::String(_) => escape(&plain(value), ""),
-    };
-    let leading = if text.starts_with(' ') { "\\" } else { "" };
-    format!("{}={leading}{text}\n", escape(key, " :=#!"))
 }
 
 /// Returns whether the last comment before a key is a `#---` or `!---` separator.
@@ -128,16 +89,4 @@ fn join_surrogates(text: &str) -> Cow<'_, str> {
             _ => escaped.to_owned(),
         }
     })
-}
-
-fn escape(text: &str, special: &str) -> String {
-    let unit = |unit: u16| match char::from_u32(unit.into()) {
-        Some('\n') => r"\n".to_owned(),
-        Some(character) if character == '\\' || special.contains(character) => {
-            format!("\\{character}")
-        }
-        Some(character @ ' '..='~') => character.to_string(),
-        _ => format!("\\u{unit:04X}"),
-    };
-    text.encode_utf16().map(unit).collect()
 }

@@ -1,9 +1,10 @@
 //! Reads TOML files. Dates, `inf`, and `nan` have no JSON equivalent, so they become strings.
 
-use serde_json::{Number, Value};
+use serde_json::Value;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
+use super::number;
 use super::tree::{Entry, Lines, Node, SyntaxError};
 
 pub(super) fn read(text: &str) -> Result<Node, SyntaxError> {
@@ -28,6 +29,7 @@ fn mapping(table: &DeTable<'_>, lines: &Lines) -> Result<Node, SyntaxError> {
 }
 
 fn node(value: &Spanned<DeValue<'_>>, lines: &Lines) -> Result<Node, SyntaxError> {
+    let line = lines.at(value.span().start);
     let scalar: Value = match value.get_ref() {
         DeValue::Table(table) => return mapping(table, lines),
         DeValue::Array(array) => {
@@ -38,12 +40,12 @@ fn node(value: &Spanned<DeValue<'_>>, lines: &Lines) -> Result<Node, SyntaxError
         DeValue::Boolean(boolean) => (*boolean).into(),
         DeValue::Datetime(time) => time.to_string().into(),
         DeValue::Integer(integer) => i64::from_str_radix(integer.as_str(), integer.radix())
-            .map_err(|error| SyntaxError::new(lines.at(value.span().start), error))?
+            .map_err(|error| SyntaxError::new(line, error))?
             .into(),
-        DeValue::Float(float) => {
-            let number = float.as_str().parse().ok().and_then(Number::from_f64);
-            number.map_or_else(|| float.as_str().into(), Value::from)
-        }
+        DeValue::Float(float) => match float.as_str() {
+            text if text.ends_with("inf") || text.ends_with("nan") => text.into(),
+            text => number::from_decimal(text).map_err(|reason| SyntaxError::new(line, reason))?,
+        },
     };
     Ok(Node::Scalar(scalar))
 }

@@ -6,14 +6,15 @@ use std::path::Path;
 
 use serde_json::{Map, Value};
 
+use super::number;
 use crate::exit::Exit;
 
 /// The nesting limit when expanding aliases and references, which keeps recursion bounded.
 pub(super) const DEPTH_MAX: usize = 100;
 
-/// The maximum number of values that aliases and references may produce per file. Without a limit,
-/// a few lines could expand exponentially.
-pub(super) const EXPANDED_MAX: usize = 200_000;
+/// How many bytes aliases and references may produce. Without a limit, a few lines could expand
+/// exponentially.
+const EXPANDED_BYTES_MAX: usize = 8 << 20;
 
 /// A document's first line number and its content. YAML and `.properties` files can contain several
 /// documents.
@@ -21,6 +22,12 @@ pub(super) type Document = (usize, Node);
 
 pub(super) enum Node {
     Scalar(Value),
+    /// A YAML number that JSON would spell differently, such as `1.10` or `0x1F`. What it means
+    /// depends on where it's used.
+    Numeral {
+        text: String,
+        line: usize,
+    },
     Sequence(Vec<Node>),
     /// A mapping, which may contain duplicate keys. [`check_unique`] detects them.
     Mapping(Vec<Entry>),
@@ -32,6 +39,18 @@ pub(super) struct Entry {
     pub(super) line: usize,
     pub(super) node: Node,
 }
+
+/// How to interpret a [`Node::Numeral`].
+#[derive(Clone, Copy)]
+pub(super) enum Numerals {
+    /// For settings, where `1.10` is often a version.
+    AsText,
+    /// For flags and schemas, which compute with their numbers.
+    AsNumbers,
+}
+
+/// How many more bytes aliases and references may produce.
+pub(super) struct Budget(usize);
 
 pub(super) struct SyntaxError {
     line: usize,
@@ -54,19 +73,37 @@ pub(crate) fn is_flag(value: &Value) -> bool {
 }
 
 impl Node {
-    pub(super) fn to_value(&self) -> Result<Value, SyntaxError> {
+    pub(super) fn to_value(&self, numerals: Numerals) -> Result<Value, SyntaxError> {
         match self {
             Self::Scalar(value) => Ok(value.clone()),
-            Self::Sequence(nodes) => nodes.iter().map(Self::to_value).collect(),
+            Self::Numeral { text, line } => match numerals {
+                Numerals::AsText => Ok(text.as_str().into()),
+                Numerals::AsNumbers => {
+                    number::from_yaml(text).map_err(|reason| SyntaxError::new(*line, reason))
+                }
+            },
+            Self::Sequence(nodes) => nodes.iter().map(|node| node.to_value(numerals)).collect(),
             Self::Mapping(entries) => {
                 check_unique(entries)?;
                 let mut object = Map::new();
                 for entry in entries {
-                    object.insert(entry.key.clone(), entry.node.to_value()?);
+                    object.insert(entry.key.clone(), entry.node.to_value(numerals)?);
                 }
                 Ok(object.into())
             }
         }
+    }
+}
+
+impl Budget {
+    pub(super) const fn new() -> Self {
+        Self(EXPANDED_BYTES_MAX)
+    }
+
+    /// Pays for one value that holds `text_bytes` of text. Returns `None` if too little is left.
+    pub(super) fn spend(&mut self, text_bytes: usize) -> Option<()> {
+        self.0 = self.0.checked_sub(size_of::<Value>() + text_bytes)?;
+        Some(())
     }
 }
 
@@ -101,6 +138,8 @@ pub(super) fn check_unique(entries: &[Entry]) -> Result<(), SyntaxError> {
         match (nodes.insert(key, node), node) {
             (None, _) => {}
             (Some(Node::Scalar(first)), Node::Scalar(second)) if first == second => {}
+            (Some(Node::Numeral { text: first, .. }), Node::Numeral { text, .. })
+                if first == text => {}
             (Some(_), _) => return Err(SyntaxError::new(*line, format!("duplicate key {key}"))),
         }
     }

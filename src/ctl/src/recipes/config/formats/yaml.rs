@@ -1,22 +1,22 @@
 //! Reads YAML 1.2 files, including merge keys (`<<`).
 //!
-//! A scalar only becomes a number if JSON would spell it the same way, so `0123` and `1.10` remain
-//! strings. We work directly with parser events because serde hides a number's original spelling.
+//! A scalar only becomes a number if JSON would spell it the same way, so `0123` and `1.10` keep
+//! their text. We work directly with parser events because serde hides a number's spelling.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Number, Value};
 use serde_saphyr::granit_parser::{Event, Options, Parser, StrInput};
 
-use super::tree::{DEPTH_MAX, Document, EXPANDED_MAX, Entry, Node, SyntaxError, check_unique};
+use super::number;
+use super::tree::{Budget, DEPTH_MAX, Document, Entry, Node, SyntaxError, check_unique};
 
 struct Reader<'a> {
     parser: Parser<'a, StrInput<'a>>,
     /// The line of the most recent event.
     line: usize,
     anchors: BTreeMap<usize, Node>,
-    /// How many more values we can copy for anchors and aliases.
-    budget: usize,
+    budget: Budget,
     omitted: Value,
 }
 
@@ -32,7 +32,7 @@ pub(super) fn read(text: &str, omitted: Value) -> Result<Vec<Document>, SyntaxEr
         parser: Parser::new_from_str_with_options(text, options),
         line: 1,
         anchors: BTreeMap::new(),
-        budget: EXPANDED_MAX,
+        budget: Budget::new(),
         omitted,
     };
     let mut documents = Vec::new();
@@ -81,9 +81,7 @@ impl<'a> Reader<'a> {
                 return copy(anchored, DEPTH_MAX, &mut self.budget).ok_or_else(too_large);
             }
             _ if is_omitted(event) => Node::Scalar(self.omitted.clone()),
-            _ => Node::Scalar(
-                scalar(event).ok_or_else(|| error("value doesn't match its YAML tag"))?,
-            ),
+            _ => scalar(event, line).map_err(|reason| error(&reason))?,
         };
         if let Some(id) = event.anchor_id() {
             let anchored = copy(&node, DEPTH_MAX, &mut self.budget).ok_or_else(too_large)?;
@@ -107,7 +105,7 @@ impl<'a> Reader<'a> {
             let line = self.line;
             let key = match (self.node(&event)?, event.scalar()) {
                 (_, Some((text, _))) => text.to_owned(),
-                (Node::Scalar(Value::String(aliased)), None) => aliased,
+                (Node::Scalar(Value::String(text)) | Node::Numeral { text, .. }, None) => text,
                 (_, None) => return Err(SyntaxError::new(line, "mapping keys must be scalars")),
             };
             let value = self.next_child()?;
@@ -138,7 +136,7 @@ fn inherit(inherited: &mut Vec<Entry>, node: Node, line: usize) -> Result<(), Sy
         Node::Sequence(nodes) => nodes
             .into_iter()
             .try_for_each(|node| inherit(inherited, node, line)),
-        Node::Scalar(_) => Err(SyntaxError::new(
+        Node::Scalar(_) | Node::Numeral { .. } => Err(SyntaxError::new(
             line,
             "only mappings can be merged with <<",
         )),
@@ -149,18 +147,32 @@ fn is_omitted(event: &Event<'_>) -> bool {
     event.tag().is_none() && event.scalar().is_some_and(|(_, style)| style.is_omitted())
 }
 
-/// Converts a scalar to a value, or returns `None` if it doesn't match its tag.
-fn scalar(event: &Event<'_>) -> Option<Value> {
-    let (text, style) = event.scalar()?;
-    match event.tag().and_then(|tag| tag.core_suffix()) {
-        None if style.is_plain() => Some(plain_scalar(text)),
+fn scalar(event: &Event<'_>, line: usize) -> Result<Node, String> {
+    let mismatch = "value doesn't match its YAML tag";
+    let (text, style) = event.scalar().ok_or(mismatch)?;
+    let value = match event.tag().and_then(|tag| tag.core_suffix()) {
+        None if style.is_plain() => match plain_scalar(text) {
+            Value::String(text) if number::is_yaml(&text) => {
+                return Ok(Node::Numeral { text, line });
+            }
+            value => Some(value),
+        },
         None | Some("str") => Some(text.into()),
         Some("int") => text.parse::<i64>().ok().map(Value::from),
-        Some("float") => Number::from_f64(text.parse().ok()?).map(Value::from),
+        Some("float") if number::is_yaml(text) => {
+            // Without a fraction or an exponent, we would only check that it fits in an integer.
+            let suffix = if text.contains(['.', 'e', 'E']) {
+                ""
+            } else {
+                ".0"
+            };
+            Some(number::from_decimal(&format!("{text}{suffix}"))?)
+        }
         Some("bool") => plain_scalar(text).as_bool().map(Value::from),
         Some("null") => Some(plain_scalar(text)).filter(Value::is_null),
         Some(_) => None,
-    }
+    };
+    Ok(Node::Scalar(value.ok_or(mismatch)?))
 }
 
 fn plain_scalar(text: &str) -> Value {
@@ -182,13 +194,21 @@ fn is_written_as(number: &Number, text: &str) -> bool {
     number.to_string() == text.replace(".0e", "e") || number.as_f64().is_some_and(is_decimal)
 }
 
-/// Copies a node. Returns `None` if it's nested deeper than `depth` or has more values than
-/// `budget` allows.
-fn copy(node: &Node, depth: usize, budget: &mut usize) -> Option<Node> {
+/// Copies a node. Returns `None` if it's nested deeper than `depth` or is larger than `budget`
+/// allows.
+fn copy(node: &Node, depth: usize, budget: &mut Budget) -> Option<Node> {
     let depth = depth.checked_sub(1)?;
-    *budget = budget.checked_sub(1)?;
+    budget.spend(match node {
+        Node::Scalar(Value::String(text)) | Node::Numeral { text, .. } => text.len(),
+        Node::Scalar(_) | Node::Sequence(_) => 0,
+        Node::Mapping(entries) => entries.iter().map(|entry| entry.key.len()).sum(),
+    })?;
     Some(match node {
         Node::Scalar(value) => Node::Scalar(value.clone()),
+        Node::Numeral { text, line } => Node::Numeral {
+            text: text.clone(),
+            line: *line,
+        },
         Node::Sequence(nodes) => {
             let copies = nodes.iter().map(|node| copy(node, depth, budget));
             Node::Sequence(copies.collect::<Option<_>>()?)

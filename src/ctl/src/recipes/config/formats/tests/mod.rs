@@ -1,9 +1,11 @@
-//! Tests the values we read from each format, the errors and their line numbers, and round trips.
+//! Tests the values we read from each format, and the errors and their line numbers.
 //!
 //! The expected values come from Spring Boot 4.2 and from dotenv 18 with dotenv-expand, apart from
 //! the differences listed in the parent module's docs.
 
-use std::process::Command;
+mod expansion;
+mod numbers;
+mod saved_forms;
 
 use serde_json::json;
 
@@ -82,15 +84,6 @@ fn yaml_supports_aliases_and_merge_keys() {
     let text = "a: &a {x: 1, y: 1} # comment\nb:\n  x: 2\n  <<: [*a, {y: 3, z: 3}]\n";
     let expected = json!({"a.x": 1, "a.y": 1, "b.x": 2, "b.y": 1, "b.z": 3});
     assert_eq!(read("a.yaml", text).unwrap(), expected);
-    let mut bomb = "a0: &a0 x\n".to_owned();
-    for level in 1..60 {
-        bomb += &format!("a{level}: &a{level} [*a{0}, *a{0}]\n", level - 1);
-    }
-    assert!(
-        read("a.yaml", &bomb)
-            .unwrap_err()
-            .contains("expand beyond the limit")
-    );
 }
 
 #[test]
@@ -116,11 +109,11 @@ fn profile_conditions_support_expressions() {
         merged(&[("a.yml", text.as_bytes())], profiles).map(|values| values["x"] == 1)
     };
     for (head, condition, profiles, expected) in [
-        ("", "a & b", "a", false),
+        ("spring.profiles.active: a", "a & b", "", false),
         ("", "'!c & (b | a)'", "a", true),
         ("", "b, a", "a", true),
         ("", "[b, c]", "default", false),
-        ("", "", "a", true),
+        ("", "", "", true),
         ("spring.profiles.active: a", "a", "", true),
         ("spring.profiles.active: a", "default", "", false),
         ("spring.profiles.active: ${A}", "b", "b", true),
@@ -141,32 +134,38 @@ fn profile_conditions_support_expressions() {
 }
 
 #[test]
-fn unknown_profile_is_rejected() {
-    let base = b"spring.profiles: {active: '@maven@', group: {live: [eu]}}\n\
-        ---\nspring.config.activate.on-profile: prod & !test\na: 1";
-    let files: [(&str, &[u8]); 3] = [
-        ("application.yml", base),
-        ("application-tls.yml", b"# nothing"),
-        ("vets-service-my-sql.yml", b"b: 1"),
-    ];
-    for profile in ["prod", "test", "live", "eu", "tls", "my-sql", "default"] {
-        assert!(merged(&files, profile).is_ok(), "{profile}");
+fn profile_that_selects_nothing_is_rejected() {
+    let base = b"spring.profiles: {active: stage, group: {live: [eu], db: [my-sql], all: [db]}}\n\
+        ---\nspring.config.activate.on-profile: prod & eu\na: 1\n\
+        ---\nspring.config.activate.on-profile: '!test'\nb: 1";
+    let files: [(&str, &[u8]); 2] = [("application.yml", base), ("vets-my-sql.yml", b"c: 1")];
+    for profiles in ["prod eu", "prod live", "test", "my-sql", "all", "default"] {
+        assert!(merged(&files, profiles).is_ok(), "{profiles}");
     }
-    let error = merged(&files, "prod prdo").unwrap_err();
-    let expected = "\"prdo\" (available: default, eu, live, prod, test, tls);";
-    assert!(error.contains(expected), "{error}");
-    assert!(merged(&files[2..], "prdo").is_ok(), "it has no conditions");
+    for profile in ["prdo", "stage", "prod", "live"] {
+        let error = merged(&files, &format!("test {profile}")).unwrap_err();
+        let expected =
+            format!("{profile:?} selects no file or document (available: default, eu, prod, test)");
+        assert!(error.contains(&expected), "{error}");
+    }
+    let error = merged(&files[1..], "prod").unwrap_err();
+    assert!(error.contains("\"prod\" selects no file"), "{error}");
 }
 
 #[test]
-fn properties_output_has_one_line_per_list_element() {
-    let written = |values: &Value| properties::write(values.as_object().unwrap());
-    let values = json!({"hosts": ["a", "b"], "r": [{"id": 1, "to": [["x"]]}]});
-    let text = written(&values);
-    assert_eq!(text, "hosts[0]=a\nhosts[1]=b\nr[0].id=1\nr[0].to[0][0]=x\n");
-    assert_eq!(read("a.properties", &text).unwrap(), values);
-    let values = json!({"a": [], "b": [null, {}, {"c": {"[d.e]": 1}}]});
-    assert_eq!(written(&values), "a=\nb[0]=\nb[1]=\nb[2].c[d.e]=1\n");
+fn file_of_inactive_profile_is_rejected() {
+    let files: [(&str, &[u8]); 3] = [
+        ("application.yml", b"db: localhost"),
+        ("application-prod.yml", b"db: prod"),
+        ("application-dev.yml", b"db: dev"),
+    ];
+    assert_eq!(merged(&files[..2], "prod").unwrap(), json!({"db": "prod"}));
+    let error = merged(&files, "prod").unwrap_err();
+    let expected = "application-dev.yml: profile \"dev\" isn't active";
+    assert!(error.starts_with(expected), "{error}");
+    for profiles in ["", "prod dev"] {
+        assert_eq!(merged(&files, profiles).unwrap(), json!({"db": "dev"}));
+    }
 }
 
 #[test]
@@ -278,10 +277,7 @@ fn properties_parsing_matches_java() {
     let text = "# C:\\users\n! c\na = 1\na.b: x,\\\n   y\nc\\ d ${e}\nf\ng=ü\\uD83D\\uDE00\\\\u";
     let expected = json!({"a": 1, "a.b": "x,y", "c d": "${e}", "f": "", "g": "ü😀\\u"});
     assert_eq!(read("a.properties", text).unwrap(), expected);
-    assert_eq!(
-        merged(&[("a.properties", b"a=\xfc\\")], "").unwrap()["a"],
-        "ü"
-    );
+    assert_eq!(read("a.properties", "a=ü\\").unwrap()["a"], "ü");
 }
 
 #[test]
@@ -309,28 +305,17 @@ fn env_file_parsing_matches_dotenv() {
         ("A='x\n# \\n' # comment", "x\n# \\n"),
         (r#"A="${B}\n\t\d""#, "1\n\\t\\d"),
         ("A=ad:$B/${B}0", "ad:1/10"),
-        (r"A=\$B $1 5$", "$B $1 5$"),
+        (r"A=\$B \$1 5$", "$B $1 5$"),
         ("A=${B:-x}${C:-${B}y}${B:+z}${C+z}", "11yz"),
         ("A=${PATH:-none}", "none"),
         ("A=${A:-80}", "80"),
         ("A='$2y$PATH'", "$2y$PATH"),
     ] {
-        let values = read(".env.example", &format!("# it's\n\n{line}\r\nB=1")).unwrap();
+        let values = read(".env.example", &format!("# it's\n\nB=1\r\n{line}")).unwrap();
         assert_eq!(values, json!({"A": value, "B": "1"}), "{line}");
     }
     let values = read(".env", "E=\nA=${E-x},${E:-x},${E+x},${E:+x}").unwrap();
     assert_eq!(values["A"], ",x,x,");
-}
-
-#[test]
-fn references_resolve_against_merged_env_files() {
-    let files: [(&str, &[u8]); 3] = [
-        (".env", b"PORT=1\nADDR=ad:${PORT}\nKEY=$UNDEFINED"),
-        (".env.prod", b"PORT=2\nKEY=k"),
-        ("a.yml", b"url: ${PORT}"),
-    ];
-    let expected = json!({"PORT": "2", "ADDR": "ad:2", "KEY": "k", "url": "${PORT}"});
-    assert_eq!(merged(&files, "").unwrap(), expected);
 }
 
 #[test]
@@ -343,11 +328,11 @@ fn parse_error_includes_file_and_line() {
         ("a.yaml", "a: 1\nb: !Ref c", "unsupported tag !Ref"),
         ("a.yaml", "a: 1\nb: &b [*b]", ""),
         ("a.json", "{\"a\": 1,\n\"a\": 2\n}", "duplicate key a"),
-        ("a.json", "{\"a\": 1,\n}", "trailing comma"),
+        ("a.json", "{\"a\": 1,\n,}", "key must be a string"),
         (
             "a.json",
             "{\"a\": 1e30,\n\"b\": 123456789012345678901}",
-            "integer doesn't fit",
+            "123456789012345678901 doesn't fit",
         ),
         ("a.toml", "a = 1\na = 2", "duplicate key"),
         ("a.toml", "a = 1\nb = c", ""),
@@ -379,10 +364,15 @@ fn parse_error_includes_file_and_line() {
         (".env", "A=1\nB=$PATH", "variable PATH is not defined"),
         (".env", "A=1\nB=$(id)", "command substitution"),
         (".env", "A=1\nB=${A", "variable reference is missing"),
-        (".env", "B=$A\nA=$B", "variable references are circular"),
-        (".env", "A=1\nB=x#y", "ambiguous #"),
-        (".env", "A=1\nB='$A'", "ambiguous variable"),
-        (".env", "A=1\nB=\"\\\"\"", "ambiguous backslash"),
+        (".env", "A=1\nB=\"a\\\nb\"", "B has an ambiguous backslash"),
+        (
+            ".env",
+            "A=1\nspring.config.activate.on-profile=a",
+            "spring.config.activate is not supported",
+        ),
+        (".env", "A=1\nB=x#y", "B has an ambiguous #"),
+        (".env", "A=1\nB='$A'", "B has an ambiguous variable"),
+        (".env", "A=1\nB=\"\\\"\"", "B has an ambiguous backslash"),
         (".env", "A=1\nA=2", "duplicate key A"),
         (".env", "A=1\nB=\"open\nC=3", "expected"),
     ] {
@@ -397,29 +387,7 @@ fn parse_error_includes_file_and_line() {
             .unwrap_err()
             .contains("expected a mapping")
     );
-    assert!(read("a.conf", "").unwrap_err().contains("--file"));
-}
-
-#[test]
-fn every_format_round_trips() {
-    let hostile = " it's `id` $(id) \"a\" \\n\n#ü😀\u{1} ";
-    let quoted = hostile.replace('\'', "");
-    let values = json!({"A": quoted, "B": "07", "C": "", "D": "null", "E": "it's $B\n"});
-    let written = |format| write(values.as_object().unwrap(), format).unwrap();
-    for (name, format) in [
-        ("a.json", ConfigFormat::Json),
-        ("a.yaml", ConfigFormat::Yaml),
-        ("a.properties", ConfigFormat::Properties),
-        ("a.env", ConfigFormat::Env),
-    ] {
-        assert_eq!(read(name, &written(format)).unwrap(), values, "{name}");
-    }
-    // There's no way to encode this value that works for both a shell and dotenv.
-    let file = env::write(json!({"A": hostile}).as_object().unwrap()).unwrap();
-    assert!(read("a.env", &file).unwrap_err().contains("backslash"));
-    let script = file + "printf %s \"$A\"";
-    let shell = Command::new("sh").args(["-c", &script]).output().unwrap();
-    assert_eq!(shell.stdout, hostile.as_bytes());
+    assert!(read("a.conf", "\0").unwrap_err().contains("--file"));
 }
 
 #[test]
