@@ -14,7 +14,6 @@ from types import NoneType, UnionType
 from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_type_hints
 
 from ....errors import ConfigError
-from . import scalars
 from .annotations import (
     alternatives,
     fields_of,
@@ -25,6 +24,7 @@ from .annotations import (
 )
 from .node import HiddenSecret, Node
 from .release import Release
+from .scalars import to_boolean, to_duration, to_float, to_integer, to_text
 
 BOOLEAN_FORMS = "true or false"
 DURATION_FORMS = 'a duration in ms, s, m, or h, such as "30s" or "1h30m"'
@@ -32,11 +32,11 @@ COLLECTIONS = (list, set, frozenset, tuple, Sequence)
 
 # Each scalar type's parser, and what its errors say was expected.
 PARSERS: dict[Any, tuple[Callable[[object], Any], str]] = {
-    str: (scalars.to_text, "a string"),
-    bool: (scalars.to_boolean, BOOLEAN_FORMS),
-    int: (scalars.to_integer, "an integer"),
-    float: (scalars.to_float, "a number that fits in a float"),
-    timedelta: (scalars.to_duration, DURATION_FORMS),
+    str: (to_text, "a string"),
+    bool: (to_boolean, BOOLEAN_FORMS),
+    int: (to_integer, "an integer"),
+    float: (to_float, "a number that fits in a float"),
+    timedelta: (to_duration, DURATION_FORMS),
 }
 
 
@@ -220,7 +220,7 @@ def to_scalar(node: Node, expected: Any) -> Any:
         # These types accept numbers, because `password=123456` in a file is parsed as a
         # number.
         if isinstance(value, int | float) and is_text(expected):
-            value = scalars.to_text(value)
+            value = to_text(value)
         if expected is type(value):
             return value
         if get_origin(expected) is Literal and value in get_args(expected):
