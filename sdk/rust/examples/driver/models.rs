@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize, Serializer};
+use serde_json::Value;
 
 #[derive(Deserialize, Serialize)]
 pub(crate) struct Model {
@@ -15,7 +16,9 @@ pub(crate) struct Model {
 #[derive(Deserialize, Serialize)]
 pub(crate) struct Table {
     pool_size: Option<i32>,
+    count: Option<i64>,
     ratio: Option<f64>,
+    label: Option<String>,
     debug: Option<bool>,
     #[serde(default, serialize_with = "milliseconds")]
     timeout: Option<Duration>,
@@ -23,6 +26,10 @@ pub(crate) struct Table {
     ups: Option<Vec<Server>>,
     zones: Option<BTreeMap<String, Server>>,
     ports: Option<Vec<i32>>,
+    limits: Option<BTreeMap<String, i32>>,
+    routes: Option<BTreeMap<String, Vec<String>>>,
+    groups: Option<BTreeMap<String, BTreeMap<String, i32>>>,
+    extra: Option<Value>,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -38,5 +45,6 @@ struct Tls {
 }
 
 fn milliseconds<S: Serializer>(time: &Option<Duration>, serializer: S) -> Result<S::Ok, S::Error> {
-    time.map(|time| time.as_millis()).serialize(serializer)
+    time.map(|time| time.div_duration_f64(Duration::from_millis(1)))
+        .serialize(serializer)
 }

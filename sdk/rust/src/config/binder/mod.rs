@@ -4,21 +4,19 @@
 //! deserializer. Unlike `serde_json`, we match field names loosely, convert between strings and
 //! numbers, and keep secrets out of error messages.
 
-use std::collections::BTreeMap;
-use std::fmt;
+mod members;
+mod scalars;
+#[cfg(test)]
+mod tests;
 
 use serde::de::value::{MapAccessDeserializer, SeqDeserializer, StrDeserializer};
-use serde::de::{
-    DeserializeOwned, DeserializeSeed, Error as _, IntoDeserializer, MapAccess, Visitor,
-};
+use serde::de::{DeserializeOwned, Error as _, IntoDeserializer, Visitor};
 use serde::{Deserializer, forward_to_deserialize_any};
 use serde_json::{Value, json};
 
-use super::node::{Mismatch, Node, normalize};
+use self::members::{Members, is_duration};
+use super::node::{Layout, Mismatch, Node};
 use super::release::Release;
-
-/// The placeholder that errors show instead of a map key, since the key could be part of a secret.
-const MAP_ENTRY: &str = "map entry";
 
 const EXPECTED_DURATION: &str =
     r#"expected a duration in ms, s, m, or h, such as "30s" or "1h30m""#;
@@ -50,7 +48,7 @@ impl<'de> Deserializer<'de> for Root<'de> {
         }
         let keys = self.release.values.keys();
         let items = keys.map(|key| (key.as_str(), Node::item(self.release, key)));
-        visitor.visit_map(Members::new(items.collect(), None))
+        visitor.visit_map(Members::named(items.collect()))
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
@@ -68,15 +66,11 @@ impl<'de> Deserializer<'de> for Root<'de> {
     }
 }
 
-/// Generates deserializer methods that also accept a number or boolean written as a string.
-macro_rules! also_from_text {
+/// Generates deserializer methods for integers. The visitor checks the range of its own type.
+macro_rules! forward_to_integer {
     ($($method:ident)*) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
-            let text = self.single_value()?.and_then(Value::as_str);
-            match text.and_then(|text| text.parse::<Value>().ok()) {
-                Some(value) => value.$method(visitor).map_err(Mismatch::custom),
-                None => self.deserialize_any(visitor),
-            }
+            self.deserialize_i128(visitor)
         }
     )*};
 }
@@ -86,9 +80,7 @@ impl<'de> Deserializer<'de> for Node<'de> {
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
         match self.single_value()? {
-            None | Some(Value::Object(_)) => {
-                visitor.visit_map(Members::new(self.members()?, Some(MAP_ENTRY)))
-            }
+            None | Some(Value::Object(_)) => visitor.visit_map(Members::of_map(self)?),
             Some(Value::Array(values)) => {
                 let elements = values.iter().map(|value| self.element(value));
                 SeqDeserializer::<_, Mismatch>::new(elements).deserialize_any(visitor)
@@ -103,23 +95,15 @@ impl<'de> Deserializer<'de> for Node<'de> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Mismatch> {
-        // To serde, a `Duration` is a struct, but users write strings like "30s".
-        if let ("Duration", ["secs", "nanos"], Some(value)) = (name, fields, self.single_value()?) {
-            let duration = humantime::parse_duration(value.as_str().unwrap_or_default())
-                .map_err(|_| Mismatch::new(EXPECTED_DURATION))?;
+        if let Some(value) = self.single_value()?.filter(|_| is_duration(name, fields)) {
+            let duration =
+                scalars::to_duration(value).ok_or_else(|| Mismatch::new(EXPECTED_DURATION))?;
             let parts = json!([duration.as_secs(), duration.subsec_nanos()]);
             return parts.deserialize_any(visitor).map_err(Mismatch::custom);
         }
         // We only call this for its error, since a number or a list can't populate a struct.
-        self.members()?;
-        // Deduplicate the fields by normalized name, because `fields` includes aliases. Otherwise,
-        // `pool_size` and its alias `poolSize` would match the same item, and serde would report a
-        // duplicate field.
-        let names: BTreeMap<_, _> = fields.iter().map(|name| (normalize(name), *name)).collect();
-        let found = names
-            .into_iter()
-            .filter_map(|(wanted, name)| Some((name, self.field(&wanted)?)));
-        visitor.visit_map(Members::new(found.collect(), None))
+        self.members(Layout::Nested)?;
+        visitor.visit_map(Members::named(self.fields(fields)))
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
@@ -146,18 +130,15 @@ impl<'de> Deserializer<'de> for Node<'de> {
         if let Some(Value::String(variant)) = self.single_value()? {
             return visitor.visit_enum(StrDeserializer::<Mismatch>::new(variant));
         }
-        let members = self.members()?;
+        let members = self.members(Layout::Nested)?;
         if members.len() != 1 {
             return Err(Mismatch::new("expected exactly one variant"));
         }
-        visitor.visit_enum(MapAccessDeserializer::new(Members::new(members, None)))
+        visitor.visit_enum(MapAccessDeserializer::new(Members::named(members)))
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
-        let value = self.single_value()?.and_then(|value| match value {
-            Value::String(text) => text.trim().parse().ok(),
-            other => other.as_bool(),
-        });
+        let value = self.single_value()?.and_then(scalars::to_boolean);
         visitor.visit_bool(value.ok_or_else(|| Mismatch::new("expected true or false"))?)
     }
 
@@ -166,7 +147,8 @@ impl<'de> Deserializer<'de> for Node<'de> {
             // `config apply` publishes `password=123456` as a number, but it still has to
             // deserialize as a string.
             Some(value @ (Value::Number(_) | Value::Bool(_))) => {
-                visitor.visit_string(value.to_string())
+                let text = scalars::to_text(value);
+                visitor.visit_string(text.ok_or_else(|| Mismatch::new("expected a string"))?)
             }
             _ => self.deserialize_any(visitor),
         }
@@ -176,9 +158,40 @@ impl<'de> Deserializer<'de> for Node<'de> {
         self.deserialize_str(visitor)
     }
 
-    also_from_text! {
-        deserialize_f32 deserialize_f64
-        deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128
+    fn deserialize_i128<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
+        let digits = self
+            .single_value()?
+            .and_then(scalars::to_integer)
+            .unwrap_or_default();
+        if let Ok(number) = digits.parse() {
+            visitor.visit_u64(number)
+        } else if let Ok(number) = digits.parse() {
+            visitor.visit_i64(number)
+        } else if let Ok(number) = digits.parse() {
+            visitor.visit_u128(number)
+        } else if let Ok(number) = digits.parse() {
+            visitor.visit_i128(number)
+        } else {
+            self.deserialize_any(visitor)
+        }
+    }
+
+    fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
+        match self.single_value()?.and_then(scalars::to_float) {
+            Some(number) => visitor.visit_f32(number),
+            None => reject_number(self, visitor),
+        }
+    }
+
+    fn deserialize_f64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
+        match self.single_value()?.and_then(scalars::to_float) {
+            Some(number) => visitor.visit_f64(number),
+            None => reject_number(self, visitor),
+        }
+    }
+
+    forward_to_integer! {
+        deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64
         deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128
     }
 
@@ -195,58 +208,11 @@ impl<'de> IntoDeserializer<'de, Mismatch> for Node<'de> {
     }
 }
 
-/// The fields of a struct or the entries of a map. We use this instead of serde's
-/// `MapDeserializer`, whose errors don't name the field.
-struct Members<'de> {
-    remaining: BTreeMap<&'de str, Node<'de>>,
-    /// A label for errors to show in place of the keys.
-    label: Option<&'de str>,
-}
-
-impl<'de> Members<'de> {
-    fn new(remaining: BTreeMap<&'de str, Node<'de>>, label: Option<&'de str>) -> Self {
-        Self { remaining, label }
+/// Rejects a number that doesn't fit in a float, since serde would round it. Any other value goes
+/// to the visitor, which may have its own syntax.
+fn reject_number<'de, V: Visitor<'de>>(node: Node<'de>, visitor: V) -> Result<V::Value, Mismatch> {
+    if node.single_value()?.is_some_and(Value::is_number) {
+        return Err(Mismatch::new("the number doesn't fit in the field's type"));
     }
-}
-
-impl<'de> MapAccess<'de> for Members<'de> {
-    type Error = Mismatch;
-
-    fn next_key_seed<K: DeserializeSeed<'de>>(
-        &mut self,
-        seed: K,
-    ) -> Result<Option<K::Value>, Mismatch> {
-        let Some(&key) = self.remaining.keys().next() else {
-            return Ok(None);
-        };
-        let object = json!({ key: null });
-        object
-            .deserialize_map(FirstKey(seed))
-            .map_err(Mismatch::custom)
-    }
-
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Mismatch> {
-        let (key, node) = self.remaining.pop_first().unwrap_or_default();
-        let label = self.label.unwrap_or(key);
-        seed.deserialize(node.clone())
-            .map_err(|error| Mismatch::new(format!("{label}: {}", node.redact(error))))
-    }
-}
-
-/// A visitor that reads the first key of a JSON object.
-///
-/// Maps like `HashMap<u16, _>` need their keys parsed from strings, and `serde_json` only does that
-/// for object keys.
-struct FirstKey<K>(K);
-
-impl<'de, K: DeserializeSeed<'de>> Visitor<'de> for FirstKey<K> {
-    type Value = Option<K::Value>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        map.next_key_seed(self.0)
-    }
+    node.deserialize_any(visitor)
 }
