@@ -15,7 +15,7 @@ use configuration::item::check_parsed_bytes;
 use coordination::wait_for_clients;
 use http_body::{Frame, SizeHint};
 use http_body_util::LengthLimitError;
-use model::Rejection;
+use model::{Rejection, find_inexact_number};
 use recipes::json_memory;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_path_to_error::Segment;
@@ -34,11 +34,14 @@ pub(crate) const JSON_BYTES_MAX: usize = 64 * 1024;
 /// log entry plus the overhead of JSON.
 pub(crate) const LARGE_JSON_BYTES_MAX: usize = 2 * 1024 * 1024;
 
+/// The byte order mark that some Windows tools put at the start of a UTF-8 file.
+const UTF_8_MARK: &[u8] = "\u{feff}".as_bytes();
+
 /// Extracts a JSON body. Unknown fields aren't allowed, and a missing body gives the default `T`.
 pub(crate) struct Json<T>(pub(crate) T);
 
-/// Extracts the body of a release. Unlike [`Json`], this never accepts `null`, and the parsing runs
-/// under the encoding limiter.
+/// Extracts the body of a release. Unlike [`Json`], this never accepts `null` or a number that
+/// would be rounded, and the parsing runs under the encoding limiter.
 pub(crate) struct LargeJson<T>(pub(crate) T);
 
 impl<T: DeserializeOwned + Default, S: Sync> FromRequest<S> for Json<T> {
@@ -78,7 +81,8 @@ impl<T: DeserializeOwned + Default + Send> FromRequest<Rest> for LargeJson<T> {
         let checked_parse = || {
             // Once parsed, small objects can take up 100 times as much memory as their text.
             check_parsed_bytes(json_memory(&text))?;
-            parse(&text, operation).map(Self)
+            let parsed = parse(&text, operation)?;
+            check_numbers(&text).map(|()| Self(parsed))
         };
         rest.coordinator
             .render(&caller, text.len(), checked_parse)
@@ -94,7 +98,13 @@ pub(crate) async fn read_json(request: Request, bytes_max: usize) -> Result<Byte
         let detail = "Content-Type must be application/json (with curl, use --json instead of -d)";
         return Err(Problem::new(Kind::UnsupportedMediaType, detail));
     }
-    Ok(text)
+    match text[..] {
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Err(Problem::invalid(
+            "request body starts with a UTF-16 byte order mark; send it as UTF-8",
+        )),
+        _ if text.starts_with(UTF_8_MARK) => Ok(text.slice(UTF_8_MARK.len()..)),
+        _ => Ok(text),
+    }
 }
 
 /// Rejects a request that passes a body field as a query parameter. Also rejects a compressed body,
@@ -302,6 +312,25 @@ fn parse<T: DeserializeOwned + Default>(
     Ok(parsed)
 }
 
+/// Rejects a number that would lose digits. We don't quote the number, since it may be a secret.
+fn check_numbers(json: &[u8]) -> Result<(), Problem> {
+    let Some(offset) = find_inexact_number(json) else {
+        return Ok(());
+    };
+    let lines = || json[..offset].split(|byte| *byte == b'\n');
+    let line = lines().count();
+    let column = lines().next_back().map_or(0, <[u8]>::len) + 1;
+    let detail = format!(
+        "the number at line {line} column {column} has too many digits to store exactly; shorten \
+         it, or put it in quotes to store it as a string"
+    );
+    Err(Problem::invalid(detail).with(ProblemExtensions {
+        line: Some(line),
+        column: Some(column),
+        ..ProblemExtensions::default()
+    }))
+}
+
 fn is_only_in_url(operation: &Operation, name: &str) -> bool {
     let mut fields = operation.body_fields.iter().flatten();
     operation.takes(name) && !fields.any(|field| field == name)
@@ -370,6 +399,17 @@ mod tests {
             0,
             "no body has no type"
         );
+    }
+
+    #[tokio::test]
+    async fn byte_order_mark_is_skipped_or_named() {
+        let marked = "\u{feff}{\"number\":7}";
+        assert_eq!(sample("application/json", marked).await.unwrap(), 7);
+        for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+            let body: Vec<u8> = marked.encode_utf16().flat_map(to_bytes).collect();
+            let problem = sample("application/json", body).await.unwrap_err();
+            assert!(problem.detail().contains("UTF-16 byte order mark"));
+        }
     }
 
     #[tokio::test]

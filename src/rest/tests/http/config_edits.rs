@@ -9,6 +9,44 @@ const SET: &str = "/v1/configs/shop/prod";
 const RELEASES: &str = "/v1/configs/shop/prod/releases";
 
 #[tokio::test]
+async fn number_keeps_its_digits_or_is_rejected() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let publish = async |number: &str| {
+        let body = format!("{{\"changes\":\n{{\"id\":[{number}]}}}}");
+        client.post(RELEASES, &body).await
+    };
+    for number in [
+        "18446744073709551615",
+        "-9223372036854775808",
+        "0.9856906946328695",
+        r#""12345678901234567890123""#,
+    ] {
+        publish(number).await.expect(201);
+        let values = client.get(&format!("{SET}/values")).await;
+        let text = String::from_utf8_lossy(&values.body);
+        assert_eq!(text.trim(), format!(r#"{{"id":[{number}]}}"#));
+    }
+    for number in ["12345678901234567890123", "3.14159265358979323846"] {
+        let problem = publish(number).await.problem(400, "invalid-request");
+        assert_eq!([&problem["line"], &problem["column"]], [2, 8]);
+        assert!(!problem.to_string().contains(number), "{problem}");
+    }
+    assert_eq!(client.get(SET).await.expect(200)["version"], 4);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn release_body_may_start_with_byte_order_mark() {
+    let member = RestMember::start().await;
+    let body = "\u{feff}{\"changes\": {\"city\": \"Zürich\"}}\r\n";
+    member.client.post(RELEASES, body).await.expect(201);
+    let values = member.client.get(&format!("{SET}/values")).await;
+    assert_eq!(values.expect(200), json!({"city": "Zürich"}));
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn publish_requires_matching_base_version() {
     let member = RestMember::start().await;
     let client = member.client;
