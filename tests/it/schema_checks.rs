@@ -7,7 +7,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use configuration::Error;
-use configuration::schema::{Checker, Instance, Limits};
+use configuration::item::plain_item;
+use configuration::schema::{Candidate, Checker, Limits};
 use serde_json::{Map, Value, json};
 use testkit::TIMEOUT;
 
@@ -29,8 +30,11 @@ fn checker(cpu_time: Duration) -> Checker {
 
 /// Checks a set whose only item, `x`, has the given value.
 fn check(checker: &Checker, schema: &Value, value: Value) -> Result<(), Error> {
-    let items = Instance::from([("x".to_owned(), Some(value))]);
-    checker.check(schema.to_string().as_bytes(), items)
+    let candidate = Candidate {
+        items: [("x".to_owned(), plain_item(&value))].into(),
+        ..Candidate::default()
+    };
+    checker.check(schema.to_string().as_bytes(), candidate)
 }
 
 /// Builds a chain of definitions that ends in the type `string`. `link` creates each definition

@@ -4,6 +4,9 @@ use std::io;
 
 use serde::{Deserialize, Serialize};
 
+/// The maximum length of a violation's description, which may include a list from the schema.
+const DETAIL_CHARS_MAX: usize = 500;
+
 /// An error from an operation on a configuration set.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -67,6 +70,15 @@ impl SchemaError {
         Self {
             reason: reason.into(),
             violations: Vec::new(),
+        }
+    }
+}
+
+impl Violation {
+    pub(crate) fn new(pointer: impl Into<String>, detail: &str) -> Self {
+        Self {
+            pointer: pointer.into(),
+            detail: detail.chars().take(DETAIL_CHARS_MAX).collect(),
         }
     }
 }

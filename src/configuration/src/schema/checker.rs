@@ -5,7 +5,6 @@
 //! validation (`mod.rs` explains why we need two processes). A check doesn't return until the
 //! supervisor has exited.
 
-use std::collections::BTreeMap;
 use std::io::{self, BufReader, ErrorKind};
 use std::net::Shutdown;
 use std::os::fd::OwnedFd;
@@ -15,18 +14,30 @@ use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
+use recipes::config::Item;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
 
-use super::protocol::{self, Limits, Request, Response, SUPERVISOR_ARGUMENT};
+use super::protocol::{self, Limits, LiveRelease, Request, Response, SUPERVISOR_ARGUMENT};
 use crate::error::Error;
+use crate::item::{Items, plain};
+use crate::secret::is_sealed;
 
 /// The maximum size of a schema, in bytes.
 pub const SCHEMA_BYTES_MAX: usize = 256 * 1024;
 
-/// The item values to validate, indexed by key. A secret's value is `None`, because the result of
-/// the check would otherwise leak it to the schema's author.
-pub type Instance = BTreeMap<String, Option<Value>>;
+/// A release to validate.
+#[derive(Default)]
+pub struct Candidate {
+    /// The items in their stored form. The schema can't see an encrypted value, because the result
+    /// of the check would leak it to the schema's author.
+    pub items: Items,
+    /// The plaintext of the secrets that the client has just sent.
+    pub new_secrets: Items,
+    /// The live release's items, if it has the same schema. The violations that it already has only
+    /// count for keys that change.
+    pub live: Option<Items>,
+}
 
 /// Checks schemas and items, starting fresh processes for each check.
 #[derive(Clone, Debug)]
@@ -41,8 +52,8 @@ pub struct Checker {
 }
 
 impl Checker {
-    /// Checks that the JSON text in `schema` is a valid schema, and that `items` satisfies it when
-    /// treated as one object. Blocks until the check is done.
+    /// Checks that the JSON text in `schema` is a valid schema, and that `candidate` satisfies it.
+    /// Blocks until the check is done.
     ///
     /// # Errors
     ///
@@ -52,18 +63,12 @@ impl Checker {
     ///   it. The client should change the schema or the items.
     /// - [`Error::CheckerTimeout`] or [`Error::Checker`] if the result is unknown. The caller must
     ///   not accept the schema or the items.
-    pub fn check(&self, schema: &[u8], items: Instance) -> Result<(), Error> {
+    pub fn check(&self, schema: &[u8], candidate: Candidate) -> Result<(), Error> {
         if schema.len() > SCHEMA_BYTES_MAX {
             let detail = format!("schema exceeds the maximum size of {SCHEMA_BYTES_MAX} bytes");
             return Err(Error::ValueTooLarge(detail));
         }
-        let to_text =
-            |(key, value): (String, Option<Value>)| (key, value.as_ref().map(Value::to_string));
-        let request = Request {
-            limits: self.limits,
-            schema: parse(schema)?.to_string(),
-            items: items.into_iter().map(to_text).collect(),
-        };
+        let request = candidate.into_request(parse(schema)?.to_string(), self.limits);
         let response = self.run(&request).map_err(|error| match error.kind() {
             ErrorKind::WouldBlock | ErrorKind::TimedOut => Error::CheckerTimeout,
             _ => Error::Checker(error),
@@ -89,6 +94,33 @@ impl Checker {
             .and_then(|()| protocol::receive(BufReader::new(&socket)));
         let status = stop(supervisor, socket)?;
         response.map_err(|error| io::Error::new(error.kind(), format!("{error} ({status})")))
+    }
+}
+
+impl Candidate {
+    pub(super) fn into_request(mut self, schema: String, limits: Limits) -> Request {
+        let text = |(key, item): (String, Item)| {
+            let text = (!is_sealed(&item.value)).then(|| plain(&item).to_string());
+            (key, text)
+        };
+        let live = self.live.map(|mut live| {
+            let mut changed = self.items.clone();
+            changed.retain(|key, item| live.get(key) != Some(item));
+            live.retain(|key, item| self.items.get(key) != Some(item));
+            LiveRelease {
+                changed: changed.into_keys().collect(),
+                replaced: live.into_iter().map(text).collect(),
+            }
+        });
+        let secrets = self.new_secrets.keys().cloned().collect();
+        self.items.extend(self.new_secrets);
+        Request {
+            limits,
+            schema,
+            items: self.items.into_iter().map(text).collect(),
+            secrets,
+            live,
+        }
     }
 }
 
@@ -122,7 +154,7 @@ mod tests {
             limits: Limits::with_memory(128 << 20),
             timeout: Duration::from_secs(60),
         };
-        checker.check(schema, Instance::new()).unwrap_err()
+        checker.check(schema, Candidate::default()).unwrap_err()
     }
 
     #[test]

@@ -1,6 +1,5 @@
 //! Implements the supervisor and worker processes that perform a schema check.
 
-use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitCode};
@@ -11,11 +10,9 @@ use std::{env, fs, io, thread};
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 use rustix::process::{Resource, Rlimit, Signal, setrlimit};
-use serde_json::{Map, Value};
 
 use super::protocol::{self, Limits, Request, Response, SUPERVISOR_ARGUMENT, WORKER_ARGUMENT};
 use super::validation;
-use crate::diff::pointer;
 use crate::error::SchemaError;
 
 /// How often the worker compares its resource usage with its limits.
@@ -85,11 +82,11 @@ fn work() -> io::Result<()> {
     let (sender, receiver) = mpsc::sync_channel(1);
     thread::Builder::new()
         .stack_size(STACK_BYTES)
-        .spawn(move || sender.send(execute(request)))?;
+        .spawn(move || sender.send(validation::validate(&request)))?;
 
     while !input.is_finished() {
         match receiver.recv_timeout(POLL_INTERVAL) {
-            Ok(response) => return protocol::send(io::stdout(), &response?),
+            Ok(response) => return protocol::send(io::stdout(), &response),
             Err(RecvTimeoutError::Disconnected) => {
                 return Err(io::Error::other("schema validation panicked"));
             }
@@ -105,27 +102,6 @@ fn work() -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-fn execute(request: Request) -> serde_json::Result<Response> {
-    let schema = serde_json::from_str(&request.schema)?;
-    let mut object = Map::new();
-    let mut secrets = BTreeSet::new();
-    for (key, text) in request.items {
-        let value = match text {
-            Some(text) => serde_json::from_str(&text)?,
-            None => {
-                secrets.insert(pointer(&key));
-                Value::from("")
-            }
-        };
-        object.insert(key, value);
-    }
-    Ok(validation::validate(
-        &schema,
-        &Value::Object(object),
-        &secrets,
-    ))
 }
 
 /// Returns a description of the limit that has been exceeded, if any.

@@ -1,4 +1,4 @@
-//! Validates a JSON Schema (draft 2020-12) and checks a set's items against it.
+//! Validates a JSON Schema and checks a set's items against it.
 //!
 //! A schema of a few hundred bytes can take 2⁴⁰ steps or exhaust memory, and a member can't kill
 //! one of its own threads, so every check runs out of process:
@@ -18,9 +18,12 @@
 
 mod checker;
 mod child;
+mod dialect;
+mod document;
 mod protocol;
+mod subschemas;
 mod validation;
 
-pub use checker::{Checker, Instance, SCHEMA_BYTES_MAX};
+pub use checker::{Candidate, Checker, SCHEMA_BYTES_MAX};
 pub use child::run_if_checker;
 pub use protocol::Limits;

@@ -3,7 +3,7 @@
 //! Each message is one line of JSON, sent over the socket that serves as the checker's stdin and
 //! stdout.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead, BufWriter, Write};
 use std::time::Duration;
 
@@ -39,8 +39,25 @@ pub struct Limits {
 pub(super) struct Request {
     pub(super) limits: Limits,
     pub(super) schema: String,
-    /// Each item's JSON text, or `None` for a secret.
-    pub(super) items: BTreeMap<String, Option<String>>,
+    pub(super) items: ItemTexts,
+    /// The keys of the secrets whose new values are in `items`.
+    #[serde(default)]
+    pub(super) secrets: BTreeSet<String>,
+    /// How the live release differs, if it has the same schema.
+    #[serde(default)]
+    pub(super) live: Option<LiveRelease>,
+}
+
+/// Each item's JSON text, or `None` for a secret whose value is hidden.
+pub(super) type ItemTexts = BTreeMap<String, Option<String>>;
+
+/// What it takes to turn a request's items back into the live release.
+#[derive(Serialize, Deserialize)]
+pub(super) struct LiveRelease {
+    /// The keys that the request adds or changes.
+    pub(super) changed: BTreeSet<String>,
+    /// The live items that the request changes or deletes.
+    pub(super) replaced: ItemTexts,
 }
 
 pub(super) type Response = Result<(), SchemaError>;

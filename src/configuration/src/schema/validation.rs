@@ -1,42 +1,78 @@
-//! Validates schemas and items with the `jsonschema` library.
+//! Validates a release's items with the `jsonschema` library, and decides which violations count.
+//!
+//! A violation doesn't count if it's about the placeholder for a hidden secret. If the schema stays
+//! the same, a violation also doesn't count if the live release has it too and the new release
+//! leaves that key alone.
 //!
 //! These calls can take unbounded time and memory, so they must only run in the worker process.
 
 use std::collections::BTreeSet;
 
-use jsonschema::error::ValidationErrorKind;
-use jsonschema::{Draft, PatternOptions, ValidationError, Validator};
-use serde_json::Value;
+use jsonschema::error::ValidationErrorKind as Kind;
+use jsonschema::{ValidationError, Validator};
+use serde_json::{Map, Value};
 
+use super::dialect::{compile, compile_stored};
+use super::document::Document;
+use super::protocol::{ItemTexts, Request, Response};
+use super::subschemas::{Level, Subschemas, registry};
+use crate::diff::pointer;
 use crate::error::{SchemaError, Violation};
 
 /// The maximum number of violations to report in one error.
 const VIOLATIONS_MAX: usize = 50;
 
-/// The maximum length of a violation's description, which may include a list from the schema.
-const DETAIL_CHARS_MAX: usize = 500;
+/// A violation, in a form that we can compare between releases.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Finding {
+    /// Where the problem is in the items, as a JSON Pointer.
+    origin: String,
+    /// Where the rule is in the schema.
+    rule: String,
+    detail: String,
+    /// Whether a different value could fix the problem.
+    is_about_value: bool,
+}
 
-/// Checks that `schema` is valid and that `instance` satisfies it.
-///
-/// Secrets are represented by placeholders, and `secrets` holds the JSON Pointers to them. The
-/// placeholders' values are exempt from validation.
-pub(super) fn validate(
-    schema: &Value,
-    instance: &Value,
-    secrets: &BTreeSet<String>,
-) -> Result<(), SchemaError> {
-    let validator = compile(schema)?;
+/// The reasons to overlook a finding. Items are identified by their JSON Pointers.
+#[derive(Default)]
+struct Exemptions {
+    hidden: BTreeSet<String>,
+    changed: BTreeSet<String>,
+    /// The findings in the live release.
+    existing: BTreeSet<Finding>,
+}
+
+/// Checks that the request's schema is valid and that its items satisfy the schema.
+pub(super) fn validate(request: &Request) -> Response {
+    let schema = parse(&request.schema)?;
+    let (validator, draft) = match request.live {
+        Some(_) => compile_stored(&schema)?,
+        None => compile(&schema)?,
+    };
+    let registry = registry(&schema, draft)?;
+    let subschemas = Subschemas::new(&registry, &schema, draft)?;
+    let root = subschemas.root();
+    let document = arrange(&root, &request.items)?;
     // Most releases are valid, and `is_valid` uses far less memory than listing the violations
     // does.
-    if validator.is_valid(instance) {
+    if document.conflicts.is_empty() && validator.is_valid(&document.value) {
         return Ok(());
     }
-    let violations: Vec<_> = validator
-        .iter_errors(instance)
-        .filter(|error| !is_about_placeholder(error, secrets))
-        .take(VIOLATIONS_MAX)
-        .map(|error| violation(&error))
-        .collect();
+    let exemptions = Exemptions::new(request, &validator, &root)?;
+    let conflicts = conflicts(&document).filter(|finding| !exemptions.covers(finding));
+    let errors = validator.iter_errors(&document.value);
+    let findings = errors.flat_map(|error| exemptions.remaining(&document, &error));
+    let mut violations = Vec::new();
+    for finding in conflicts.chain(findings) {
+        let violation = finding.into_violation(request);
+        if !violations.contains(&violation) {
+            violations.push(violation);
+        }
+        if violations.len() == VIOLATIONS_MAX {
+            break;
+        }
+    }
     if violations.is_empty() {
         return Ok(());
     }
@@ -46,218 +82,185 @@ pub(super) fn validate(
     })
 }
 
-/// Returns `true` if the error was caused only by a placeholder's value.
-fn is_about_placeholder(error: &ValidationError<'_>, secrets: &BTreeSet<String>) -> bool {
-    match error.kind() {
-        // The schema forbids this item no matter what its value is.
-        ValidationErrorKind::FalseSchema => false,
-        ValidationErrorKind::AnyOf { context } | ValidationErrorKind::OneOfNotValid { context } => {
-            context.iter().any(|branch| {
-                !branch.is_empty()
-                    && branch
-                        .iter()
-                        .all(|error| is_about_placeholder(error, secrets))
-            })
+impl Exemptions {
+    fn new(
+        request: &Request,
+        validator: &Validator,
+        root: &Level<'_>,
+    ) -> Result<Self, SchemaError> {
+        let mut exemptions = Self::default();
+        for (key, text) in &request.items {
+            if text.is_none() {
+                exemptions.hidden.insert(pointer(key));
+            }
         }
-        _ => secrets.contains(error.instance_path().as_str()),
+        let Some(live) = &request.live else {
+            return Ok(exemptions);
+        };
+        exemptions.changed = live.changed.iter().map(|key| pointer(key)).collect();
+        let mut items = request.items.clone();
+        items.retain(|key, _| !live.changed.contains(key));
+        items.extend(live.replaced.clone());
+        let document = arrange(root, &items)?;
+        exemptions.existing.extend(conflicts(&document));
+        for error in validator.iter_errors(&document.value) {
+            exemptions.record(&document, &error);
+        }
+        Ok(exemptions)
+    }
+
+    fn record(&mut self, document: &Document, error: &ValidationError<'_>) {
+        let mut has_branches = false;
+        for inner in branches(error).flatten() {
+            has_branches = true;
+            self.record(document, inner);
+        }
+        // We judge alternatives by the errors inside them. Otherwise, one old violation would let
+        // any number of new ones through.
+        if !has_branches {
+            self.existing.extend(findings(document, error));
+        }
+    }
+
+    /// Returns the findings in `error` that count.
+    fn remaining(&self, document: &Document, error: &ValidationError<'_>) -> Vec<Finding> {
+        let is_exempt = |inner: &ValidationError<'_>| self.remaining(document, inner).is_empty();
+        if branches(error).any(|branch| branch.iter().all(is_exempt)) {
+            return Vec::new();
+        }
+        let mut findings = findings(document, error);
+        findings.retain(|finding| !self.covers(finding));
+        findings
+    }
+
+    fn covers(&self, finding: &Finding) -> bool {
+        let item = item_of(&finding.origin);
+        finding.is_about_value && self.hidden.contains(item)
+            || self.existing.contains(finding) && !self.changed.contains(item)
     }
 }
 
-fn compile(schema: &Value) -> Result<Validator, SchemaError> {
-    jsonschema::options()
-        .with_draft(Draft::Draft202012)
-        // Clients must not be able to make the member read files or fetch URLs.
-        .offline()
-        // The `regex` engine runs in linear time, which rules out catastrophic backtracking.
-        .with_pattern_options(PatternOptions::regex())
-        .build(schema)
-        .map_err(|error| SchemaError {
-            reason: "schema is not a valid JSON Schema (draft 2020-12)".to_owned(),
-            violations: vec![violation(&error)],
-        })
+impl Finding {
+    /// The names inside a secret are part of its value, so a violation only points at the secret.
+    fn into_violation(self, request: &Request) -> Violation {
+        let item = item_of(&self.origin);
+        let is_item = request.items.keys().any(|key| pointer(key) == item);
+        let is_inside = |secret: &String| {
+            let rest = self.origin.strip_prefix(secret.as_str());
+            rest.is_some_and(|rest| rest.starts_with('/') || rest.starts_with('.') && !is_item)
+        };
+        let mut secrets = request.secrets.iter().map(|key| pointer(key));
+        match secrets.find(is_inside) {
+            Some(secret) => Violation::new(secret, &format!("inside the secret: {}", self.detail)),
+            None => Violation::new(self.origin, &self.detail),
+        }
+    }
 }
 
-fn violation(error: &ValidationError<'_>) -> Violation {
-    let detail = match error.kind() {
-        // The library's message would start with the entire subschema.
-        ValidationErrorKind::Not { .. } => "value must not match the schema in 'not'".to_owned(),
-        _ => error.masked().to_string(),
+fn arrange(root: &Level<'_>, items: &ItemTexts) -> Result<Document, SchemaError> {
+    let mut values = Map::new();
+    for (key, text) in items {
+        values.insert(key.clone(), parse(text.as_deref().unwrap_or(r#""""#))?);
+    }
+    Ok(Document::new(root, values))
+}
+
+fn parse(text: &str) -> Result<Value, SchemaError> {
+    // The member has already parsed the text once, so only its depth can be a problem.
+    serde_json::from_str(text).map_err(|_| SchemaError::over_limit("JSON is nested too deeply"))
+}
+
+/// Returns the errors of each alternative, if `error` says that no alternative matched.
+fn branches<'e>(
+    error: &'e ValidationError<'_>,
+) -> impl Iterator<Item = &'e Vec<ValidationError<'static>>> {
+    let context = match error.kind() {
+        Kind::AnyOf { context } | Kind::OneOfNotValid { context } => context.as_slice(),
+        _ => &[],
     };
-    Violation {
-        pointer: error.instance_path().to_string(),
-        detail: detail.chars().take(DETAIL_CHARS_MAX).collect(),
+    context.iter().filter(|branch| !branch.is_empty())
+}
+
+fn conflicts(document: &Document) -> impl Iterator<Item = Finding> {
+    // Reporting both sides means that a change to either key counts.
+    let sides = document.conflicts.iter();
+    let sides = sides.flat_map(|(first, second)| [(first, second), (second, first)]);
+    sides.map(|(origin, other)| Finding {
+        origin: origin.clone(),
+        rule: String::new(),
+        detail: format!(
+            "this key overlaps {}, so the schema can't check both; delete one of them",
+            item_of(other)
+        ),
+        is_about_value: false,
+    })
+}
+
+/// Describes `error` in terms of the items. An error about keys that shouldn't exist yields one
+/// finding for each of them.
+fn findings(document: &Document, error: &ValidationError<'_>) -> Vec<Finding> {
+    let path = error.instance_path().as_str();
+    let forbidden = |origins| (origins, "the schema doesn't allow this key".to_owned());
+    let ((origins, detail), is_about_value) = match error.kind() {
+        Kind::FalseSchema => (forbidden(document.origins_below(path)), false),
+        Kind::AdditionalProperties { unexpected } | Kind::UnevaluatedProperties { unexpected } => {
+            (forbidden(only_under(document, path, unexpected)), false)
+        }
+        Kind::PropertyNames { error: inner } => {
+            let name = pointer(inner.instance().as_str().unwrap_or_default());
+            let origins = document.origins_below(&format!("{path}{name}"));
+            ((origins, inner.masked_with("key").to_string()), false)
+        }
+        _ => (([document.origin(path)].into(), describe(error)), true),
+    };
+    let finding = |origin| Finding {
+        origin,
+        rule: error.schema_path().to_string(),
+        detail: detail.clone(),
+        is_about_value,
+    };
+    origins.into_iter().map(finding).collect()
+}
+
+/// Returns the origins of the values under `names` in the object at `path`. If a value also appears
+/// under another name, we leave it out, because the schema allows that spelling of its key.
+fn only_under(document: &Document, path: &str, names: &[String]) -> BTreeSet<String> {
+    let below = |name: &String| document.origins_below(&format!("{path}{}", pointer(name)));
+    let names = BTreeSet::from_iter(names);
+    let mut origins: BTreeSet<_> = names.iter().copied().flat_map(below).collect();
+    let object = document.value.pointer(path).and_then(Value::as_object);
+    let others = object.into_iter().flat_map(Map::keys);
+    for origin in others.filter(|name| !names.contains(name)).flat_map(below) {
+        origins.remove(&origin);
     }
+    origins
+}
+
+fn describe(error: &ValidationError<'_>) -> String {
+    match error.kind() {
+        // The library's message would start with the entire subschema.
+        Kind::Not { .. } => "value must not match the schema in 'not'".to_owned(),
+        Kind::Type { .. } => format!("{} (found {})", error.masked(), type_of(error.instance())),
+        _ => error.masked().to_string(),
+    }
+}
+
+const fn type_of(value: &Value) -> &'static str {
+    match value {
+        Value::Null => "null",
+        Value::Bool(_) => "a boolean",
+        Value::Number(_) => "a number",
+        Value::String(_) => "a string",
+        Value::Array(_) => "an array",
+        Value::Object(_) => "an object",
+    }
+}
+
+/// Returns the part of `origin` that points at an item.
+fn item_of(origin: &str) -> &str {
+    let second_slash = origin.match_indices('/').nth(1);
+    second_slash.map_or(origin, |(slash, _)| &origin[..slash])
 }
 
 #[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    fn validate(schema: &Value, instance: &Value) -> Result<(), SchemaError> {
-        super::validate(schema, instance, &BTreeSet::new())
-    }
-
-    fn violations(schema: Value, instance: Value) -> Vec<String> {
-        let rejection = validate(&schema, &instance).unwrap_err();
-        rejection
-            .violations
-            .into_iter()
-            .map(|violation| violation.pointer)
-            .collect()
-    }
-
-    #[test]
-    fn violations_include_pointers_but_omit_values() {
-        let schema = json!({
-            "properties": {"a": {"maximum": 5}, "b/c": {"type": "string"}},
-            "required": ["d"],
-        });
-        let instance = json!({"a": 7777, "b/c": 1});
-        let mut found = violations(schema.clone(), instance.clone());
-        found.sort();
-        assert_eq!(found, ["", "/a", "/b~1c"]);
-        let text = format!("{:?}", validate(&schema, &instance).unwrap_err());
-        assert!(!text.contains("7777"), "{text}");
-        assert!(validate(&schema, &json!({"a": 5, "d": null})).is_ok());
-    }
-
-    #[test]
-    fn secrets_are_validated_only_for_presence() {
-        let instance = json!({"pin": "", "size": 7});
-        let secrets = BTreeSet::from(["/pin".to_owned()]);
-        let number = json!({"properties": {"pin": {"type": "integer"}}});
-        let both = json!({"additionalProperties": {"const": 1}});
-        let other = json!({"required": ["other"]});
-        let closed = json!({
-            "properties": {"pin": {"minLength": 4}, "size": true},
-            "unevaluatedProperties": false
-        });
-        for (schema, is_valid) in [
-            (json!({"required": ["pin"]}), true),
-            (json!({"allOf": [number]}), true),
-            (json!({"anyOf": [other, number]}), true),
-            (json!({"oneOf": [other, number]}), true),
-            (closed, true),
-            (json!({"allOf": [number, other]}), false),
-            (json!({"anyOf": [other, both]}), false),
-            (json!({"properties": {"pin": false}}), false),
-            (json!({"additionalProperties": false}), false),
-            (both, false),
-        ] {
-            let result = super::validate(&schema, &instance, &secrets);
-            assert_eq!(result.is_ok(), is_valid, "{schema}: {result:?}");
-        }
-    }
-
-    #[test]
-    fn external_schema_references_are_rejected() {
-        for reference in [
-            "http://127.0.0.1:1/schema.json",
-            "file:///etc/passwd",
-            "https://json-schema.org/nothing",
-        ] {
-            let schema = json!({"$ref": reference});
-            assert!(validate(&schema, &json!({})).is_err(), "{reference}");
-        }
-        assert!(
-            validate(
-                &json!({"$ref": "#/$defs/a", "$defs": {"a": {"type": "object"}}}),
-                &json!({})
-            )
-            .is_ok()
-        );
-    }
-
-    #[test]
-    fn unique_items_keyword_compares_items_by_value() {
-        let schema =
-            json!({"properties": {"a": {"uniqueItems": true}, "b": {"uniqueItems": false}}});
-        for items in [
-            json!([1, 1.0]),
-            json!([0, -0.0]),
-            json!([{"x": [2.0], "y": "z"}, 3, {"y": "z", "x": [2]}]),
-        ] {
-            assert_eq!(
-                violations(schema.clone(), json!({"a": items, "b": items})),
-                ["/a"],
-                "{items}"
-            );
-        }
-        let different = json!([
-            [],
-            [[]],
-            [[], []],
-            0,
-            false,
-            1.5,
-            1e300,
-            2e300,
-            u64::MAX,
-            u64::MAX - 1
-        ]);
-        assert_eq!(validate(&schema, &json!({"a": different})), Ok(()));
-    }
-
-    #[test]
-    fn pattern_matching_avoids_catastrophic_backtracking() {
-        let schema = json!({"properties": {"a": {"pattern": "^(a+)+$"}}});
-        let text = "a".repeat(5000) + "!";
-        assert_eq!(violations(schema, json!({"a": text})), ["/a"]);
-    }
-
-    #[test]
-    fn invalid_schema_is_rejected() {
-        for schema in [
-            json!(7),
-            json!({"type": "number?"}),
-            json!({"properties": {"a": {"pattern": "("}}}),
-        ] {
-            assert!(compile(&schema).is_err(), "{schema}");
-        }
-    }
-
-    #[test]
-    fn legacy_recursive_ref_is_ignored() {
-        let schema = json!({"properties": {
-            "a": {},
-            "x": {"$recursiveRef": "#", "unevaluatedProperties": false}
-        }});
-        assert_eq!(violations(schema, json!({"x": {"a": 1}})), ["/x"]);
-    }
-
-    #[test]
-    fn violation_detail_truncates_long_schema_text() {
-        let schema = json!({"properties": {
-            "a": {"not": {"type": "string"}},
-            "b": {"enum": ["c".repeat(1000), 1]}
-        }});
-        let rejection = validate(&schema, &json!({"a": "x", "b": 2})).unwrap_err();
-        assert_eq!(
-            rejection.violations[0].detail,
-            "value must not match the schema in 'not'"
-        );
-        assert_eq!(rejection.violations[1].detail.len(), DETAIL_CHARS_MAX);
-    }
-
-    #[test]
-    fn violation_list_is_capped() {
-        let schema = json!({"items": {"type": "string"}});
-        assert_eq!(
-            violations(schema, json!(vec![0; 1000])).len(),
-            VIOLATIONS_MAX
-        );
-    }
-
-    #[test]
-    fn schema_cannot_override_dialect() {
-        for dialect in [
-            "http://json-schema.org/draft-07/schema#",
-            "https://example.com/dialect",
-        ] {
-            let schema = json!({"$schema": dialect, "prefixItems": [{"type": "string"}]});
-            assert_eq!(violations(schema, json!([7])), ["/0"], "{dialect}");
-        }
-    }
-}
+mod tests;

@@ -21,6 +21,8 @@ pub struct Edits {
     pub secret: BTreeSet<String>,
     /// The keys that should no longer be secret.
     pub not_secret: BTreeSet<String>,
+    /// Whether a key may become secret with a value that a retained release has in plaintext.
+    pub allows_exposed: bool,
 }
 
 impl Edits {

@@ -5,6 +5,9 @@ use configuration::set::ConfigSet;
 use model::{Rejection, Revision};
 use recipes::config::MissingClients;
 
+/// The maximum number of keys or releases to name in a message.
+const LISTED_MAX: usize = 20;
+
 /// The reason a configuration request failed. Nothing was modified unless the error is
 /// [`Error::Write`].
 #[derive(Debug, thiserror::Error)]
@@ -51,6 +54,31 @@ pub enum Error {
     /// and what to do instead.
     #[error("{0}, or use an access token that also has the config:schema scope")]
     SchemaProtected(String),
+    /// Encrypting these values wouldn't hide them. The client has to choose new values, delete the
+    /// releases, or insist.
+    #[error(
+        "encrypting {} won't hide the value, because it's readable in these releases: {}. Use a \
+         new value, or publish it anyway with \"allow_exposed\": true (--allow-exposed in the CLI)",
+        list(keys),
+        list(releases)
+    )]
+    SecretExposed {
+        /// The keys that were about to become secret.
+        keys: Vec<String>,
+        /// The releases that have any of the values in plaintext.
+        releases: Vec<u64>,
+    },
+    /// The client has to say whether the rollback should keep or restore these secrets.
+    #[error(
+        "this rollback would change these secrets: {}. Set \"rollback_secrets\" to \"keep\" to \
+         leave them as they are, or to \"restore\" to roll them back too (--keep-secrets or \
+         --restore-secrets in the CLI)",
+        list(keys)
+    )]
+    RollbackChangesSecrets {
+        /// The secrets that would be replaced, added, or removed.
+        keys: Vec<String>,
+    },
     /// A rollout is in progress. The client has to wait for it to finish, or abort it.
     #[error("a rollout of release {version} is in progress")]
     RolloutActive {
@@ -108,4 +136,16 @@ impl Error {
             Self::Read(node::Error::Rejected(Rejection::Compacted))
         )
     }
+}
+
+fn list(all: &[impl ToString]) -> String {
+    let mut listed: Vec<_> = all
+        .iter()
+        .take(LISTED_MAX)
+        .map(ToString::to_string)
+        .collect();
+    if all.len() > LISTED_MAX {
+        listed.push(format!("and {} more", all.len() - LISTED_MAX));
+    }
+    listed.join(", ")
 }

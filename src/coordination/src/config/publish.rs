@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use configuration::item::size;
+use configuration::item::{Items, size};
 use configuration::secret::is_sealed;
 use configuration::set::ConfigSet;
 use model::{Identity, Revision};
@@ -25,8 +25,9 @@ use tokio::time::{Instant, timeout_at};
 use crate::config::edits::Edits;
 use crate::config::error::Error;
 use crate::config::metadata::ReleaseMetadata;
+use crate::config::rollback::Rollback;
 use crate::config::settings::Settings;
-use crate::config::validation::check_content;
+use crate::config::validation::{check_content, check_schema};
 use crate::config::{release, secrets};
 use crate::coordinator::Coordinator;
 
@@ -64,8 +65,8 @@ pub struct PublishRequest {
 pub enum Source {
     /// The live release with these edits applied.
     Changes(Edits),
-    /// A copy of the release with this number. Its secrets are re-encrypted with the current key.
-    Rollback(u64),
+    /// A copy of an earlier release.
+    Rollback(Rollback),
 }
 
 /// A release that has been published.
@@ -92,6 +93,8 @@ pub struct Preview {
     secret_keys: BTreeSet<String>,
     /// The keys that will no longer be secret.
     not_secret: Vec<String>,
+    /// The newest release at the time of validation, if a later one could invalidate this release.
+    checked_latest: Option<u64>,
 }
 
 /// Builds, validates, and publishes a release.
@@ -143,6 +146,14 @@ pub async fn publish(
             1
         };
         base = preview.base;
+        if let Some((latest, expected)) = preview.checked_latest.zip(request.expected_latest)
+            && latest != expected
+        {
+            let revision = coordinator.handle.revision();
+            return Err(Error::LatestChanged { latest, revision });
+        }
+        let is_own_condition =
+            preview.checked_latest.is_some() && request.expected_latest.is_none();
         let now_ms = coordinator.handle.wall_clock_ms();
         let command = preview.into_command(request, caller, now_ms);
         let (revision, outcome) = coordinator
@@ -160,6 +171,7 @@ pub async fn publish(
             PublishOutcome::RolloutActive { version } => {
                 return Err(Error::RolloutActive { version });
             }
+            PublishOutcome::Conflict { .. } if is_own_condition => {}
             PublishOutcome::Conflict { latest } => {
                 return Err(Error::LatestChanged { latest, revision });
             }
@@ -178,6 +190,8 @@ pub async fn publish(
 ///
 /// - [`Error::Content`] or [`Error::InvalidFlags`] if the release is invalid or too large.
 /// - [`Error::NoRelease`] if the release to roll back to doesn't exist.
+/// - [`Error::SecretExposed`] or [`Error::RollbackChangesSecrets`] if the caller has to decide what
+///   happens to a secret.
 /// - [`Error::LiveChanged`] if the live release isn't the expected one.
 /// - [`Error::Read`] if a read fails.
 pub async fn preview(
@@ -187,7 +201,7 @@ pub async fn preview(
     request: &PublishRequest,
 ) -> Result<Preview, Error> {
     let set = &request.set;
-    let preview = compose(coordinator, caller, settings, request).await?;
+    let (mut preview, mut new_secrets) = compose(coordinator, caller, settings, request).await?;
     let live = &preview.base_content.items;
     let changed = preview
         .content
@@ -196,14 +210,23 @@ pub async fn preview(
         .filter(|(key, item)| live.get(*key) != Some(*item))
         .collect();
     secrets::check_readable(coordinator, caller, set, &settings.vault, changed).await?;
-    check_content(coordinator, caller, set, settings, &preview.content).await?;
-    // Rollbacks are exempt from this check, because they're urgent and can't specify keys.
-    if let Source::Changes(edits) = &request.source {
-        let items = &preview.content.items;
-        let check = || edits.check_spellings(live, items, &preview.secret_keys);
-        coordinator
-            .render(caller, size(live) + size(items), check)
-            .await?;
+    let content = &preview.content;
+    check_content(coordinator, caller, set, content).await?;
+    // Rollbacks are exempt from the remaining checks, because they're urgent and can't fix a key.
+    let Source::Changes(edits) = &request.source else {
+        return Ok(preview);
+    };
+    let base = &preview.base_content;
+    check_schema(coordinator, caller, settings, content, base, &new_secrets).await?;
+    let check = || edits.check_spellings(live, &content.items, &preview.secret_keys);
+    coordinator
+        .render(caller, size(live) + size(&content.items), check)
+        .await?;
+    // A key that's already encrypted is exempt, so that a pipeline can keep sending the same value.
+    new_secrets.retain(|key, _| !live.get(key).is_some_and(|item| is_sealed(&item.value)));
+    if !new_secrets.is_empty() && !edits.allows_exposed {
+        let latest = secrets::check_unexposed(coordinator, caller, set, &new_secrets).await?;
+        preview.checked_latest = Some(latest);
     }
     Ok(preview)
 }
@@ -213,7 +236,7 @@ impl Source {
     #[must_use]
     pub const fn rollback_to(&self) -> Option<u64> {
         match self {
-            Self::Rollback(version) => Some(*version),
+            Self::Rollback(rollback) => Some(rollback.version),
             Self::Changes(_) => None,
         }
     }
@@ -243,8 +266,8 @@ impl Preview {
                 items.find(|(key, item)| is_sealed(&item.value) && !self.secret_keys.contains(*key))
         {
             return Err(Error::SchemaProtected(format!(
-                "making {key} a secret would exempt it from schema validation; ask an \
-                 administrator to publish its first secret value"
+                "making {key} a secret would hide it from the schema when other keys change; ask \
+                 an administrator to publish its first secret value"
             )));
         }
         Ok(())
@@ -266,19 +289,21 @@ impl Preview {
             about: about.write(),
             base: self.base,
             not_secret: self.not_secret,
-            expect: request.expected_latest,
+            // A rollout adds a release without changing the live one, so `base` isn't enough.
+            expect: self.checked_latest.or(request.expected_latest),
             aborts: self.active_rollout.filter(|_| request.aborts_rollout),
             rollout: request.rollout.clone(),
         }
     }
 }
 
+/// Builds the release, and also returns the plaintext of the values that it encrypted.
 async fn compose(
     coordinator: &Coordinator,
     caller: &Identity,
     settings: &Settings,
     request: &PublishRequest,
-) -> Result<Preview, Error> {
+) -> Result<(Preview, Items), Error> {
     let set = &request.set;
     let vault = &settings.vault;
     let base = release::live(coordinator, caller, set).await?;
@@ -308,8 +333,12 @@ async fn compose(
             to_seal.clone_from(&edits.secret);
             edits.applied_to(&base_content)?
         }
-        Source::Rollback(version) => {
-            secrets::restored(coordinator, caller, set, vault, *version).await?
+        Source::Rollback(rollback) => {
+            let old = release::content(coordinator, caller, set, rollback.version).await?;
+            let live = &base_content.items;
+            let build = || rollback.content(set, vault, &old, live, &secret_keys);
+            let bytes = size(&old.items) + size(live);
+            coordinator.render(caller, bytes, build).await?
         }
     };
     // The command checks this limit again. Checking it here also covers previews, and rejects an
@@ -323,15 +352,17 @@ async fn compose(
     // that doesn't receive secrets.
     let is_changed = |key: &&String| content.items.get(*key) != base_content.items.get(*key);
     to_seal.extend(secret_keys.iter().filter(is_changed).cloned());
-    secrets::seal(coordinator, caller, set, vault, &to_seal, &mut content).await?;
-    Ok(Preview {
+    let sealed = secrets::seal(coordinator, caller, set, vault, &to_seal, &mut content).await?;
+    let preview = Preview {
         content,
         base,
         base_content,
         active_rollout: active.map(|rollout| rollout.version),
         secret_keys,
         not_secret,
-    })
+        checked_latest: None,
+    };
+    Ok((preview, sealed))
 }
 
 /// Returns the release published by an earlier request with the same idempotency key, if there was

@@ -2,22 +2,29 @@
 
 use std::collections::BTreeSet;
 
-use configuration::item::size;
+use configuration::item::Items;
 use configuration::redaction::redact;
 use configuration::secret::{Vault, is_sealed};
 use configuration::set::ConfigSet;
 use model::{Identity, KeyRange, KeyValue, RangeRequest};
-use recipes::config::{Content, Item, part, version_of_release};
+use recipes::config::{Content, Item, number, part, version_of_release};
 
 use crate::config::error::Error;
 use crate::config::release;
-use crate::config::store::named;
+use crate::config::store::{named, read_part};
 use crate::coordinator::Coordinator;
 
 /// The maximum number of releases to scan for a plaintext value, starting with the newest. A set
 /// retains no more than about half this many, so the limit only matters if other software has
 /// written releases.
 const SEARCHED_RELEASES_MAX: usize = 200;
+
+/// Where a search found plaintext values.
+#[derive(Default)]
+struct Plaintext {
+    keys: BTreeSet<String>,
+    releases: Vec<u64>,
+}
 
 /// Returns the set's secret keys, including those that have no item. The read is linearizable.
 ///
@@ -45,20 +52,34 @@ pub async fn releases_showing(
     set: &ConfigSet,
     keys: &BTreeSet<String>,
 ) -> Result<Vec<u64>, Error> {
-    if keys.is_empty() {
-        return Ok(Vec::new());
+    let found = find_plaintext(coordinator, caller, set, keys, |_, _| true).await?;
+    Ok(found.releases)
+}
+
+/// Checks that no retained release has the value of one of `secrets` in plaintext, under the same
+/// key. Returns the number of the newest release, since the result only holds until there's a newer
+/// one.
+///
+/// We read every release on the caller's behalf, whatever the values are, so the result tells the
+/// caller nothing that they couldn't look up.
+pub(super) async fn check_unexposed(
+    coordinator: &Coordinator,
+    caller: &Identity,
+    set: &ConfigSet,
+    secrets: &Items,
+) -> Result<u64, Error> {
+    let (_, latest) = read_part(coordinator, caller, set, part::LATEST).await?;
+    // The media type doesn't matter, and neither does the line break at the end of a file.
+    let is_same = |key: &str, old: &Item| old.value.trim_ascii() == secrets[key].value.trim_ascii();
+    let keys = secrets.keys().cloned().collect();
+    let found = find_plaintext(coordinator, caller, set, &keys, is_same).await?;
+    if !found.keys.is_empty() {
+        return Err(Error::SecretExposed {
+            keys: found.keys.into_iter().collect(),
+            releases: found.releases,
+        });
     }
-    let all = read_keys(coordinator, caller, set.folder(part::ABOUT)).await?;
-    let mut showing = Vec::new();
-    for about in &all[all.len().saturating_sub(SEARCHED_RELEASES_MAX)..] {
-        let version = version_of_release(&about.key);
-        let content = release::content_or_empty(coordinator, caller, set, version).await?;
-        let mut items = keys.iter().filter_map(|key| content.items.get(key));
-        if items.any(|item| !is_sealed(&item.value)) {
-            showing.extend(version);
-        }
-    }
-    Ok(showing)
+    Ok(latest.and_then(|kv| number(&kv.value)).unwrap_or(0))
 }
 
 /// Checks that this member can decrypt all the secrets in the items we're about to send to clients.
@@ -118,7 +139,7 @@ pub async fn redacted(
     Ok(coordinator.render(caller, bytes, hide).await)
 }
 
-/// Encrypts any plaintext values whose keys are in `secrets`.
+/// Encrypts any plaintext values whose keys are in `secrets`, and returns the items as they were.
 pub(super) async fn seal(
     coordinator: &Coordinator,
     caller: &Identity,
@@ -126,7 +147,7 @@ pub(super) async fn seal(
     vault: &Vault,
     secrets: &BTreeSet<String>,
     content: &mut Content,
-) -> Result<(), Error> {
+) -> Result<Items, Error> {
     let clear: Vec<_> = content
         .items
         .iter_mut()
@@ -134,34 +155,41 @@ pub(super) async fn seal(
         .collect();
     let bytes = clear.iter().map(|(_, item)| item.value.len()).sum();
     let seal = || {
+        let mut plaintext = Items::new();
         for (key, item) in clear {
+            plaintext.insert(key.clone(), item.clone());
             *item = vault.seal(set, key, item.clone())?;
         }
-        Ok(())
+        Ok(plaintext)
     };
     coordinator.render(caller, bytes, seal).await
 }
 
-/// Returns the content of an older release for a rollback.
-///
-/// Its secrets are re-encrypted with the current key, so that the live release won't depend on a
-/// key that the operator is about to remove.
-pub(super) async fn restored(
+/// Searches the retained releases for plaintext values of `keys` that satisfy `is_match`.
+async fn find_plaintext(
     coordinator: &Coordinator,
     caller: &Identity,
     set: &ConfigSet,
-    vault: &Vault,
-    version: u64,
-) -> Result<Content, Error> {
-    let old = release::content(coordinator, caller, set, version).await?;
-    let restore = || {
-        let mut content = Content::clone(&old);
-        for (key, item) in &mut content.items {
-            *item = vault.with_first_key(set, key, item.clone())?;
-        }
-        Ok(content)
-    };
-    coordinator.render(caller, size(&old.items), restore).await
+    keys: &BTreeSet<String>,
+    is_match: impl Fn(&str, &Item) -> bool,
+) -> Result<Plaintext, Error> {
+    let mut found = Plaintext::default();
+    if keys.is_empty() {
+        return Ok(found);
+    }
+    let all = read_keys(coordinator, caller, set.folder(part::ABOUT)).await?;
+    for about in &all[all.len().saturating_sub(SEARCHED_RELEASES_MAX)..] {
+        let version = version_of_release(&about.key);
+        let content = release::content_or_empty(coordinator, caller, set, version).await?;
+        let is_shown = |key: &&String| {
+            let item = content.items.get(*key);
+            item.is_some_and(|item| !is_sealed(&item.value) && is_match(key, item))
+        };
+        let shown: Vec<_> = keys.iter().filter(is_shown).cloned().collect();
+        found.releases.extend(version.filter(|_| !shown.is_empty()));
+        found.keys.extend(shown);
+    }
+    Ok(found)
 }
 
 async fn read_keys(

@@ -1,19 +1,17 @@
 //! Rejects invalid flags, invalid schemas, and items that violate their schema.
 //!
-//! A schema describes a single object with one property per item. The schema can see that a secret
-//! is present but can't see its value, since the caller may not have permission to read that value.
+//! A schema sees the value of a secret only in the request that writes it. After that, it can only
+//! see that the secret is present, since the caller may not have permission to read the value.
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use configuration::flags::{self, InvalidFlag};
-use configuration::item::{Items, check_depth, check_memory, plain, size};
-use configuration::schema::{Checker, Instance, Limits};
-use configuration::secret::is_sealed;
+use configuration::item::{Items, check_depth, check_memory, size};
+use configuration::schema::{Candidate, Checker, Limits};
 use configuration::set::ConfigSet;
 use model::Identity;
 use node::Unavailable;
-use recipes::config::{Content, Item};
+use recipes::config::Content;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -26,23 +24,18 @@ const INVALID_FLAGS_MAX: usize = 20;
 /// The time limit for a schema check. The same limit applies to waiting for a permit to run it.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Checks a release's memory use, nesting depth, flags, and schema.
+/// Checks a release's memory use, nesting depth, and flags.
 pub(super) async fn check_content(
     coordinator: &Coordinator,
     caller: &Identity,
     set: &ConfigSet,
-    settings: &Settings,
     content: &Content,
 ) -> Result<(), Error> {
     check_memory(&content.items)?;
     coordinator
         .render(caller, size(&content.items), || check_depth(&content.items))
         .await?;
-    check_flags(coordinator, caller, set, &content.items).await?;
-    let Some(text) = content.schema.clone() else {
-        return Ok(());
-    };
-    check_schema(coordinator, caller, settings, text.into(), &content.items).await
+    check_flags(coordinator, caller, set, &content.items).await
 }
 
 /// Validates the feature flags among `items`, which must be in their stored form.
@@ -74,19 +67,24 @@ async fn check_flags(
     Err(Error::InvalidFlags { summary, flags })
 }
 
-/// Runs a child process to check that `text` is a valid schema and that `items` conform to it.
+/// If `content` has a schema, runs a child process to check that the schema is valid and that the
+/// items conform to it. `new_secrets` holds the plaintext of the secrets that are being written.
 ///
 /// # Errors
 ///
 /// Returns [`Error::Content`] if there are violations or the checker fails, and [`Error::Read`] if
 /// no permit becomes available within 10 seconds.
-async fn check_schema(
+pub(super) async fn check_schema(
     coordinator: &Coordinator,
     caller: &Identity,
     settings: &Settings,
-    text: Bytes,
-    items: &Items,
+    content: &Content,
+    live: &Content,
+    new_secrets: &Items,
 ) -> Result<(), Error> {
+    let Some(text) = content.schema.clone() else {
+        return Ok(());
+    };
     let Some(program) = settings.schema_program.clone() else {
         let detail = "schema validation is not available on this member".to_owned();
         return Err(configuration::Error::Internal(detail).into());
@@ -104,22 +102,18 @@ async fn check_schema(
     let permit = timeout(CHECK_TIMEOUT, share.acquire(u32::MAX))
         .await
         .map_err(|_| Error::Read(Unavailable::TooManyRequests.into()))?;
-    let items = items.clone();
+    let candidate = Candidate {
+        items: content.items.clone(),
+        new_secrets: new_secrets.clone(),
+        live: (live.schema == content.schema).then(|| live.items.clone()),
+    };
     let checked = spawn_blocking(move || {
         // The permit moves to the blocking thread, because the check keeps running even if the
         // request is dropped.
         let _permit = permit;
         // Items can grow to 100 times their size when parsed. We don't parse them until now so that
         // waiting checks don't hold that memory.
-        checker.check(&text, instance_of(items))
+        checker.check(text.as_bytes(), candidate)
     });
     Ok(node::output_of(checked.await).await?)
-}
-
-fn instance_of(items: Items) -> Instance {
-    let entry = |(key, item): (String, Item)| {
-        let value = (!is_sealed(&item.value)).then(|| plain(&item));
-        (key, value)
-    };
-    items.into_iter().map(entry).collect()
 }

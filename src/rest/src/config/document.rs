@@ -13,7 +13,9 @@ use model::{Identity, Revision};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::config::item::{ItemDocument, Plain, View, permit_secrets, shown};
+use crate::config::item::{
+    self, ItemDocument, Plain, View, permit_secrets, revealed, with_metadata,
+};
 use crate::config::set::set_url;
 use crate::problem::Problem;
 use crate::state::Rest;
@@ -115,11 +117,17 @@ impl ConfigDocument {
         release: &HeldRelease,
     ) -> Result<Self, Error> {
         let set = &selection.set;
-        let vault = reveals.then_some(&rest.config_settings.vault);
+        let vault = &rest.config_settings.vault;
         let mut plain = Plain::default();
         let mut items = (view == View::Full).then(BTreeMap::new);
         for (key, item) in release.items()? {
-            let item = shown(vault, set, key, item)?;
+            let item = if reveals {
+                revealed(vault, set, key, item)?
+            } else if view == View::Full {
+                with_metadata(vault, set, key, item)
+            } else {
+                item::document(item)
+            };
             plain.add(key, &item);
             if let Some(items) = &mut items {
                 items.insert(key.clone(), item);

@@ -31,6 +31,10 @@ impl From<Error> for Problem {
             Error::RolloutActive { version } => {
                 problem(Kind::RolloutActive).with(current_version(version))
             }
+            Error::SecretExposed { ref keys, .. } => problem(Kind::SecretExposed).with(about(keys)),
+            Error::RollbackChangesSecrets { ref keys } => {
+                problem(Kind::RollbackChangesSecrets).with(about(keys))
+            }
             Error::SchemaProtected(_) => Self::denied_because(error.to_string()),
             Error::NoClients | Error::UnmatchedCanary(_) => problem(Kind::NoClients),
             Error::LiveChanged => problem(Kind::VersionConflict),
@@ -42,6 +46,13 @@ impl From<Error> for Problem {
 fn current_version(version: u64) -> ProblemExtensions {
     ProblemExtensions {
         current_version: Some(version),
+        ..ProblemExtensions::default()
+    }
+}
+
+fn about(keys: &[String]) -> ProblemExtensions {
+    ProblemExtensions {
+        keys: Some(keys.to_vec()),
         ..ProblemExtensions::default()
     }
 }

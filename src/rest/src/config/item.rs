@@ -4,7 +4,7 @@
 
 use axum::http::Uri;
 use configuration::Error;
-use configuration::item::{ItemValue, Items};
+use configuration::item::{ItemValue, Items, is_json};
 use configuration::secret::{Vault, is_sealed};
 use configuration::set::ConfigSet;
 use model::{Identity, KeyRange, PermissionKind, Rejection};
@@ -51,6 +51,11 @@ pub(crate) struct ItemDocument {
     /// Whether the item is a secret. Secrets are encrypted at rest.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) secret: bool,
+    /// The type of a hidden secret that isn't a string or a file: `boolean`, `number`, `array`, or
+    /// `object`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("number"))]
+    pub(crate) secret_type: Option<&'static str>,
 }
 
 /// A configuration's values, as plain JSON.
@@ -177,6 +182,7 @@ pub(crate) fn document(item: &Item) -> ItemDocument {
             encoding: None,
             content_type,
             secret: true,
+            secret_type: None,
         };
     }
     let value = ItemValue::new(item);
@@ -190,22 +196,43 @@ pub(crate) fn document(item: &Item) -> ItemDocument {
         encoding: Some(encoding),
         content_type,
         secret: false,
+        secret_type: None,
     }
 }
 
-/// Describes an item. If the item is a secret and a `vault` is given, the value is included in
-/// plaintext.
-pub(crate) fn shown(
-    vault: Option<&Vault>,
+/// Like [`document`], but also gives a secret's type, which editors need in order to check a new
+/// value.
+pub(crate) fn with_metadata(
+    vault: &Vault,
+    set: &ConfigSet,
+    key: &str,
+    item: &Item,
+) -> ItemDocument {
+    let mut document = document(item);
+    if document.secret
+        && is_json(item)
+        && let Ok(opened) = vault.open(set, key, item)
+    {
+        document.secret_type = match opened.value.first() {
+            Some(b't' | b'f') => Some("boolean"),
+            Some(b'-' | b'0'..=b'9') => Some("number"),
+            Some(b'[') => Some("array"),
+            Some(b'{') => Some("object"),
+            _ => None,
+        };
+    }
+    document
+}
+
+/// Describes an item, including its value in plaintext if it's a secret.
+pub(crate) fn revealed(
+    vault: &Vault,
     set: &ConfigSet,
     key: &str,
     item: &Item,
 ) -> Result<ItemDocument, Error> {
-    let Some(vault) = vault.filter(|_| is_sealed(&item.value)) else {
-        return Ok(document(item));
-    };
     Ok(ItemDocument {
-        secret: true,
+        secret: is_sealed(&item.value),
         ..document(&vault.open(set, key, item)?)
     })
 }

@@ -1,9 +1,6 @@
 //! Serves a configuration set's schema and checks who may edit it.
 //!
-//! The schema is written in JSON Schema 2020-12. It's stored in each release, and the release must
-//! conform to it. We validate a release as a single object with one property per item, where a JSON
-//! item appears as its value and a text item as a string. The schema can see that a secret is
-//! present, but can't see its value.
+//! The schema is stored in each release, and `configuration::schema` checks the release against it.
 
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;

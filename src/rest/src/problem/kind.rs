@@ -299,6 +299,15 @@ problems! {
     InvalidFlag("invalid-flag", UNPROCESSABLE_ENTITY, "Invalid feature flag"):
         "One or more feature flags are invalid. `errors` includes a JSON Pointer to the first \
          error in each one. Nothing was written.";
+    SecretExposed("secret-exposed", CONFLICT, "Secret value is already exposed"):
+        "A key can't become secret with a value that it has in plaintext in a retained release, \
+         because anyone who can read the configuration can still read that release. `keys` lists \
+         the keys. Use new values, or set `allow_exposed` to publish them anyway. Nothing was \
+         written.";
+    RollbackChangesSecrets("rollback-changes-secrets", CONFLICT, "Rollback would change secrets"):
+        "The rollback would replace, add, or remove the secrets listed in `keys`, and an old value \
+         may have been revoked. Set `rollback_secrets` to `keep` or `restore`. Nothing was \
+         written.";
     SecretUnreadable("secret-unreadable", CONFLICT, "Secret can't be encrypted or decrypted"):
         "The member was started without `--config-secret-key-file` or with the wrong key, or the \
          secret was encrypted for a different item. Nothing was written.";

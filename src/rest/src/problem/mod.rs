@@ -96,6 +96,9 @@ pub(crate) struct ProblemExtensions {
     /// The schema violations or feature flag errors that were found.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) errors: Option<Vec<Violation>>,
+    /// The keys of the secrets that caused the problem.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) keys: Option<Vec<String>>,
     /// The names of the quotas that were exceeded. This field is defined by the IETF `RateLimit`
     /// headers draft.
     #[serde(rename = "violated-policies", skip_serializing_if = "Option::is_none")]

@@ -300,7 +300,8 @@ async fn failed_rollout_discards_its_values_but_a_key_it_made_secret_stays_secre
     let next = client.get(SET).await.expect(200);
     assert_eq!(next["values"], json!({"timeout": 5}));
     assert_eq!(next["secrets"], json!(["pin"]));
-    publish(client, json!({"rollback_to": 2})).await.expect(201);
+    let rollback = json!({"rollback_to": 2, "rollback_secrets": "restore"});
+    publish(client, rollback).await.expect(201);
     assert_eq!(live(client).await, json!({"timeout": 0}));
     member.stop().await;
 }

@@ -79,7 +79,7 @@ async fn key_stays_secret_until_explicitly_made_public() {
     let get = async |path: &str| client.get(&format!("{SET}/{path}")).await.expect(200);
     release(json!({"changes": {"pin": 1}})).await;
     assert_eq!(
-        release(json!({"secret": ["pin"]})).await["shown_in"],
+        release(json!({"secret": ["pin"], "allow_exposed": true})).await["shown_in"],
         json!([1])
     );
     assert_secret(client, 1).await;
@@ -87,7 +87,7 @@ async fn key_stays_secret_until_explicitly_made_public() {
     assert_eq!(get("releases").await["secret_keys"], json!(["pin"]));
     release(json!({"changes": {"pin": 4}})).await;
     assert_secret(client, 4).await;
-    release(json!({"rollback_to": 1})).await;
+    release(json!({"rollback_to": 1, "rollback_secrets": "restore"})).await;
     assert_secret(client, 1).await;
     publish(client, json!({"not_secret": ["pin"]}))
         .await
@@ -164,14 +164,21 @@ async fn secrets_stay_readable_after_key_rotation_and_rollback() {
     publish_pin(member.client, 1).await;
     let member = with_keys(member, &[8, 7]).await;
     assert_secret(member.client, 1).await;
-    for request in [json!({"changes": {"pin": 2}}), json!({"rollback_to": 1})] {
+    let rollback = json!({"rollback_to": 1, "rollback_secrets": "restore"});
+    for request in [json!({"changes": {"pin": 2}}), rollback.clone()] {
         publish(member.client, request).await.expect(201);
     }
     let member = with_keys(member, &[8]).await;
     let client = member.client;
-    publish(client, json!({"rollback_to": 1}))
+    publish(client, rollback)
         .await
         .problem(409, "secret-unreadable");
+    publish(
+        client,
+        json!({"rollback_to": 1, "rollback_secrets": "keep"}),
+    )
+    .await
+    .expect(201);
     assert_secret(client, 1).await;
     member.stop().await;
 }
@@ -239,7 +246,7 @@ async fn rollback_lists_changed_secrets() {
     resized.expect(201);
     let checks = format!("{SET}/release-checks");
     for (version, expected) in [(2, Value::Null), (1, json!(["pin"]))] {
-        let request = json!({"rollback_to": version});
+        let request = json!({"rollback_to": version, "rollback_secrets": "restore"});
         let checked = client.post(&checks, &request.to_string()).await;
         assert_eq!(checked.expect(200)["changed_secrets"], expected);
         let released = publish(client, request).await;

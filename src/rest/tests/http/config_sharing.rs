@@ -177,7 +177,7 @@ async fn each_client_receives_only_requested_format_and_secrets() {
     let items = &full.expect("message").await.data["items"];
     assert_eq!(
         *items,
-        json!({"pin": {"secret": true, "content_type": "application/json"}})
+        json!({"pin": {"secret": true, "secret_type": "number", "content_type": "application/json"}})
     );
     let mut line = String::new();
     while line.is_empty() {

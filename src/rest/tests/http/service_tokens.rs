@@ -234,10 +234,14 @@ async fn publisher_cannot_bypass_schema_by_rolling_back_or_making_a_key_secret()
     publisher.succeeds(&secret).await;
     admin.succeeds(&release(r#"{"schema":{}}"#)).await;
     publisher.succeeds(&secret).await;
-    publisher.succeeds(&release(r#"{"rollback_to":2}"#)).await;
+    let rollback = release(r#"{"rollback_to":2,"rollback_secrets":"restore"}"#);
+    publisher.succeeds(&rollback).await;
     for (body, reason) in [
-        (r#"{"secret":["a"]}"#, "making a a secret"),
-        (r#"{"rollback_to":1}"#, "would change the schema"),
+        (r#"{"changes":{"a":2},"secret":["a"]}"#, "making a a secret"),
+        (
+            r#"{"rollback_to":1,"rollback_secrets":"keep"}"#,
+            "would change the schema",
+        ),
     ] {
         let problem = publisher.send(&release(body)).await.expect(403);
         assert_eq!(problem["missing"]["scope"], "config:schema");

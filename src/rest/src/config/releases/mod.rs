@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use server::{Encoded, read_range};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::config::item::{ItemDocument, Plain, View, ViewParams, document};
+use crate::config::item::{ItemDocument, Plain, View, ViewParams, with_metadata};
 use crate::config::set::{ReleasePath, SetParams, SetPath};
 use crate::middleware::envelope::REVISION;
 use crate::problem::Problem;
@@ -46,8 +46,7 @@ pub(crate) struct ReleasedDocument {
     /// How the schema changed. Omitted if it didn't.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) schema_change: Option<SchemaChange>,
-    /// The secrets that a rollback reverted, added, or removed. Review these, because an old
-    /// password may have been revoked or leaked.
+    /// The secrets that a rollback reverted, added, or removed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(examples("db.password"))]
     pub(crate) changed_secrets: Vec<String>,
@@ -317,11 +316,12 @@ pub(crate) async fn show(
     let etag = [(ETAG, format!("\"{version}\""))];
     let bytes = size(&release.items);
     let about = release::metadata(&rest.coordinator, &caller, &set, version).await?;
+    let vault = &rest.config_settings.vault;
     let response = || {
         let items = release
             .items
             .iter()
-            .map(|(key, item)| (key.clone(), document(item)));
+            .map(|(key, item)| (key.clone(), with_metadata(vault, &set, key, item)));
         let document = ReleaseDocument {
             about: ReleaseSummary::new(version, &about),
             plain: Plain::new(&release.items),

@@ -56,8 +56,7 @@ pub(crate) struct ReleaseCheck {
     /// How the schema would change. Omitted if it wouldn't.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) schema_change: Option<SchemaChange>,
-    /// The secrets that a rollback would revert, add, or remove. Review these, because an old
-    /// password may have been revoked or leaked.
+    /// The secrets that a rollback would revert, add, or remove.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(examples("db.password"))]
     pub(crate) changed_secrets: Vec<String>,
@@ -100,7 +99,8 @@ pub(crate) struct ReleaseCheck {
                  exist"
         ),
         (status = 409, description = "`rollout-active`, `config-contended`, `no-clients`, \
-            `secret-unreadable` or `config-too-large`"),
+            `secret-exposed`, `rollback-changes-secrets`, `secret-unreadable` or \
+            `config-too-large`"),
         (status = 412, description = "`version-conflict`"),
         (status = 422, description = "`schema-violation` or `invalid-flag`. See `errors` for \
              details"),
@@ -112,6 +112,7 @@ pub(crate) async fn publish(
     Idempotent(rest, LargeJson(request)): Idempotent<LargeJson<ReleaseRequest>>,
 ) -> Result<Response, Problem> {
     let mut request = request.parse(set, expected_version(&headers)?)?;
+    note_access_to_secrets(&rest, &caller, &mut request).await;
     let names_schema = matches!(&request.source, Source::Changes(edits) if edits.schema.is_some());
     request.may_change_schema = match schema::permit_edit(&rest, &caller, &request.set).await {
         Ok(()) => true,
@@ -157,7 +158,8 @@ pub(crate) async fn publish(
             description = "`config-not-found`: the release specified by `rollback_to` doesn't \
                  exist"
         ),
-        (status = 409, description = "`no-clients`, `secret-unreadable` or `config-too-large`"),
+        (status = 409, description = "`no-clients`, `secret-exposed`, \
+            `rollback-changes-secrets`, `secret-unreadable` or `config-too-large`"),
         (status = 412, description = "`version-conflict`"),
         (status = 422, description = "`schema-violation` or `invalid-flag`. See `errors` for \
              details"),
@@ -168,7 +170,8 @@ pub(crate) async fn check(
     Call(caller, SetPath(set)): Call<SetPath>,
     LargeJson(request): LargeJson<ReleaseRequest>,
 ) -> Result<Response, Problem> {
-    let request = request.parse(set, None)?;
+    let mut request = request.parse(set, None)?;
+    note_access_to_secrets(&rest, &caller, &mut request).await;
     let settings = &rest.config_settings;
     let preview = config::preview(&rest.coordinator, &caller, settings, &request).await?;
     // Pipelines skip unchanged releases, so an unchanged release shouldn't fail the check just
@@ -202,6 +205,14 @@ pub(crate) async fn check(
         .coordinator
         .render(&caller, size(before) + size(after), response)
         .await)
+}
+
+/// Tells a rollback whether it may compare the values of secrets on the caller's behalf.
+async fn note_access_to_secrets(rest: &Rest, caller: &Caller, request: &mut PublishRequest) {
+    if let Source::Rollback(rollback) = &mut request.source {
+        let permitted = item::permit_secrets(rest, caller, &request.set).await;
+        rollback.may_read_secrets = permitted.is_ok();
+    }
 }
 
 /// Converts `error` to a problem. If a rollout couldn't start for lack of clients, the problem

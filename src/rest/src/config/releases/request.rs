@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use configuration::item::{file_item, plain_item};
 use configuration::set::{ConfigSet, check_item};
-use coordination::config::{Edits, PublishRequest, Source};
+use coordination::config::{Edits, PublishRequest, Rollback, RollbackSecrets, Source};
 use recipes::config::{ITEMS_MAX, Item};
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -42,6 +42,9 @@ pub(crate) struct ReleaseRequest {
     /// `config:schema` scope.
     #[schema(value_type = Option<Vec<String>>)]
     secret: Option<BTreeSet<String>>,
+    /// Set to `true` to make a key secret even though a retained release has the same value in
+    /// plaintext, where anyone who can read the configuration can still see it.
+    allow_exposed: Option<bool>,
     /// Keys that should no longer be secret. You must also set a new value for each key or delete
     /// it. Can't be combined with `rollout`. Requires permission to read secrets, unless you're
     /// only validating the release.
@@ -55,6 +58,9 @@ pub(crate) struct ReleaseRequest {
     /// The version of an earlier release to restore. Its items and schema are published as a new
     /// release. Requires the `config:schema` scope if this changes the schema.
     rollback_to: Option<u64>,
+    /// What a rollback should do with secrets that differ from the live ones: `keep` the live
+    /// values, or `restore` the earlier ones. Required if there are any.
+    rollback_secrets: Option<SecretChoice>,
     /// Only publish if the live release has this version. Use 0 to publish only if there's no live
     /// release.
     base: Option<u64>,
@@ -64,6 +70,16 @@ pub(crate) struct ReleaseRequest {
     /// Rolls the release out in stages, starting with a few canary clients, and rolls it back
     /// automatically if clients fail.
     rollout: Option<PlanRequest>,
+}
+
+/// What a rollback does with the secrets that it would change.
+#[derive(Clone, Copy, Debug, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum SecretChoice {
+    /// Keep the secrets of the live release.
+    Keep,
+    /// Restore the secrets of the earlier release.
+    Restore,
 }
 
 impl ReleaseRequest {
@@ -101,6 +117,7 @@ impl ReleaseRequest {
             schema: self.schema_text()?,
             secret: self.secret.clone().unwrap_or_default(),
             not_secret: self.not_secret.clone().unwrap_or_default(),
+            allows_exposed: self.allow_exposed.unwrap_or(false),
         };
         self.check_secrecy(&edits)?;
         let has_edits = !edits.items.is_empty()
@@ -111,7 +128,20 @@ impl ReleaseRequest {
             Some(_) if has_edits => Err(Problem::invalid(
                 r#""rollback_to" can't be combined with other changes"#,
             )),
-            Some(version) => Ok(Source::Rollback(version)),
+            Some(_) if edits.allows_exposed => Err(Problem::invalid(
+                r#""allow_exposed" doesn't apply to a rollback; use "rollback_secrets" instead"#,
+            )),
+            Some(version) => Ok(Source::Rollback(Rollback {
+                version,
+                secrets: self.rollback_secrets.map(|choice| match choice {
+                    SecretChoice::Keep => RollbackSecrets::Keep,
+                    SecretChoice::Restore => RollbackSecrets::Restore,
+                }),
+                may_read_secrets: false,
+            })),
+            None if self.rollback_secrets.is_some() => Err(Problem::invalid(
+                r#""rollback_secrets" can only be used with "rollback_to""#,
+            )),
             None if has_edits || self.changes.is_some() => Ok(Source::Changes(edits)),
             None => Err(Problem::invalid(
                 r#"nothing to publish; send a body such as {"changes":{"KEY":1}} or {"rollback_to":1}"#,
