@@ -4,7 +4,7 @@
 //! The member rejects the request if the newest or live release has changed since this command read
 //! them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -14,9 +14,9 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Apply;
 use crate::recipes::config::current::{self, Current};
-use crate::recipes::config::formats::{self, Values, is_below, is_flag};
+use crate::recipes::config::formats::{self, Values, is_flag};
 use crate::recipes::config::publish::{Publication, is_named};
-use crate::recipes::config::secrets;
+use crate::recipes::config::{secret_mark, secrets};
 
 /// The media type of items stored with `--file`.
 const FILE: &str = "application/octet-stream";
@@ -45,10 +45,10 @@ pub(crate) async fn run(context: &Context, flags: &Apply) -> Result<(), Exit> {
             "{key} is a secret; remove it from your files and set it with --secret {key}=@FILE"
         )));
     }
-    check_flat_schema(&desired, &current, flags)?;
     let mut body =
         json!({ "base": current.live, "changes": desired.values, "files": desired.files });
     secrets::add(&mut body, &flags.secret)?;
+    secrets::keep_types(&mut body, &current)?;
     // We send values even if they're unchanged, because two spellings of a key have to appear in
     // the same request. We leave out an unchanged schema, though, since sending it requires
     // permission to change the schema.
@@ -70,6 +70,7 @@ pub(crate) async fn run(context: &Context, flags: &Apply) -> Result<(), Exit> {
         }
     }
     Publication::new(context, &flags.set, &flags.release, body)
+        .with("allow_exposed", flags.allow_exposed.then_some(true))
         .after(current.newest)
         .asking_to_delete(unconfirmed)
         .run()
@@ -104,6 +105,7 @@ impl Desired {
         for (key, path) in &flags.file {
             desired.check_unused(key)?;
             let bytes = formats::read_bytes(path)?;
+            secret_mark::check(path.display(), &String::from_utf8_lossy(&bytes))?;
             desired.files.insert(key.clone(), STANDARD.encode(bytes));
         }
         Ok(desired)
@@ -121,33 +123,6 @@ impl Desired {
         }
         Ok(())
     }
-}
-
-/// Rejects a schema if it expects a nested object where the release uses dotted keys. Such a schema
-/// wouldn't check any of those keys.
-fn check_flat_schema(desired: &Desired, current: &Current, flags: &Apply) -> Result<(), Exit> {
-    let schema = desired.schema.as_ref().unwrap_or(&Value::Null);
-    let kept = current
-        .items
-        .iter()
-        .filter(|(_, item)| !is_deleted(item, flags));
-    let keys: BTreeSet<&String> = kept.chain(&desired.values).map(|(key, _)| key).collect();
-    for (name, property) in schema["properties"].as_object().into_iter().flatten() {
-        let allows_object = property.is_object()
-            && property["type"]
-                .as_str()
-                .is_none_or(|kind| kind == "object");
-        if allows_object
-            && !keys.contains(name)
-            && let Some(key) = keys.iter().find(|key| is_below(key, name))
-        {
-            return Err(Exit::invalid_input(format!(
-                "schema property {name:?} has no effect because item keys are flat; define a \
-                 separate property for each key, such as {key:?}"
-            )));
-        }
-    }
-    Ok(())
 }
 
 /// Returns whether a live item should be deleted when it's missing from the input files.

@@ -57,6 +57,15 @@ impl<'a> Publication<'a> {
         self
     }
 
+    /// Sets a field that the user asked for, if they did. Older members reject fields that they
+    /// don't know, even null ones.
+    pub(crate) fn with(mut self, field: &str, value: Option<impl Into<Value>>) -> Self {
+        if let Some(value) = value {
+            self.body[field] = value.into();
+        }
+        self
+    }
+
     /// Publishes the release, unless this is a dry run, and prints the changes.
     pub(crate) async fn run(&self) -> Result<(), Exit> {
         let planned = self.check().await?;
@@ -71,7 +80,7 @@ impl<'a> Publication<'a> {
         }
         self.confirm_deletions()?;
         if self.flags.dry_run {
-            warn_of_secrets(&planned);
+            warn_of_plaintext(&planned);
             eprintln!("dry run: nothing was published");
             return self.context.out.show(&Exact(Document {
                 json: planned,
@@ -80,7 +89,7 @@ impl<'a> Publication<'a> {
         }
         let mut released = self.release().await?;
         released["namespace"] = planned["namespace"].clone();
-        warn_of_secrets(&released);
+        warn_of_plaintext(&released);
         if let Some(warning) = released["warning"].as_str() {
             eprintln!("warning: {}", printable::line(warning));
         }
@@ -103,7 +112,7 @@ impl<'a> Publication<'a> {
         if self.unconfirmed.is_empty() {
             return Ok(());
         }
-        eprintln!("This release deletes the following keys, which aren't in your files:");
+        eprintln!("This release deletes the following keys:");
         for key in &self.unconfirmed {
             eprintln!("  {}", printable::line(key));
         }
@@ -119,7 +128,7 @@ impl<'a> Publication<'a> {
         let request = request(self.context, Method::POST, &path)?.json(&self.body);
         let mut planned = Value::Object(request.await?.json()?);
         planned["namespace"] = effective_namespace(self.context).await?.name().into();
-        Ok(planned)
+        Ok(self.without_exposed(planned))
     }
 
     async fn release(&self) -> Result<Value, Exit> {
@@ -130,7 +139,19 @@ impl<'a> Publication<'a> {
             Some(0) => request.header("if-none-match", "*"),
             Some(version) => request.header("if-match", &format!("\"{version}\"")),
         };
-        Ok(Value::Object(request.await?.json()?))
+        Ok(self.without_exposed(Value::Object(request.await?.json()?)))
+    }
+
+    /// Hides the old values of the keys that become secret, if they may be the new values too.
+    fn without_exposed(&self, mut document: Value) -> Value {
+        if self.body["allow_exposed"] == true {
+            for change in document["changes"].as_array_mut().into_iter().flatten() {
+                if change["op"] == "replace" && change["value"].is_null() {
+                    change["old"] = Value::Null;
+                }
+            }
+        }
+        document
     }
 
     fn show_unchanged(&self, planned: &Value) -> Result<(), Exit> {
@@ -150,20 +171,13 @@ pub(super) fn is_named(body: &Value, key: &str) -> bool {
     body["changes"].get(key).is_some() || body["files"].get(key).is_some()
 }
 
-/// Warns about problems that the diff doesn't show: a secret that used to be stored in plaintext,
-/// or a secret that's being reverted to an old value.
-fn warn_of_secrets(released: &Value) {
+/// Names the releases that have a secret's key in plaintext. The member only rejects their values
+/// when the key first becomes secret.
+fn warn_of_plaintext(released: &Value) {
     if let Some(releases) = released.get("shown_in") {
         eprintln!(
             "warning: an earlier value of a secret is still visible in releases {releases}; \
              don't reuse that value"
-        );
-    }
-    for key in released["changed_secrets"].as_array().into_iter().flatten() {
-        eprintln!(
-            "warning: this rollback changes secret {}; if the restored value has been revoked or \
-             leaked, set a new one",
-            printable::line(&plain(key))
         );
     }
 }

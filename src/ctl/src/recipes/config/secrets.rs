@@ -11,8 +11,10 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
 use crate::exit::Exit;
+use crate::recipes::config::current::Current;
 use crate::recipes::config::formats::read_bytes;
 use crate::recipes::config::publish::is_named;
+use crate::recipes::config::typed_value::{is_text, value_of};
 
 /// Adds secrets to the release in `body`. Each argument is either `KEY=@FILE`, or just `KEY` to
 /// read from stdin.
@@ -25,18 +27,51 @@ pub(super) fn add(body: &mut Value, arguments: &[String]) -> Result<(), Exit> {
                 "key {key} is specified more than once"
             )));
         }
-        match str::from_utf8(&bytes).map(without_line_break) {
-            Ok("") => {
+        match as_text(&bytes).as_deref().map(without_line_break) {
+            Some("") => {
                 return Err(Exit::invalid_input(format!(
                     "secret {key} must not be empty"
                 )));
             }
-            Ok(text) => body["changes"][key] = text.into(),
-            Err(_) => body["files"][key] = STANDARD.encode(&bytes).into(),
+            Some(text) => body["changes"][key] = text.into(),
+            None => {
+                eprintln!("secret {key} isn't text, so it's stored byte for byte as a file");
+                body["files"][key] = STANDARD.encode(&bytes).into();
+            }
         }
         keys.push(key);
     }
     body["secret"] = keys.into();
+    Ok(())
+}
+
+/// Secrets always arrive as text, so this parses a secret's new value whenever the existing item
+/// isn't a string.
+pub(super) fn keep_types(body: &mut Value, current: &Current) -> Result<(), Exit> {
+    let keys = body["secret"].as_array().cloned().unwrap_or_default();
+    for key in keys.iter().filter_map(Value::as_str) {
+        let Some(mut item) = current
+            .items
+            .get(key)
+            .filter(|item| !is_text(item))
+            .cloned()
+        else {
+            continue;
+        };
+        // The new value is a secret even if the old one isn't, so errors mustn't quote it.
+        item["secret"] = true.into();
+        let text = body["changes"][key].as_str().unwrap_or_default();
+        let value = value_of(text, Some(&item)).and_then(|value| match value {
+            Value::Null => Err("a value can't be null".to_owned()),
+            value => Ok(value),
+        });
+        body["changes"][key] = value.map_err(|mismatch| {
+            Exit::invalid_input(format!(
+                "the new value for secret {key} doesn't match the item's type: {mismatch}; use \
+                 \"config set --string\" to store it as a string"
+            ))
+        })?;
+    }
     Ok(())
 }
 
@@ -63,6 +98,15 @@ fn read_stdin(key: &str) -> std::io::Result<Vec<u8>> {
     let mut value = Vec::new();
     stdin().read_to_end(&mut value)?;
     Ok(value)
+}
+
+/// Returns a secret's text, or `None` if the secret is binary.
+///
+/// A random key can start with the same two bytes as a UTF-16 file, so we only take UTF-16 for text
+/// if it's ASCII or ends in a line break, as it does when a shell writes it.
+fn as_text(bytes: &[u8]) -> Option<String> {
+    let text = text::decode(bytes).ok()?;
+    (str::from_utf8(bytes).is_ok() || text.is_ascii() || text.ends_with('\n')).then_some(text)
 }
 
 /// Strips the trailing newline that `echo` and editors add to a single-line value. Multi-line
