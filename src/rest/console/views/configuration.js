@@ -466,6 +466,14 @@ const itemOf = (value, secret) =>
     ? { value, secret, encoding: "utf8", content_type: "text/plain" }
     : { value, secret, encoding: "json", content_type: "application/json" };
 
+/** @type {Strings} */
+const TYPE_NAMES = {
+  array: "an array",
+  boolean: "a boolean",
+  number: "a number",
+  object: "an object",
+};
+
 /**
  * Names the type of a value for use in a sentence, such as "an array".
  *
@@ -479,8 +487,8 @@ function typeName(value) {
 }
 
 /**
- * Describes how `value` would change the item's type, if it would. For a secret, we only know
- * whether it's JSON or a string.
+ * Describes how `value` would change the item's type, if it would. If the member can't decrypt a
+ * secret, we only know whether it's JSON or a string.
  *
  * @param {Item} item
  * @param {Json} value
@@ -490,7 +498,7 @@ function typeChange(item, value) {
   const from = !isJson
     ? "a string"
     : item.secret
-      ? "JSON"
+      ? (TYPE_NAMES[item.secret_type] ?? "JSON")
       : typeName(item.value);
   const to = typeName(value);
   const isSame = from === "JSON" ? typeof value !== "string" : from === to;
@@ -709,7 +717,7 @@ function schema({ app, env, live, liveSchema = "", changes, source }) {
   return h(
     "div.schema",
     quiet(
-      "Every release is validated against this JSON Schema (2020-12), with one property per key. Leave it blank to skip validation.",
+      "Every release is validated against this JSON Schema, which can use dotted keys or nested objects. Leave it blank to skip validation.",
     ),
     input.area("Schema", { rows: 22, placeholder: '{ "properties": {} }' }),
     error && h("p.bad", { role: "status" }, `Invalid JSON: ${error.message}`),

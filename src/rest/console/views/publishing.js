@@ -65,6 +65,10 @@ export function publish(tab) {
     Object.assign(plan, { abortVersion: rollout.version, abort: false });
   // Once we've offered a rollout, it stays selected even if the clients disconnect.
   if (set?.clients) plan.hasRollout ??= true;
+  const exposed = error?.code === "secret-exposed" && error.keys;
+  // Agreeing to reuse one exposed value doesn't mean agreeing to reuse a different one.
+  if (plan.checked !== check)
+    Object.assign(plan, { checked: check, allowExposed: false });
   const body = { ...content, ...releaseOptions(plan) };
   const request = JSON.stringify(body);
   /**
@@ -92,7 +96,7 @@ export function publish(tab) {
     });
     if (!release) return;
     dropEdits(changes.map(({ edit }) => edit));
-    plan.message = "";
+    Object.assign(plan, { message: "", checked: undefined });
     navigate(href("configuration", [app, env]));
     find("main").scrollTop = 0;
     if (release.shown_in?.length)
@@ -141,7 +145,9 @@ export function publish(tab) {
     otherErrors.map(({ pointer, detail }) =>
       h("p.bad", { role: "alert" }, h("code", keyOf(pointer)), " ", detail),
     ),
-    !errors.length && errorAlert(error, "validate this release"),
+    exposed
+      ? exposedSecrets(plan, exposed)
+      : !errors.length && errorAlert(error, "validate this release"),
     field(
       ["Message ", quiet("(required)")],
       "input",
@@ -213,6 +219,25 @@ const conflict = (edit, live) =>
     }),
     button("Keep theirs", () => discard([edit])),
   );
+
+/**
+ * Asks the user to confirm that `keys` should become secret with values that are already readable.
+ *
+ * @param {Form} plan
+ * @param {string[]} keys
+ */
+const exposedSecrets = (plan, keys) => [
+  h(
+    "p.note.warn",
+    { role: "alert" },
+    `Encrypting ${keys.join(", ")} won’t hide the value, because an earlier release has it in plaintext. Use a new value if you can.`,
+  ),
+  h(
+    "label.choice.warn",
+    h("input", { ...bindCheckbox(plan, "allowExposed"), required: true }),
+    "Publish the exposed value anyway",
+  ),
+];
 
 /**
  * Renders the radio button for publishing with or without a rollout.
@@ -315,5 +340,6 @@ const releaseOptions = (plan) => ({
       allow_restarts: plan.allowRestarts,
     },
   }),
+  ...(plan.allowExposed && { allow_exposed: true }),
   ...(plan.abort && { abort_rollout: true }),
 });

@@ -1,5 +1,12 @@
 // Shows a configuration's releases and what each one changed, and lets the user roll back.
-import { confirm, fetchedOnce, hrefWith, ifMatch, polled } from "../app.js";
+import {
+  confirm,
+  draw,
+  fetchedOnce,
+  hrefWith,
+  ifMatch,
+  polled,
+} from "../app.js";
 import { ago, button, h, panel, quiet, tableOf, tag } from "../components.js";
 import {
   activeRollout,
@@ -71,7 +78,7 @@ const columns = [
  * @param {Tab} tab
  */
 export function releases({ app, env, set, selected }) {
-  /** @type {ListSource<Api["ListedRelease"]>} */
+  /** @type {Source<{ items: Api["ListedRelease"][], secret_keys: string[] }>} */
   const source = polled(configPath(app, env, "/releases?limit=100"));
   const rows = source.items.map((row, index, all) => ({
     ...row,
@@ -91,18 +98,62 @@ export function releases({ app, env, set, selected }) {
       selected,
       url,
     }),
-    selected !== undefined && details(app, env, set, Number(selected), state),
+    selected !== undefined &&
+      details(
+        app,
+        env,
+        set,
+        Number(selected),
+        source.value?.secret_keys ?? [],
+        state,
+      ),
   ];
 }
+
+/**
+ * Asks what a rollback should do with the secrets that it would change. Neither answer is always
+ * safe, so there's no default.
+ *
+ * @param {Form} form
+ * @param {DiffRow[]} secrets
+ */
+const secretFields = (form, secrets) =>
+  h(
+    "fieldset",
+    h(
+      "legend",
+      `These secrets differ: ${secrets.map(({ name }) => name).join(", ")}`,
+    ),
+    Object.entries({
+      keep: "Keep the current secrets",
+      restore: "Restore the old secrets, which may have been revoked",
+    }).map(([choice, label]) =>
+      h(
+        "label.choice",
+        h("input", {
+          type: "radio",
+          name: "secrets",
+          required: true,
+          checked: form.secretChoice === choice,
+          onchange: () => {
+            form.secretChoice = choice;
+            draw();
+          },
+        }),
+        label,
+      ),
+    ),
+  );
 
 /**
  * @param {string} app
  * @param {string} env
  * @param {ConfigSet} set
  * @param {number} version
+ * @param {string[]} secretKeys
  * @param {string} [state]
  */
-function details(app, env, set, version, state) {
+function details(app, env, set, version, secretKeys, state) {
   /**
    * @param {number} version
    * @param {string} rest
@@ -154,9 +205,14 @@ function details(app, env, set, version, state) {
     ),
   ];
   const undone = changedRows(liveRelease, targetRelease, rollbackPatch);
-  const secrets = undone
-    .filter(({ was, now }) => was?.secret || now?.secret)
-    .map(({ name }) => name);
+  // After an aborted rollout, a secret key can have plaintext values on both sides.
+  const secrets = undone.filter(
+    ({ name, was, now }) =>
+      was?.secret || now?.secret || (now && secretKeys.includes(name)),
+  );
+  /** @param {Form} form */
+  const changes = ({ secretChoice }) =>
+    undone.filter((row) => secretChoice !== "keep" || !secrets.includes(row));
   const rollBack = () =>
     confirm({
       title: `Roll back to release ${target}?`,
@@ -167,22 +223,21 @@ function details(app, env, set, version, state) {
             "p.note.warn",
             `Release ${version} was never live because its rollout failed or was aborted.`,
           ),
-        undone.length ? changeList(undone) : h("p", "No values will change."),
-        secrets.length > 0 &&
-          h(
-            "p.note.warn",
-            `Rolling back will also change these secrets: ${secrets.join(", ")}. The old values may have been revoked or exposed.`,
-          ),
+        changes(form).length
+          ? changeList(changes(form))
+          : h("p", "No values will change."),
+        secrets.length > 0 && secretFields(form, secrets),
         abortFirst(form, rollout),
       ],
       action: "Roll back",
       done: `Rolled back to release ${target}.`,
-      request: ({ abort }) => [
+      request: ({ abort, secretChoice }) => [
         "POST",
         configPath(app, env, "/releases"),
         {
           rollback_to: target,
           message: `Roll back to release ${target}`,
+          ...(secretChoice && { rollback_secrets: secretChoice }),
           ...(abort && { abort_rollout: true }),
         },
         ifMatch(set.newest.version),

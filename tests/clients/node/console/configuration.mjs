@@ -207,14 +207,33 @@ export const checks = {
     assert.equal(await revealed(), "second");
     await open(page, space, "releases", "3");
     await press(details(page), "Roll back to release 2…");
-    await dialog(page)
-      .getByText("will also change these secrets: pin.")
-      .waitFor();
+    await dialog(page).getByText("These secrets differ: pin").waitFor();
+    await dialog(page).getByLabel("Restore the old secrets").check();
     await picture(page, "secret-rollback");
     await press(dialog(page), "Roll back");
     await page.getByText("Rolled back to release 2.").waitFor();
     assert.equal(await revealed(), "73914682");
     assert.deepEqual(await live(space), { pool: 5 });
+  },
+
+  "a rollback can keep the current secrets": async (page, space) => {
+    await release(space, { pin: "old", pool: 5 }, { secret: ["pin"] });
+    await release(space, { pin: "new", pool: 6 });
+    await open(page, space, "releases", "2");
+    await press(details(page), "Roll back to release 1…");
+    // The browser won't submit the form until the user has chosen.
+    await press(dialog(page), "Roll back");
+    await dialog(page).getByLabel("Keep the current secrets").check();
+    await dialog(page)
+      .locator(".changes li", { hasText: "pin" })
+      .waitFor({ state: "detached" });
+    assert.deepEqual(await audit(page), []);
+    await press(dialog(page), "Roll back");
+    await page.getByText("Rolled back to release 1.").waitFor();
+    assert.deepEqual(
+      await space.send("GET", "/configs/shop/prod/values?secrets=reveal"),
+      { pin: "new", pool: 5 },
+    );
   },
 
   "a value shows the release that changed it, and is deleted": async (
@@ -391,7 +410,8 @@ export const checks = {
       ["debug", "False", "Invalid JSON"],
       ["debug", '"false"', "from a boolean to a string"],
       ["debug", "0", "from a boolean to a number"],
-      ["pin", '"2"', "from JSON to a string"],
+      ["pin", '"2"', "from a number to a string"],
+      ["pin", "true", "from a number to a boolean"],
       ["pool", "5O", "Invalid JSON"],
       ["pool", "null", "can’t be null"],
       ["pool", '"auto"', "from a number to a string"],
@@ -676,6 +696,27 @@ export const checks = {
     await dialog(page).getByRole("button", { name: "Turn off" }).click();
     await details(page).getByText("off for everyone.").waitFor();
     assert.deepEqual(await live(space), { dark: false });
+  },
+};
+
+export const exposedSecretChecks = {
+  "an exposed value becomes a secret only on request": async (page, space) => {
+    await release(space, { pin: "swordfish", pool: 5 });
+    await release(space, { pin: null });
+    await open(page, space);
+    await press(page, "Add value…");
+    await dialog(page).getByLabel("Key").fill("pin");
+    await dialog(page).getByLabel("Value").fill("swordfish");
+    await dialog(page).getByLabel("Store as a secret").check();
+    await press(dialog(page), "Add to changes");
+    await open(page, space, "publish");
+    await page.getByText("Encrypting pin won’t hide the value").waitFor();
+    await picture(page, "exposed-secret");
+    assert.deepEqual(await audit(page), []);
+    await page.getByLabel("Publish the exposed value anyway").check();
+    await publish(page, 3);
+    const { secrets } = await space.send("GET", "/configs/shop/prod");
+    assert.deepEqual(secrets, ["pin"]);
   },
 };
 

@@ -14,6 +14,7 @@ import {
 import { browse, start } from "./browser.mjs";
 import {
   checks as configuration,
+  exposedSecretChecks,
   rejectedRolloutChecks,
 } from "./configuration.mjs";
 import { checks as docs } from "./docs.mjs";
@@ -73,6 +74,7 @@ try {
   for (const checks of [locks, configuration, keys, queues, views, docs])
     await run(checks);
   await run(rejectedRolloutChecks, [...provoked, refused(400), refused(409)]);
+  await run(exposedSecretChecks, [...provoked, refused(409)]);
   await run(polling, [...provoked, ...lost]);
   await run({ ...failureChecks, ...failures }, [...provoked, ...lost]);
   const secured = [access, rejectedTokenChecks, limitedChecks, outageChecks];
