@@ -54,7 +54,8 @@ class Service:
 
     def pool_sizes(self):
         """Return the size of every pool that the service has created."""
-        sizes = re.findall(r"(?m)^pool size (\d+)", self.process.log.read_text())
+        # A failing health check shares the log, so this may start in mid-line.
+        sizes = re.findall(r"pool size (\d+)", self.process.log.read_text())
         return list(map(int, sizes))
 
     def close(self):
