@@ -1,6 +1,7 @@
 package quorate
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -45,6 +46,11 @@ func newDialer(o clientOptions, pacer *pacer) (*dialer, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
 		}
+		if bytes.Contains(pem, []byte("B\x00E\x00G\x00I\x00N")) {
+			return nil, invalid("%s is UTF-16; save it as UTF-8", o.caFile)
+		}
+		// A bundle made by concatenating files can have a byte order mark before any certificate.
+		pem = bytes.ReplaceAll(pem, []byte("\ufeff"), nil)
 		d.roots = x509.NewCertPool()
 		if !d.roots.AppendCertsFromPEM(pem) {
 			return nil, invalid("no certificates found in %s", o.caFile)

@@ -4,9 +4,11 @@ An SDK must honor the CA setting, reject unusable access tokens, and keep tokens
 """
 
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 from quorate_harness import eventually
+from quorate_harness.certificates import make_certificates
 
 from harness.cluster import new_cluster
 from harness.driver import Client
@@ -73,6 +75,29 @@ def test_ca_enables_tls_for_endpoint_without_scheme(connect, program, cluster):
     address = cluster.urls[0].removeprefix("https://")
     client = connect(program=program, endpoints=[address], ca=cluster.ca)
     client.do("counter_add", name="x", by=1).expect("counter", value=1)
+
+
+@pytest.mark.parametrize("order", [1, -1], ids=["first", "last"])
+def test_ca_bundle_may_have_byte_order_marks(
+    connect, program, cluster, tmp_path, order
+):
+    files = [Path(cluster.ca), make_certificates(tmp_path / "other") / "ca.pem"]
+    bundle = tmp_path / "bundle.pem"
+    texts = ["\ufeff" + file.read_text() for file in files[::order]]
+    bundle.write_text("".join(texts), "utf-8", newline="\r\n")
+    client = connect(program=program, ca=str(bundle))
+    client.do("counter_add", name="x", by=1).expect("counter", value=1)
+
+
+def test_utf16_ca_works_or_is_named_in_the_error(start_driver, cluster, tmp_path):
+    ca = tmp_path / "ca.pem"
+    ca.write_text(Path(cluster.ca).read_text(), "utf-16")
+    client = Client(start_driver(), {"endpoints": cluster.urls, "ca": str(ca)})
+    eventually(lambda: client.opening.unread("open", "error"), "the result of open")
+    if client.opening.unread("open"):
+        client.do("counter_add", name="utf16", by=1).expect("counter")
+    else:
+        assert "UTF-16" in client.opening.fails("Invalid")["message"]
 
 
 def test_ca_with_http_endpoint_is_rejected(start_driver, cluster):

@@ -112,7 +112,13 @@ class BaseClient(ABC):
             endpoints, has_tls=bool(tls or ca_file), has_credentials=bool(token or user)
         )
         if not tls and any(url.scheme == "https" for url in urls):
-            tls = ssl.create_default_context(cafile=ca_file)
+            try:
+                tls = ssl.create_default_context(cafile=ca_file)
+            except ssl.SSLError as error:
+                raise ValueError(
+                    f"failed to read CA certificates from {ca_file}: it must be a PEM "
+                    "file saved as UTF-8, not UTF-16"
+                ) from error
         options = Options(
             endpoints=urls,
             endpoints_in_order=endpoints_in_order,

@@ -74,12 +74,19 @@ export function withDefaults(
         base: namespace ? `/v1/ns/${segment(namespace)}` : "/v1",
         token,
         password: options.password?.replace(/[\r\n]+$/, ""),
-        tls: { ca: caFile ? readFileSync(caFile) : undefined, ...options.tls },
+        tls: { ca: caFile ? readCaFile(caFile) : undefined, ...options.tls },
         name: options.name || hostname(),
         ttlMs,
         timeoutMs,
         logger: options.logger ?? console,
     };
+}
+
+function readCaFile(file: string): Buffer {
+    const pem = readFileSync(file);
+    if (pem.includes("B\0E\0G\0I\0N"))
+        throw new TypeError(`${file} is UTF-16; save it as UTF-8`);
+    return pem;
 }
 
 function tokenSource(

@@ -1,5 +1,8 @@
 package quorate.internal;
 
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+
+import java.io.ByteArrayInputStream;
 import java.io.IOException;
 import java.io.InputStream;
 import java.nio.file.Files;
@@ -21,7 +24,7 @@ final class Tls {
   private Tls() {}
 
   static SSLContext trusting(Path caFile) {
-    try (InputStream pem = Files.newInputStream(caFile)) {
+    try (InputStream pem = open(caFile)) {
       KeyStore store = KeyStore.getInstance(KeyStore.getDefaultType());
       store.load(null, null);
       for (Certificate ca : CertificateFactory.getInstance("X.509").generateCertificates(pem)) {
@@ -32,6 +35,14 @@ final class Tls {
     } catch (IOException | GeneralSecurityException e) {
       throw new IllegalArgumentException("failed to read CA certificates from " + caFile, e);
     }
+  }
+
+  /** Opens a CA file, skipping the byte order mark that may precede each PEM block. */
+  private static InputStream open(Path caFile) throws IOException {
+    // Latin-1 preserves every byte, so a DER file still works.
+    String bytes = Files.readString(caFile, ISO_8859_1);
+    Arguments.require(!bytes.contains("B\0E\0G\0I\0N"), caFile + " is UTF-16; save it as UTF-8");
+    return new ByteArrayInputStream(bytes.replace("\357\273\277---", "---").getBytes(ISO_8859_1));
   }
 
   /** Returns whether the server answered the handshake with something other than TLS. */

@@ -2,6 +2,7 @@ package quorate.spring;
 
 import java.io.IOException;
 import java.io.UncheckedIOException;
+import java.nio.charset.CharacterCodingException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -105,7 +106,9 @@ public record QuorateProperties(
 
   private static String read(Path file) {
     try {
-      return Files.readString(file);
+      return Files.readString(file).replaceFirst("^\uFEFF", "");
+    } catch (CharacterCodingException e) {
+      throw new IllegalArgumentException(file + " must be saved as UTF-8, not UTF-16", e);
     } catch (IOException e) {
       throw new UncheckedIOException(e);
     }

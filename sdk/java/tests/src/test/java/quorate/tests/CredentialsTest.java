@@ -1,5 +1,6 @@
 package quorate.tests;
 
+import static java.nio.charset.StandardCharsets.UTF_16;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
@@ -86,6 +87,18 @@ class CredentialsTest extends MemberFixture {
             bind(Map.of("quorate.token", token)).toBuilder(),
             bind(Map.of("quorate.token-file", file)).toBuilder())) {
       assertEquals("Bearer " + SECRET, sentCredential(builder));
+    }
+  }
+
+  @Test
+  void tokenFileMustBeUtf8WithOptionalByteOrderMark(@TempDir Path directory) throws Exception {
+    Path file = Files.writeString(directory.resolve("token"), "\uFEFF" + SECRET + "\r\n");
+    QuorateProperties properties = bind(Map.of("quorate.token-file", file));
+    assertEquals("Bearer " + SECRET, sentCredential(properties.toBuilder()));
+    Files.writeString(file, SECRET, UTF_16);
+    try (Quorate other = properties.toBuilder().endpoints(MEMBER.url().toString()).build()) {
+      var error = assertThrows(IllegalArgumentException.class, () -> other.counter("hits").add(1));
+      assertTrue(error.getMessage().contains("UTF-16"), error.getMessage());
     }
   }
 
