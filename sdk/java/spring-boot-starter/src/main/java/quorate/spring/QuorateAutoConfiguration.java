@@ -2,6 +2,7 @@ package quorate.spring;
 
 import java.util.List;
 import java.util.Objects;
+import org.springframework.boot.actuate.endpoint.SanitizingFunction;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
@@ -51,6 +52,16 @@ public final class QuorateAutoConfiguration {
     @Bean
     QuorateRefresher quorateRefresher(ApplicationContext context) {
       return new QuorateRefresher(context);
+    }
+  }
+
+  @Configuration(proxyBeanMethods = false)
+  @ConditionalOnClass(SanitizingFunction.class)
+  static class ActuatorConfiguration {
+    /** Keeps the {@code env} endpoint from failing on a secret that wasn't fetched. */
+    @Bean
+    SanitizingFunction quorateHiddenSecretSanitizer() {
+      return data -> data.getValue() instanceof HiddenSecret ? data.withSanitizedValue() : data;
     }
   }
 

@@ -21,6 +21,7 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.beans.BeansException;
 import org.springframework.beans.factory.annotation.Value;
+import org.springframework.boot.actuate.env.EnvironmentEndpoint;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.boot.context.config.ConfigDataEnvironmentPostProcessor;
@@ -358,6 +359,24 @@ class SpringConfigTest extends MemberFixture {
         NestedExceptionUtils.getMostSpecificCause(error).getMessage());
     try (var context = application().properties("quorate.config.secrets=true").run()) {
       assertValues(context, 1, "hunter2");
+    }
+  }
+
+  @Test
+  void envEndpointMasksHiddenSecret() {
+    client.publish(SHOP, Map.of("pool.size", 1));
+    publishSecret("unused");
+    var application =
+        application()
+            .properties(
+                "management.endpoints.web.exposure.include=env",
+                "management.endpoint.env.show-values=always");
+    try (var context = application.run()) {
+      var endpoint = context.getBean(EnvironmentEndpoint.class);
+      assertEquals("******", endpoint.environmentEntry("unused").getProperty().getValue());
+      var sources = endpoint.environment(null).getPropertySources();
+      assertEquals(
+          1, sources.stream().filter(it -> it.getProperties().containsKey("unused")).count());
     }
   }
 
