@@ -5,19 +5,36 @@ import (
 	"cmp"
 	"encoding"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"reflect"
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 )
 
 var durationType = reflect.TypeFor[time.Duration]()
 
 // encodeChanges returns a JSON tree in which durations are strings instead of nanoseconds. It runs
 // encoding/json first and patches the result, so struct tags and custom marshalers work as usual.
-func encodeChanges(changes map[string]any) (tree any, err error) {
-	encoded, err := json.Marshal(changes)
+func encodeChanges(changes map[string]any) (_ any, err error) {
+	tree := object{}
+	for key, value := range changes {
+		if tree[key], err = encodeItem(value); err != nil {
+			return nil, fmt.Errorf("%s: %w", key, err)
+		}
+	}
+	return tree, nil
+}
+
+func encodeItem(value any) (tree any, err error) {
+	source := reflect.ValueOf(value)
+	isCollection := source.Kind() == reflect.Slice || source.Kind() == reflect.Map
+	if isCollection && source.IsNil() && !hasEncoder(source) {
+		return nil, fmt.Errorf("can't publish a nil %T: pass an empty one, or a plain nil to delete the item", value)
+	}
+	encoded, err := json.Marshal(value)
 	if err != nil {
 		return nil, err
 	}
@@ -26,11 +43,11 @@ func encodeChanges(changes map[string]any) (tree any, err error) {
 	if err := decoder.Decode(&tree); err != nil {
 		return nil, err
 	}
-	return patchDurations(tree, reflect.ValueOf(changes))
+	return patchDurations(tree, source)
 }
 
 // patchDurations replaces the durations in a JSON tree by walking it alongside the Go value it came
-// from.
+// from. It also handles the floats and strings that wouldn't otherwise arrive intact.
 func patchDurations(tree any, source reflect.Value) (_ any, err error) {
 	for source.Kind() == reflect.Pointer || source.Kind() == reflect.Interface {
 		source = source.Elem()
@@ -42,6 +59,15 @@ func patchDurations(tree any, source reflect.Value) (_ any, err error) {
 		return durationText(time.Duration(source.Int()))
 	}
 	switch tree := tree.(type) {
+	case json.Number:
+		// Without an exponent, a member would read it as an integer that overflows 64 bits.
+		if source.CanFloat() && (source.Float() <= -(1<<63) || source.Float() >= 1<<64) {
+			return json.Number(strconv.FormatFloat(source.Float(), 'e', -1, source.Type().Bits())), nil
+		}
+	case string:
+		if source.Kind() == reflect.String && !utf8.ValidString(source.String()) {
+			return nil, errors.New("can't publish a string that isn't valid UTF-8")
+		}
 	case []any:
 		for i := range tree {
 			if tree[i], err = patchDurations(tree[i], source.Index(i)); err != nil {

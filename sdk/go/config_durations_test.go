@@ -2,6 +2,7 @@ package quorate
 
 import (
 	"encoding/json"
+	"math"
 	"net/netip"
 	"strings"
 	"testing"
@@ -57,5 +58,24 @@ func TestEncodeChangesRejectsNegativeDurations(t *testing.T) {
 	_, err := encodeChanges(map[string]any{"retries": []time.Duration{-time.Second}})
 	if err == nil || !strings.Contains(err.Error(), "retries") {
 		t.Errorf("got %v, want an error that names the item", err)
+	}
+}
+
+func TestEncodeChangesGivesLargeFloatsAnExponent(t *testing.T) {
+	tree, err := encodeChanges(map[string]any{"a": []any{1e20, float32(-1e19), 1e18}})
+	got, _ := json.Marshal(tree)
+	if want := `{"a":[1e+20,-1e+19,1000000000000000000]}`; err != nil || string(got) != want {
+		t.Errorf("got %s, %v, want %s", got, err, want)
+	}
+}
+
+func TestEncodeChangesRejectsValuesThatJSONWouldAlter(t *testing.T) {
+	for _, value := range []any{
+		math.NaN(), []float64{math.Inf(1)}, []string(nil), map[string]int(nil), []string{"caf\xe9"},
+	} {
+		_, err := encodeChanges(map[string]any{"limits": value})
+		if err == nil || !strings.Contains(err.Error(), "limits") {
+			t.Errorf("%#v: got %v, want an error that names the item", value, err)
+		}
 	}
 }

@@ -78,7 +78,8 @@ func AllowExposed() PublishOption { return func(r *releaseRequest) { r.AllowExpo
 // [*Problem].
 //
 // Values are encoded with encoding/json, except that a [time.Duration] at any depth becomes a
-// string such as "45s", which every SDK can read. A negative duration results in [ErrInvalid].
+// string such as "45s", which every SDK can read. A negative duration results in [ErrInvalid],
+// as does NaN, invalid UTF-8, or an item that's a nil slice or map.
 func (c *Client) Publish(ctx context.Context, name string, changes map[string]any, options ...PublishOption) (int64, error) {
 	path, err := configPath(name)
 	if err != nil {

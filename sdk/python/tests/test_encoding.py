@@ -37,3 +37,9 @@ def test_published_durations_round_trip(q: Quorate) -> None:
 def test_negative_duration_is_not_published(q: Quorate) -> None:
     with pytest.raises(ValueError, match="negative"):
         q.publish("shop/prod", {"total": timedelta(seconds=-1)})
+
+
+@pytest.mark.parametrize("value", [float("nan"), [{"a": float("inf")}], {1}, b"a"])
+def test_publish_names_item_that_json_cannot_hold(q: Quorate, value: object) -> None:
+    with pytest.raises((TypeError, ValueError), match=r"^limit: "):
+        q.publish("shop/prod", {"limit": value})

@@ -1,7 +1,7 @@
 """Tests Pydantic settings models. The shared scenarios cover dataclasses."""
 
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, make_dataclass
 from datetime import timedelta
 from decimal import Decimal
 from pathlib import Path
@@ -161,3 +161,21 @@ def test_dataclass_binding_supports_tuples_sets_and_paths() -> None:
 
     release = Release(1, {"address": ["a", 1], "tags": ["x"], "home": "/srv"})
     assert bind(Plain, release) == Plain(("a", 1), {"x"}, Path("/srv"))
+
+
+@pytest.mark.parametrize(
+    ("kind", "value", "message"),
+    [
+        (Decimal, "1.10", "the type Decimal is not supported"),
+        (Decimal | None, 1, "the type Decimal is not supported"),
+        (list[bytes], ["a"], "the type bytes is not supported"),
+        (list[str], 1, "expected list"),
+        (Literal["a"], "b", "expected typing.Literal"),
+    ],
+)
+def test_dataclass_error_tells_unsupported_type_from_wrong_value(
+    kind: Any, value: object, message: str
+) -> None:
+    model = make_dataclass("Shop", [("price", kind)])
+    with pytest.raises(ConfigError, match=f"Shop.price.*: {message}"):
+        bind(model, Release(1, {"price": value}))

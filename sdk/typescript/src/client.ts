@@ -233,6 +233,7 @@ export class Quorate implements AsyncDisposable {
      * new version.
      *
      * @param changes The new value for each key. Use `null` to delete an item.
+     * @throws TypeError if JSON can't represent a value, such as `NaN`, a `Map`, or a `Buffer`.
      * @throws Problem, with a code such as `schema-violation` or `rollout-active`.
      */
     publish(

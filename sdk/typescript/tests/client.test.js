@@ -91,6 +91,43 @@ test("config model supports simple types and schemas", async () => {
   }
 });
 
+test.each([{ host: "string" }, ["string"], "int", String, null])(
+  "config rejects a model field whose type is %p",
+  async (db) => {
+    await expect(q.config("shop/prod", { model: { db } })).rejects.toThrow(
+      "invalid type for the model field db",
+    );
+  },
+);
+
+test("publish rejects values that JSON would alter", async () => {
+  const publish = (changes) => q.publish("lossy/prod", changes);
+  await publish({ a: 1 });
+  const objects = [new Map([[1, 2]]), new Set([1]), Buffer.from("x"), /x/];
+  for (const a of [NaN, -Infinity, new Date(NaN), () => 1, ...objects]) {
+    await expect(publish({ a })).rejects.toThrow("can't publish a:");
+    await expect(publish({ b: [{ a }] })).rejects.toThrow("publish b.0.a:");
+  }
+  await expect(publish({ a: [undefined] })).rejects.toThrow("publish a.0:");
+  await expect(publish(new Map([["a", 2]]))).rejects.toThrow("not Map");
+  const cycle = {};
+  cycle.next = cycle;
+  await expect(publish({ cycle })).rejects.toThrow("cycle: it's circular");
+  expect((await q.config("lossy/prod")).current).toEqual({ a: 1 });
+});
+
+test("publish preserves large numbers, dates, and deletions", async () => {
+  const numbers = [2n ** 64n - 1n, 1e20, 2 ** 64, -(2 ** 63), 1e300, 0.1];
+  await q.publish("large/prod", { kept: 1, deleted: 1 });
+  const changes = { numbers, at: new Date(0), kept: undefined, deleted: null };
+  await q.publish("large/prod", changes);
+  expect((await q.config("large/prod")).current).toEqual({
+    numbers,
+    at: "1970-01-01T00:00:00.000Z",
+    kept: 1,
+  });
+});
+
 test("a health check that returns false or hangs fails its release", async () => {
   const results = { false: false, "timed out": new Promise(() => {}) };
   await q.publish("sick/prod", { size: 1 });

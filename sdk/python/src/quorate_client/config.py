@@ -196,7 +196,7 @@ async def _publish(
 ) -> int:
     if isinstance(secret, str | bool):
         raise TypeError('secret must be a list of keys, such as ["db.password"]')
-    changes = json.loads(json.dumps(dict(changes), default=_duration_text))
+    changes = {key: _to_json(key, value) for key, value in dict(changes).items()}
     body = fields(
         changes=changes,
         message=message,
@@ -206,6 +206,15 @@ async def _publish(
     )
     release = await context.channel.call("POST", f"{_path_of(name)}/releases", body)
     return int(release["version"])
+
+
+def _to_json(key: str, value: object) -> object:
+    try:
+        return json.loads(json.dumps(value, default=_duration_text, allow_nan=False))
+    except TypeError as error:
+        raise TypeError(f"{key}: {error}") from None
+    except ValueError as error:
+        raise ValueError(f"{key}: {error}") from None
 
 
 def _duration_text(value: object) -> str:

@@ -13,6 +13,9 @@ impl Quorate {
     /// Publishes a new release by applying `changes`, a JSON object, to the live configuration. A
     /// null value deletes the item. Returns the new version.
     ///
+    /// Check floats with [`f64::is_finite`] first: `json!` turns NaN and infinity into null before
+    /// this method sees them.
+    ///
     /// Pass durations as strings like `"45s"`, because serde would serialize a `Duration` as an
     /// object, which other SDKs don't recognize as a duration.
     ///

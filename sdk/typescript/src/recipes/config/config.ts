@@ -18,10 +18,11 @@ import type { Core } from "../core.js";
 import { Service } from "../service.js";
 import { Applier } from "./applier.js";
 import { Cache } from "./cache.js";
+import { encodeRelease } from "./changes.js";
 import { HedgedRead } from "./hedged-read.js";
 import { hiddenSecret } from "./items.js";
 import { parseExact, plainValue } from "./json.js";
-import { bind, type Model, type Values } from "./model.js";
+import { bind, checkModel, type Model, type Values } from "./model.js";
 import {
     type ConfigDocument,
     type Release,
@@ -194,6 +195,7 @@ export class Follower<M extends Model> extends Service {
         const { applyTimeoutMs = APPLY_TIMEOUT_MS } = options;
         checkDurations({ applyTimeoutMs });
         if (health !== undefined) checkHandler(health);
+        if (options.model) checkModel(options.model);
         this.#reporter = new Reporter(
             core.sessions,
             this.path,
@@ -430,18 +432,17 @@ export async function publish(
     ]);
     const { message, rollout, secret, allowExposed, signal } = options;
     const path = `${pathOf(name)}/releases`;
-    const body = {
-        changes: { ...changes },
+    const body = encodeRelease(changes, {
         message,
         rollout: rollout && encodeRollout(rollout),
         secret,
         allow_exposed: allowExposed || undefined,
-    };
+    });
     const release = await context.call<Release>(
         "POST",
         path,
         { signal },
-        { body },
+        { body, headers: { "content-type": "application/json" } },
     );
     return release.version;
 }

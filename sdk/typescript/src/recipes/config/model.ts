@@ -92,6 +92,8 @@ type FieldType = keyof FieldTypes | Schema;
 const DURATION_FORMS = 'a duration in ms, s, m, or h, such as "30s" or "1h30m"';
 const BOOLEAN_FORMS = "true or false";
 
+const TYPE_NAMES = ["string", "number", "integer", "boolean", "duration"];
+
 /** The Zod types that are never read from an object. */
 const FLAT_TYPES = new Set(
     "string number bigint boolean date null enum literal template_literal array tuple".split(
@@ -113,6 +115,20 @@ export function toMilliseconds(
     if (milliseconds === undefined)
         context?.addIssue(`expected ${DURATION_FORMS}`);
     return milliseconds ?? NaN;
+}
+
+/** @internal */
+export function checkModel(model: Model): void {
+    if ("~standard" in model) return;
+    for (const [field, type] of Object.entries(model)) {
+        if (TYPE_NAMES.includes(type as string) || "~standard" in Object(type))
+            continue;
+        throw new TypeError(
+            `invalid type for the model field ${field}: expected one of ` +
+                `${TYPE_NAMES.join(", ")}, or a schema (for nested fields, ` +
+                "use one such as Zod's z.object)",
+        );
+    }
 }
 
 /** @internal */

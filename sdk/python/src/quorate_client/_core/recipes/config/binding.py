@@ -43,9 +43,10 @@ PARSERS: dict[Any, tuple[Callable[[object], Any], str]] = {
 class WrongType(ConfigError):
     """This module can't convert the value, although Pydantic might be able to."""
 
-    def __init__(self, node: Node, expected: Any) -> None:
+    def __init__(self, node: Node, expected: Any, reason: str = "") -> None:
         items = ", ".join(entry.item for entry in node.entries)
-        super().__init__(f"{node.name}: expected {expected} (item {items})")
+        reason = reason or f"expected {expected}"
+        super().__init__(f"{node.name}: {reason} (item {items})")
 
 
 class InvalidScalar(WrongType):
@@ -234,7 +235,25 @@ def to_scalar(node: Node, expected: Any) -> Any:
 def wrong_type(node: Node, expected: Any) -> WrongType:
     if is_scalar(expected):
         return InvalidScalar(node, PARSERS[expected][1])
-    return WrongType(node, expected)
+    if is_convertible(expected):
+        return WrongType(node, expected)
+    reason = (
+        f"the type {getattr(expected, '__name__', expected)} is not supported in a "
+        "dataclass; use str or a Pydantic model instead"
+    )
+    return WrongType(node, expected, reason)
+
+
+def is_convertible(expected: Any) -> bool:
+    """Return whether any value converts to a type that isn't one of the scalars."""
+    origin = get_origin(expected) or expected
+    return (
+        origin in (*COLLECTIONS, dict, Mapping, Literal, NoneType)
+        or isinstance(origin, type(Enum))
+        or dataclasses.is_dataclass(origin)
+        or is_pydantic(origin)
+        or wraps_text(origin)
+    )
 
 
 def is_scalar(expected: Any) -> bool:

@@ -1,6 +1,5 @@
 package quorate.internal;
 
-import java.util.LinkedHashMap;
 import java.util.Map;
 import quorate.ConfigOptions;
 import quorate.PublishOptions;
@@ -29,7 +28,7 @@ record Config(String path) {
   Request publish(Map<String, ?> changes, PublishOptions options) {
     Json body =
         new Json()
-            .put("changes", new LinkedHashMap<>(changes))
+            .put("changes", Json.ofChanges(changes))
             .put("message", options.message())
             .put("rollout", options.rollout() == null ? null : encode(options.rollout()))
             .put("secret", options.secret().isEmpty() ? null : options.secret())

@@ -10,10 +10,15 @@ import com.google.gson.JsonParseException;
 import com.google.gson.JsonParser;
 import com.google.gson.JsonPrimitive;
 import com.google.gson.JsonSerializer;
+import com.google.gson.TypeAdapter;
+import com.google.gson.TypeAdapterFactory;
+import com.google.gson.reflect.TypeToken;
+import java.lang.reflect.Modifier;
 import java.math.BigDecimal;
 import java.math.BigInteger;
 import java.time.Duration;
 import java.util.Base64;
+import java.util.Collection;
 import java.util.Collections;
 import java.util.LinkedHashMap;
 import java.util.List;
@@ -36,6 +41,24 @@ final class Json {
           .registerTypeAdapter(Duration.class, DURATION)
           .registerTypeAdapter(Optional.class, OPTIONAL)
           .create();
+  private static final Gson CHANGES =
+      GSON.newBuilder().registerTypeAdapterFactory(new RejectLocalClasses()).create();
+
+  /** Rejects the objects that Gson would write as null, since that deletes an item. */
+  private static final class RejectLocalClasses implements TypeAdapterFactory {
+    @Override
+    public <T> TypeAdapter<T> create(Gson gson, TypeToken<T> token) {
+      Class<?> type = token.getRawType();
+      boolean isLocal = type.isAnonymousClass() || type.isLocalClass();
+      Arguments.require(
+          !isLocal
+              || Modifier.isStatic(type.getModifiers())
+              || Stream.of(Map.class, Collection.class, Enum.class)
+                  .anyMatch(supported -> supported.isAssignableFrom(type)),
+          type.getName() + " is an anonymous or local class; use a record or a Map instead");
+      return null;
+    }
+  }
 
   private final JsonObject object;
 
@@ -57,6 +80,20 @@ final class Json {
 
   static byte[] encode(Object value) {
     return tree(value).toString().getBytes(UTF_8);
+  }
+
+  /** Converts the changes to publish. An error names the item that caused it. */
+  static Json ofChanges(Map<String, ?> changes) {
+    Json json = new Json();
+    changes.forEach(
+        (key, value) -> {
+          try {
+            json.object.add(key, CHANGES.toJsonTree(value));
+          } catch (JsonParseException | IllegalArgumentException e) {
+            throw new IllegalArgumentException("can't publish " + key + ": " + e.getMessage(), e);
+          }
+        });
+    return json;
   }
 
   /** Sets a field, unless the value is null. */

@@ -32,6 +32,21 @@ class ConfigTest extends MemberFixture {
       Optional<String> banner) {}
 
   @Test
+  void publishRejectsValuesThatJsonWouldAlter() {
+    record Limit(int max) {}
+    client.publish("shop/prod", Map.of("limit", new Limit(1)));
+    Object anonymous = new Object() {};
+    for (Object value :
+        List.of(Double.NaN, List.of(Float.POSITIVE_INFINITY), anonymous, List.of(anonymous))) {
+      var error =
+          assertThrows(
+              IllegalArgumentException.class,
+              () -> client.publish("shop/prod", Map.of("limit", value)));
+      assertTrue(error.getMessage().startsWith("can't publish limit: "), error.getMessage());
+    }
+  }
+
+  @Test
   void releaseBindsToNestedRecords() {
     client.publish(
         "shop/prod",
