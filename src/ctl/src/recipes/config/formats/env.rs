@@ -1,7 +1,7 @@
 //! Reads `.env` files.
 //!
 //! All values are strings, and the grammar follows Node's dotenv. We reject a line if dotenv would
-//! truncate the value, or would keep a backslash that a shell would remove.
+//! truncate the value, or if it and a shell would disagree about a backslash or a backquote.
 //!
 //! The parser is handwritten because dotenvy always expands `$NAME` from the process environment,
 //! which would publish the CI pipeline's credentials.
@@ -41,7 +41,21 @@ pub(super) fn read(text: &str) -> Result<Node, SyntaxError> {
     let mut offset = 0;
     while offset < text.len() {
         let line = lines.at(offset);
-        let found = grammar.captures(&text[offset..]).ok_or_else(|| {
+        let rest = &text[offset..];
+        let found = grammar.captures(rest);
+        // Joining two files leaves the second one's byte order mark in the middle.
+        let unquoted = match &found {
+            Some(found) => found.name("bare").map(|bare| bare.as_str()),
+            None => rest.lines().next(),
+        };
+        if unquoted.is_some_and(|text| text.contains('\u{feff}')) {
+            return Err(SyntaxError::new(
+                line,
+                "found a byte order mark (U+FEFF) in the middle of the file; remove it, or pass \
+                 each file with its own -f instead of joining them",
+            ));
+        }
+        let found = found.ok_or_else(|| {
             SyntaxError::new(
                 line,
                 "expected NAME=VALUE; check for a missing \"=\" or an unclosed quote",
@@ -79,6 +93,13 @@ fn unquote(assignment: &Captures<'_>, names: &BTreeSet<&str>) -> Result<String, 
         }
         return Ok(text.replace('$', r"\$"));
     }
+    let has_command = |text: &str| text.matches('`').count() > 1;
+    if part("backtick").is_some() || part("double").or(part("bare")).is_some_and(has_command) {
+        return Err(
+            "ambiguous pair of backquotes: a shell runs the text between them as a command, but \
+             dotenv doesn't; put the value in single quotes",
+        );
+    }
     if let Some(text) = part("double") {
         if [r#"\""#, r"\\", r"\`", "\\\n"]
             .iter()
@@ -89,7 +110,15 @@ fn unquote(assignment: &Captures<'_>, names: &BTreeSet<&str>) -> Result<String, 
                  different kind of quotes",
             );
         }
-        return Ok(text.replace(r"\n", "\n").replace(r"\r", "\r"));
+        let value = text.replace(r"\n", "\n").replace(r"\r", "\r");
+        // A backslash that escapes nothing suggests a Windows path, such as `C:\temp\new`.
+        if value != text && value.replace(r"\$", "").contains('\\') {
+            return Err(
+                "ambiguous \\n or \\r next to other backslashes: dotenv reads it as a line break, \
+                 but a shell doesn't; use single quotes, with real line breaks if you need them",
+            );
+        }
+        return Ok(value);
     }
     if part("bare").is_some_and(|text| text.contains('#')) {
         return Err(
@@ -97,9 +126,9 @@ fn unquote(assignment: &Captures<'_>, names: &BTreeSet<&str>) -> Result<String, 
              doesn't; quote the value",
         );
     }
-    let text = part("backtick").or(part("bare")).unwrap_or_default();
+    let text = part("bare").unwrap_or_default();
     let unescaped = text.replace(r"\$", "");
-    if part("bare").is_some() && text.contains('$') && unescaped.contains(['\'', '"', '`', '\\']) {
+    if text.contains('$') && unescaped.contains(['\'', '"', '`', '\\']) {
         return Err(
             "ambiguous quote or backslash in an unquoted value with a $: dotenv keeps it, but a \
              shell doesn't; quote the whole value",

@@ -20,6 +20,7 @@ pub(super) fn flags_of(file: &Value) -> Result<Map<String, Value>, String> {
         }
         if let Some(rule) = flag.get_mut("targeting") {
             inline(rule, &file["$evaluators"], DEPTH_MAX, &mut budget)
+                .and_then(|()| check_text_operands(rule))
                 .map_err(|reason| format!("flag {key}: {reason}"))?;
         }
         if let Some(shared) = file["metadata"].as_object() {
@@ -29,6 +30,25 @@ pub(super) fn flags_of(file: &Value) -> Result<Map<String, Value>, String> {
         }
     }
     Ok(flags)
+}
+
+/// Rejects a fractional number where a targeting rule needs text, because version 1.10 would
+/// silently become version 1.1.
+pub(super) fn check_text_operands(rule: &Value) -> Result<(), String> {
+    for operator in ["sem_ver", "starts_with", "ends_with"] {
+        let mut operands = rule[operator].as_array().into_iter().flatten();
+        if let Some(number) = operands.find(|operand| operand.is_f64()) {
+            return Err(format!(
+                "{operator} needs text, but got an unquoted number that reads as {number}; put it \
+                 in quotes"
+            ));
+        }
+    }
+    match rule {
+        Value::Array(rules) => rules.iter().try_for_each(check_text_operands),
+        Value::Object(rules) => rules.values().try_for_each(check_text_operands),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => Ok(()),
+    }
 }
 
 fn inline(

@@ -22,6 +22,7 @@ mod flagd;
 mod json;
 mod merge;
 mod number;
+mod profile_files;
 mod profiles;
 mod properties;
 mod toml;
@@ -37,6 +38,7 @@ use self::merge::{KeyTree, Origin};
 pub(crate) use self::tree::is_flag;
 use self::tree::{Document, Numerals, SyntaxError};
 use crate::exit::Exit;
+use crate::printable;
 use crate::recipes::config::secret_mark;
 
 /// Config values, indexed by dotted key.
@@ -60,16 +62,26 @@ pub(crate) fn read_values(paths: &[impl AsRef<Path>], profiles: &[String]) -> Re
             )));
         }
     }
-    values_of(files, profiles)
+    let mut notices = Vec::new();
+    let values = values_of(files, profiles, &mut notices)?;
+    for notice in notices {
+        eprintln!("{}", printable::line(&notice));
+    }
+    Ok(values)
 }
 
 /// Reads `text` as [`read_values`] would if it were the only file. `path` only selects the format.
 pub(crate) fn read_back(path: &Path, text: &str) -> Result<Values, Exit> {
     let text = text::decode(text.as_bytes()).map_err(|error| unreadable(path, &error))?;
-    values_of(vec![(path, parse(path, &text, Value::from(""))?)], &[])
+    let documents = parse(path, &text, Value::from(""))?;
+    values_of(vec![(path, documents)], &[], &mut Vec::new())
 }
 
-fn values_of(files: Vec<(&Path, Vec<Document>)>, profiles: &[String]) -> Result<Values, Exit> {
+fn values_of(
+    files: Vec<(&Path, Vec<Document>)>,
+    profiles: &[String],
+    notices: &mut Vec<String>,
+) -> Result<Values, Exit> {
     let paths: Vec<&Path> = files.iter().map(|(path, _)| *path).collect();
     let mut documents = Vec::new();
     for (path, parsed) in files {
@@ -87,7 +99,7 @@ fn values_of(files: Vec<(&Path, Vec<Document>)>, profiles: &[String]) -> Result<
     let trees = documents.iter();
     let trees = trees.map(|(origin, node)| KeyTree::new(node, *origin));
     let trees = trees.collect::<Result<_, _>>()?;
-    let mut selected = profiles::select(trees, profiles, &paths)?.into_iter();
+    let mut selected = profiles::select(trees, profiles, &paths, notices)?.into_iter();
     let Some(mut merged) = selected.next() else {
         return Ok(Values::new());
     };
@@ -100,6 +112,10 @@ fn values_of(files: Vec<(&Path, Vec<Document>)>, profiles: &[String]) -> Result<
             "{key} has a {{cipher}} value, which only Spring Cloud Config can decrypt; remove it \
              from your files and pass the plaintext with --secret {key}=@FILE"
         )));
+    }
+    for (key, (flag, origin)) in items.iter().filter(|(_, (value, _))| is_flag(value)) {
+        flagd::check_text_operands(&flag["targeting"])
+            .map_err(|reason| origin.error(format!("flag {key}: {reason}")))?;
     }
     let values = items.into_iter().map(|(key, (value, _))| (key, value));
     Ok(values.collect())

@@ -3,7 +3,6 @@
 //! We strip the condition from each selected document. If we kept the condition as an item, it
 //! would apply to the entire release, and Spring would ignore the release under any other profile.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -11,9 +10,9 @@ use serde_json::Value;
 
 use super::format_of;
 use super::merge::{KeyTree, Origin};
+use super::profile_files::ProfileFiles;
 use super::tree::DEPTH_MAX;
 use crate::exit::Exit;
-use crate::printable;
 use crate::recipes::rest::plain;
 
 /// The characters that end a profile name in an expression.
@@ -28,18 +27,16 @@ struct Condition<'a> {
 /// Returns the active documents. If `profiles` is empty, the files determine which profiles are
 /// active.
 ///
-/// If profiles play any part, this also prints the active ones to stderr.
+/// If profiles play any part, this adds what the user should know about them to `notices`.
 pub(super) fn select<'a>(
     mut documents: Vec<KeyTree<'a>>,
     profiles: &[String],
     paths: &[&Path],
+    notices: &mut Vec<String>,
 ) -> Result<Vec<KeyTree<'a>>, Exit> {
     let mut conditions = Vec::new();
     for document in &mut documents {
         conditions.push(take_condition(document)?);
-    }
-    if profiles.is_empty() && conditions.iter().all(Option::is_none) {
-        return Ok(documents);
     }
     let unconditional: Vec<&KeyTree<'a>> = documents
         .iter()
@@ -48,20 +45,38 @@ pub(super) fn select<'a>(
         .map(|(document, _)| document)
         .collect();
     let given: Vec<String> = profiles.iter().map(|name| name.trim().to_owned()).collect();
-    let active = active_profiles(&unconditional, &given)?;
-    for profile in &given {
-        let members = with_group_members(&unconditional, vec![profile.clone()])?;
-        if profile != "default" && !selects_something(&members, &active, &conditions, paths)? {
-            return Err(unused_profile(profile, &conditions, paths));
+    let has_conditions = conditions.iter().any(Option::is_some);
+    let (named, ordered) = match active_profiles(&unconditional, &given) {
+        Ok(profiles) => profiles,
+        // A placeholder in a profile name does no harm if there's nothing to select.
+        Err(_) if given.is_empty() && !has_conditions && !has_profile_files(paths) => {
+            return Ok(documents);
         }
-    }
-    if !given.is_empty() {
-        check_files_are_active(paths, &active)?;
-    }
-    if active.iter().all(|profile| profile == "default") {
-        eprintln!("no active profiles; using the default profile");
+        Err(exit) => return Err(exit),
+    };
+    let active: BTreeSet<String> = ordered.iter().cloned().collect();
+    let files = ProfileFiles::new(paths, &ordered);
+    if given.is_empty() && ordered == ["default"] {
+        if has_conditions {
+            notices.extend(default_notices(&files));
+        }
     } else {
-        eprintln!("active profiles: {}", printable::line(&joined(&active)));
+        notices.push(format!("active profiles: {}", ordered.join(", ")));
+        for profile in named.iter().filter(|profile| *profile != "default") {
+            let members = with_group_members(&unconditional, vec![profile.clone()])?;
+            if selects_something(&members, &active, &conditions, &files)? {
+                continue;
+            }
+            if given.contains(profile) {
+                return Err(unused_profile(profile, &conditions, &files));
+            }
+            // The files may activate a profile that only switches beans.
+            notices.push(format!(
+                "warning: profile {profile:?} selects no file or document; if it has a file, add \
+                 it with -f"
+            ));
+        }
+        files.check(&ordered)?;
     }
     let mut selected = Vec::new();
     for (document, condition) in documents.into_iter().zip(conditions) {
@@ -136,99 +151,99 @@ fn take_condition<'a>(document: &mut KeyTree<'a>) -> Result<Option<Condition<'a>
 /// Returns whether any of `profiles` names a file, or makes a difference to a document's condition.
 /// If none does, a typo or a forgotten file would publish development values.
 fn selects_something(
-    profiles: &BTreeSet<String>,
+    profiles: &[String],
     active: &BTreeSet<String>,
     conditions: &[Option<Condition<'_>>],
-    paths: &[&Path],
+    files: &ProfileFiles<'_>,
 ) -> Result<bool, Exit> {
-    let others = active - profiles;
+    let profiles: BTreeSet<String> = profiles.iter().cloned().collect();
     for condition in conditions.iter().flatten() {
         // The second case is for a document that the profile excludes, as in `!prod`.
         if condition.profiles().any(|name| profiles.contains(name))
-            && (condition.is_met(active)? || condition.is_met(&others)?)
+            && (condition.is_met(active)? || condition.is_met(&(active - &profiles))?)
         {
             return Ok(true);
         }
     }
-    Ok(paths.iter().any(|path| {
-        let stem = format!("-{}", stem_of(path));
-        let mut suffixes = profiles.iter().map(|name| format!("-{name}"));
-        suffixes.any(|suffix| stem.ends_with(&suffix))
-    }))
+    Ok(files.profiles().any(|(_, name)| profiles.contains(name)))
 }
 
-fn unused_profile(profile: &str, conditions: &[Option<Condition<'_>>], paths: &[&Path]) -> Exit {
-    let mut known = BTreeSet::from(["default".to_owned()]);
-    let mentioned = conditions.iter().flatten().flat_map(Condition::profiles);
-    known.extend(mentioned.map(str::to_owned));
-    known.extend(paths.iter().filter_map(|path| profile_of(path)));
+fn unused_profile(
+    profile: &str,
+    conditions: &[Option<Condition<'_>>],
+    files: &ProfileFiles<'_>,
+) -> Exit {
+    let mut known = BTreeSet::from(["default"]);
+    known.extend(conditions.iter().flatten().flat_map(Condition::profiles));
+    known.extend(files.profiles().map(|(_, name)| name));
     Exit::invalid_input(format!(
         "profile {profile:?} selects no file or document (available: {}); check --profile, or add \
          the profile's file with -f",
-        joined(&known)
+        Vec::from_iter(known).join(", ")
     ))
 }
 
-/// Rejects a file that Spring wouldn't load under the active profiles.
-fn check_files_are_active(paths: &[&Path], active: &BTreeSet<String>) -> Result<(), Exit> {
-    for path in paths {
-        if let Some(profile) = profile_of(path).filter(|profile| !active.contains(profile)) {
-            return Err(Exit::invalid_input(format!(
-                "{}: profile {profile:?} isn't active; leave the file out, or add the profile to \
-                 --profile",
-                path.display()
-            )));
-        }
+fn has_profile_files(paths: &[&Path]) -> bool {
+    ProfileFiles::new(paths, &[]).profiles().next().is_some()
+}
+
+/// Explains what we select when no profile is active, in which case every file is merged.
+fn default_notices(files: &ProfileFiles<'_>) -> Vec<String> {
+    let inactive = files.profiles().filter(|(_, name)| *name != "default");
+    let warning = |(path, name): (&Path, &str)| {
+        format!(
+            "warning: no active profiles, so {} is merged but any documents for profile {name:?} \
+             are skipped; pass --profile {name} to include them",
+            path.display()
+        )
+    };
+    let mut notices: Vec<String> = inactive.map(warning).collect();
+    if notices.is_empty() {
+        notices.push("no active profiles; using the default profile".to_owned());
     }
-    Ok(())
+    notices
 }
 
-/// Returns the profile in a name like `application-prod.yml`.
-fn profile_of(path: &Path) -> Option<String> {
-    stem_of(path)
-        .strip_prefix("application-")
-        .map(str::to_owned)
-}
-
-fn stem_of(path: &Path) -> Cow<'_, str> {
-    path.file_stem().unwrap_or_default().to_string_lossy()
-}
-
-fn joined(profiles: &BTreeSet<String>) -> String {
-    let profiles: Vec<&str> = profiles.iter().map(String::as_str).collect();
-    profiles.join(", ")
-}
-
-/// Returns the given profiles, along with any included profiles and group members. If no profiles
-/// were given, we start from the ones specified in the files.
-fn active_profiles(documents: &[&KeyTree<'_>], given: &[String]) -> Result<BTreeSet<String>, Exit> {
-    let mut pending = given.to_vec();
-    if pending.is_empty() {
-        pending = last_names(documents, "spring.profiles.active")?;
-    }
+/// Returns the profiles that are activated by name, and then the same list with the members of any
+/// groups added. If no profiles were given, we use the ones specified in the files.
+///
+/// Both lists are in Spring's order of increasing precedence, which starts with included profiles.
+fn active_profiles(
+    documents: &[&KeyTree<'_>],
+    given: &[String],
+) -> Result<(Vec<String>, Vec<String>), Exit> {
+    let mut named = Vec::new();
     for document in documents {
         if let Some((value, origin)) = document.get("spring.profiles.include") {
-            pending.extend(names(value, origin)?);
+            named.extend(names(value, origin)?);
         }
     }
-    if pending.is_empty() {
-        pending = last_names(documents, "spring.profiles.default")?;
+    named.extend_from_slice(given);
+    if given.is_empty() {
+        named.extend(last_names(documents, "spring.profiles.active")?);
     }
-    if pending.is_empty() {
-        pending.push("default".to_owned());
+    if named.is_empty() {
+        named = last_names(documents, "spring.profiles.default")?;
     }
-    with_group_members(documents, pending)
+    if named.is_empty() {
+        named.push("default".to_owned());
+    }
+    let active = with_group_members(documents, named.clone())?;
+    Ok((named, active))
 }
 
+/// Inserts each group's members right after it, and drops any repeated profiles.
 fn with_group_members(
     documents: &[&KeyTree<'_>],
     mut pending: Vec<String>,
-) -> Result<BTreeSet<String>, Exit> {
-    let mut active = BTreeSet::new();
+) -> Result<Vec<String>, Exit> {
+    let (mut active, mut seen) = (Vec::new(), BTreeSet::new());
+    pending.reverse();
     while let Some(profile) = pending.pop() {
-        let group = format!("spring.profiles.group.{profile}");
-        if active.insert(profile) {
-            pending.extend(last_names(documents, &group)?);
+        if seen.insert(profile.clone()) {
+            let members = last_names(documents, &format!("spring.profiles.group.{profile}"))?;
+            pending.extend(members.into_iter().rev());
+            active.push(profile);
         }
     }
     Ok(active)

@@ -5,6 +5,7 @@
 
 mod expansion;
 mod numbers;
+mod profile_files;
 mod saved_forms;
 
 use serde_json::json;
@@ -301,9 +302,12 @@ fn env_file_parsing_matches_dotenv() {
         ("A= # comment", ""),
         ("A=", ""),
         ("A=it's", "it's"),
-        ("A=`it's \"#\"`", "it's \"#\""),
+        ("A='`id`'", "`id`"),
+        ("A=a`b", "a`b"),
         ("A='x\n# \\n' # comment", "x\n# \\n"),
-        (r#"A="${B}\n\t\d""#, "1\n\\t\\d"),
+        (r#"A="${B}\r\n\$B""#, "1\r\n$B"),
+        (r#"A="C:\temp\d""#, r"C:\temp\d"),
+        (r"A='C:\temp\new'", r"C:\temp\new"),
         ("A=ad:$B/${B}0", "ad:1/10"),
         (r"A=\$B \$1 5$", "$B $1 5$"),
         ("A=${B:-x}${C:-${B}y}${B:+z}${C+z}", "11yz"),
@@ -316,6 +320,55 @@ fn env_file_parsing_matches_dotenv() {
     }
     let values = read(".env", "E=\nA=${E-x},${E:-x},${E+x},${E:+x}").unwrap();
     assert_eq!(values["A"], ",x,x,");
+}
+
+#[test]
+fn env_line_that_may_not_mean_what_it_says_is_rejected() {
+    for (line, reason) in [
+        (r#"B="C:\temp\new""#, r"B has an ambiguous \n or \r"),
+        (r#"B="C:\repo\src""#, r"B has an ambiguous \n or \r"),
+        ("B=`date`", "B has an ambiguous pair of backquotes"),
+        ("B=\"on `date`\"", "B has an ambiguous pair of backquotes"),
+        ("B=v`date`", "B has an ambiguous pair of backquotes"),
+        ("\u{feff}B=2", "found a byte order mark"),
+        ("\u{feff}# comment", "found a byte order mark"),
+        ("B=2\u{feff}C=3", "found a byte order mark"),
+    ] {
+        let error = read(".env", &format!("A=1\n{line}")).unwrap_err();
+        assert!(error.starts_with(&format!(".env:2: {reason}")), "{error}");
+    }
+}
+
+#[test]
+fn fractional_number_is_rejected_where_a_rule_needs_text() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("flags.yaml");
+    let both_ways = |rule: &str| {
+        let flag = |rule: &str| {
+            format!("{{state: ENABLED, variants: {{a: 0.10}}, targeting: {{if: [{rule}, a]}}}}")
+        };
+        let shared = flag("{$ref: r}");
+        let file = format!("flags: {{f: {shared}}}\n$evaluators: {{r: {rule}}}");
+        std::fs::write(&path, file).unwrap();
+        let flags = read_flags(&path).map(Value::from);
+        let settings = read("a.yaml", &format!("f: {}", flag(rule)));
+        [flags.map_err(|exit| exit.text.unwrap()), settings]
+    };
+    for (operator, comparison) in [("sem_ver", "'>=',"), ("starts_with", ""), ("ends_with", "")] {
+        let rule = |operand: &str| format!("{{{operator}: [{{var: v}}, {comparison} {operand}]}}");
+        for result in both_ways(&rule("1.10")) {
+            let error = result.unwrap_err();
+            let expected = format!("flag f: {operator} needs text");
+            assert!(error.contains(&expected), "{error}");
+        }
+        for result in both_ways(&rule("'1.10'")) {
+            let operands = result.unwrap()["f"]["targeting"]["if"][0][operator].take();
+            assert_eq!(operands.as_array().unwrap().last().unwrap(), "1.10");
+        }
+    }
+    for rule in ["{'>': [{var: v}, 1.10]}", "{sem_ver: [{var: v}, '=', 2]}"] {
+        assert!(both_ways(rule).iter().all(Result::is_ok), "{rule}");
+    }
 }
 
 #[test]
