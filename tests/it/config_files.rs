@@ -16,6 +16,9 @@ use testkit_process::{Outcome, Server, fresh, quorate};
 
 use crate::background::{Background, wait_until};
 
+const SECRETS_MARK: &str =
+    "# Exported by quorate with --secrets. Do not commit or publish this file.\n";
+
 /// A member, along with a working directory for commands.
 struct Site {
     server: Server,
@@ -196,6 +199,27 @@ fn profile_selects_matching_documents() {
 }
 
 #[test]
+fn notices_say_what_the_profiles_select() {
+    let site = Site::start();
+    site.write("application-prod.yml", "a: 2");
+    let both = "apply -f application.yml -f application-prod.yml";
+    site.write("application.yml", "a: 1\nspring.profiles.active: prod,eu");
+    let notices = site.notices("apply -f application.yml --dry-run");
+    assert!(notices.contains("active profiles: prod, eu\n"), "{notices}");
+    assert!(notices.contains("\"prod\" selects no file"), "{notices}");
+    let notices = site.notices(both);
+    assert!(!notices.contains("\"prod\" selects no file"), "{notices}");
+    assert_eq!(site.notices("get --format yaml"), "");
+
+    let conditional = "a: 1\n---\nspring.config.activate.on-profile: prod\nb: 1";
+    site.write("application.yml", conditional);
+    let notices = site.notices(&format!("{both} --yes"));
+    assert!(notices.contains("pass --profile prod"), "{notices}");
+    assert!(!notices.contains("default profile"), "{notices}");
+    assert_eq!(site.values(), json!({"a": 2}));
+}
+
+#[test]
 fn schema_can_describe_dotted_keys_as_nested_objects_or_by_name() {
     let nested = json!({"properties": {"pool": {"properties": {"size": {"maximum": 5}}}}});
     let flat = json!({"properties": {"pool.size": {"maximum": 5}}});
@@ -204,7 +228,7 @@ fn schema_can_describe_dotted_keys_as_nested_objects_or_by_name() {
         site.write("schema.json", schema.to_string());
         site.apply("pool: {size: 9}")
             .arg("--schema=schema.json")
-            .fails_with("greater than the maximum");
+            .fails_with("\n  /pool.size: value is greater than the maximum");
         site.apply("pool: {size: 5}")
             .arg("--schema=schema.json")
             .succeeds();
@@ -263,7 +287,7 @@ fn related_secrets_change_in_one_release() {
     site.config("set a=3").args(secrets).succeeds();
     assert_eq!(
         site.config("get --secrets").succeeds(),
-        "a=3\nstore=/wAK\nuser=ann\n"
+        format!("a=3\nstore=/wAK\nuser=ann\n{SECRETS_MARK}")
     );
     site.config("set user=bob")
         .args(secrets)
@@ -682,7 +706,7 @@ fn rollback_changes_a_secret_only_on_request() {
             .succeeds();
         assert_eq!(
             site.config("get --secrets").succeeds(),
-            format!("a=1\ndb/password={password}\n")
+            format!("a=1\ndb/password={password}\n{SECRETS_MARK}")
         );
     }
 }

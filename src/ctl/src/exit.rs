@@ -5,6 +5,7 @@ use std::process::ExitStatus;
 
 use client::{Holder, Problem};
 use etcd_client::Error;
+use serde_json::Value;
 
 use crate::printable;
 
@@ -99,11 +100,9 @@ impl Exit {
 
     /// Reports that a member rejected a REST request.
     fn rejected(problem: &Problem) -> Self {
-        let errors = problem
-            .document
-            .get("errors")
-            .map(|errors| format!(": {errors}"))
-            .unwrap_or_default();
+        let errors = problem.document.get("errors");
+        let errors = errors.and_then(Value::as_array).into_iter().flatten();
+        let errors: String = errors.map(violation_line).collect();
         let hint = if problem.code.as_deref() == Some("rollout-active") {
             "; to see the rollout's progress, run \"config rollout\" with the same --ns. To send \
              its release to all clients, add \"promote\" to that command. To withdraw the \
@@ -254,6 +253,15 @@ pub(crate) fn text_of(error: &Error) -> String {
         }
         _ => error.to_string(),
     }
+}
+
+/// Formats one of a problem's `errors` on a new line. An empty pointer means the whole document.
+fn violation_line(violation: &Value) -> String {
+    let [pointer, detail] =
+        ["pointer", "detail"].map(|field| violation[field].as_str().unwrap_or_default());
+    let separator = if pointer.is_empty() { "" } else { ": " };
+    let text = printable::line(&format!("{pointer}{separator}{detail}"));
+    format!("\n  {text}")
 }
 
 /// Adapts a problem detail for the command line, suggesting flags instead of HTTP headers. The

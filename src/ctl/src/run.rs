@@ -23,6 +23,7 @@ use crate::flags::{
 use crate::interrupts::die_of_ctrl_c;
 use crate::keys::{get, lease, lock, mirror, put, txn, watch};
 use crate::printable;
+use crate::recipes::config::secrets::STRAY_ARGUMENT;
 use crate::recipes::{barrier, config, history, queue, resource, schedule, session};
 use crate::show::Printer;
 use crate::stdout::write;
@@ -72,12 +73,14 @@ pub fn main(arguments: Vec<OsString>, snapshot_sink: SnapshotSink) -> ExitCode {
 }
 
 fn parse(name: &str, arguments: Vec<OsString>) -> Result<Ctl, Exit> {
+    let has_secret = arguments.iter().any(|argument| argument == "--secret");
     let rejected = |error: clap::Error| match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
             // If stdout is closed, nobody is reading the help anyway.
             let _ = error.print();
             Exit::default()
         }
+        _ if has_secret && quotes_stray_argument(&error) => Exit::bad_args(STRAY_ARGUMENT),
         _ if name == ETCDCTL => Exit::failed(error_message(&error, name)),
         _ => Exit::bad_args(error_message(&error, name)),
     };
@@ -99,6 +102,15 @@ fn parse(name: &str, arguments: Vec<OsString>) -> Result<Ctl, Exit> {
         connect::default_to_https(&mut ctl.global, &matches);
     }
     Ok(ctl)
+}
+
+/// Returns whether the error quotes a word that's neither a long flag nor a flag's value.
+fn quotes_stray_argument(error: &clap::Error) -> bool {
+    let argument = error.get(clap::error::ContextKind::InvalidArg);
+    matches!(
+        error.kind(),
+        ErrorKind::UnknownArgument | ErrorKind::ValueValidation
+    ) && argument.is_some_and(|argument| !argument.to_string().starts_with("--"))
 }
 
 /// Returns etcdctl's message for a usage error, or clap's message if etcdctl has no equivalent.

@@ -1,6 +1,7 @@
 //! Tests that `config copy` and `config get` either reproduce a configuration or fail.
 
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::process::{Command, Output};
 
 use client::{Method, Quorate};
@@ -10,7 +11,8 @@ use rand::{RngExt, SeedableRng};
 use serde_json::{Map, Value, json};
 use testkit_process::{Outcome, quorate};
 
-use super::Site;
+use super::{SECRETS_MARK, Site};
+use crate::background::{Background, wait_until};
 
 const FORMATS: [&str; 4] = ["json", "yaml", "properties", "env"];
 
@@ -199,6 +201,32 @@ fn copy_keeps_secrets_hidden_and_publishes_only_changes() {
 }
 
 #[test]
+fn copy_replaces_a_secret_only_after_confirmation() {
+    let site = Site::start();
+    site.write("old", "revoked");
+    site.command("set shop/test a=1 --secret db/password=@old")
+        .succeeds();
+    let copy = |options: &str| site.command(&format!("copy shop/test shop/prod{options}"));
+    let values = || site.json("get shop/prod --secrets -w json");
+    site.publish_secret();
+    copy("").fails_with("--keep-secrets to keep them):\n  db/password\n");
+    copy(" --dry-run").succeeds();
+    assert_eq!(values(), json!({"db/password": "swordfish"}));
+    copy(" --keep-secrets").succeeds();
+    assert_eq!(values(), json!({"a": 1, "db/password": "swordfish"}));
+
+    site.command("set shop/test --secret new=@old").succeeds();
+    copy(" --keep-secrets --prune").succeeds();
+    let expected = json!({"a": 1, "db/password": "swordfish", "new": "revoked"});
+    assert_eq!(values(), expected);
+    for option in [" --yes", " --prune"] {
+        site.publish_secret();
+        copy(option).succeeds();
+        assert_eq!(values()["db/password"], "revoked");
+    }
+}
+
+#[test]
 fn copy_deletes_only_what_apply_would() {
     let site = Site::start();
     site.command("set shop/base a=1").succeeds();
@@ -237,6 +265,38 @@ fn file_items_are_printed_exactly_and_left_out_of_exports() {
 }
 
 #[test]
+fn listing_with_secrets_cannot_be_published() {
+    let site = Site::start();
+    site.publish_secret();
+    let follow = |options: &str, end: &str| {
+        let file = File::create(site.path("followed")).expect("a file");
+        let _follower = Background::start(site.config(options).stdout(file));
+        wait_until("a release", || site.read("followed").ends_with(end));
+        site.read("followed")
+    };
+    let lines = site.config("get --secrets").succeeds();
+    assert_eq!(lines, format!("db/password=swordfish\n{SECRETS_MARK}"));
+    assert_eq!(follow("follow --secrets", SECRETS_MARK), lines);
+    let json = follow("follow --secrets -w json", "\n");
+    assert_eq!(json.lines().count(), 1);
+    let values: Value = serde_json::from_str(&json).expect("JSON");
+    assert_eq!(values, json!({"db/password": "swordfish"}));
+    assert_eq!(site.config("follow --secrets --once cat").succeeds(), json);
+    let fields = site.config("get --secrets -w fields").succeeds();
+    for (name, text) in [("a.properties", lines), ("a.json", json), ("a.yml", fields)] {
+        let marked = format!("\u{feff}{text}");
+        let utf_16 = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [text.into_bytes(), utf_16] {
+            site.write(name, bytes);
+            for option in ["-f", "--file"] {
+                site.command(&format!("apply shop/test {option} {name}"))
+                    .fails_with("was exported with --secrets");
+            }
+        }
+    }
+}
+
+#[test]
 fn export_with_secrets_cannot_be_published() {
     let site = Site::start();
     site.publish_secret();
@@ -254,7 +314,7 @@ fn export_with_secrets_cannot_be_published() {
                 .fails_with("was exported with --secrets");
         }
     }
-    let saved = std::fs::File::open(site.path("saved.json")).expect("a file");
+    let saved = File::open(site.path("saved.json")).expect("a file");
     site.command("set shop/test")
         .stdin(saved)
         .fails_with("was exported with --secrets");

@@ -20,9 +20,23 @@ fn exposed_value_becomes_secret_only_on_request() {
         let printed = site.config(&line).arg("--allow-exposed").succeeds();
         assert!(!printed.contains("swordfish"), "{printed}");
         let notices = site.notices(&line);
-        assert!(notices.contains("visible in releases [1]"), "{notices}");
+        assert!(notices.contains("visible in release 1;"), "{notices}");
         assert_eq!(site.config("get pin --secrets").succeeds(), "swordfish\n");
     }
+}
+
+#[test]
+fn stray_argument_next_to_a_secret_is_not_echoed() {
+    let site = Site::start();
+    for line in ["set --secret pw hunter2", "apply --secret pw hunter2"] {
+        let output = site.config(line).output().unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success(), "{line}");
+        assert!(error.contains("--secret KEY=@FILE"), "{error}");
+        assert!(!error.contains("hunter2"), "{error}");
+    }
+    site.config("set typo").fails_with("got \"typo\"");
+    site.config("set --secret pw --typo").fails_with("--typo");
 }
 
 #[test]
@@ -36,6 +50,8 @@ fn secret_keeps_its_type() {
         site.write("value", "0\n");
         site.config(&line)
             .fails_with("expected true or false, got a JSON number;");
+        site.write("value", b"\xff\0");
+        site.config(&line).fails_with("it's binary data");
         site.write("value", "true\n");
         site.config(&line).succeeds();
         let value = site.config("get debug --secrets -w json").succeeds();

@@ -159,7 +159,8 @@ pub(crate) enum Config {
     /// Publish one configuration's live release to another
     ///
     /// Copies the values, feature flags, files, schema, and secrets as a single release. Copying
-    /// secrets requires permission to reveal them. Secrets that only exist in TO are kept.
+    /// secrets requires permission to reveal them. Secrets that only exist in TO are kept, and the
+    /// others are only replaced after confirmation.
     Copy(ConfigCopy),
     /// List releases, newest first
     Releases {
@@ -281,13 +282,17 @@ pub(crate) struct ConfigCopy {
     /// in FROM are deleted, after confirmation
     #[arg(value_parser = config_set)]
     pub(crate) to: String,
-    /// Delete any values, feature flags, files, or schema that FROM doesn't have, without asking.
-    /// Secrets are kept
+    /// Delete any values, feature flags, files, or schema that FROM doesn't have, and replace
+    /// secrets that differ, without asking. Secrets are never deleted
     #[arg(long)]
     pub(crate) prune: bool,
-    /// Don't ask before deleting values or feature flags that FROM doesn't have
+    /// Don't ask before deleting values or feature flags that FROM doesn't have, or before
+    /// replacing secrets
     #[arg(short, long)]
     pub(crate) yes: bool,
+    /// Leave the secrets that TO already has as they are
+    #[arg(long)]
+    pub(crate) keep_secrets: bool,
     #[arg(long, help = ALLOW_EXPOSED)]
     pub(crate) allow_exposed: bool,
     #[command(flatten)]

@@ -105,7 +105,7 @@ impl Desired {
         for (key, path) in &flags.file {
             desired.check_unused(key)?;
             let bytes = formats::read_bytes(path)?;
-            secret_mark::check(path.display(), &String::from_utf8_lossy(&bytes))?;
+            secret_mark::check_bytes(path.display(), &bytes)?;
             desired.files.insert(key.clone(), STANDARD.encode(bytes));
         }
         Ok(desired)

@@ -25,9 +25,11 @@ pub(super) async fn run(context: &Context, flags: &ConfigCopy) -> Result<(), Exi
         )));
     }
     let mut to = Current::read(context, &flags.to).await?;
-    if from.items.values().any(is_secret) {
+    let is_kept = |key: &str| flags.keep_secrets && has_secret(&to, key);
+    let needs_revealing = |(key, item): (&String, &Value)| is_secret(item) && !is_kept(key);
+    if from.items.iter().any(needs_revealing) {
         from.reveal(context, &flags.from).await?;
-        if to.items.values().any(is_secret) {
+        if !flags.keep_secrets && to.items.values().any(is_secret) {
             // This only lets us skip the secrets that are already the same. Someone who can't read
             // the destination's secrets may still replace them.
             let _ = to.reveal(context, &flags.to).await;
@@ -36,19 +38,25 @@ pub(super) async fn run(context: &Context, flags: &ConfigCopy) -> Result<(), Exi
     let mut body = items(flags, &from, &to)?;
     add_schema(context, flags, from.live, &mut body).await?;
     let unconfirmed = add_deletions(flags, &from, &to, &mut body);
+    let replaced = replaced_secrets(flags, &from, &to);
     Publication::new(context, &flags.to, &flags.release, body)
         .with("allow_exposed", flags.allow_exposed.then_some(true))
         .after(to.newest)
         .asking_to_delete(unconfirmed)
+        .asking_to_replace(replaced)
         .run()
         .await
 }
 
-/// Returns the body of a release that writes all the items of `from`.
+/// Returns the body of a release that writes the items of `from`.
 fn items(flags: &ConfigCopy, from: &Current, to: &Current) -> Result<Value, Exit> {
     let mut body = json!({ "base": to.live, "changes": {}, "files": {} });
-    let mut secrets = Vec::new();
+    let (mut secrets, mut kept) = (Vec::new(), Vec::new());
     for (key, item) in &from.items {
+        if flags.keep_secrets && has_secret(to, key) {
+            kept.push(key);
+            continue;
+        }
         let same = to.items.get(key).filter(|old| has_same_content(old, item));
         if is_secret(item) || from.secret_keys.contains(key) {
             secrets.push(key.as_str());
@@ -58,7 +66,8 @@ fn items(flags: &ConfigCopy, from: &Current, to: &Current) -> Result<Value, Exit
             }
         } else if to.secret_keys.contains(key) && same.is_none_or(is_secret) {
             return Err(Exit::conflict(printable::line(&format!(
-                "{key} is a secret in {} but not in {}; make it a secret in both",
+                "{key} is a secret in {} but not in {}; make it a secret in both, or pass \
+                 --keep-secrets",
                 flags.to, flags.from
             ))));
         }
@@ -71,8 +80,22 @@ fn items(flags: &ConfigCopy, from: &Current, to: &Current) -> Result<Value, Exit
             body["changes"][key] = value.clone();
         }
     }
+    name_keys(&format!("keeping the secrets of {}", flags.to), kept);
     body["secret"] = secrets.into();
     Ok(body)
+}
+
+/// Returns the secrets of `to` that need confirmation because they'd get a different value. A
+/// secret that we couldn't reveal counts as different.
+fn replaced_secrets<'a>(flags: &ConfigCopy, from: &'a Current, to: &Current) -> Vec<&'a str> {
+    if flags.keep_secrets || flags.prune || flags.yes {
+        return Vec::new();
+    }
+    let items = from.items.iter();
+    items
+        .filter(|(key, item)| has_secret(to, key) && !has_same_content(&to.items[*key], item))
+        .map(|(key, _)| key.as_str())
+        .collect()
 }
 
 /// Adds the schema of release `version`. We leave out an unchanged schema, since sending it
@@ -125,6 +148,10 @@ fn has_same_content(first: &Value, second: &Value) -> bool {
     ["value", "encoding", "content_type"]
         .into_iter()
         .all(|field| first[field] == second[field])
+}
+
+fn has_secret(config: &Current, key: &str) -> bool {
+    config.items.get(key).is_some_and(is_secret)
 }
 
 fn is_secret(item: &Value) -> bool {

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{BoxError, Error, Method, Quorate, Release};
-use serde_json::Value;
 use tokio::process::Command;
 use tokio::runtime::Handle;
 use tokio::select;
@@ -19,11 +18,10 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Follow;
 use crate::interrupts::Interrupts;
-use crate::recipes::config::live::{self, Unbound, items};
+use crate::recipes::config::live::{self, Unbound};
 use crate::recipes::config::output_dir::{ItemFile, OutputDir, Source};
-use crate::recipes::config::script;
 use crate::recipes::config::variables::Variables;
-use crate::recipes::rest::Document;
+use crate::recipes::config::{listing, script};
 
 /// How often we retry after our credentials have been rejected.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
@@ -98,9 +96,7 @@ async fn print_each(context: &Context, quorate: &Quorate, flags: &Follow) -> Res
     let (failures, mut failure) = mpsc::channel(1);
     let print = move |release: &Release| {
         live::name_hidden(release);
-        live::name_binary(release);
-        let json = release.values.clone().into();
-        if let Err(exit) = out.show(&Document { json, lines: items }) {
+        if let Err(exit) = listing::show(out, release) {
             let _ = failures.try_send(exit);
         }
         Ok(())
@@ -258,6 +254,6 @@ fn run_command(
     let mut command = Command::new(program);
     command.args(arguments);
     command.envs(dir.map(|dir| ("QUORATE_CONFIG_DIR", dir)));
-    let input = format!("{}\n", Value::from(release.values.clone()));
+    let input = listing::json_line(release);
     Handle::current().block_on(script::run(command, &input, deadline))
 }

@@ -7,7 +7,7 @@ use crate::exit::Exit;
 use crate::flags::{ConfigFormat, ConfigGet};
 use crate::recipes::config::export::{self, Secrets};
 use crate::recipes::config::formats::Values;
-use crate::recipes::config::{live, secret_mark};
+use crate::recipes::config::{listing, live};
 use crate::recipes::rest::{Document, Exact, plain};
 use crate::show::Format;
 use crate::{printable, stdout};
@@ -20,7 +20,7 @@ pub(super) async fn run(context: &Context, flags: &ConfigGet) -> Result<(), Exit
     live::name_hidden(&release);
     match flags.format {
         Some(format) => show_export(&release, format),
-        None => show_all(context, release),
+        None => listing::show(context.out, &release),
     }
 }
 
@@ -53,30 +53,11 @@ fn show_export(release: &Release, format: ConfigFormat) -> Result<(), Exit> {
         "file items not exported (use \"config get APP/ENV KEY\" to save one)",
         files.keys(),
     );
-    let secrets = secrets_among(release, &values);
-    let text = export::write(values, format, secrets).map_err(Exit::failed)?;
-    stdout::write(&printable::data(text.into_bytes()))
-}
-
-fn show_all(context: &Context, release: Release) -> Result<(), Exit> {
-    live::name_binary(&release);
-    let secrets = secrets_among(&release, &release.values);
-    let json: serde_json::Value = release.values.into();
-    // This output is a valid input for `config apply`, just like an export.
-    if let (Format::Json, Secrets::Included) = (context.out.format, secrets) {
-        let text = secret_mark::add_to_json(&json.to_string()) + "\n";
-        return stdout::write(printable::lines(&text).as_bytes());
-    }
-    context.out.show(&Document {
-        json,
-        lines: live::items,
-    })
-}
-
-fn secrets_among(release: &Release, values: &Values) -> Secrets {
-    if values.keys().any(|key| live::is_secret(release, key)) {
+    let secrets = if values.keys().any(|key| live::is_secret(release, key)) {
         Secrets::Included
     } else {
         Secrets::Absent
-    }
+    };
+    let text = export::write(values, format, secrets).map_err(Exit::failed)?;
+    stdout::write(&printable::data(text.into_bytes()))
 }

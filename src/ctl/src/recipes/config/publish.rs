@@ -21,6 +21,8 @@ pub(crate) struct Publication<'a> {
     expected_newest: Option<u64>,
     /// The keys that the release deletes without the user having asked for it.
     unconfirmed: Vec<&'a str>,
+    /// The secrets that the release replaces without the user having asked for it.
+    replaced: Vec<&'a str>,
 }
 
 impl<'a> Publication<'a> {
@@ -41,6 +43,7 @@ impl<'a> Publication<'a> {
             body,
             expected_newest: None,
             unconfirmed: Vec::new(),
+            replaced: Vec::new(),
         }
     }
 
@@ -54,6 +57,12 @@ impl<'a> Publication<'a> {
     /// Asks for confirmation before publishing, if the release deletes any `keys`.
     pub(crate) fn asking_to_delete(mut self, keys: Vec<&'a str>) -> Self {
         self.unconfirmed = keys;
+        self
+    }
+
+    /// Asks for confirmation before publishing, if the release replaces any `secrets`.
+    pub(crate) fn asking_to_replace(mut self, secrets: Vec<&'a str>) -> Self {
+        self.replaced = secrets;
         self
     }
 
@@ -78,7 +87,7 @@ impl<'a> Publication<'a> {
                 self.set
             )));
         }
-        self.confirm_deletions()?;
+        self.confirm()?;
         if self.flags.dry_run {
             warn_of_plaintext(&planned);
             eprintln!("dry run: nothing was published");
@@ -107,15 +116,16 @@ impl<'a> Publication<'a> {
         Ok(())
     }
 
-    /// Lists the unconfirmed deletions and, unless this is a dry run, asks whether to continue.
-    fn confirm_deletions(&self) -> Result<(), Exit> {
-        if self.unconfirmed.is_empty() {
+    /// Lists the unconfirmed changes and, unless this is a dry run, asks whether to continue.
+    fn confirm(&self) -> Result<(), Exit> {
+        if self.unconfirmed.is_empty() && self.replaced.is_empty() {
             return Ok(());
         }
-        eprintln!("This release deletes the following keys:");
-        for key in &self.unconfirmed {
-            eprintln!("  {}", printable::line(key));
-        }
+        list_keys("This release deletes the following keys", &self.unconfirmed);
+        list_keys(
+            "This release replaces the following secrets (pass --keep-secrets to keep them)",
+            &self.replaced,
+        );
         if self.flags.dry_run {
             eprintln!("To publish it from a script, pass --yes or --prune.");
             return Ok(());
@@ -171,13 +181,25 @@ pub(super) fn is_named(body: &Value, key: &str) -> bool {
     body["changes"].get(key).is_some() || body["files"].get(key).is_some()
 }
 
+fn list_keys(heading: &str, keys: &[&str]) {
+    if !keys.is_empty() {
+        eprintln!("{heading}:");
+    }
+    for key in keys {
+        eprintln!("  {}", printable::line(key));
+    }
+}
+
 /// Names the releases that have a secret's key in plaintext. The member only rejects their values
 /// when the key first becomes secret.
 fn warn_of_plaintext(released: &Value) {
-    if let Some(releases) = released.get("shown_in") {
+    if let Some(releases) = released["shown_in"].as_array() {
+        let plural = if releases.len() == 1 { "" } else { "s" };
+        let versions: Vec<String> = releases.iter().map(Value::to_string).collect();
         eprintln!(
-            "warning: an earlier value of a secret is still visible in releases {releases}; \
-             don't reuse that value"
+            "warning: an earlier value of a secret is still visible in release{plural} {}; don't \
+             reuse that value",
+            versions.join(", ")
         );
     }
 }

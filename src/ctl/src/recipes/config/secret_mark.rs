@@ -25,6 +25,13 @@ pub(super) fn add_to_json(object: &str) -> String {
     format!("{members}{JSON_END}")
 }
 
+/// Rejects a whole file if it's marked. The marks are ASCII, so ignoring zero bytes finds them in
+/// UTF-16 too, even if the rest of the file isn't valid text.
+pub(super) fn check_bytes(source: impl Display, bytes: &[u8]) -> Result<(), Exit> {
+    let nonzero: Vec<u8> = bytes.iter().copied().filter(|byte| *byte != 0).collect();
+    check(source, &String::from_utf8_lossy(&nonzero))
+}
+
 /// Rejects `text` if it's marked. `source` names the input in the error.
 pub(crate) fn check(source: impl Display, text: &str) -> Result<(), Exit> {
     if text.contains(COMMENT) || text.contains(JSON_END) {

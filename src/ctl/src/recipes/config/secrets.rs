@@ -16,6 +16,11 @@ use crate::recipes::config::formats::read_bytes;
 use crate::recipes::config::publish::is_named;
 use crate::recipes::config::typed_value::{is_text, value_of};
 
+/// The error for an argument that we can't place, in a command that has `--secret`.
+pub(crate) const STRAY_ARGUMENT: &str = "unexpected argument (not shown, in case it's a secret); \
+    secrets can't be passed on the command line, so use --secret KEY=@FILE, or --secret KEY to \
+    read from stdin";
+
 /// Adds secrets to the release in `body`. Each argument is either `KEY=@FILE`, or just `KEY` to
 /// read from stdin.
 pub(super) fn add(body: &mut Value, arguments: &[String]) -> Result<(), Exit> {
@@ -60,15 +65,17 @@ pub(super) fn keep_types(body: &mut Value, current: &Current) -> Result<(), Exit
         };
         // The new value is a secret even if the old one isn't, so errors mustn't quote it.
         item["secret"] = true.into();
-        let text = body["changes"][key].as_str().unwrap_or_default();
-        let value = value_of(text, Some(&item)).and_then(|value| match value {
+        let text = body["changes"].get(key).and_then(Value::as_str);
+        let text = text.ok_or_else(|| "it's binary data rather than text".to_owned());
+        let value = text.and_then(|text| value_of(text, Some(&item)));
+        let value = value.and_then(|value| match value {
             Value::Null => Err("a value can't be null".to_owned()),
             value => Ok(value),
         });
         body["changes"][key] = value.map_err(|mismatch| {
             Exit::invalid_input(format!(
                 "the new value for secret {key} doesn't match the item's type: {mismatch}; use \
-                 \"config set --string\" to store it as a string"
+                 \"config set --string\" to change the type"
             ))
         })?;
     }

@@ -55,9 +55,13 @@ fn changes(flags: &ConfigSet, current: &Current) -> Result<Values, Exit> {
     let deleted_secret = json!({ "secret": true });
     let mut changes = Values::new();
     for word in &flags.edits {
-        let (key, text) = word
-            .split_once('=')
-            .ok_or_else(|| Exit::bad_args(format!("expected KEY=VALUE, got {word:?}")))?;
+        let Some((key, text)) = word.split_once('=') else {
+            return Err(Exit::bad_args(if flags.secret.is_empty() {
+                format!("expected KEY=VALUE, got {word:?}")
+            } else {
+                secrets::STRAY_ARGUMENT.to_owned()
+            }));
+        };
         if key.trim() != key {
             return Err(Exit::bad_args(format!(
                 "key {key:?} has leading or trailing whitespace; write KEY=VALUE without spaces"
