@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
+use super::spellings::Spellings;
 use super::subschemas::Level;
 use crate::diff::pointer;
 
@@ -18,6 +19,10 @@ pub(super) struct Document {
     pub(super) value: Value,
     /// The origins of values that have to go in the same place. Only the first one is checked.
     pub(super) conflicts: Vec<(String, String)>,
+    /// The origins of keys like `routes[0].port`, which set part of an array that the schema has
+    /// rules for.
+    pub(super) elements: Vec<String>,
+    pub(super) spellings: Spellings,
     /// Maps a pointer into `value` to the place in the items that the value came from. Objects that
     /// we assembled from dotted keys aren't listed.
     origins: BTreeMap<String, String>,
@@ -97,7 +102,10 @@ impl Document {
         let mut entries = Vec::new();
         while let Some(entry) = pending.pop() {
             let has_members = entry.value.as_object().is_some_and(|all| !all.is_empty());
-            if has_members && level.mentions_below(&entry.key) {
+            if has_members
+                && (level.mentions_below(&entry.key)
+                    || level.has_pattern_inside(&entry.key, &entry.value))
+            {
                 let prefix = format!("{}.", entry.key);
                 pending.extend(entry.into_members(&prefix));
             } else {
@@ -108,6 +116,8 @@ impl Document {
         let leaves = leaves.map(|entry| entry.key.clone()).collect();
         let mut slots: BTreeMap<String, Slot> = BTreeMap::new();
         for mut entry in entries {
+            self.spellings
+                .compare(level, &entry.key, &entry.value, &entry.origin);
             if let Some(name) = entry.split_at_bracket(level) {
                 let slot = slots.entry(name).or_default();
                 if entry.key.is_empty() {
@@ -133,6 +143,9 @@ impl Document {
             }
         }
         let member = |(name, slot): (String, Slot)| {
+            for entry in slot.values.iter().filter(|_| level.mentions(&name)) {
+                self.spellings.accept(&entry.origin);
+            }
             let value = self.member(&level.child(&name), path.to_owned() + &pointer(&name), slot);
             (name, value)
         };
@@ -150,8 +163,12 @@ impl Document {
                 let conflicts = others.map(|other| (first.origin.clone(), other.origin));
                 self.conflicts.extend(conflicts);
             }
-            self.origins.insert(path, first.origin);
-            return first.value;
+            self.origins.insert(path.clone(), first.origin.clone());
+            return self.leaf(level, &path, first);
+        }
+        if level.is_for_array() && !level.element().is_empty() {
+            let origins = slot.members.iter().map(|entry| entry.origin.clone());
+            self.elements.extend(origins);
         }
         if slot.values.is_empty() && slot.members.is_empty() {
             self.implied.insert(path.clone());
@@ -161,6 +178,27 @@ impl Document {
             slot.members.extend(object.into_members(""));
         }
         self.object(level, &path, slot.members)
+    }
+
+    /// Returns the entry's value. If it's an array, this arranges the objects inside it.
+    fn leaf(&mut self, level: &Level<'_>, path: &str, mut entry: Entry) -> Value {
+        let level = level.element();
+        let elements = entry.value.as_array_mut().filter(|_| !level.is_empty());
+        for (index, element) in elements.into_iter().flatten().enumerate() {
+            if element.is_object() || element.is_array() {
+                let slot = Slot {
+                    values: vec![Entry {
+                        key: String::new(),
+                        value: element.take(),
+                        origin: format!("{}/{index}", entry.origin),
+                        is_bracketed: false,
+                    }],
+                    members: Vec::new(),
+                };
+                *element = self.member(level, format!("{path}/{index}"), slot);
+            }
+        }
+        entry.value
     }
 }
 
@@ -173,8 +211,8 @@ impl Entry {
             key.strip_prefix('[')?.split_once(']')?
         } else {
             let (name, rest) = key.split_at(key.find('[')?);
-            let is_nested =
-                level.mentions(name) || !name.contains('.') && level.child(name).has_wildcard();
+            let is_nested = level.mentions(name) && !level.child(name).is_for_scalar()
+                || !name.contains('.') && level.child(name).has_wildcard();
             let is_flat = level.mentions(key) || level.has_pattern_for(key);
             (is_nested && !is_flat && rest.contains(']')).then_some((name, rest))?
         };
@@ -200,7 +238,8 @@ impl Entry {
 
 impl Places {
     /// Decides where `entry` goes. `leaves` holds the neighboring keys whose values aren't objects,
-    /// since `log.level` and `log.level.root` can both be keys.
+    /// since `log.level` and `log.level.root` can both be keys. For the same reason, a key never
+    /// goes inside a name that the schema expects to be a scalar or an array.
     fn find(level: &Level<'_>, entry: &Entry, leaves: &BTreeSet<String>) -> Self {
         let key = entry.key.as_str();
         let dots = || key.match_indices('.').map(|(dot, _)| dot);
@@ -214,7 +253,8 @@ impl Places {
         };
         for dot in dots().rev().filter(|dot| level.mentions(&key[..*dot])) {
             let child = level.child(&key[..dot]);
-            let is_free = !leaves.contains(&key[..dot]);
+            let is_free =
+                !leaves.contains(&key[..dot]) && !child.is_for_scalar() && !child.is_for_array();
             let is_checked = child.reaches(&key[dot + 1..]) || child.has_wildcard();
             if is_checked || is_free && !places.is_placed() {
                 places.parents.push(dot);

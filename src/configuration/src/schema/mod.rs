@@ -21,6 +21,7 @@ mod child;
 mod dialect;
 mod document;
 mod protocol;
+mod spellings;
 mod subschemas;
 mod validation;
 

@@ -3,10 +3,10 @@
 //! We ignore conditions, so both branches of an `if` count. Deciding which branch holds is left to
 //! the `jsonschema` library.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::ptr;
 use std::rc::Rc;
+use std::{ptr, slice};
 
 use jsonschema::{Draft, PatternOptions, ReferencingError, Registry, Validator, uri};
 use serde_json::{Map, Value, json};
@@ -22,6 +22,15 @@ const DEPENDENCIES: [&str; 3] = ["dependencies", "dependentRequired", "dependent
 
 /// The keywords that hold a subschema for the members that aren't listed.
 const WILDCARDS: [&str; 2] = ["additionalProperties", "unevaluatedProperties"];
+
+/// The keywords that hold subschemas for an array's elements.
+const ELEMENTS: [&str; 5] = [
+    "items",
+    "prefixItems",
+    "additionalItems",
+    "unevaluatedItems",
+    "contains",
+];
 
 /// Every subschema that can be reached from a schema's root.
 pub(super) struct Subschemas<'s> {
@@ -47,6 +56,9 @@ pub(super) struct Level<'s> {
     /// Every member name that the subschemas spell out.
     names: BTreeSet<&'s str>,
     children: RefCell<BTreeMap<String, Rc<Self>>>,
+    element: OnceCell<Rc<Self>>,
+    /// The names in `properties`, indexed by their [`normalized`] forms.
+    spellings: OnceCell<BTreeMap<String, &'s str>>,
 }
 
 /// Indexes `schema` so that its references can be resolved. Nothing is ever fetched.
@@ -166,6 +178,8 @@ impl<'s> Subschemas<'s> {
             schemas,
             names,
             children: RefCell::default(),
+            element: OnceCell::new(),
+            spellings: OnceCell::new(),
         }
     }
 
@@ -206,6 +220,26 @@ impl<'s> Level<'s> {
         Rc::clone(children.entry(name.to_owned()).or_insert_with(find))
     }
 
+    /// Returns the subschemas that can apply to an element of an array, at any position.
+    pub(super) fn element(&self) -> &Self {
+        self.element.get_or_init(|| {
+            let values = ELEMENTS.iter().flat_map(|keyword| self.values_of(keyword));
+            Rc::new(self.subschemas.level(values.flat_map(each).collect()))
+        })
+    }
+
+    /// Returns the names in `properties`, indexed by their [`normalized`] forms.
+    pub(super) fn spellings(&self) -> &BTreeMap<String, &'s str> {
+        self.spellings.get_or_init(|| {
+            let all = self
+                .schemas
+                .iter()
+                .flat_map(|schema| members(schema, "properties"));
+            all.map(|(name, _)| (normalized(name), name.as_str()))
+                .collect()
+        })
+    }
+
     pub(super) const fn is_empty(&self) -> bool {
         self.schemas.is_empty()
     }
@@ -240,6 +274,29 @@ impl<'s> Level<'s> {
         schemas.any(|schema| !self.subschemas.matching(schema, name).is_empty())
     }
 
+    /// Returns whether a pattern that doesn't match `key` matches the dotted name of something
+    /// inside `value`.
+    pub(super) fn has_pattern_inside(&self, key: &str, value: &Value) -> bool {
+        if self.values_of("patternProperties").next().is_none() {
+            return false;
+        }
+        let matching = |name: &str| -> HashSet<*const Value> {
+            let schemas = self.schemas.iter();
+            let found = schemas.flat_map(|schema| self.subschemas.matching(schema, name));
+            found.map(ptr::from_ref).collect()
+        };
+        let outer = matching(key);
+        value
+            .as_object()
+            .into_iter()
+            .flatten()
+            .any(|(name, member)| {
+                let name = format!("{key}.{name}");
+                !matching(&name).is_subset(&outer)
+                    || member.is_object() && self.has_pattern_inside(&name, member)
+            })
+    }
+
     /// Returns whether there's a subschema for members that aren't listed by name.
     pub(super) fn has_wildcard(&self) -> bool {
         let keywords = WILDCARDS.into_iter().chain(["patternProperties"]);
@@ -260,8 +317,26 @@ impl<'s> Level<'s> {
         self.types().any(|name| name != "object" && name != "null")
     }
 
+    /// Returns whether the subschemas are written for an array, and not for an object.
+    pub(super) fn is_for_array(&self) -> bool {
+        !self.describes_object()
+            && (self.types().any(|name| name == "array") || !self.element().is_empty())
+    }
+
+    /// Returns whether the subschemas are written for a scalar, and not for an object or an array.
+    pub(super) fn is_for_scalar(&self) -> bool {
+        let mut choices = self
+            .values_of("enum")
+            .flat_map(each)
+            .chain(self.values_of("const"));
+        !self.describes_object()
+            && !self.is_for_array()
+            && (self.types().next().is_some()
+                || choices
+                    .any(|choice| choice.is_string() || choice.is_number() || choice.is_boolean()))
+    }
+
     fn types(&self) -> impl Iterator<Item = &'s str> {
-        let each = |types: &'s Value| types.as_array().into_iter().flatten().chain([types]);
         let types = self.values_of("type").flat_map(each);
         types.filter_map(Value::as_str)
     }
@@ -270,6 +345,26 @@ impl<'s> Level<'s> {
         let schemas = self.schemas.iter().copied();
         schemas.filter_map(move |schema| schema.get(keyword))
     }
+}
+
+/// Removes the case and punctuation that SDKs ignore when they match a key to a field.
+pub(super) fn normalized(key: &str) -> String {
+    let mut name = String::new();
+    for word in key.split(['-', '_', '.', '[', ']']) {
+        // A separator between digits is significant, because `v1.11` isn't the same as `v11.1`.
+        if name.ends_with(char::is_numeric) && word.starts_with(char::is_numeric) {
+            name.push('.');
+        }
+        name.extend(word.chars().flat_map(char::to_lowercase));
+    }
+    name
+}
+
+/// Returns the values of a keyword that takes either one value or a list.
+fn each(value: &Value) -> &[Value] {
+    value
+        .as_array()
+        .map_or(slice::from_ref(value), Vec::as_slice)
 }
 
 fn members<'s>(

@@ -56,15 +56,15 @@ pub(super) fn validate(request: &Request) -> Response {
     let document = arrange(&root, &request.items)?;
     // Most releases are valid, and `is_valid` uses far less memory than listing the violations
     // does.
-    if document.conflicts.is_empty() && validator.is_valid(&document.value) {
+    if unchecked(&document).next().is_none() && validator.is_valid(&document.value) {
         return Ok(());
     }
     let exemptions = Exemptions::new(request, &validator, &root)?;
-    let conflicts = conflicts(&document).filter(|finding| !exemptions.covers(finding));
+    let unchecked = unchecked(&document).filter(|finding| !exemptions.covers(finding));
     let errors = validator.iter_errors(&document.value);
     let findings = errors.flat_map(|error| exemptions.remaining(&document, &error));
     let mut violations = Vec::new();
-    for finding in conflicts.chain(findings) {
+    for finding in unchecked.chain(findings) {
         let violation = finding.into_violation(request);
         if !violations.contains(&violation) {
             violations.push(violation);
@@ -102,7 +102,7 @@ impl Exemptions {
         items.retain(|key, _| !live.changed.contains(key));
         items.extend(live.replaced.clone());
         let document = arrange(root, &items)?;
-        exemptions.existing.extend(conflicts(&document));
+        exemptions.existing.extend(unchecked(&document));
         for error in validator.iter_errors(&document.value) {
             exemptions.record(&document, &error);
         }
@@ -181,17 +181,34 @@ fn branches<'e>(
     context.iter().filter(|branch| !branch.is_empty())
 }
 
-fn conflicts(document: &Document) -> impl Iterator<Item = Finding> {
+/// Returns a finding for each value that we couldn't put where the schema would check it.
+fn unchecked(document: &Document) -> impl Iterator<Item = Finding> {
     // Reporting both sides means that a change to either key counts.
     let sides = document.conflicts.iter();
     let sides = sides.flat_map(|(first, second)| [(first, second), (second, first)]);
-    sides.map(|(origin, other)| Finding {
+    let conflicts = sides.map(|(origin, other)| {
+        let other = item_of(other);
+        let detail = format!(
+            "this key overlaps {other}, so the schema can't check both; delete one of them"
+        );
+        (origin, detail)
+    });
+    let elements = document.elements.iter().map(|origin| {
+        let detail = "the schema can't check part of an array; set the whole array as one item";
+        (origin, detail.to_owned())
+    });
+    let spellings = document.spellings.missed().map(|(origin, spelling)| {
+        let detail = format!(
+            "the schema only checks the spelling {spelling}; use that spelling, or add this one to \
+             the schema"
+        );
+        (origin, detail)
+    });
+    let all = conflicts.chain(elements).chain(spellings);
+    all.map(|(origin, detail)| Finding {
         origin: origin.clone(),
         rule: String::new(),
-        detail: format!(
-            "this key overlaps {}, so the schema can't check both; delete one of them",
-            item_of(other)
-        ),
+        detail,
         is_about_value: false,
     })
 }

@@ -207,7 +207,99 @@ fn schema_for_flat_keys_sees_them_whole() {
         &[
             (json!({"log": "a", "log.root": "b", "log.web": "c"}), &[]),
             (json!({"log.root": "b"}), &[]),
-            (json!({"log.web": "c"}), &["/log"]),
+            (json!({"log.web": "c"}), &[]),
+        ],
+    );
+}
+
+#[test]
+fn rule_for_a_scalar_does_not_block_longer_keys() {
+    for rule in [json!({"type": "string"}), json!({"enum": ["INFO"]})] {
+        assert_pointers(
+            &json!({"properties": {"log.level": rule, "hosts": {"type": "array"}}}),
+            &[
+                (json!({"log.level.web": "DEBUG", "hosts.timeout": 1}), &[]),
+                (json!({"log.level[web]": "DEBUG", "LOG.LEVEL.db": 1}), &[]),
+                (json!({"log.level": {"web": "DEBUG"}}), &["/log.level"]),
+            ],
+        );
+    }
+}
+
+#[test]
+fn limit_is_enforced_inside_arrays() {
+    for element in [nested(), dotted()] {
+        for routes in [
+            json!({"items": element}),
+            json!({"prefixItems": [true, element]}),
+        ] {
+            assert_pointers(
+                &json!({"properties": {"routes": routes}}),
+                &[
+                    (
+                        json!({"routes": [{"pool.size": 1}, {"pool": {"size": 1}}]}),
+                        &[],
+                    ),
+                    (
+                        json!({"routes": [{}, {"pool.size": 500}]}),
+                        &["/routes/1/pool.size"],
+                    ),
+                    (
+                        json!({"routes": [{}, {"pool": {"size": 500}}]}),
+                        &["/routes/1/pool/size"],
+                    ),
+                    (
+                        json!({"routes[1].pool.size": 500}),
+                        &["/routes[1].pool.size"],
+                    ),
+                ],
+            );
+        }
+    }
+}
+
+#[test]
+fn pattern_for_dotted_keys_applies_inside_objects() {
+    assert_pointers(
+        &json!({"patternProperties": {"^db\\.pool\\.": {"maximum": 100}}}),
+        &[
+            (json!({"db": {"pool": {"size": 100}, "port": 500}}), &[]),
+            (json!({"db.pool": {"size": 500}}), &["/db.pool/size"]),
+            (json!({"db": {"pool": {"size": 500}}}), &["/db/pool/size"]),
+        ],
+    );
+}
+
+#[test]
+fn other_spelling_of_a_property_is_rejected() {
+    for schema in [nested(), dotted()] {
+        for values in [
+            json!({"Pool.Size": 500}),
+            json!({"POOL_SIZE": 500}),
+            json!({"poolSize": 500}),
+            json!({"pool": {"Size": 500}}),
+            json!({"Pool": {"size": 500}}),
+            json!({"pool[size]": 500}),
+        ] {
+            assert_eq!(pointers(&schema, &values).len(), 1, "{values} {schema}");
+        }
+        let live = json!({"POOL_SIZE": 500});
+        let detail = &violations(&schema, &live)[0].detail;
+        assert!(detail.contains("spelling pool.size;"), "{detail}");
+        let unrelated = json!({"POOL_MIN": 500, "pools": 500});
+        assert!(pointers_after(&schema, &live, &unrelated).is_empty());
+    }
+    let limits = json!({"additionalProperties": {"maximum": 100}});
+    let properties = json!({"hosts.a.port": true, "limits": limits, "a_b": true, "A_B": true});
+    assert_pointers(
+        &json!({"properties": properties}),
+        &[
+            (json!({"hosts[a].port": 500}), &["/hosts[a].port"]),
+            (json!({"Limits.a": 500}), &["/Limits.a"]),
+            (
+                json!({"a_b": 1, "A_B": 1, "limits.A": 1, "hosts[b].port": 1}),
+                &[],
+            ),
         ],
     );
 }
