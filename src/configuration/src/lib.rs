@@ -10,6 +10,7 @@
 
 pub mod diff;
 mod error;
+pub mod exposure;
 pub mod flags;
 pub mod item;
 pub mod redaction;

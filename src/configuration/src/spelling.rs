@@ -3,7 +3,8 @@
 //! Spring and other configuration binders treat both spellings as the same property and silently
 //! drop one of the values. Some applications really do need both (`http_proxy` and `HTTP_PROXY`,
 //! for example), so we allow a second spelling if the request names both keys. That proves that the
-//! author knows about the first spelling.
+//! author knows about the first spelling. A list and one of its elements, such as `hosts` and
+//! `hosts[1]`, conflict in the same way.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -27,19 +28,19 @@ type Property = (u64, String);
 /// We only keep a hash. An object member's name includes the keys of all its ancestors, so storing
 /// the names as strings would take too much memory.
 #[derive(Clone, Default)]
-struct Name {
+pub(crate) struct Name {
     hasher: DefaultHasher,
     ends_with_digit: bool,
 }
 
 impl Name {
-    fn new(key: &str) -> Self {
+    pub(crate) fn new(key: &str) -> Self {
         let mut name = Self::default();
         name.push(key);
         name
     }
 
-    fn push(&mut self, key: &str) {
+    pub(crate) fn push(&mut self, key: &str) {
         for word in key.split(['-', '_', '.']) {
             // A separator between digits is significant, because `v1.11` isn't the same as `v11.1`.
             if self.ends_with_digit && word.starts_with(char::is_numeric) {
@@ -52,7 +53,7 @@ impl Name {
         }
     }
 
-    fn id(&self) -> u64 {
+    pub(crate) fn id(&self) -> u64 {
         self.hasher.finish()
     }
 
@@ -167,7 +168,7 @@ fn live_properties(live: &Items, key: &String, opaque: &BTreeSet<u64>) -> BTreeM
 ///
 /// `opaque` holds the names of the opaque items. An opaque item has to conflict with any key nested
 /// under it, so the item and the nested key both set the [`Name::id_of_members`] property, each to
-/// a different value.
+/// a different value. So do a list and a key that indexes into it.
 fn properties(key: &str, item: &Item, opaque: &BTreeSet<u64>) -> Vec<Property> {
     let mut found = Vec::new();
     if is_opaque(item) {
@@ -190,13 +191,24 @@ fn collect(
         if opaque.contains(&name.id()) {
             found.push((name.id_of_members(), String::new()));
         }
-        name.push(part);
+        for piece in part.split_inclusive('[') {
+            let before_bracket = piece.strip_suffix('[');
+            name.push(before_bracket.unwrap_or(piece));
+            if before_bracket.is_some() {
+                found.push((name.id_of_members(), String::new()));
+                name.push("[");
+            }
+        }
     }
     match value {
         Value::Object(members) => {
             for (key, member) in members {
                 collect(name.clone(), &key, member, opaque, found);
             }
+        }
+        Value::Array(_) => {
+            found.push((name.id(), value.to_string()));
+            found.push((name.id_of_members(), "[]".to_owned()));
         }
         Value::String(value) => found.push((name.id(), value)),
         value => found.push((name.id(), value.to_string())),

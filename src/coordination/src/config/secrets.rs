@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use configuration::item::Items;
+use configuration::exposure::exposed_keys;
+use configuration::item::{Items, size};
 use configuration::redaction::redact;
 use configuration::secret::{Vault, is_sealed};
 use configuration::set::ConfigSet;
@@ -52,13 +53,20 @@ pub async fn releases_showing(
     set: &ConfigSet,
     keys: &BTreeSet<String>,
 ) -> Result<Vec<u64>, Error> {
-    let found = find_plaintext(coordinator, caller, set, keys, |_, _| true).await?;
+    if keys.is_empty() {
+        return Ok(Vec::new());
+    }
+    let shown = |items: &Items| {
+        let is_shown = |key: &&String| items.get(*key).is_some_and(|item| !is_sealed(&item.value));
+        keys.iter().filter(is_shown).cloned().collect()
+    };
+    let found = find_plaintext(coordinator, caller, set, 0, shown).await?;
     Ok(found.releases)
 }
 
-/// Checks that no retained release has the value of one of `secrets` in plaintext, under the same
-/// key. Returns the number of the newest release, since the result only holds until there's a newer
-/// one.
+/// Checks that no retained release has the value of one of `secrets` in plaintext, under any
+/// spelling of its key. Returns the number of the newest release, since the result only holds until
+/// there's a newer one.
 ///
 /// We read every release on the caller's behalf, whatever the values are, so the result tells the
 /// caller nothing that they couldn't look up.
@@ -69,10 +77,8 @@ pub(super) async fn check_unexposed(
     secrets: &Items,
 ) -> Result<u64, Error> {
     let (_, latest) = read_part(coordinator, caller, set, part::LATEST).await?;
-    // The media type doesn't matter, and neither does the line break at the end of a file.
-    let is_same = |key: &str, old: &Item| old.value.trim_ascii() == secrets[key].value.trim_ascii();
-    let keys = secrets.keys().cloned().collect();
-    let found = find_plaintext(coordinator, caller, set, &keys, is_same).await?;
+    let shown = |items: &Items| exposed_keys(secrets, items);
+    let found = find_plaintext(coordinator, caller, set, size(secrets), shown).await?;
     if !found.keys.is_empty() {
         return Err(Error::SecretExposed {
             keys: found.keys.into_iter().collect(),
@@ -165,27 +171,23 @@ pub(super) async fn seal(
     coordinator.render(caller, bytes, seal).await
 }
 
-/// Searches the retained releases for plaintext values of `keys` that satisfy `is_match`.
+/// Searches the retained releases with `shown_keys`, which reads a release's items and `bytes` of
+/// other data.
 async fn find_plaintext(
     coordinator: &Coordinator,
     caller: &Identity,
     set: &ConfigSet,
-    keys: &BTreeSet<String>,
-    is_match: impl Fn(&str, &Item) -> bool,
+    bytes: usize,
+    shown_keys: impl Fn(&Items) -> Vec<String> + Sync,
 ) -> Result<Plaintext, Error> {
     let mut found = Plaintext::default();
-    if keys.is_empty() {
-        return Ok(found);
-    }
     let all = read_keys(coordinator, caller, set.folder(part::ABOUT)).await?;
     for about in &all[all.len().saturating_sub(SEARCHED_RELEASES_MAX)..] {
         let version = version_of_release(&about.key);
         let content = release::content_or_empty(coordinator, caller, set, version).await?;
-        let is_shown = |key: &&String| {
-            let item = content.items.get(*key);
-            item.is_some_and(|item| !is_sealed(&item.value) && is_match(key, item))
-        };
-        let shown: Vec<_> = keys.iter().filter(is_shown).cloned().collect();
+        let search = || shown_keys(&content.items);
+        let bytes = bytes + size(&content.items);
+        let shown = coordinator.render(caller, bytes, search).await;
         found.releases.extend(version.filter(|_| !shown.is_empty()));
         found.keys.extend(shown);
     }

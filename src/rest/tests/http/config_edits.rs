@@ -37,6 +37,31 @@ async fn number_keeps_its_digits_or_is_rejected() {
 }
 
 #[tokio::test]
+async fn list_element_cannot_be_overridden_by_another_item() {
+    let member = RestMember::start().await;
+    for (status, changes) in [
+        (
+            201,
+            json!({"hosts": ["a", "b"], "db": {"ports": [1]}, "ids[0]": 1}),
+        ),
+        (400, json!({"hosts[1]": "c"})),
+        (400, json!({"HOSTS[2].name": "c"})),
+        (400, json!({"db.ports[0]": 2})),
+        (400, json!({"ids": [2]})),
+        (201, json!({"ids[1]": 2, "hosts1": "c", "hosts.timeout": 1})),
+        (201, json!({"hosts": ["a", "b"], "hosts[1]": "c"})),
+        (201, json!({"color": "red"})),
+        (201, json!({"hosts": ["d"]})),
+        (201, json!({"hosts[1]": null})),
+    ] {
+        let body = json!({"changes": changes}).to_string();
+        let response = member.client.post(RELEASES, &body).await;
+        assert_eq!(response.status, status, "{body}");
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn release_body_may_start_with_byte_order_mark() {
     let member = RestMember::start().await;
     let body = "\u{feff}{\"changes\": {\"city\": \"Zürich\"}}\r\n";

@@ -75,3 +75,29 @@ async fn value_in_an_aborted_rollout_counts_as_exposed() {
     assert_eq!(release(client, request).await["version"], 3);
     member.stop().await;
 }
+
+#[tokio::test]
+async fn value_is_exposed_under_any_spelling_of_its_key() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let values =
+        json!({"DB_PASSWORD": "a", "mq": {"host": "h", "password": "b"}, "pw": "\u{feff}c\r\n"});
+    release(client, json!({"changes": values})).await;
+    release(client, json!({"delete": ["DB_PASSWORD", "mq", "pw"]})).await;
+    for (key, value) in [
+        ("db.password", json!("a")),
+        ("db", json!({"password": "a"})),
+        ("mq.password", json!("b")),
+        ("pw", json!("c")),
+    ] {
+        let request = json!({"changes": {key: value}, "secret": [key]});
+        let response = post(client, "releases", &request).await;
+        assert_eq!(
+            response.problem(409, "secret-exposed")["keys"],
+            json!([key])
+        );
+    }
+    let rotated = json!({"mq": {"host": "h", "password": "new"}});
+    release(client, json!({"changes": rotated, "secret": ["mq"]})).await;
+    member.stop().await;
+}
