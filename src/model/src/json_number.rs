@@ -3,6 +3,9 @@
 //! We hold a parsed number as a 64-bit integer or a double, and the parser silently rounds anything
 //! that doesn't fit. Only the original text can show that this has happened.
 
+/// The number of significant digits that's enough to identify any double.
+const DOUBLE_DIGITS_MAX: usize = 17;
+
 /// Returns the offset of the first number in `json` that isn't [exact](is_exact_number). The text
 /// must be valid JSON.
 #[must_use]
@@ -28,29 +31,22 @@ pub fn find_inexact_number(json: &[u8]) -> Option<usize> {
     None
 }
 
-/// Returns whether the number `literal` keeps its significant digits when it's parsed and printed
-/// again. An integer must fit in 64 bits.
+/// Returns whether the number `literal` keeps its value when it's parsed. An integer must fit in 64
+/// bits, and any other number must be a way to print a double, such as the `%.17g` format.
 #[must_use]
 pub fn is_exact_number(literal: &str) -> bool {
     if !literal.contains(['.', 'e', 'E']) {
         return literal.parse::<i64>().is_ok() || literal.parse::<u64>().is_ok();
     }
-    literal.parse().is_ok_and(|number: f64| {
-        number.is_finite() && significant_digits(literal) == printed_digits(number)
-    })
-}
-
-/// Returns the digits that a JSON library prints for `number`.
-fn printed_digits(number: f64) -> String {
-    let shortest = significant_digits(&format!("{number:e}"));
-    // When two spellings are equally short and equally close, `{:e}` picks the larger one, while
-    // JSON libraries round to even. So does formatting with a precision.
-    let rounded = format!("{number:.*e}", shortest.len().saturating_sub(1));
-    if rounded.parse().map(f64::to_bits) == Ok(number.to_bits()) {
-        significant_digits(&rounded)
-    } else {
-        shortest
-    }
+    let digits = significant_digits(literal);
+    let precision = digits.len().saturating_sub(1);
+    let prints_same = |number: f64| {
+        // Near a power of two, the shortest spelling isn't always the closest one of its length.
+        digits == significant_digits(&format!("{number:e}"))
+            || digits == significant_digits(&format!("{number:.precision$e}"))
+    };
+    let is_exact = |number: f64| number.is_finite() && prints_same(number);
+    digits.len() <= DOUBLE_DIGITS_MAX && literal.parse().is_ok_and(is_exact)
 }
 
 fn significant_digits(literal: &str) -> String {
@@ -76,6 +72,9 @@ mod tests {
             "1E+23",
             "0.30000000000000004",
             "2.9802322387695312e-8",
+            "0.10000000000000001",
+            "9.9999999999999992e+22",
+            "5.684341886080802e-14",
             "5e-324",
             "1.7976931348623157e308",
         ] {
@@ -88,7 +87,8 @@ mod tests {
             "100000000000000000000",
             "9007199254740993.0",
             "3.14159265358979323846",
-            "0.10000000000000001",
+            "0.100000000000000006",
+            "0.30000000000000003",
             "1e-999",
             "1e999",
         ] {

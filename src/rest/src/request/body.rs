@@ -37,26 +37,45 @@ pub(crate) const LARGE_JSON_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// The byte order mark that some Windows tools put at the start of a UTF-8 file.
 const UTF_8_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// Extracts a JSON body. Unknown fields aren't allowed, and a missing body gives the default `T`.
+/// Extracts a JSON body. Unknown fields and numbers that would be rounded aren't allowed, and a
+/// missing body gives the default `T`.
 pub(crate) struct Json<T>(pub(crate) T);
 
-/// Extracts the body of a release. Unlike [`Json`], this never accepts `null` or a number that
-/// would be rounded, and the parsing runs under the encoding limiter.
+/// Like [`Json`], but rounds long numbers. Only use this for a body that's never stored.
+pub(crate) struct RoundedJson<T>(pub(crate) T);
+
+/// Extracts the body of a release. Unlike [`Json`], this never accepts `null`, and the parsing runs
+/// under the encoding limiter.
 pub(crate) struct LargeJson<T>(pub(crate) T);
 
 impl<T: DeserializeOwned + Default, S: Sync> FromRequest<S> for Json<T> {
     type Rejection = Problem;
 
     async fn from_request(request: Request, _: &S) -> Result<Self, Problem> {
-        let accepts_null = !replaces_settings(&request);
-        let operation = Operation::from_extensions(request.extensions());
-        let text = read_json(request, JSON_BYTES_MAX).await?;
-        // Generated Go and Rust clients send `null` when an optional body isn't set.
-        if accepts_null && text.trim_ascii() == b"null" {
-            return Ok(Self(T::default()));
-        }
-        parse(&text, operation).map(Self)
+        let (parsed, text) = read_and_parse(request).await?;
+        check_numbers(&text).map(|()| Self(parsed))
     }
+}
+
+impl<T: DeserializeOwned + Default, S: Sync> FromRequest<S> for RoundedJson<T> {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, _: &S) -> Result<Self, Problem> {
+        Ok(Self(read_and_parse(request).await?.0))
+    }
+}
+
+async fn read_and_parse<T: DeserializeOwned + Default>(
+    request: Request,
+) -> Result<(T, Bytes), Problem> {
+    let accepts_null = !replaces_settings(&request);
+    let operation = Operation::from_extensions(request.extensions());
+    let text = read_json(request, JSON_BYTES_MAX).await?;
+    // Generated Go and Rust clients send `null` when an optional body isn't set.
+    if accepts_null && text.trim_ascii() == b"null" {
+        return Ok((T::default(), text));
+    }
+    Ok((parse(&text, operation)?, text))
 }
 
 /// Returns whether the request is a `PUT` of anything other than the caller's own session or claim.

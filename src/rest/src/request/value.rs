@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use configuration::item::is_too_deep;
-use model::{KeyValue, RangeResponse};
+use model::{KeyValue, RangeResponse, find_inexact_number};
 use recipes::{is_managed, json_memory};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -38,7 +38,8 @@ pub(crate) enum RequestedEncoding {
 pub(crate) struct EncodingParams {
     /// How to encode values in the response. `auto` (the default) returns UTF-8 as text and
     /// anything else as base64. `base64` always uses base64. `json` returns parsed JSON if the
-    /// value is valid JSON nested at most 100 levels deep, and falls back to `auto` otherwise.
+    /// value is valid JSON nested at most 100 levels deep and no number in it would be rounded, and
+    /// falls back to `auto` otherwise.
     #[serde(default)]
     #[param(value_type = Option<String>)]
     pub(crate) encoding: RequestedEncoding,
@@ -89,6 +90,7 @@ impl RequestedEncoding {
         if self == Self::Json
             && let Ok(value) = serde_json::from_slice(bytes)
             && !is_too_deep(&value)
+            && find_inexact_number(bytes).is_none()
         {
             return EncodedValue {
                 value,
@@ -227,6 +229,13 @@ mod tests {
             RequestedEncoding::Json.show(deep.as_bytes()).encoding,
             Encoding::Utf8
         );
+    }
+
+    #[test]
+    fn json_with_a_number_that_would_be_rounded_is_returned_as_text() {
+        let text = r#"{"id":12345678901234567890123}"#;
+        let shown = RequestedEncoding::Json.show(text.as_bytes());
+        assert_eq!((shown.value, shown.encoding), (json!(text), Encoding::Utf8));
     }
 
     #[test]

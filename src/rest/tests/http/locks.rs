@@ -368,3 +368,16 @@ async fn lock_stream_preserves_order_of_truncated_queue() {
     }
     member.stop().await;
 }
+
+#[tokio::test]
+async fn claim_meta_keeps_its_digits_or_is_rejected() {
+    let member = RestMember::start().await;
+    let claim = async |number: &str| {
+        let body = format!(r#"{{"ttl":"5m","meta":{{"id":{number}}}}}"#);
+        member.client.post("/v1/locks/meta/claims", &body).await
+    };
+    let rejected = claim("12345678901234567890123").await;
+    assert_eq!(rejected.problem(400, "invalid-request")["column"], 26);
+    claim("0.10000000000000001").await.expect(201);
+    member.stop().await;
+}

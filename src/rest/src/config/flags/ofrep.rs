@@ -27,7 +27,7 @@ use crate::config::freshness::{ConsistencyParams, marked};
 use crate::config::set::{ItemPath, SetParams, SetPath};
 use crate::middleware::tickets::Sealer;
 use crate::problem::{Kind, Problem, ProblemDocument};
-use crate::request::body::Json;
+use crate::request::body::RoundedJson;
 use crate::request::caller::Caller;
 use crate::request::conditions::is_cached;
 use crate::request::query::Query;
@@ -131,7 +131,7 @@ pub(crate) struct BulkEvaluationFailure {
 
 impl EvaluationRequest {
     /// Validates the request. As in flagd, `targetingKey` is optional.
-    fn checked(Json(request): Json<Self>) -> Result<Self, Problem> {
+    fn checked(RoundedJson(request): RoundedJson<Self>) -> Result<Self, Problem> {
         match request
             .context
             .as_ref()
@@ -239,7 +239,7 @@ pub(crate) async fn evaluate_one(
     caller: Caller,
     ItemPath { set, key }: ItemPath,
     Query(requested): Query<ConsistencyParams>,
-    body: Result<Json<EvaluationRequest>, Problem>,
+    body: Result<RoundedJson<EvaluationRequest>, Problem>,
 ) -> Result<Response, Problem> {
     let request = match body.and_then(EvaluationRequest::checked) {
         Err(problem) if problem.kind() == Kind::InvalidRequest => {
@@ -311,7 +311,7 @@ pub(crate) async fn evaluate_all(
     SetPath(set): SetPath,
     Query((_cache, requested)): Query<(CacheParams, ConsistencyParams)>,
     headers: HeaderMap,
-    body: Result<Json<EvaluationRequest>, Problem>,
+    body: Result<RoundedJson<EvaluationRequest>, Problem>,
 ) -> Result<Response, Problem> {
     let request = match body.and_then(EvaluationRequest::checked) {
         Err(problem) if problem.kind() == Kind::InvalidRequest => {
