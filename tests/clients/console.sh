@@ -10,7 +10,7 @@ node "$root/tests/clients/node/console/issuer.mjs" create
 # With this election timeout, the leader stays in place even if the machine stalls.
 MEMBERS=$(harness create --size 3 "$1" --election-timeout 3000 --config-secret-key-file "$work/key" \
     --jwt-issuers "$work/issuers.json")
-export CHROMIUM MEMBERS NODE_PACKAGES=$tools/node
+export CHROMIUM MEMBERS PROGRAM=$1 NODE_PACKAGES=$tools/node
 
 harness start
 node "$root/tests/clients/node/console/main.mjs"

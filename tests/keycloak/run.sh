@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # Walks through docs/security/oidc.md with a real Keycloak and a cluster created by `init`. It then
-# runs rotation.py, which holds a lock while its access token and the realm's signing key change.
+# signs in to the console with one of Keycloak's tokens, and runs rotation.py, which holds a lock
+# while its access token and the realm's signing key change.
 #
 # The first argument is the path to the Quorate binary.
 set -euo pipefail
 . "$(dirname "$0")/../../scripts/tools.sh"
 use_harness "$@"
-need curl keycloak python-sdk
+need curl keycloak python-sdk node-packages chromium
 program=$(realpath "$1")
 # A heavily loaded machine can stall for several seconds.
 export QUORATE_COMMAND_TIMEOUT=60s QUORATE_DIAL_TIMEOUT=30s
@@ -48,5 +49,7 @@ done
 
 eval "$(blocks sh)" >guide.log
 grep -x locked guide.log
+CHROMIUM=$(browser) NODE_PACKAGES=$tools/node MEMBERS=$QUORATE QUORATE_TOKEN=$QUORATE_TOKEN \
+    node "$root/tests/clients/node/console/secured.mjs"
 QUORATE_NAMESPACE=payments PYTHONPATH=$root/sdk/python/src \
     "$tools/python-sdk/bin/python3" "$root/tests/keycloak/rotation.py" "$provider"

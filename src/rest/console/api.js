@@ -1,18 +1,10 @@
-// Talks to the member that served this page. This covers sending requests, polling, and signing in.
+// Sends requests to the member that served this page, on behalf of whoever is signed in.
+import { draw } from "./frame.js";
 import { parseExact } from "./json.js";
 
 const TIMEOUT_MS = 8000;
 const LOGIN_TIMEOUT_MS = 4000;
-const RETRY_MS = 1000;
-const POLL_MAX_MS = 30000;
 const SILENCE_MS = 6000;
-const SOURCES_MAX = 300;
-const PAGES_MAX = 20;
-
-export const POLL_MS = 3000;
-
-// The largest page size that the API supports for lists.
-export const PAGE_SIZE = 1000;
 
 // This is relative to the console, so it also works behind a proxy that adds a path prefix.
 export const root = new URL("..", import.meta.url).href;
@@ -42,403 +34,213 @@ function recordResponse(response) {
     connection.clockOffsetMs = clockOffsetMs;
 }
 
-let notifyChange = () => {};
-
-/**
- * Sets the listener that's called when there's something new to display.
- *
- * @param {() => void} listener
- */
-export const onChange = (listener) => {
-  notifyChange = listener;
-};
-
+// A failed request. The status is 0 if the member didn't respond.
 class ApiError extends Error {
   /**
    * @param {number} status
-   * @param {Partial<Problem>} body
+   * @param {Partial<Problem & Api["NotEvaluated"]>} body
    */
-  constructor(status, { detail, message, title, ...fields }) {
-    super(detail ?? message ?? title ?? `HTTP ${status}`);
-    Object.assign(this, fields, { status, title });
+  constructor(status, { detail, message, errorDetails, ...fields }) {
+    super(
+      detail ?? message ?? errorDetails ?? fields.title ?? `HTTP ${status}`,
+    );
+    Object.assign(this, fields, { status });
   }
 }
 
 /**
- * Sends a request and returns the response, or throws if it failed. After a 401, we retry once if
- * the token can be renewed or turns out to be unnecessary.
+ * Makes a request and returns the response's body, or throws if it failed.
+ *
+ * Unless `options` has its own token, we use the current one. After a 401, we retry once if that
+ * token can be renewed or turns out to be unnecessary, and otherwise the sign-in is over.
  *
  * @param {string} method
  * @param {string} path
- * @param {RequestOptions} requestOptions
+ * @param {RequestOptions} options
+ * @returns {Promise<Json>}
  */
-async function send(method, path, { body, headers = {}, signal } = {}) {
-  const isJson =
-    body !== undefined &&
-    typeof body !== "string" &&
-    !(body instanceof Uint8Array);
-  const attempt = () =>
-    fetch(root + path, {
-      method,
-      signal,
-      body: isJson ? JSON.stringify(body) : body,
-      headers: {
-        accept: "application/json",
-        ...(isJson && { "content-type": "application/json" }),
-        ...headers,
-        ...(auth.token && { authorization: `Bearer ${auth.token}` }),
-      },
-    });
-  const recover = auth.token && !credentials ? dropNeedlessToken : renewToken;
-  let response = await attempt();
-  if (response.status === 401 && path !== LOGIN_PATH && (await recover()))
-    response = await attempt();
-  // This response came from a proxy that couldn't reach the member.
-  if (
-    response.status >= 502 &&
-    !response.headers.get("content-type")?.includes("json")
-  )
-    throw new TypeError("no response");
-  recordResponse(response);
-  if (response.ok) return response;
-  if (response.status === 401) auth.needsSignIn = true;
-  throw new ApiError(response.status, await response.json().catch(() => ({})));
-}
-
-/**
- * Reads a response's body, and parses it if it's JSON.
- *
- * @param {Response} response
- */
-async function readBody(response) {
-  const text = await response.text();
-  if (!response.headers.get("content-type")?.includes("json")) return text;
-  // Configuration values get written back, so their numbers must not be rounded. All other views
-  // need plain numbers so that they can do arithmetic.
-  if (!/\/v1\/ns\/[^/]+\/configs\//.test(response.url)) return JSON.parse(text);
-  try {
-    return parseExact(text);
-  } catch (error) {
-    throw new ApiError(0, {
-      title: "Couldn’t load this configuration",
-      detail: error.message,
-    });
+export async function callApi(method, path, options = {}) {
+  if (options.token !== undefined) return send(method, path, options);
+  for (let isRetry = false; ; isRetry = true) {
+    const { token, identity } = auth;
+    try {
+      return await send(method, path, { ...options, token });
+    } catch (error) {
+      if (error.status !== 401 || identity !== auth.identity) throw error;
+      const isRecovered =
+        !isRetry &&
+        !auth.needsSignIn &&
+        (token !== auth.token || (await recover()));
+      if (isRecovered) continue;
+      if (token === auth.token) endSignIn();
+      throw error;
+    }
   }
 }
 
 /**
- * Makes a single request. After a mutation, all views refetch their data.
+ * Sends a request exactly once.
  *
  * @param {string} method
  * @param {string} path
  * @param {RequestOptions} options
  */
-export async function callApi(method, path, options = {}) {
-  try {
-    const response = await readBody(
-      await send(method, path, {
-        signal: AbortSignal.timeout(TIMEOUT_MS),
-        ...options,
-      }),
-    );
-    if (method !== "GET") refresh();
-    return response;
-  } catch (error) {
-    if (error instanceof ApiError) throw error;
-    const detail =
-      method === "GET"
-        ? "Couldn’t reach the server."
-        : "The server didn’t respond. Your change may still have been applied, so check before trying again.";
-    throw new ApiError(0, { title: "Connection failed", detail });
-  }
-}
-
-// ---- Polling
-
-/** @type {Map<string, Source>} */
-const sources = new Map();
-let frame = 0;
-
-/**
- * Returns the latest response for `path`, which can also take the form `POST path body`. Views call
- * this on every draw, and we keep polling the path until a frame goes by in which no view asks for
- * it.
- *
- * For a list, `itemsMax` says how many items to read. It defaults to the `limit` in `path`.
- *
- * @param {string} path
- * @param {number} intervalMs
- * @param {number} [itemsMax]
- * @returns {Source}
- */
-export function polled(path, intervalMs = POLL_MS, itemsMax) {
-  let source = sources.get(path);
-  if (!source) {
-    sources.set(path, (source = { path, items: [] }));
-    if (sources.size > SOURCES_MAX) forget(sources.keys().next().value);
-  }
-  source.intervalMs = intervalMs;
-  source.itemsMax = itemsMax;
-  source.frame = frame;
-  if (!source.polling && !document.hidden) poll(source);
-  return source;
-}
-
-/**
- * Fetches data that never changes, so it only needs to be requested once.
- *
- * @param {string} path
- */
-export const fetchedOnce = (path) => polled(path, Infinity);
-
-// Runs after each frame and stops polling any data that the frame didn't use. The data stays cached
-// in case the user returns to that view.
-export function endFrame() {
-  for (const source of sources.values())
-    if (source.frame < frame) pause(source);
-  frame++;
-}
-
-/**
- * Stops polling a source, but keeps its data.
- *
- * @param {Source} source
- */
-function pause(source) {
-  source.polling?.abort();
-  source.polling = undefined;
-}
-
-/**
- * Stops polling a path and drops its cached data.
- *
- * @param {string} path
- */
-function forget(path) {
-  pause(sources.get(path));
-  sources.delete(path);
-}
-
-// Makes the next frame refetch its data immediately instead of waiting for the polling interval.
-export function refresh() {
-  for (const source of sources.values())
-    if (source.error || source.intervalMs !== Infinity) pause(source);
-  notifyChange();
-}
-
-// A hidden tab doesn't send requests. When the tab becomes visible again, we must not mistake that
-// gap for the member going silent.
-document.addEventListener("visibilitychange", () => {
-  if (document.hidden) return sources.forEach(pause);
-  connection.lastResponseAt = Date.now();
-  notifyChange();
-});
-
-/**
- * Polls a source until it's paused. The delay only starts after each response, so requests to a
- * slow member never overlap.
- *
- * @param {Source} source
- */
-async function poll(source) {
-  const { signal } = (source.polling = new AbortController());
-  while (!signal.aborted) {
-    let hasResponse = true;
-    try {
-      setValue(source, await readPages(source, signal));
-    } catch (error) {
-      if (signal.aborted) return;
-      source.isStale = true;
-      hasResponse = error instanceof ApiError;
-      if (hasResponse) setError(source, error);
-    }
-    notifyChange();
-    if (auth.needsSignIn || (source.intervalMs === Infinity && source.value))
-      return;
-    const delayMs = hasResponse ? pollDelayMs(source) : RETRY_MS;
-    // Add jitter so that consoles don't all come back at the same moment after a restart.
-    await new Promise((resolve) => {
-      setTimeout(resolve, delayMs * (1 + Math.random() / 4));
+async function send(method, path, options) {
+  const { body, headers, token, signal, timeoutMs = TIMEOUT_MS } = options;
+  const isJson =
+    body !== undefined &&
+    typeof body !== "string" &&
+    !(body instanceof Uint8Array);
+  const noResponse = () => {
+    throw new ApiError(0, {
+      title: "Connection failed",
+      detail: "no response from the server.",
     });
-  }
-}
-
-/**
- * Reads a source once. If it's a list, its pages are concatenated.
- *
- * @param {Source} source
- * @param {AbortSignal} signal
- */
-async function readPages(source, signal) {
-  const [, method = "GET", path, body = "{}"] = source.path.match(
-    /^(?:(POST) )?(\S+)(?: (.*))?$/s,
-  );
-  /** @param {string} pagePath */
-  const readPage = (pagePath) =>
-    send(method, pagePath, {
-      signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]),
-      body: method === "POST" ? parseExact(body) : undefined,
-    }).then(readBody);
-  const value = await readPage(path);
-  // A page can be shorter than `limit` even if there are more pages after it.
-  const itemsMax = source.itemsMax ?? Number(path.match(/limit=(\d+)/)?.[1]);
-  const length = () => value.items.length + (value.folders?.length ?? 0);
-  for (
-    let page = 1;
-    value.next_page_token && page < PAGES_MAX && length() < itemsMax;
-    page++
-  ) {
-    const next = await readPage(`${path}&page_token=${value.next_page_token}`);
-    value.items.push(...next.items);
-    value.folders?.push(...next.folders);
-    value.next_page_token = next.next_page_token;
-  }
-  return value;
-}
-
-/**
- * Records a successful read.
- *
- * @param {Source} source
- * @param {Json} value
- */
-function setValue(source, value) {
-  Object.assign(source, {
-    value,
-    items: value.items ?? source.items,
-    error: undefined,
-    isStale: false,
-    receivedAt: now(),
-  });
-}
-
-/**
- * Records a failed read. The last value stays on screen unless the user has lost permission to read
- * it.
- *
- * @param {Source} source
- * @param {Problem} error
- */
-function setError(source, error) {
-  source.error = error;
-  if (error.status === 403)
-    Object.assign(source, { value: undefined, items: [] });
-}
-
-/**
- * Returns the delay before the next poll. We wait one interval per page, so that a long list puts
- * no more load on the member than a single full page does.
- *
- * @param {Source} source
- */
-function pollDelayMs({ items, intervalMs }) {
-  const pages = Math.ceil(items.length / PAGE_SIZE) || 1;
-  return Math.min(pages * intervalMs, POLL_MAX_MS);
+  };
+  const timeout = AbortSignal.timeout(timeoutMs);
+  const response = await fetch(root + path, {
+    method,
+    signal: signal ? AbortSignal.any([signal, timeout]) : timeout,
+    body: isJson ? JSON.stringify(body) : body,
+    headers: {
+      accept: "application/json",
+      ...(isJson && { "content-type": "application/json" }),
+      ...headers,
+      ...(token && { authorization: `Bearer ${token}` }),
+    },
+  }).catch(noResponse);
+  const text = await response.text().catch(noResponse);
+  const hasJson = response.headers.get("content-type")?.includes("json");
+  // This response came from a proxy that couldn't reach the member.
+  if (response.status >= 502 && !hasJson) noResponse();
+  recordResponse(response);
+  if (!response.ok)
+    throw new ApiError(response.status, hasJson ? JSON.parse(text) : {});
+  if (response.status === 204)
+    return { wasGone: response.headers.get("quorate-deleted") === "false" };
+  return hasJson ? parseExact(text) : text;
 }
 
 // ---- Signing in
 
-// The token is kept in the tab's session storage.
+// These fields are kept in the tab's session storage. `identity` names the user or the token's
+// subject, and stays set after a sign-in has ended so that we can tell whether they came back.
 export const auth = {
   user: sessionStorage.user,
   token: sessionStorage.token,
+  identity: sessionStorage.identity,
   needsSignIn: false,
 };
 
-const LOGIN_PATH = "v3/auth/authenticate";
-
-/** @type {{ name: string, password: string }} */
-let credentials;
-
-/** @type {Promise<void>} */
-let renewing;
+/** @param {Partial<typeof auth>} fields */
+function setAuth(fields) {
+  Object.assign(auth, fields);
+  for (const name of /** @type {const} */ (["user", "token", "identity"]))
+    if (auth[name] === undefined) delete sessionStorage[name];
+    else sessionStorage[name] = auth[name];
+}
 
 /**
- * Signs the user in. If `name` is empty, `password` is a service token or some other access token.
+ * The user's password, which we only keep in memory.
+ *
+ * @type {{ name: string, password: string }}
+ */
+let credentials;
+
+/** @type {Promise<boolean>} */
+let recovering;
+
+/**
+ * Signs the user in, or throws and changes nothing. If `name` is empty, `password` is a service
+ * token or some other access token.
  *
  * @param {string} name
  * @param {string} password
  */
 export async function signIn(name, password) {
-  credentials = auth.token = undefined;
-  storeToken(name, name ? await newToken({ name, password }) : password.trim());
-  if (name) credentials = { name, password };
-  refresh();
+  const token = name ? await newToken({ name, password }) : password.trim();
+  const { user, subject } = name ? { user: name } : await ownerOf(token);
+  credentials = name ? { name, password } : undefined;
+  const identity = JSON.stringify([user, subject]);
+  setAuth({ user: name, token, identity, needsSignIn: false });
+}
+
+/**
+ * Asks the member who an access token belongs to.
+ *
+ * @param {string} token
+ * @returns {Promise<Partial<Api["Me"]>>}
+ */
+async function ownerOf(token) {
+  const advice = "Check that you copied the whole token and nothing else.";
+  if (!/^[ -~]+$/.test(token))
+    throw new Error(`This isn’t a valid token. ${advice}`);
+  return callApi("GET", "v1/me", { token }).catch((error) => {
+    if (error.status !== 401 && error.status !== 400) throw error;
+    throw new Error(`This token was rejected: ${error.message}. ${advice}`);
+  });
 }
 
 /**
  * Logs in and returns a new token.
  *
  * A normal login needs a quorum. If there isn't one, we ask the member for a read-only token
- * instead. Once the outage is over, the first mutation that uses this token gets a 401, and `send`
- * replaces the token.
+ * instead. Once the outage is over, the first mutation that uses this token gets a 401, and
+ * `callApi` replaces the token.
  *
  * @param {typeof credentials} body
  */
 async function newToken(body) {
-  const response = await callApi("POST", LOGIN_PATH, {
-    body,
+  /** @param {RequestOptions} options */
+  const logIn = (options) =>
+    send("POST", "v3/auth/authenticate", { body, ...options });
+  const response = await logIn({
     headers: { "grpc-metadata-hasleader": "true" },
-    signal: AbortSignal.timeout(LOGIN_TIMEOUT_MS),
+    timeoutMs: LOGIN_TIMEOUT_MS,
   }).catch((error) => {
     if (error.status !== 0 && error.status !== 503) throw error;
-    const headers = { "grpc-metadata-quorate-local-login": "true" };
-    return callApi("POST", LOGIN_PATH, { body, headers });
+    return logIn({ headers: { "grpc-metadata-quorate-local-login": "true" } });
   });
   return response.token;
 }
 
-/**
- * Saves the user's token in memory and in session storage.
- *
- * @param {string} user
- * @param {string} token
- */
-function storeToken(user, token) {
-  Object.assign(auth, { user, token, needsSignIn: false });
-  Object.assign(sessionStorage, { user, token });
+// Tries to replace a rejected token, once for all the requests that it failed.
+const recover = () =>
+  (recovering ??= replaceToken().finally(() => {
+    recovering = undefined;
+  }));
+
+async function replaceToken() {
+  const before = credentials;
+  /** @param {Problem} error */
+  const ignoreRejection = (error) => {
+    if (error.status === 0 || error.status >= 500) throw error;
+  };
+  // A user's token expires after a few idle minutes, for example while the tab is hidden.
+  const token = before && (await newToken(before).catch(ignoreRejection));
+  // A cluster still rejects an invalid access token when authentication is disabled, but we can't
+  // log in to get a new one. In that case, we carry on without a token.
+  const works =
+    token ||
+    (auth.token && (await send("GET", "v1/me", {}).catch(ignoreRejection)));
+  if (!works || before !== credentials) return false;
+  setAuth({ user: token && before.name, token });
+  return true;
 }
 
-// Logs in again, using the password that we keep only in memory. A user's token expires after a few
-// idle minutes, for example while the tab is hidden.
-async function renewToken() {
-  if (!credentials) return false;
-  auth.token = undefined;
-  renewing ??= newToken(credentials)
-    .then((token) => storeToken(credentials.name, token))
-    .finally(() => {
-      renewing = undefined;
-    });
-  return renewing.then(
-    () => true,
-    () => {
-      credentials = undefined;
-    },
-  );
-}
-
-// A cluster still rejects an invalid access token when authentication is disabled, but we can't log
-// in to get a new one. In that case, we carry on without a token.
-async function dropNeedlessToken() {
-  const { ok } = await fetch(`${root}v1/me`);
-  if (ok) forgetToken();
-  return ok;
-}
-
-function forgetToken() {
-  credentials = auth.user = auth.token = undefined;
-  delete sessionStorage.user;
-  delete sessionStorage.token;
+// Drawing the sign-in form in place of the page drops everything that the user could read.
+function endSignIn() {
+  credentials = undefined;
+  setAuth({ user: undefined, token: undefined, needsSignIn: true });
+  draw();
 }
 
 // Forgets the token immediately, and then revokes it in the cluster. We treat even a 401 as a
 // failure to revoke it, because other members may still accept the token even if this member has
 // lost track of it.
 export async function signOut() {
-  const headers = { authorization: `Bearer ${auth.token}` };
-  forgetToken();
-  auth.needsSignIn = true;
-  [...sources.keys()].forEach(forget);
-  notifyChange();
-  await callApi("DELETE", "v1/login", { headers });
+  const { token } = auth;
+  setAuth({ identity: undefined });
+  endSignIn();
+  await send("DELETE", "v1/login", { token });
 }

@@ -1,14 +1,16 @@
 // Determines the cluster's status and lists everything that needs attention, worst first.
-import { href } from "./app.js";
-import { connection, isSilent, now } from "./api.js";
+import { connection, href, isSilent, now, polled } from "./app.js";
 import { formatMs, formatTime, plural, sessionText } from "./components.js";
-import { lastRollback } from "./views/items.js";
+import { lastRollback } from "./views/config-data.js";
 
 export const LONG_QUEUE = 5;
 export const LONG_WAIT_MS = 600000;
 
 /** @type {Record<Api["HealthStatus"], Severity>} */
 const severities = { healthy: "good", degraded: "warn", unavailable: "bad" };
+
+/** @returns {Source<Api["Cluster"]>} */
+export const polledCluster = () => polled("v1/cluster", { intervalMs: 2000 });
 
 /**
  * Returns the member's assessment of the cluster's health, unless it's out of date.
@@ -24,7 +26,7 @@ export function health({ value, error }) {
       text: `Cluster health is unknown. The member serving this console hasn’t responded since ${formatTime(connection.lastResponseAt)}.`,
     };
   if (!value) return {};
-  if (error)
+  if (error?.status)
     return { severity: "bad", headline: "Unknown", text: error.message };
   const { status, headline, summary } = value.health;
   return { severity: severities[status], headline, text: summary };
@@ -55,11 +57,11 @@ const heldBy = (holder) =>
  */
 export function attention({
   cluster,
-  configs = [],
-  queuesAndSchedules = [],
-  locks = [],
-  longHeld = [],
-  elections = [],
+  configs,
+  queuesAndSchedules,
+  locks,
+  longHeld,
+  elections,
 }) {
   /** @type {Notice[]} */
   const notices = [];
@@ -79,6 +81,13 @@ export function attention({
     const { state, failed, detail } = set.rollout ?? {};
     const url = href("configuration", [set.app, set.env]);
     const rollout = `Rollout of ${set.app}/${set.env}`;
+    if (set.failed_clients)
+      add(
+        "bad",
+        `${set.app}/${set.env} failed on ${plural(set.failed_clients, "client")}`,
+        `They couldn’t apply release ${set.live.version}, which is live`,
+        href("configuration", [set.app, set.env, "clients"]),
+      );
     if (lastRollback(set))
       add("warn", `${rollout} was rolled back`, detail, url);
     if (state === "running" && failed > 0)

@@ -5,16 +5,18 @@ import {
   codeBlock,
   curlCommand,
   drawSoon,
-  errorDetails,
-  errorText,
+  guarded,
   href,
   hrefWith,
   memo,
+  need,
+  now,
+  onScreen,
   page,
+  polled,
   setParams,
 } from "./app.js";
-import { isSilent, now, polled } from "./api.js";
-import { h, link, quiet } from "./dom.js";
+import { button, h, link, quiet } from "./dom.js";
 import { sortedBy, table } from "./table.js";
 
 export * from "./dom.js";
@@ -95,8 +97,12 @@ export const ago = (timestamp) => timestamp && elapsed(timestamp, " ago");
 export const formatTime = (timestamp) =>
   new Date(timestamp).toLocaleTimeString("en-GB");
 
-/** @param {string | number} number */
-export const formatCount = (number) => Number(number).toLocaleString("en");
+/** @param {string | number | { rawJSON: string }} number */
+export const formatCount = (number) =>
+  (typeof number === "object"
+    ? BigInt(number.rawJSON)
+    : Number(number)
+  ).toLocaleString("en");
 
 /**
  * Formats a count followed by the singular or plural form of a noun.
@@ -110,6 +116,7 @@ export const plural = (number, singular, pluralForm = `${singular}s`) =>
 
 /** @param {number} number */
 export function formatBytes(number) {
+  if (typeof number !== "number") return `${formatCount(number)} B`;
   const exponent = Math.min(4, Math.floor(Math.log2(number || 1) / 10));
   const size = number / 1024 ** exponent;
   return `${size.toFixed(exponent && size < 10 ? 1 : 0)} ${["B", "KiB", "MiB", "GiB", "TiB"][exponent]}`;
@@ -375,28 +382,28 @@ const IDS_MAX = 100;
 const LEASES_MS = 4000;
 const visibleSessions = new Set();
 
-/** @type {Map<string, { ttl?: number, left?: number, at?: number }>} */
-let leases = new Map();
+/** @returns {Map<string, { ttl?: number, left?: number, at?: number }>} */
+const leases = () => onScreen(`leases ${page.ns}`, () => new Map());
+
 export function pollLeases() {
   const ids = [...visibleSessions].sort().slice(0, IDS_MAX);
   visibleSessions.clear();
   if (!ids.length) return;
   /** @type {ListSource<Api["Session"]>} */
-  const source = polled(apiPath(`sessions?ids=${ids.join(",")}`), LEASES_MS);
-  if (!source.value || source.receivedAt === source.leasesRecordedAt) return;
-  source.leasesRecordedAt = source.receivedAt;
-  leases = new Map(
-    [...leases].filter(([id]) => !ids.includes(id)).slice(-IDS_MAX),
-  );
-  for (const id of ids) leases.set(id, {});
-  for (const { id, ttl, expires_in: left } of source.value.items) {
-    leases.set(id, {
-      ttl: parseSeconds(ttl),
-      left: parseSeconds(left),
-      at: source.receivedAt,
-    });
-  }
-  drawSoon();
+  const source = polled(apiPath(`sessions?ids=${ids.join(",")}`), {
+    intervalMs: LEASES_MS,
+  });
+  memo("leases", [source.value, source.error], () => {
+    if (!source.value && !source.error) return;
+    for (const id of ids) leases().set(id, {});
+    for (const { id, ttl, expires_in: left } of source.items)
+      leases().set(id, {
+        ttl: parseSeconds(ttl),
+        left: parseSeconds(left),
+        at: source.receivedAt,
+      });
+    drawSoon();
+  });
 }
 
 /**
@@ -406,7 +413,7 @@ export function pollLeases() {
  */
 export function timeLeft(session) {
   visibleSessions.add(session);
-  const lease = leases.get(session);
+  const lease = leases().get(session);
   if (isNaN(lease?.left)) return quiet(lease ? "–" : "…");
   const left = lease.left - (now() - lease.at) / 1000;
   const isLate = left < lease.ttl / 3;
@@ -466,29 +473,6 @@ export const matchesFilter = (...texts) => {
 };
 
 /**
- * Renders the placeholder for a list that's loading, is empty, or had its request rejected.
- *
- * @param {Source} source
- * @param {Child} [empty]
- */
-export function listPlaceholder(source, empty) {
-  const { value, error } = source;
-  if (value) return h("div.empty", empty);
-  if (!error || error.status === 401)
-    return h("div.empty.loading", { role: "status" }, "Loading…");
-  return h(
-    "div.empty",
-    h(
-      "h2",
-      error.status === 403
-        ? "Access denied"
-        : (error.title ?? "Request failed"),
-    ),
-    errorDetails(error, "view this page"),
-  );
-}
-
-/**
  * Returns the items whose `words` match the filter. Items that have no words are left out.
  *
  * @template T
@@ -498,7 +482,7 @@ export function listPlaceholder(source, empty) {
  * @param {(item: T) => string[]} words
  */
 export const filtered = (id, items, words) =>
-  memo(`found ${id}`, [items], () =>
+  memo(`found ${id}`, [items, page.query], () =>
     items.filter((item) => words(item) && matchesFilter(...words(item))),
   );
 
@@ -522,7 +506,7 @@ export function listing({
   key = (row) => row.id ?? row.name,
   ...rest
 }) {
-  const { value, error } = source;
+  const { value } = source;
   /** @param {T} row */
   const url = (row) => hrefWith({}, [key(row)]);
   return h(
@@ -535,20 +519,6 @@ export function listing({
       tools,
     ),
     above,
-    value &&
-      source.isStale &&
-      error?.status !== 401 &&
-      !isSilent() &&
-      h(
-        "p.note.warn",
-        { role: "status" },
-        `Last updated at ${formatTime(source.receivedAt)}. Couldn’t refresh: ${error ? errorText(error) : "no response from the server."}`,
-      ),
-    value?.next_page_token &&
-      h(
-        "p.note.quiet",
-        `Showing the first ${formatCount(value.items.length)} results. Use search (Ctrl+K) to find the rest.`,
-      ),
     tableOf(source, empty, {
       id: title,
       rows,
@@ -570,12 +540,23 @@ export function listing({
  * @param {Table<T>} options
  */
 export const tableOf = (source, empty, options) =>
-  options.rows.length
-    ? table(options)
-    : listPlaceholder(
-        source,
-        page.params.q ? "No results match your filter." : empty,
-      );
+  guarded(() => {
+    if (!options.rows.length) need(source);
+    return h(
+      "div",
+      source.value?.next_page_token &&
+        h(
+          "p.note.quiet",
+          "This list is too long to load in full. Use search (Ctrl+K) to find the rest.",
+        ),
+      options.rows.length
+        ? table(options)
+        : h(
+            "div.empty",
+            page.params.q ? "No results match your filter." : empty,
+          ),
+    );
+  });
 
 /**
  * Renders an empty state with an example command to get started.
@@ -594,9 +575,10 @@ export const emptyState = (heading, text, ...request) => [
  * Renders a details panel next to the list. On a phone, the panel replaces the list.
  *
  * @param {Child} title
- * @param {...Child} content
+ * @param {() => Child} content
+ * @param {string} [missing] The text to show if the resource doesn't exist.
  */
-export const panel = (title, ...content) =>
+export const panel = (title, content, missing) =>
   h(
     "aside.panel",
     { "aria-label": "Details", key: `panel ${page.parts.join("/")}` },
@@ -612,28 +594,43 @@ export const panel = (title, ...content) =>
         icon("close"),
       ),
     ),
-    content,
+    guarded(content, { missing }),
   );
 
 /**
- * Renders the placeholder to show when the details are loading, the resource is gone, or the
- * request was rejected.
- *
- * @param {Child} title
- * @param {Source} source
- * @param {string} [notFoundText]
+ * Returns how many entries a panel's list should show, which is `first` until the user asks for
+ * more.
  */
-export const panelPlaceholder = (title, { error }, notFoundText) =>
-  panel(
-    title,
-    h(
-      "p",
-      (error?.status === 404 && notFoundText) ||
-        (error && error.status !== 401
-          ? errorText(error, "view these details")
-          : "Loading…"),
-    ),
-  );
+export const shownCount = (first = 100) => Number(page.params.show) || first;
+
+/**
+ * Renders the start of a list in a panel. `total` includes any entries that we haven't loaded.
+ *
+ * @template T
+ *
+ * @param {T[]} rows
+ * @param {(row: T, index: number) => Child} render
+ * @param {{ total?: number, shown?: number, tag?: string }} options
+ */
+export function entries(
+  rows,
+  render,
+  { total = rows.length, shown = shownCount(), tag = "ol.entries" } = {},
+) {
+  const visible = rows.slice(0, shown);
+  return [
+    h(tag, visible.map(render)),
+    total > visible.length &&
+      h(
+        "p.actions",
+        quiet(
+          `Showing the first ${formatCount(visible.length)} of ${formatCount(total)}.`,
+        ),
+        visible.length === shown &&
+          button("Show more", () => setParams({ show: String(shown * 10) })),
+      ),
+  ];
+}
 
 /**
  * Renders a list of terms and their values, leaving out any whose value is unknown.

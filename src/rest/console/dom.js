@@ -71,6 +71,26 @@ export const field = (label, tag, props, ...children) =>
   h("label", h("span", label), h(tag, props, ...children));
 
 /**
+ * Renders the options of a select from their values and labels.
+ *
+ * @param {[string | number, Child][]} choices
+ */
+export const options = (choices) =>
+  choices.map(([value, label]) =>
+    h("option", { key: value, value: String(value) }, label),
+  );
+
+/**
+ * Renders a checkbox or radio button with a label.
+ *
+ * @param {Child} label
+ * @param {Props} props
+ * @param {string} [kind]
+ */
+export const choice = (label, props, kind) =>
+  h("label.choice", { class: kind }, h("input", props), label);
+
+/**
  * @param {string} href
  * @param {...Child} children
  */
@@ -135,8 +155,9 @@ function patch(parent, children) {
       continue;
     }
     const element = /** @type {HTMLElement} */ (node);
-    setProps(element, child.props);
     patch(element, child.children);
+    // A select can't take its value until it has its options.
+    setProps(element, child.props);
     if (!node.isReady) {
       node.isReady = true;
       child.props.ready?.(element);

@@ -1,36 +1,36 @@
 // Draws the console's shell and the current view, and handles keyboard shortcuts.
 import {
+  actionButton,
   auth,
   bindInput,
-  callApi,
   closeDialog,
   confirm,
   connection,
+  dismissDialog,
   dismissToast,
   draw,
   drawSoon,
-  endFrame,
-  errorAlert,
+  errorText,
+  guarded,
   href,
   isSilent,
+  keyLabel,
   knownNamespaces,
   modal,
+  nameProps,
   navigate,
-  onChange,
   onDraw,
   openDialog,
   page,
   pane,
-  polled,
   polledMe,
   problemLink,
   readUrl,
   root,
-  signIn,
+  staleSource,
   toasts,
 } from "./app.js";
-import { health } from "./attention.js";
-import { palette } from "./palette.js";
+import { health, polledCluster } from "./attention.js";
 import {
   button,
   field,
@@ -40,10 +40,13 @@ import {
   icon,
   link,
   moveFocus,
+  options,
   pollLeases,
   render,
   seats,
 } from "./components.js";
+import { palette } from "./palette.js";
+import { signInForm } from "./sign-in.js";
 import * as access from "./views/access.js";
 import * as configuration from "./views/configuration.js";
 import * as elections from "./views/elections.js";
@@ -99,8 +102,15 @@ const signedInAs = (me) =>
 
 let isMenuOpen = false;
 
-/** @param {Api["Member"][]} members */
-function sidebar(members) {
+/** @param {Source<Api["Cluster"]>} cluster */
+function sidebar(cluster) {
+  const status = isSilent()
+    ? "Offline"
+    : staleSource()
+      ? "Out of date"
+      : cluster.value || cluster.error?.status
+        ? "Live"
+        : "Loading";
   /** @param {EventOf<Event, HTMLInputElement>} event */
   const choose = ({ target }) => {
     if (target.value) return navigate(href(page.view, [], {}, target.value));
@@ -113,7 +123,7 @@ function sidebar(members) {
     h(
       "a.brand",
       { href: href("overview"), class: isSilent() && "old" },
-      seats(members),
+      seats(cluster.value?.members),
       "Quorate",
     ),
     h(
@@ -121,14 +131,8 @@ function sidebar(members) {
       h("span", "Namespace"),
       h(
         "select",
-        { onchange: choose },
-        knownNamespaces().map((name) =>
-          h(
-            "option",
-            { key: name, value: name, selected: name === page.ns },
-            name,
-          ),
-        ),
+        { onchange: choose, value: page.ns },
+        options(knownNamespaces().map((name) => [name, name])),
         h("option", { value: "" }, "Other…"),
       ),
     ),
@@ -148,11 +152,7 @@ function sidebar(members) {
     h(
       "footer",
       signedInAs(polledMe()),
-      h(
-        "span.live",
-        { class: (isSilent() || !members) && "warn" },
-        isSilent() ? "Offline" : members ? "Live" : "Loading",
-      ),
+      h("span.live", { class: status !== "Live" && "warn" }, status),
       button(isDark() ? "Light" : "Dark", toggleTheme, {
         class: "plain",
         "aria-label": `Switch to ${isDark() ? "light" : "dark"} theme`,
@@ -175,8 +175,7 @@ const chooseNamespace = () =>
         "input",
         bindInput(form, "name", {
           autofocus: true,
-          required: true,
-          pattern: "[^/]+",
+          ...nameProps,
         }),
       ),
     action: "Switch",
@@ -208,14 +207,19 @@ function warning(source) {
     );
   }
   const { severity, headline, text } = health(source);
+  const isBad = severity === "bad" && page.view !== "overview";
+  const stale = staleSource();
   return (
-    severity === "bad" &&
-    page.view !== "overview" &&
+    (isBad || stale) &&
     h(
-      "div.lost.bad",
-      { key: "lost", role: "status" },
-      link(href("overview"), `${headline}.`),
-      ` ${text}`,
+      "div.lost",
+      { key: "lost", role: "status", class: isBad && "bad" },
+      isBad && h("p", link(href("overview"), `${headline}.`), ` ${text}`),
+      stale &&
+        h(
+          "p",
+          `Last updated at ${formatTime(stale.receivedAt)}. Couldn’t refresh: ${errorText(stale.error)}`,
+        ),
     )
   );
 }
@@ -241,25 +245,38 @@ const bottomBar = () =>
   );
 
 /**
- * Renders a modal dialog. Without `onClose`, the user can't close it.
+ * Renders a modal dialog. Without `onDismiss`, the user can't close it.
  *
  * @param {string} key
- * @param {() => Child} content
- * @param {() => void} [onClose]
+ * @param {Modal} modal
+ * @param {() => void} [onDismiss]
  */
-const dialog = (key, content, onClose) =>
+const dialog = (key, { show, isWide }, onDismiss) =>
   h(
     "dialog",
     {
       key,
-      class: modal.isWide && onClose && "wide",
+      class: isWide && "wide",
       "aria-label": "Dialog",
       oncancel: (event) => {
         event.preventDefault();
-        onClose?.();
+        onDismiss?.();
       },
-      onclick: (event) => {
-        if (event.target.tagName === "DIALOG") onClose?.();
+      // Browsers close the dialog anyway if Esc is pressed twice.
+      /** @param {EventOf<Event, HTMLDialogElement>} event */
+      onclose: ({ target }) => target.isConnected && target.showModal(),
+      // A click would also fire when a text selection is dragged out onto the backdrop.
+      /** @param {EventOf<PointerEvent>} event */
+      onpointerdown: ({ target }) => {
+        pressedElement = target;
+      },
+      onclick: ({ target, detail }) => {
+        if (
+          target.tagName === "DIALOG" &&
+          target === pressedElement &&
+          detail < 2
+        )
+          onDismiss?.();
       },
       /** @param {HTMLDialogElement} node */
       ready: (node) => {
@@ -269,8 +286,11 @@ const dialog = (key, content, onClose) =>
         first?.focus();
       },
     },
-    content(),
+    guarded(show),
   );
+
+/** @type {HTMLElement} */
+let pressedElement;
 
 /** @param {Toast} toast */
 const toastView = (toast) =>
@@ -280,14 +300,9 @@ const toastView = (toast) =>
     h("span", toast.text),
     problemLink(toast.link),
     toast.undo &&
-      button(
-        "Undo",
-        () => {
-          toast.undo();
-          dismissToast(toast);
-        },
-        { class: "plain" },
-      ),
+      actionButton("Undo", () => toast.undo().then(() => dismissToast(toast)), {
+        class: "plain",
+      }),
     button(icon("close"), () => dismissToast(toast), {
       class: "plain",
       "aria-label": "Dismiss",
@@ -296,12 +311,35 @@ const toastView = (toast) =>
 
 onDraw(() => {
   const view = views[page.view] ?? overview;
-  /** @type {Source<Api["Cluster"]>} */
-  const cluster = polled("v1/cluster", 2000);
-  const content = renderView(view);
-  pollLeases();
   render(document.getElementById("console"), [
-    sidebar(cluster.value?.members),
+    auth.needsSignIn ? dialog("sign-in", { show: signInForm }) : shell(view),
+    h(
+      "div.toasts",
+      { role: "status", key: "toasts" },
+      toasts().slice(-3).map(toastView),
+    ),
+  ]);
+  measure();
+  document.title = `${keyLabel(page.parts.at(-1) ?? view.title)} · ${page.ns} · Quorate`;
+});
+
+/**
+ * Renders a view with the navigation around it.
+ *
+ * @param {View} view
+ */
+function shell(view) {
+  /** @type {Source<Api["Cluster"]>} */
+  const cluster = polledCluster();
+  // The sidebar and the warning come last, since they report on the data that everything else uses.
+  const content = guarded(view.show, {
+    wrap: (child) => h("section.list", child),
+  });
+  const question = modal && dialog("question", modal, dismissDialog);
+  pollLeases();
+  setFavicon(health(cluster).severity ?? "good");
+  return [
+    sidebar(cluster),
     warning(cluster),
     h(
       "main",
@@ -317,42 +355,15 @@ onDraw(() => {
       content,
     ),
     bottomBar(),
-    modal.show && dialog("question", modal.show, closeDialog),
-    auth.needsSignIn && dialog("sign-in", signInForm),
-    h(
-      "div.toasts",
-      { role: "status", key: "toasts" },
-      toasts.slice(-3).map(toastView),
-    ),
-  ]);
-  endFrame();
-  measure();
-  document.title = `${page.parts.at(-1) ?? view.title} · ${page.ns} · Quorate`;
-  setFavicon(health(cluster).severity ?? "good");
-});
+    question,
+  ];
+}
 
 /** @param {EventOf<Event>} event */
 const onscroll = ({ target }) => {
   pane.scrollTop = target.scrollTop;
   draw();
 };
-
-/**
- * Renders a view, catching its errors so that the other views stay usable.
- *
- * @param {View} view
- */
-function renderView(view) {
-  try {
-    return view.show();
-  } catch (error) {
-    console.error(error);
-    return h(
-      "section.list",
-      h("div.empty", h("h2", "Couldn’t display this page"), error.message),
-    );
-  }
-}
 
 /**
  * Colors the favicon to reflect the cluster's status.
@@ -374,91 +385,19 @@ function setFavicon(severity) {
 
 // Measures the page for the tables, and redraws if the size has changed.
 function measure() {
-  const height = find("main").clientHeight;
+  if (auth.needsSignIn) return;
+  const { clientHeight: height, scrollTop } = find("main");
   const width = find(".list").clientWidth;
   const rowsTop = find(".rows")?.offsetTop ?? pane.rowsTop;
   if (
     rowsTop !== pane.rowsTop ||
     width !== pane.width ||
-    height !== pane.height
+    height !== pane.height ||
+    scrollTop !== pane.scrollTop
   )
     drawSoon();
-  Object.assign(pane, { rowsTop, width, height });
+  Object.assign(pane, { rowsTop, width, height, scrollTop });
 }
-
-// ---- Signing in
-
-/** @type {Form} */
-const form = {};
-
-/** @param {Event} event */
-async function submitSignIn(event) {
-  event.preventDefault();
-  form.error = undefined;
-  try {
-    await signIn(form.user ?? "", form.secret);
-    form.secret = "";
-    await enterNamespace(await callApi("GET", "v1/me"));
-  } catch (error) {
-    form.error = error;
-  }
-  draw();
-}
-
-/**
- * Opens one of the token's namespaces, or the Keys view if it has none.
- *
- * @param {Api["Me"]} me
- */
-async function enterNamespace({ namespaces, scopes }) {
-  if (!namespaces) return;
-  // The `cluster:admin` scope alone doesn't prove that this is an admin, because it can be limited
-  // to a single namespace.
-  const isAdmin =
-    scopes.includes("cluster:admin") &&
-    (await callApi("GET", "v1/namespaces?limit=1").catch(() => false));
-  const isLinked = /^#\/[^/?]/.test(location.hash);
-  if (isLinked && (isAdmin || namespaces.includes(page.ns))) return;
-  /** @param {string} name */
-  const open = (name) => navigate(href(page.view, [], {}, name));
-  if (namespaces.length > 1)
-    openDialog(() =>
-      h(
-        "div.question",
-        h("h2", "Choose a namespace"),
-        namespaces.map((name) => button(name, () => open(name))),
-      ),
-    );
-  else if (namespaces.length) open(namespaces[0]);
-  else if (!isAdmin && page.view !== "keys") navigate(href("keys"));
-}
-
-const signInForm = () =>
-  h(
-    "form.question",
-    { onsubmit: submitSignIn },
-    h("h2", "Sign in"),
-    h(
-      "p",
-      "Enter your username and password. To sign in with a service token or access token, leave the username blank.",
-    ),
-    field(
-      "Username",
-      "input",
-      bindInput(form, "user", { autocomplete: "username", autofocus: true }),
-    ),
-    field(
-      form.user ? "Password" : "Password or token",
-      "input",
-      bindInput(form, "secret", {
-        type: "password",
-        autocomplete: "current-password",
-        required: true,
-      }),
-    ),
-    errorAlert(form.error),
-    h("footer", h("button.primary", "Sign in")),
-  );
 
 // ---- Keyboard
 
@@ -477,28 +416,29 @@ const shortcuts = {
   "?": "Show keyboard shortcuts",
 };
 const showShortcuts = () =>
-  openDialog(() =>
-    h(
-      "div.question",
-      h("h2", "Keyboard shortcuts"),
+  openDialog({
+    show: () =>
       h(
-        "dl",
-        Object.entries(shortcuts).map(([keys, what]) =>
-          h(
-            "div",
+        "div.question",
+        h("h2", "Keyboard shortcuts"),
+        h(
+          "dl",
+          Object.entries(shortcuts).map(([keys, what]) =>
             h(
-              "dt",
-              keys
-                .split(" ")
-                .map((key) => (key === "or" ? " or " : h("kbd", key))),
+              "div",
+              h(
+                "dt",
+                keys
+                  .split(" ")
+                  .map((key) => (key === "or" ? " or " : h("kbd", key))),
+              ),
+              h("dd", what),
             ),
-            h("dd", what),
           ),
         ),
+        h("footer", button("Close", closeDialog, { autofocus: true })),
       ),
-      h("footer", button("Close", closeDialog, { autofocus: true })),
-    ),
-  );
+  });
 
 const CHORD_MS = 1200;
 
@@ -511,10 +451,11 @@ addEventListener("keydown", (event) => {
   const isTyping = target.matches?.("input, textarea, select");
   const hasModifier = event.metaKey || event.ctrlKey;
   if (auth.needsSignIn) return;
-  if (hasModifier && key.toLowerCase() === "k") openSearch();
-  else if (modal.show || hasModifier || event.altKey) return;
-  else if (key === "Escape")
-    isTyping ? target.blur() : find(".panel > header a")?.click();
+  if (hasModifier && key.toLowerCase() === "k" && !modal?.holdsWork)
+    openSearch();
+  else if (modal || hasModifier || event.altKey) return;
+  else if (key === "Escape" && isTyping) target.blur();
+  else if (key === "Escape") find(".panel > header a")?.click();
   else if (isTyping) return;
   else if (Date.now() - chordStartedAt < CHORD_MS && viewsByLetter[key]) {
     chordStartedAt = 0;
@@ -545,20 +486,21 @@ if (localStorage.scheme)
   document.documentElement.dataset.scheme = localStorage.scheme;
 
 addEventListener("hashchange", () => {
-  modal.show = undefined;
   const before = page.view + page.ns;
   const selected = find(".row [aria-current]");
   readUrl();
   if (before !== page.view + page.ns) {
-    find("main").scrollTop = pane.scrollTop = 0;
-    toasts.filter(({ isBad }) => isBad).forEach(dismissToast);
+    find("main")?.scrollTo(0, 0);
+    pane.scrollTop = 0;
+    toasts()
+      .filter(({ isBad }) => isBad)
+      .forEach(dismissToast);
   }
-  draw();
+  dismissDialog();
   // When the details are closed, return the focus to their row.
   if (document.activeElement === document.body)
     selected?.focus({ preventScroll: true });
 });
-onChange(drawSoon);
 setInterval(() => {
   if (!document.hidden) drawSoon();
 }, 1000);

@@ -4,7 +4,10 @@ import {
   closeDialog,
   draw,
   enc,
+  errorText,
   href,
+  keyHref,
+  keyLabel,
   knownNamespaces,
   navigate,
   openDialog,
@@ -13,26 +16,31 @@ import {
   routeOf,
 } from "./app.js";
 import { h, icon, kindName, resourceName } from "./components.js";
+import { findKeys } from "./views/key-search.js";
 
-let query = "";
-let selectedIndex = 0;
+const RESULTS_MAX = 12;
 
 /**
- * Returns the resources, pages, and namespaces that match the query.
+ * Returns the resources, keys, pages, and namespaces that match the query, along with the sources
+ * that we searched.
  *
  * @param {Record<string, View>} views
+ * @param {string} query
  */
-function results(views) {
+function search(views, query) {
   const word = query.trim().toLowerCase();
-  /** @type {Resource[]} */
-  const found = word
-    ? polled(apiPath(`resources?match=${enc(word)}&limit=12`), 5000).items
-    : [];
-  return [
-    ...found.map(({ kind, name: what, resource }) => {
+  /** @type {ListSource<Resource>} */
+  const resources =
+    word &&
+    polled(apiPath(`resources?match=${enc(word)}&limit=${RESULTS_MAX}`));
+  const { keys, sources } = word
+    ? findKeys(query.trim(), RESULTS_MAX)
+    : { keys: [], sources: [] };
+  const results = [
+    ...(resources.items ?? []).map(({ kind, name, resource }) => {
       const { view, url } = routeOf(resource);
       return {
-        what: resourceName(what),
+        what: resourceName(name),
         kind: kindName(kind),
         icon: view,
         url,
@@ -46,8 +54,16 @@ function results(views) {
         icon: id,
         url: href(id),
       })),
+    ...keys.map((key) => ({
+      what: resourceName(keyLabel(key)),
+      kind: "Key",
+      icon: "keys",
+      url: keyHref(key),
+    })),
     ...knownNamespaces()
-      .filter((name) => name !== page.ns && word && name.includes(word))
+      .filter(
+        (name) => name !== page.ns && word && name.toLowerCase().includes(word),
+      )
       .map((name) => ({
         what: name,
         kind: "Namespace",
@@ -55,6 +71,27 @@ function results(views) {
         url: href(page.view, [], {}, name),
       })),
   ];
+  return {
+    options: [
+      ...new Map(results.map((result) => [result.url, result])).values(),
+    ],
+    sources: word ? [resources, ...sources] : [],
+  };
+}
+
+/**
+ * Says whether the results may be incomplete, and why.
+ *
+ * @param {Source[]} sources
+ * @param {boolean} hasResults
+ */
+function status(sources, hasResults) {
+  const { error } = sources.find((source) => source.error) ?? {};
+  if (sources.some((source) => !source.value && !source.error))
+    return "Searching…";
+  if (error)
+    return `Some results may be missing: ${errorText(error, "search everything")}`;
+  return !hasResults && `No results in ${page.ns}.`;
 }
 
 /**
@@ -63,10 +100,10 @@ function results(views) {
  * @param {Record<string, View>} views
  */
 export function palette(views) {
-  query = "";
-  selectedIndex = 0;
-  openDialog(() => {
-    const options = results(views);
+  let query = "";
+  let selectedIndex = 0;
+  const show = () => {
+    const { options, sources } = search(views, query);
     selectedIndex = Math.min(selectedIndex, Math.max(0, options.length - 1));
     /** @param {{ url: string }} result */
     const openResult = ({ url }) => {
@@ -100,7 +137,7 @@ export function palette(views) {
           "aria-controls": "found",
           "aria-activedescendant":
             options.length > 0 && `found-${selectedIndex}`,
-          placeholder: `Search in ${page.ns}`,
+          placeholder: `Search in ${page.ns}, or type the start of a key`,
           "aria-label": "Search",
           onkeydown,
           oninput: (event) => {
@@ -128,7 +165,8 @@ export function palette(views) {
           ),
         ),
       ),
-      query && !options.length && h("p.quiet", `No results in ${page.ns}.`),
+      h("p.quiet", { role: "status" }, status(sources, options.length > 0)),
     );
-  }, true);
+  };
+  openDialog({ show, isWide: true });
 }

@@ -1,6 +1,6 @@
 // Renders tables. Only the visible rows are in the DOM, and rows never move while the pointer is
 // over the table.
-import { draw, memo, page, pane, setParams } from "./app.js";
+import { draw, memo, onScreen, page, pane, setParams } from "./app.js";
 import { activeElement, find, h } from "./dom.js";
 
 const OVERSCAN_ROWS = 6;
@@ -31,12 +31,6 @@ export const sortedBy = (rows, sortKey, sign = 1) =>
     )
     .map(({ row }) => row);
 
-// The previous row order of each table.
-const lastOrders = new Map();
-
-/** @type {string} */
-let hoveredTable;
-
 /**
  * Renders the rows that are in view, with the columns that fit the current width.
  *
@@ -55,7 +49,11 @@ export function table({
   const visibleColumns = columns.filter(
     (column) => pane.width >= (column.minTableWidth ?? 0),
   );
-  const sorted = arrange(id, rows, columns, key);
+  /** @type {Order<T>} */
+  const order = onScreen(`order ${page.ns} ${id} ${page.query}`, () => ({}));
+  const sorted = memo(`order of ${id}`, [order, rows, order.isHovered], () =>
+    arrange(order, rows, columns, key),
+  );
   const rowHeight = rowHeightPx();
   const scrolledPx = pane.scrollTop - pane.rowsTop;
   const first = Math.max(0, Math.floor(scrolledPx / rowHeight) - OVERSCAN_ROWS);
@@ -128,11 +126,11 @@ export function table({
       {
         role: "rowgroup",
         style: { height: `${sorted.length * rowHeight}px` },
-        onpointerenter: (event) => {
-          if (event.pointerType === "mouse") hoveredTable = id;
+        onpointermove: (event) => {
+          order.isHovered = event.pointerType === "mouse";
         },
         onpointerleave: () => {
-          hoveredTable = undefined;
+          order.isHovered = false;
           draw();
         },
       },
@@ -210,33 +208,23 @@ function heading({ head, sort, alignEnd, descending = false }) {
  *
  * @template T
  *
- * @param {string} id
+ * @param {Order<T>} order
  * @param {T[]} rows
  * @param {Column<T>[]} columns
  * @param {(row: T) => string} key
- * @returns {T[]}
  */
-function arrange(id, rows, columns, key) {
+function arrange(order, rows, columns, key) {
   const { sort = "" } = page.params;
-  const isHovered = hoveredTable === id;
-  const query = `${page.ns}?${page.query}`;
-  const before = lastOrders.get(id);
-  const sorted = memo(`order of ${id}`, [rows, query, isHovered], () => {
-    if (
-      isHovered &&
-      before?.query === query &&
-      before.rows.length < 2 * rows.length + 100
-    )
-      return keepPositions(before.rows, rows, key);
-    const sortKey = columns.find(
-      ({ head }) => head === sort.replace("-", ""),
-    )?.sort;
-    return sortKey
+  const sortKey = columns.find(
+    ({ head }) => head === sort.replace("-", ""),
+  )?.sort;
+  if (order.isHovered && order.rows.length < 2 * rows.length + 100)
+    order.rows = keepPositions(order.rows, rows, key);
+  else
+    order.rows = sortKey
       ? sortedBy(rows, sortKey, sort.startsWith("-") ? -1 : 1)
       : rows;
-  });
-  lastOrders.set(id, { rows: sorted, query });
-  return sorted;
+  return order.rows;
 }
 
 /**

@@ -3,18 +3,24 @@
 import {
   auth,
   bindInput,
-  callApi,
   codeBlock,
   confirm,
   href,
+  keyIn,
+  keyLabel,
+  mutate,
+  navigate,
+  need,
   now,
   page,
   polled,
   showToast,
+  signIn,
   signOut,
 } from "../app.js";
 import {
   button,
+  entries,
   field,
   formatMs,
   h,
@@ -26,11 +32,34 @@ import {
   risky,
   tag,
 } from "../components.js";
-import { discardEverything, hasEdits } from "./edits.js";
+import { discardDrafts, hasDrafts } from "../drafts.js";
+import { polledAuth } from "./key-search.js";
 import { showQuotas } from "./quotas.js";
 import { showTokens } from "./tokens.js";
 
 export const title = "Access";
+
+/**
+ * @param {string} name
+ * @returns {Source<{ roles?: string[] }>}
+ */
+const polledUser = (name) => polledAuth("user/get", { name });
+
+/**
+ * Renders a user's roles. Only the rows that are in view need them.
+ *
+ * @param {User} user
+ * @param {(role: string) => Child} render
+ */
+function rolesCell({ name }, render) {
+  const { value, error } = polledUser(name);
+  return value
+    ? (value.roles ?? []).map(render)
+    : quiet(error ? "unknown" : "…");
+}
+
+/** @param {User} user */
+const roleTags = (user) => rolesCell(user, (role) => tag(role));
 
 /** @type {Column<User>[]} */
 const columns = [
@@ -38,31 +67,16 @@ const columns = [
     "User",
     1,
     ({ name }) => [name, " ", name === auth.user && tag("you", "good")],
-    (row) => row.roles.join(", "),
+    roleTags,
   ),
-  {
-    head: "Roles",
-    width: 1,
-    minTableWidth: 640,
-    cell: (row) => row.roles.map((role) => tag(role)),
-  },
+  { head: "Roles", width: 1, minTableWidth: 640, cell: roleTags },
   {
     head: "Permissions",
     width: 2,
     minTableWidth: 860,
-    cell: (row) => quiet(row.roles.map(permissions).join("; ")),
+    cell: (row) => rolesCell(row, (role) => quiet(permissions(role), ". ")),
   },
 ];
-
-/**
- * Decodes a key from etcd's JSON gateway, which encodes keys in base64.
- *
- * @param {string} key
- */
-const decodeKey = (key) =>
-  new TextDecoder().decode(
-    Uint8Array.from(atob(key ?? ""), (part) => part.charCodeAt(0)),
-  );
 
 /** @type {Strings} */
 const permissionLabels = {
@@ -72,48 +86,38 @@ const permissionLabels = {
 };
 
 /**
- * Polls an operation in etcd's auth API.
- *
- * @param {string} operation
- * @param {object} body
- */
-const polledAuth = (operation, body = {}) =>
-  polled(`POST v3/auth/${operation} ${JSON.stringify(body)}`, 15000);
-
-/**
  * Summarizes a role's permissions on one line.
  *
  * @param {string} role
  */
 function permissions(role) {
   if (role === "root") return "full access";
-  /** @type {{ perm?: Strings[] }} */
-  const { perm = [] } = polledAuth("role/get", { role }).value ?? {};
-  return perm
-    .map(
-      ({ permType = "READ", key, range_end: end }) =>
-        `${permissionLabels[permType]} ${decodeKey(key)}${end ? "…" : ""}`,
-    )
-    .join("; ");
+  /** @type {Source<{ perm?: Strings[] }>} */
+  const { value, error } = polledAuth("role/get", { role });
+  if (!value) return error ? "unknown permissions" : "…";
+  const parts = value.perm?.map(
+    ({ permType = "READ", key = "", range_end: end }) =>
+      `${permissionLabels[permType]} ${keyLabel(keyIn(atob(key)))}${end ? "…" : ""}`,
+  );
+  return parts?.join("; ") || "no permissions";
 }
 
 export function show() {
-  const me = polled("v1/me", 10000).value;
-  const { tab } = page.params;
+  const me = polled("v1/me", { intervalMs: 10000 }).value;
+  const { tab, q } = page.params;
   const above = [me && authStatus(me), tabs(tab)];
   if (tab === "tokens") return showTokens(title, above);
   if (tab === "quotas") return showQuotas(title, above);
   const source = polledAuth("user/list");
   /** @type {{ users?: string[] }} */
   const { users = [] } = source.value ?? {};
-  const { roles = [] } = polledAuth("role/list").value ?? {};
   const rows = users
-    .map((name) => ({
-      name,
-      roles: polledAuth("user/get", { name }).value?.roles ?? [],
-    }))
-    .filter((row) => matchesFilter(row.name, ...row.roles));
-  const selected = rows.find(({ name }) => name === page.parts[0]);
+    .filter(
+      (name) =>
+        !q || matchesFilter(name, ...(polledUser(name).value?.roles ?? [])),
+    )
+    .map((name) => ({ name }));
+  const [selected] = page.parts;
   return [
     listing({
       title,
@@ -122,13 +126,15 @@ export function show() {
       columns,
       filter: "Filter by name or role",
       empty: "No users yet.",
-      tools:
-        me?.authentication &&
-        source.value &&
-        button("Add user…", () => add(roles)),
+      tools: me?.authentication && source.value && button("Add user…", add),
       above,
     }),
-    selected && details(selected, roles),
+    selected !== undefined &&
+      panel(h("h2", selected), () =>
+        need(source).users?.includes(selected)
+          ? details(selected)
+          : h("p", "This user doesn’t exist."),
+      ),
   ];
 }
 
@@ -205,10 +211,10 @@ function authStatus({
 // person who uses this tab.
 function confirmSignOut() {
   const run = async () => {
-    discardEverything();
     signOut().catch(warnOfToken);
+    discardDrafts();
   };
-  if (!hasEdits()) return run();
+  if (!hasDrafts()) return run();
   confirm({
     title: "Discard changes and sign out?",
     text: "You have unsaved or unpublished changes that will be lost if you sign out.",
@@ -221,12 +227,18 @@ function confirmSignOut() {
 // ---- A single user
 
 /**
- * Renders a user's panel, with a checkbox for each of the cluster's `roles`.
+ * Renders a user's details, with a checkbox for each role.
  *
- * @param {User} user
- * @param {string[]} roles
+ * @param {string} name
  */
-function details({ name, roles: granted }, roles) {
+function details(name) {
+  const roleList = polledAuth("role/list");
+  const { roles: granted = [] } = need(polledUser(name));
+  // The root role can be granted even if nobody has created it.
+  /** @type {string[]} */
+  const roles = [
+    ...new Set(["root", ...granted, ...(need(roleList).roles ?? [])]),
+  ];
   /**
    * Grants or revokes a role. The checkbox only changes once the server has confirmed it.
    *
@@ -246,17 +258,16 @@ function details({ name, roles: granted }, roles) {
     checked: granted.includes(role),
     onclick: (event) => toggle(event, role),
   });
-  return panel(
-    h("h2", name),
+  return [
     h(
       "p",
       granted.length
         ? "Select the roles to grant this user."
         : "This user has no access until you grant them a role.",
     ),
-    h(
-      "ul.roles",
-      roles.map((role) =>
+    entries(
+      roles,
+      (role) =>
         h(
           "li",
           { key: role },
@@ -266,6 +277,13 @@ function details({ name, roles: granted }, roles) {
             h("span", h("b", role), quiet(permissions(role))),
           ),
         ),
+      { tag: "ul.roles" },
+    ),
+    h(
+      "details",
+      h("summary", "How to create a role"),
+      codeBlock(
+        "quorate role add NAME\nquorate role grant-permission NAME --prefix readwrite PREFIX",
       ),
     ),
     h(
@@ -273,7 +291,7 @@ function details({ name, roles: granted }, roles) {
       button("Change password…", () => changePassword(name)),
       button("Delete user…", () => remove(name), risky),
     ),
-  );
+  ];
 }
 
 /**
@@ -295,15 +313,13 @@ const revoke = (name, role) =>
  * @param {string} role
  */
 const grant = (user, role) =>
-  confirm({
+  confirm(() => ({
     title: `Grant the ${role} role to ${user}?`,
-    text: permissions(role)
-      ? `${user} will get these permissions: ${permissions(role)}`
-      : "This role doesn’t have any permissions yet.",
+    text: `This will give ${user} ${role === "root" ? "" : "the role’s permissions: "}${permissions(role)}.`,
     action: "Grant role",
     request: () => ["POST", "v3/auth/user/grant", { user, role }],
     done: `Granted the ${role} role to ${user}.`,
-  });
+  }));
 
 /** @param {string} name */
 const remove = (name) =>
@@ -341,19 +357,19 @@ const changePassword = (name) =>
     title: `Change password for ${name}`,
     fields: (form) => passwordField(form, true),
     action: "Change password",
-    run: ({ password }) =>
-      callApi("POST", "v3/auth/user/changepw", { body: { name, password } }),
-    done: "Password changed.",
+    async run({ password }) {
+      const isOwn = name === auth.user;
+      await mutate(["POST", "v3/auth/user/changepw", { name, password }]);
+      // Changing a password ends all of that user's logins.
+      if (isOwn) await signIn(name, password);
+      showToast("Password changed.");
+    },
   });
 
-/**
- * Opens the dialog for adding a user.
- *
- * @param {string[]} roles
- */
-const add = (roles) =>
+const add = () =>
   confirm({
     title: "Add user",
+    text: "You can choose the user’s roles next.",
     fields: (form) => [
       field(
         "Username",
@@ -365,21 +381,12 @@ const add = (roles) =>
         }),
       ),
       passwordField(form),
-      field(
-        "Role",
-        "select",
-        bindInput(form, "role"),
-        h("option", { value: "" }, "No role"),
-        roles.map((role) => h("option", { value: role }, role)),
-      ),
     ],
     action: "Add user",
-    run: async ({ name, password, role }) => {
-      await callApi("POST", "v3/auth/user/add", { body: { name, password } });
-      if (role)
-        await callApi("POST", "v3/auth/user/grant", {
-          body: { user: name, role },
-        });
+    async run({ name, password }) {
+      await mutate(["POST", "v3/auth/user/add", { name, password }], {
+        done: "User added.",
+      });
+      navigate(href("access", [name]));
     },
-    done: "User added.",
   });

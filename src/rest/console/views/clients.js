@@ -4,11 +4,8 @@ import {
   draw,
   errorAlert,
   hrefWith,
-  LIST_ITEMS_MAX,
   memo,
-  PAGE_SIZE,
-  POLL_MS,
-  polled,
+  polledList,
 } from "../app.js";
 import {
   ago,
@@ -25,7 +22,6 @@ import {
   sortedBy,
   tableOf,
 } from "../components.js";
-import { configPath } from "./items.js";
 
 /** @param {string} status */
 const isFailure = (status) => status === "failed" || status === "rejected";
@@ -67,11 +63,11 @@ function outcome({ status, error, expected }) {
 /**
  * Renders the Clients tab.
  *
- * @param {Tab} tab
+ * @param {Config} config
  */
-export function clients({ app, env }) {
+export function clients({ app, env, path }) {
   /** @type {Source<Api["ClientList"]>} */
-  const source = polled(configPath(app, env, "/clients?limit=1000"));
+  const source = polledList(`${path}/clients`);
   const { counts = {} } = source.value ?? {};
   const sorted = memo("clients", [source.items], () =>
     sortedBy(source.items, (row) => row.name),
@@ -94,7 +90,7 @@ export function clients({ app, env }) {
     "No clients have reported yet",
     "Clients appear here once they report the status of a release. Rollouts use these reports to decide when to advance. To send one:",
     "PUT",
-    configPath(app, env, "/clients/web-1"),
+    `${path}/clients/web-1`,
     { session: "SESSION", version: 1, status: "applied" },
   );
   return h(
@@ -176,12 +172,11 @@ function countByName(clients) {
  * exactly what will be sent, including canaries that are filtered out or disconnected.
  *
  * @param {Form} form
- * @param {Tab} tab
+ * @param {Config} config
  */
-export function canaryPicker(form, { app, env, set }) {
-  const path = configPath(app, env, `/clients?limit=${PAGE_SIZE}`);
+export function canaryPicker(form, { path, set }) {
   /** @type {Source<Api["ClientList"]>} */
-  const source = polled(path, POLL_MS, LIST_ITEMS_MAX);
+  const source = polledList(`${path}/clients`);
   const names = memo("client names", [source.items], () =>
     countByName(source.items),
   );
@@ -218,7 +213,7 @@ export function canaryPicker(form, { app, env, set }) {
               "aria-label": "Filter clients",
             }),
           ),
-        found.slice(0, CHOICES_MAX).map((entry) => choice(form, entry)),
+        found.slice(0, CHOICES_MAX).map((entry) => clientChoice(form, entry)),
         !found.length && h("p.quiet", "No clients match your filter."),
         found.length > CHOICES_MAX &&
           h(
@@ -251,7 +246,7 @@ export function canaryPicker(form, { app, env, set }) {
  * @param {Form} form
  * @param {[string, number]} entry
  */
-function choice(form, [name, count]) {
+function clientChoice(form, [name, count]) {
   const canaries = canariesOf(form);
   const others = canaries.filter((pattern) => pattern !== name);
   const prefix = others.find((pattern) => matches(pattern, name));

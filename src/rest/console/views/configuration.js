@@ -2,68 +2,43 @@
 // the progress of a rollout.
 import {
   apiPath,
-  bindCheckbox,
   bindInput,
   confirm,
-  fetchedOnce,
+  guarded,
   href,
-  hrefWith,
-  memo,
+  ifReady,
+  nameProps,
   navigate,
   page,
-  polled,
 } from "../app.js";
 import {
   ago,
   bar,
   button,
-  definitions,
   emptyState,
   field,
   filtered,
-  filterInput,
   h,
   listing,
-  listPlaceholder,
-  nameColumn,
   pageHeader,
   panel,
-  panelPlaceholder,
   plural,
-  pretty,
   quiet,
-  risky,
-  tableOf,
-  tag,
 } from "../components.js";
-import { textEditor } from "../editor.js";
-import { isObject, parseExact } from "../json.js";
+import { drafts } from "../drafts.js";
 import { clients } from "./clients.js";
 import {
-  allEdits,
-  discard,
-  dropEdits,
-  editsOf,
-  keepEdit,
-  SCHEMA,
-} from "./edits.js";
-import {
-  activeRollout,
-  compare,
+  configOf,
   configPath,
-  difference,
-  indented,
-  isEqual,
-  isFile,
-  itemText,
-  keyOf,
   lastRollback,
-  readRelease,
-  schemaOf,
-} from "./items.js";
+  polledConfigs,
+} from "./config-data.js";
+import { contentOf, editsOf, keepEdit } from "./edits.js";
+import { itemOf, NEW_ITEM } from "./item-form.js";
 import { publish } from "./publishing.js";
-import { releases } from "./releases.js";
+import { releaseDetails, releases } from "./releases.js";
 import { rollbackNote, rolloutBanner } from "./rollout.js";
+import { newItemFields, schema, valueEditor, values } from "./values.js";
 
 export const title = "Configuration";
 
@@ -111,16 +86,27 @@ const setColumns = [
 
 /** @param {ConfigSet} set */
 function statusCell(set) {
-  const { state, version, stage, applied, selected } = set.rollout ?? {};
-  const { length } = editsOf(set.app, set.env);
-  if (length) return h("span.warn", plural(length, "unpublished change"));
-  if (lastRollback(set)) return h("span.bad", `Release ${version} rolled back`);
-  if (state === "running")
-    return [
+  const { state, version, stage, applied, selected, failed } =
+    set.rollout ?? {};
+  const isRolling = state === "running";
+  const failures = (set.failed_clients ?? 0) + (isRolling ? failed : 0);
+  const { length } = editsOf({ path: configPath(set.app, set.env) });
+  const parts = [
+    failures > 0 && h("span.bad", `${plural(failures, "client")} failed`),
+    lastRollback(set) && h("span.bad", `Release ${version} rolled back`),
+    isRolling && [
       bar(applied / (selected || 1)),
       `Rolling out release ${version} to ${stage === "canary" ? "canaries" : "all clients"}`,
-    ];
-  return quiet("Up to date");
+    ],
+    length > 0 && h("span.warn", plural(length, "unpublished change")),
+  ].filter(Boolean);
+  if (parts.length)
+    return parts.map((part, index) => [index > 0 && ", ", part]);
+  return quiet(
+    set.clients
+      ? `${plural(set.clients, "client")}, no failures`
+      : "No clients",
+  );
 }
 
 /**
@@ -129,7 +115,7 @@ function statusCell(set) {
  * @param {ConfigSet[]} sets
  */
 function withUnpublished(sets) {
-  const edited = allEdits
+  const edited = drafts.edits
     .filter(({ app, env, path }) => path === configPath(app, env))
     .map(({ app, env }) => /** @type {ConfigSet} */ ({ app, env }));
   const byName = new Map(
@@ -140,8 +126,14 @@ function withUnpublished(sets) {
 
 export function show() {
   const [app, env, tab = "values", selected] = page.parts;
-  const source = polled(apiPath("configs?limit=1000"));
-  if (env) return details(source, app, env, tab, selected);
+  if (env)
+    return details(
+      app,
+      env,
+      Object.hasOwn(tabs, tab) ? tab : "values",
+      selected,
+    );
+  const source = polledConfigs();
   const sets = withUnpublished(source.items);
   return listing({
     title,
@@ -164,34 +156,29 @@ export function show() {
 
 // ---- A single configuration
 
+/** @type {Record<string, Tab>} */
 const tabs = {
-  values: "Values",
-  releases: "Releases",
-  clients: "Clients",
-  schema: "Schema",
+  values: { title: "Values", show: values, details: valueEditor },
+  releases: { title: "Releases", show: releases, details: releaseDetails },
+  clients: { title: "Clients", show: clients },
+  schema: { title: "Schema", show: schema },
+  publish: { show: publish },
 };
-
-/** @type {Record<string, (tab: Tab) => Child>} */
-const views = { values, releases, clients, schema, publish };
 
 /**
  * Renders a configuration's page with the given tab open.
  *
- * @param {ListSource<ConfigSet>} source
  * @param {string} app
  * @param {string} env
  * @param {string} tab
- * @param {string} selected
+ * @param {string} [selected]
  */
-function details(source, app, env, tab, selected) {
-  const sets = source.items;
-  const set = sets.find((set) => set.app === app && set.env === env);
-  const rollout = activeRollout(set);
+function details(app, env, tab, selected) {
   /**
    * @param {string} env
    * @param {string} tab
    */
-  const tabHref = (env, tab) => hrefWith({ q: "" }, [app, env, tab]);
+  const tabHref = (env, tab) => href(page.view, [app, env, tab]);
   const header = pageHeader(
     [
       h("a.folder", { href: href("configuration") }, "Configuration"),
@@ -201,8 +188,8 @@ function details(source, app, env, tab, selected) {
     h(
       "nav.chips",
       { "aria-label": "Environments" },
-      sets
-        .filter((set) => set.app === app)
+      polledConfigs()
+        .items.filter((set) => set.app === app)
         .map((set) =>
           h(
             "a",
@@ -212,427 +199,56 @@ function details(source, app, env, tab, selected) {
         ),
     ),
   );
-  const key = `set ${app}/${env}`;
-  // The list tells us which release is live. Until it has loaded, every value would look new.
-  if (!source.value)
-    return h("section.list", { key }, header, listPlaceholder(source));
-  const content = contentOf(app, env, set);
-  const { rows, changes } = content;
-  const [list, detail] = [
-    (views[tab] ?? values)({ ...content, selected }),
-  ].flat();
-  return [
-    h(
-      "section.list",
-      { key },
-      header,
-      rollout && rolloutBanner(app, env, rollout),
-      rollbackNote(app, env, set),
+  const body = () => {
+    const config = configOf(app, env);
+    const count = ifReady(() => contentOf(config).rows.length);
+    const { length } = editsOf(config);
+    return [
+      config.rollout && rolloutBanner(config),
+      rollbackNote(config),
       h(
         "nav.tabs",
-        { "aria-label": "Configuration sections" },
-        Object.entries(tabs).map(([id, text]) =>
-          h(
-            "a",
-            { href: tabHref(env, id), "aria-current": id === tab },
-            text,
-            id === "values" &&
-              content.source.value &&
-              h("span.count", rows.length),
-          ),
+        { key: "tabs", "aria-label": "Configuration sections" },
+        Object.entries(tabs).map(
+          ([id, { title }]) =>
+            title &&
+            h(
+              "a",
+              { href: tabHref(env, id), "aria-current": id === tab },
+              title,
+              id === "values" && h("span.count", count),
+            ),
         ),
-        changes.length > 0 &&
+        length > 0 &&
           tab !== "publish" &&
           h(
             "a.button.primary",
             { href: tabHref(env, "publish") },
-            `Review ${plural(changes.length, "change")}`,
+            `Review ${plural(length, "change")}`,
           ),
       ),
-      list,
-    ),
-    detail,
-  ];
-}
-
-/**
- * Combines the live release, the changes in the current rollout, and the edits made on this page.
- *
- * @param {string} app
- * @param {string} env
- * @param {ConfigSet} set
- * @returns {Tab}
- */
-function contentOf(app, env, set) {
-  const live = set?.live?.version ?? 0;
-  const { version } = activeRollout(set);
-  const source = readRelease(app, env, live);
-  const next = version ? readRelease(app, env, version) : source;
-  const patch =
-    version && fetchedOnce(configPath(app, env, `/releases/${version}/diff`));
-  const schema = schemaOf(app, env, source.value);
-  const tab = { app, env, set, live, liveSchema: schema?.text };
-  const missing = [source, next, patch].find((part) => part && !part.value);
-  if (missing || !schema)
-    return {
-      ...tab,
-      rows: [],
-      changes: [],
-      source: missing ?? { path: "", items: [] },
-    };
-  const inputs = [configPath(app, env), source.value, next.value, allEdits];
-  const all = memo("edits", inputs, () => {
-    const note = `release ${version}, rolling out`;
-    // The rollout's changes have already been published, so we just show a note instead of marking
-    // them as changes.
-    const rows = compare(source.items, next.items, patch?.value ?? []).map(
-      (row) => (row.change ? { ...row, change: false, note } : row),
-    );
-    const was = schema.text && { value: indented(schema.text) };
-    return withEdits(
-      [...rows, { name: SCHEMA, isSchema: true, was }],
-      editsOf(app, env),
-    );
-  });
-  const rows = memo("items", [all], () => all.filter((row) => !row.isSchema));
-  return { ...tab, source, rows, changes: all.filter((row) => row.edit) };
-}
-
-/**
- * Overlays edits on the rows, and drops any edit that doesn't change anything.
- *
- * @param {DiffRow[]} rows
- * @param {Edit[]} edits
- */
-function withEdits(rows, edits) {
-  const byName = new Map(rows.map((row) => [row.name, row]));
-  for (const edit of edits) {
-    const { name, item: now } = edit;
-    const row = byName.get(name);
-    if (isEqual(row?.was, now)) dropEdits([edit]);
-    else byName.set(name, { ...row, name, now, edit, change: true });
-  }
-  return [...byName.keys()].sort().map((name) => byName.get(name));
-}
-
-/**
- * Maps each key to the release that last changed its live value. A key is absent if that release
- * isn't among the ten newest or is still loading.
- *
- * @param {string} app
- * @param {string} env
- * @param {number} version
- */
-function origins(app, env, version) {
-  // The cache is keyed by path. We add a fragment so that the path changes with each release, which
-  // makes us refetch the list. The browser doesn't send the fragment.
-  /** @type {ListSource<Api["ListedRelease"]>} */
-  const { items } = fetchedOnce(
-    configPath(app, env, `/releases?limit=10#${version}`),
-  );
-  /** @type {Record<string, Api["ListedRelease"]>} */
-  const releasesByKey = {};
-  let areNewerLoaded = true;
-  for (
-    let release;
-    (release = items.find((item) => item.version === version));
-    version = release.base
-  ) {
-    const { value } = fetchedOnce(
-      configPath(app, env, `/releases/${version}/diff`),
-    );
-    // Don't let an older release stand in for one that's still loading.
-    areNewerLoaded &&= Boolean(value);
-    if (areNewerLoaded)
-      for (const { path } of value) releasesByKey[keyOf(path)] ??= release;
-  }
-  return releasesByKey;
-}
-
-// ---- Values
-
-/** @param {Item} item */
-const valueCode = (item) => h("code", item ? itemText(item) : "none");
-
-/**
- * Renders a value, including any change that's unpublished or still rolling out.
- *
- * @param {DiffRow} row
- */
-const valueCell = (row) =>
-  row.change
-    ? difference(row)
-    : row.note
-      ? h(
-          "span.difference",
-          valueCode(row.was),
-          " → ",
-          valueCode(row.now),
-          tag(row.note, "warn"),
-        )
-      : valueCode(row.now);
-
-/** @type {Column<DiffRow>[]} */
-const columns = [
-  nameColumn("Key", 1, (row) => h("code", row.name), valueCell),
-  { head: "Value", width: 1.7, minTableWidth: 640, cell: valueCell },
-];
-
-/**
- * Renders the Values tab, and the editor for the selected value.
- *
- * @param {Tab} tab
- */
-function values(tab) {
-  const { app, env, live, rows, source, selected } = tab;
-  const releases = origins(app, env, live);
-  /** @param {DiffRow} diffRow */
-  const lastChange = ({ name, edit }) => {
-    if (edit) return "Unpublished";
-    const { version, author, released_at: at } = releases[name] ?? {};
-    return (
-      version && [
-        `Release ${version}`,
-        author && ` by ${author}`,
-        ", ",
-        ago(at),
-      ]
-    );
+      h(
+        "div",
+        { key: tab },
+        guarded(() => tabs[tab].show(config, selected)),
+      ),
+    ];
   };
-  /** @param {DiffRow} row */
-  const url = (row) => hrefWith({}, [app, env, "values", row.name]);
   return [
     h(
-      "div",
-      h(
-        "div.tools",
-        filterInput("Filter by key or value"),
-        button("Add value…", () => add(tab), { disabled: !source.value }),
-      ),
-      tableOf(source, "No values yet.", {
-        id: `${app}/${env} values`,
-        rows: filtered("values", rows, (row) => [row.name, itemText(row.now)]),
-        selected,
-        url,
-        columns: [
-          ...columns,
-          {
-            head: "Last changed",
-            width: "14rem",
-            minTableWidth: 900,
-            cell: (row) => quiet(lastChange(row)),
-          },
-        ],
-      }),
+      "section.list",
+      { key: `set ${page.ns}/${app}/${env}` },
+      header,
+      guarded(body),
     ),
-    selected !== undefined && editor(tab, lastChange),
+    selected !== undefined &&
+      tabs[tab].details &&
+      panel(
+        h("h2", tab === "values" ? h("code", selected) : `Release ${selected}`),
+        () => tabs[tab].details(configOf(app, env), selected),
+      ),
   ];
 }
-
-/**
- * Parses JSON, and returns either the value or the error.
- *
- * @param {string} text
- */
-function tryParse(text) {
-  try {
-    return { value: parseExact(text) };
-  } catch (error) {
-    return { error };
-  }
-}
-
-/**
- * Returns the text that an item's editor starts with, which is empty for a secret.
- *
- * @param {Item} item
- */
-const editableText = (item) =>
-  !item || item.secret
-    ? ""
-    : item.encoding === "json"
-      ? pretty(item.value)
-      : item.value;
-
-/**
- * Creates a text item if `value` is a string, and a JSON item otherwise.
- *
- * @param {Json} value
- * @param {boolean} secret
- * @returns {Item}
- */
-const itemOf = (value, secret) =>
-  typeof value === "string"
-    ? { value, secret, encoding: "utf8", content_type: "text/plain" }
-    : { value, secret, encoding: "json", content_type: "application/json" };
-
-/** @type {Strings} */
-const TYPE_NAMES = {
-  array: "an array",
-  boolean: "a boolean",
-  number: "a number",
-  object: "an object",
-};
-
-/**
- * Names the type of a value for use in a sentence, such as "an array".
- *
- * @param {Json} value
- */
-function typeName(value) {
-  if (Array.isArray(value)) return "an array";
-  if (isObject(value)) return "an object";
-  // `parseExact` wraps numbers like 1.0 in opaque objects.
-  return typeof value === "object" ? "a number" : `a ${typeof value}`;
-}
-
-/**
- * Describes how `value` would change the item's type, if it would. If the member can't decrypt a
- * secret, we only know whether it's JSON or a string.
- *
- * @param {Item} item
- * @param {Json} value
- */
-function typeChange(item, value) {
-  const isJson = item.content_type === "application/json";
-  const from = !isJson
-    ? "a string"
-    : item.secret
-      ? (TYPE_NAMES[item.secret_type] ?? "JSON")
-      : typeName(item.value);
-  const to = typeName(value);
-  const isSame = from === "JSON" ? typeof value !== "string" : from === to;
-  return !isSame && `from ${from} to ${to}`;
-}
-
-/**
- * Renders the panel for editing the selected value.
- *
- * @param {Tab} tab
- * @param {(row: DiffRow) => Child} lastChange
- */
-function editor({ app, env, live, rows, source, selected: name }, lastChange) {
-  const title = h("h2", h("code", name));
-  if (!source.value) return panelPlaceholder(title, source);
-  const row = rows.find((row) => row.name === name) ?? { name };
-  const { was, now, edit, note } = row;
-  const input = textEditor(
-    configPath(app, env, `/values/${name}`),
-    editableText(now),
-    live,
-  );
-  // Keep the text that the user typed, even if someone has deleted the value in the meantime.
-  const item =
-    now ?? was ?? (input.isEdited && guessItem({ value: input.text }));
-  if (!item) return panel(title, quiet("Value not found."));
-  const isBinary = now?.encoding === "base64";
-  const stage = edit
-    ? `This ${now ? "change" : "deletion"} hasn’t been published yet.`
-    : note
-      ? `This change isn’t live yet (${note}).`
-      : was
-        ? "This value is live."
-        : "Someone else deleted this value while you were editing.";
-  const { value, error } =
-    item.content_type === "application/json" && input.isEdited
-      ? tryParse(input.text)
-      : { value: input.text };
-  const change =
-    input.isEdited && !error && value !== null && typeChange(item, value);
-  const problem = error
-    ? `Invalid JSON: ${error.message}`
-    : value === null
-      ? "Values can’t be null. To remove this value, select Delete."
-      : change && `This would change the type ${change}.`;
-  /**
-   * Returns a handler that adds `value` to the unpublished changes. As in the API, `null` deletes
-   * the item.
-   *
-   * @param {Json} value
-   */
-  const keep = (value) => () => {
-    const edited = isFile(item)
-      ? { ...item, value }
-      : itemOf(value, item.secret);
-    input.clear();
-    keepEdit(app, env, {
-      name,
-      item: value === null ? undefined : edited,
-      base: input.since,
-    });
-  };
-  return panel(
-    title,
-    (edit || note) &&
-      was && [
-        h("h3", "Live value"),
-        h("pre", was.secret ? itemText(was) : editableText(was)),
-        h("h3", "New value"),
-      ],
-    quiet(stage),
-    input.area(`Value of ${name}`, { readonly: isBinary, spellcheck: "false" }),
-    now?.secret &&
-      quiet("Secret values are hidden. Enter a new value to replace this one."),
-    isBinary &&
-      quiet("This binary value is shown as base64. Use the API to change it."),
-    problem && h("p.bad", { role: "status" }, problem),
-    h(
-      "div.actions",
-      button("Add to changes", keep(value), {
-        class: "primary",
-        disabled: !input.isEdited || problem,
-      }),
-      input.discard,
-      change && button("Change type", keep(value)),
-      edit && button("Revert", () => discard([edit])),
-      was && now && button("Delete", keep(null), risky),
-    ),
-    definitions({ "Last changed": lastChange(row), Type: item.content_type }),
-  );
-}
-
-/**
- * Creates an item from a new value, treating the value as JSON if it parses. A secret is always
- * text, because a password may consist entirely of digits.
- *
- * @param {Form} form
- */
-const guessItem = ({ value, secret }) =>
-  itemOf(secret ? value : (tryParse(value).value ?? value), secret);
-
-/**
- * Opens the dialog for adding a value.
- *
- * @param {Tab} tab
- */
-const add = ({ app, env, live, rows }) =>
-  confirm({
-    title: `Add a value to ${app}/${env}`,
-    form: { key: "", value: "" },
-    fields: (form) => {
-      // The key may still be live if its deletion hasn't been published.
-      const { was, now } = rows.find(({ name }) => name === form.key) ?? {};
-      const change = was && !now && typeChange(was, guessItem(form).value);
-      return [
-        itemFields(form),
-        change &&
-          h(
-            "label.choice.warn",
-            { key: change },
-            h("input", { type: "checkbox", required: true }),
-            `Change the type ${change}`,
-          ),
-      ];
-    },
-    action: "Add to changes",
-    run: async (form) => {
-      if (rows.some(({ name, now }) => name === form.key && now))
-        throw new Error(
-          `The key ${form.key} already exists. Select it in the list to edit its value.`,
-        );
-      keepEdit(app, env, { name: form.key, item: guessItem(form), base: live });
-    },
-  });
 
 /**
  * Opens the dialog for a new configuration. It asks for a first value, because a configuration
@@ -640,95 +256,45 @@ const add = ({ app, env, live, rows }) =>
  *
  * @param {ConfigSet[]} existing
  */
-const create = (existing) =>
-  confirm({
-    title: "New configuration",
-    text: "Add a first value to get started. The configuration exists only in this browser tab until you publish it.",
-    form: { key: "", value: "" },
-    fields: (form) => [
-      field(
-        "Application",
-        "input",
-        bindInput(form, "app", {
-          autofocus: true,
-          required: true,
-          placeholder: "shop",
-        }),
-      ),
-      field(
-        "Environment",
-        "input",
-        bindInput(form, "env", { required: true, placeholder: "prod" }),
-      ),
-      itemFields(form),
-    ],
-    action: "Create",
-    run: async (form) => {
-      const { app, env } = form;
-      if (existing.some((set) => set.app === app && set.env === env))
-        throw new Error(`The configuration ${app}/${env} already exists.`);
-      keepEdit(app, env, { name: form.key, item: guessItem(form), base: 0 });
-      navigate(href("configuration", [app, env]));
+function create(existing) {
+  const { ns } = page;
+  const form = { ...NEW_ITEM, app: "", env: "", key: "" };
+  confirm(
+    {
+      title: "New configuration",
+      text: "Add a first value to get started. The configuration exists only in this browser tab until you publish it.",
+      fields: () => [
+        field(
+          "Application",
+          "input",
+          bindInput(form, "app", {
+            ...nameProps,
+            autofocus: true,
+            placeholder: "shop",
+          }),
+        ),
+        field(
+          "Environment",
+          "input",
+          bindInput(form, "env", { ...nameProps, placeholder: "prod" }),
+        ),
+        newItemFields(form, form),
+      ],
+      problem: ({ app, env }) =>
+        existing.some((set) => set.app === app && set.env === env)
+          ? `The configuration ${app}/${env} already exists.`
+          : itemOf(form).problem,
+      action: "Create",
+      async run({ app, env, key }) {
+        const edit = {
+          name: key,
+          item: itemOf(form).item,
+          seen: [{ version: 0 }],
+        };
+        keepEdit({ app, env, path: configPath(app, env, ns) }, edit);
+        navigate(href("configuration", [app, env], {}, ns));
+      },
     },
-  });
-
-/** @param {Form} form */
-const itemFields = (form) => [
-  field(
-    "Key",
-    "input",
-    bindInput(form, "key", { autofocus: true, required: true }),
-  ),
-  field(
-    "Value",
-    "textarea",
-    bindInput(form, "value", { rows: 3, spellcheck: "false" }),
-  ),
-  form.value &&
-    quiet(
-      `Clients will receive this value as ${guessItem(form).content_type}.`,
-    ),
-  h(
-    "label.choice",
-    h("input", bindCheckbox(form, "secret")),
-    "Store as a secret (encrypted and hidden)",
-  ),
-];
-
-// ---- Schema
-
-/**
- * Renders the Schema tab.
- *
- * @param {Tab} tab
- */
-function schema({ app, env, live, liveSchema = "", changes, source }) {
-  if (!source.value) return listPlaceholder(source);
-  const edit = changes.find((row) => row.isSchema)?.edit;
-  const stored = edit ? itemText(edit.item) : indented(liveSchema);
-  const input = textEditor(configPath(app, env, "/schema"), stored, live);
-  const text = input.text.trim();
-  const { error } = text ? tryParse(text) : {};
-  const keep = () => {
-    const item = text ? { value: indented(text) } : undefined;
-    input.clear();
-    keepEdit(app, env, { name: SCHEMA, item, base: input.since });
-  };
-  return h(
-    "div.schema",
-    quiet(
-      "Every release is validated against this JSON Schema, which can use dotted keys or nested objects. Leave it blank to skip validation.",
-    ),
-    input.area("Schema", { rows: 22, placeholder: '{ "properties": {} }' }),
-    error && h("p.bad", { role: "status" }, `Invalid JSON: ${error.message}`),
-    h(
-      "div.actions",
-      button("Add to changes", keep, {
-        class: "primary",
-        disabled: !input.isEdited || error,
-      }),
-      input.discard,
-      edit && button("Revert", () => discard([edit])),
-    ),
+    form,
   );
 }

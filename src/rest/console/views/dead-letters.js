@@ -2,19 +2,21 @@
 // them without causing a delivery.
 import {
   apiPath,
-  callApi,
   confirm,
   enc,
-  errorAlert,
+  guarded,
+  ifMatch,
+  isBinary,
+  need,
   page,
   polled,
 } from "../app.js";
-import { button, formatCount, h, quiet, risky } from "../components.js";
-import { decoded, preview } from "./keys.js";
+import { button, entries, h, quiet, risky, shownCount } from "../components.js";
+import { downloadButton, preview } from "../value-field.js";
 
 export const DEAD_SUFFIX = ".dead";
 
-const SHOWN_MAX = 10;
+const FIRST_SHOWN = 10;
 const PREVIEW_CHARACTERS = 2000;
 
 /**
@@ -23,40 +25,58 @@ const PREVIEW_CHARACTERS = 2000;
  * @param {Api["QueueState"]} queueState
  */
 export function deadLetters({ name, messages }) {
+  const path = apiPath(`queues/${enc(name)}`);
   const prefix = `/${page.ns}/queues/${name.replace(/[%/]/g, enc)}/`;
-  /** @type {ListSource<KeyRow>} */
-  const { items, error } = polled(
-    `v1/kv?prefix=${enc(prefix)}&limit=${SHOWN_MAX}`,
-  );
-  const queue = name.slice(0, -DEAD_SUFFIX.length);
+  const shown = shownCount(FIRST_SHOWN);
+  /** @param {KeyRow} letter */
+  const render = (letter) =>
+    entry(letter, letter.key.slice(prefix.length), path, name);
   return [
     h("h3", "Dead letters"),
-    errorAlert(error, "read dead letters"),
-    !messages && h("p", quiet("No dead letters.")),
-    messages > SHOWN_MAX &&
-      h(
-        "p",
-        quiet(
-          `Showing the oldest ${SHOWN_MAX} of ${formatCount(messages)} messages.`,
-        ),
-      ),
-    h(
-      "ol",
-      items.map((letter) =>
-        entry(letter, letter.key.slice(prefix.length), queue),
-      ),
-    ),
-    messages > 0 && button("Delete all…", () => removeAll(name), risky),
+    guarded(() => {
+      /** @type {KeyRow[]} */
+      const items = need(
+        polled(`v1/kv?prefix=${enc(prefix)}`, { itemsMax: shown }),
+      ).items;
+      return items.length
+        ? entries(items, render, { total: messages, shown, tag: "ol" })
+        : h("p", quiet("No dead letters."));
+    }),
+    messages > 0 && button("Delete all…", () => removeAll(path, name), risky),
   ];
 }
 
 /**
  * @param {KeyRow} letter
  * @param {string} id
- * @param {string} queue
+ * @param {string} path The dead-letter queue's path.
+ * @param {string} name The dead-letter queue's name.
  */
-function entry(letter, id, queue) {
+function entry(letter, id, path, name) {
   const text = preview(letter);
+  const queue = name.slice(0, -DEAD_SUFFIX.length);
+  const retry = () =>
+    confirm({
+      title: `Retry message ${id}?`,
+      text: `The message will move to the back of ${queue} with a new ID, and its attempt count will be reset.`,
+      action: "Retry",
+      request: () => ["POST", `${path}/messages/${enc(id)}/retry`],
+      done: `Moved the message back to ${queue}.`,
+    });
+  const remove = () =>
+    confirm({
+      title: `Delete message ${id}?`,
+      text: "The message will be deleted without being processed. This can’t be undone.",
+      action: "Delete",
+      danger: true,
+      request: () => [
+        "DELETE",
+        `v1/kv/${enc(letter.key)}`,
+        undefined,
+        ifMatch(letter.mod_revision),
+      ],
+      done: "Message deleted.",
+    });
   return h(
     "li",
     { key: id },
@@ -68,63 +88,25 @@ function entry(letter, id, queue) {
     h(
       "div.actions",
       h("code", id),
-      button("Retry…", () => retry(letter, id, queue)),
-      button("Delete…", () => remove(letter, id), risky),
+      button("Retry…", retry),
+      button("Delete…", remove, risky),
+      (isBinary(letter) || text.length > PREVIEW_CHARACTERS) &&
+        downloadButton(id, letter),
     ),
   );
 }
 
-/** @param {KeyRow} letter */
-const pathOf = (letter) => `v1/kv/${enc(letter.key)}`;
-
 /**
- * Asks for confirmation, and then moves a dead letter back to its original queue.
- *
- * @param {KeyRow} letter
- * @param {string} id
- * @param {string} queue
+ * @param {string} path
+ * @param {string} name
  */
-const retry = (letter, id, queue) =>
-  confirm({
-    title: `Retry message ${id}?`,
-    text: `The message will move to the back of ${queue} with a new ID, and its attempt count will be reset.`,
-    action: "Retry",
-    // Nothing is lost if we fail between the two requests, and the idempotency key keeps a second
-    // click from sending a duplicate.
-    async run() {
-      await callApi("POST", apiPath(`queues/${enc(queue)}/messages`), {
-        body: decoded(letter),
-        headers: {
-          "idempotency-key": `retry-${letter.create_revision}-${enc(id)}`,
-        },
-      });
-      await callApi("DELETE", pathOf(letter));
-    },
-    done: `Moved the message back to ${queue}.`,
-  });
-
-/**
- * @param {KeyRow} letter
- * @param {string} id
- */
-const remove = (letter, id) =>
-  confirm({
-    title: `Delete message ${id}?`,
-    text: "The message will be deleted without being processed. This can’t be undone.",
-    action: "Delete",
-    danger: true,
-    request: () => ["DELETE", pathOf(letter)],
-    done: "Message deleted.",
-  });
-
-/** @param {string} name */
-const removeAll = (name) =>
+const removeAll = (path, name) =>
   confirm({
     title: `Delete all messages in ${name}?`,
     text: "Every message in the queue will be deleted, including any not shown here. This can’t be undone.",
     action: "Delete all",
     danger: true,
     typed: name,
-    request: () => ["DELETE", apiPath(`queues/${enc(name)}`)],
+    request: () => ["DELETE", path],
     done: `Deleted all messages in ${name}.`,
   });

@@ -4,21 +4,22 @@ import {
   apiPath,
   confirm,
   enc,
-  ifMatch,
+  need,
   page,
   polled,
   polledList,
+  shellQuoted,
 } from "../app.js";
 import {
   button,
   definitions,
   emptyState,
+  entries,
   formatCount,
   h,
   listing,
   nameColumn,
   panel,
-  panelPlaceholder,
   resourceName,
   risky,
   sessionLink,
@@ -28,7 +29,7 @@ import {
   TIME_LEFT_WIDTH,
   timeLeft,
 } from "../components.js";
-import { history, historyLink } from "./history.js";
+import { breakRequest, history, historyLink } from "./history.js";
 
 export const title = "Elections";
 
@@ -92,7 +93,7 @@ function leader({ leader }) {
 }
 
 export function show() {
-  const source = polledList("elections");
+  const source = polledList(apiPath("elections"));
   const exampleCandidate = { ttl: "1m", name: "me", value: "10.0.0.7:7000" };
   return [
     listing({
@@ -115,28 +116,24 @@ export function show() {
         exampleCandidate,
       ),
     }),
-    page.parts.length > 0 && details(page.parts[0]),
+    page.parts.length > 0 &&
+      panel(h("h2", resourceName(page.parts[0])), () => details(page.parts[0])),
   ];
 }
 
 /** @param {string} election */
 function details(election) {
   const path = apiPath(`elections/${enc(election)}`);
-  /** @type {Source<Api["ElectionState"]>} */
-  const source = polled(path, 1500);
-  const title = h("h2", resourceName(election));
-  if (!source.value) return panelPlaceholder(title, source);
+  /** @type {Api["ElectionState"]} */
   const {
     leader,
-    candidates: [next, ...others],
+    candidates,
+    waiting,
     etcd_prefix: prefix,
-  } = source.value;
+  } = need(polled(path, { intervalMs: 1500 }));
   if (!leader)
-    return panel(
-      title,
-      h("p.bad", "This election has no leader."),
-      history(path),
-    );
+    return [h("p.bad", "This election has no leader."), history(path)];
+  const [next] = candidates;
   const leaderName = sessionText(leader);
   const remove = () =>
     confirm({
@@ -146,16 +143,11 @@ function details(election) {
         : "There are no other candidates, so the election will have no leader until one joins.",
       action: "Remove leader",
       danger: true,
-      request: () => [
-        "DELETE",
-        `${path}/candidates/${leader.id}?force=true`,
-        undefined,
-        ifMatch(leader.token),
-      ],
+      request: () => breakRequest(`${path}/candidates`, leader),
       done: `Removed ${leaderName} as leader of ${election}.`,
+      gone: `Nobody was removed, because ${leaderName} was no longer the leader of ${election}.`,
     });
-  return panel(
-    title,
+  return [
     h(
       "p",
       h("b", leaderName),
@@ -170,16 +162,14 @@ function details(election) {
       Owner: leader.owner,
       "Fencing token": h("code", leader.token),
       Session: sessionLink({ session: leader.session }),
-      "etcdctl command": h("code", `etcdctl elect ${prefix}`),
+      "etcdctl command": h("code", `etcdctl elect ${shellQuoted(prefix)}`),
     }),
     h("h3", next ? "Standby candidates" : "No standby candidates"),
-    next &&
-      h(
-        "ol.entries",
-        [next, ...others].map((row) =>
-          h("li", { key: row.id }, sessionLink(row), h("code", row.value)),
-        ),
-      ),
+    entries(
+      candidates,
+      (row) => h("li", { key: row.id }, sessionLink(row), h("code", row.value)),
+      { total: waiting },
+    ),
     history(path),
-  );
+  ];
 }

@@ -3,29 +3,28 @@
 // We let the server evaluate the flags, so that the console can't interpret a rule differently from
 // what clients get.
 import {
-  apiPath,
   bindInput,
-  callApi,
   confirm,
-  draw,
   enc,
   errorText,
+  guarded,
   href,
   hrefWith,
   memo,
+  need,
   page,
   polled,
+  setterOf,
 } from "../app.js";
 import {
   button,
   definitions,
   emptyState,
   field,
+  filtered,
   h,
   link,
   listing,
-  listPlaceholder,
-  matchesFilter,
   nameColumn,
   pageHeader,
   panel,
@@ -34,13 +33,19 @@ import {
   quiet,
   tag,
 } from "../components.js";
-import { parseExact } from "../json.js";
-import { activeRollout, configPath } from "./items.js";
-import { abortFirst } from "./rollout.js";
+import { keptForm } from "../drafts.js";
+import { tryParse } from "../json.js";
+import {
+  configOf,
+  configPath,
+  polledConfigs,
+  releaseOf,
+} from "./config-data.js";
+import { keyProps } from "./item-form.js";
+import { abortFirst, NEWER_RELEASE } from "./rollout.js";
 
 export const title = "Flags";
 
-const VARIANT_BUTTONS_MAX = 3;
 const OWN_DEFAULT = "application default";
 
 /** @type {Column<FlagRow>[]} */
@@ -61,58 +66,56 @@ const columns = [
 ];
 
 export function show() {
-  /** @type {ListSource<ConfigSet>} */
-  const sets = polled(apiPath("configs?limit=1000"));
   const [app, env, selected] = page.parts;
-  const set = configToShow(sets.items, app, env);
-  if (!set)
-    return h(
-      "section.list",
-      { key: title },
-      pageHeader(title),
-      listPlaceholder(sets, noFlags("shop", "prod")),
-    );
-  const release = polled(configPath(set.app, set.env, "?view=full"));
-  const evaluations = polled(
-    `POST ${configPath(set.app, set.env, "/ofrep/v1/evaluate/flags")}`,
-  );
-  // The list needs both responses, so show the state of whichever one is missing.
-  const source = release.value ? evaluations : release;
-  const rows = memo("flags", [release.items, evaluations.value], () =>
-    flagRows(release.value, evaluations.value?.flags ?? []),
-  );
-  return [
-    listing({
-      title,
-      source,
-      rows,
-      columns,
-      filter: "Filter by name or behavior",
-      selected,
-      url: (row) => hrefWith({}, [set.app, set.env, row.name]),
-      tools: configLinks(sets.items, set),
-      empty: noFlags(set.app, set.env),
-    }),
-    selected !== undefined &&
-      details(
-        set,
-        source,
-        rows.find((row) => row.name === selected),
-        selected,
+  /** @param {Child} child */
+  const wrap = (child) =>
+    h("section.list", { key: title }, pageHeader(title), child);
+  const content = () => {
+    const sets = need(polledConfigs()).items;
+    const set = app
+      ? sets.find((set) => set.app === app && set.env === env)
+      : (sets.find((set) => set.flags) ?? sets[0]);
+    if (set) return flagList(configOf(set.app, set.env), sets, selected);
+    return wrap(
+      h(
+        "div.empty",
+        app
+          ? `The configuration ${app}/${env} doesn’t exist.`
+          : noFlags("shop", "prod"),
       ),
-  ];
+    );
+  };
+  return guarded(content, { wrap });
 }
 
 /**
- * Returns the configuration named in the URL, or otherwise the first one that has flags.
- *
+ * @param {Config} config
  * @param {ConfigSet[]} sets
- * @param {string} [app]
- * @param {string} [env]
+ * @param {string} [selected]
  */
-const configToShow = (sets, app, env) =>
-  sets.find((set) => (app ? set.app === app && set.env === env : set.flags)) ??
-  sets[0];
+function flagList(config, sets, selected) {
+  const { app, env } = config;
+  const { source, rows } = flagsOf(config);
+  return [
+    listing({
+      title,
+      id: `Flags in ${app}/${env}`,
+      source,
+      rows: filtered(title, rows, (row) => [row.name, whoGetsWhat(row)]),
+      columns,
+      filter: "Filter by name or behavior",
+      selected,
+      url: (row) => hrefWith({}, [app, env, row.name]),
+      tools: [
+        configLinks(sets, config.set),
+        button("New flag…", () => create(config)),
+      ],
+      empty: noFlags(app, env),
+    }),
+    selected !== undefined &&
+      panel(h("h2", h("code", selected)), () => details(config, selected)),
+  ];
+}
 
 /**
  * @param {string} app
@@ -123,32 +126,46 @@ const noFlags = (app, env) =>
     "No feature flags yet",
     "Any boolean or flag definition in a configuration appears here as a feature flag. This command creates one that’s off for everyone:",
     "POST",
-    configPath(app, env, "/releases"),
+    `${configPath(app, env)}/releases`,
     { changes: { "new-checkout": definitionOf({ value: false }) } },
   );
 
 /**
- * Pairs each evaluation with its item. The two are polled separately, so right after a release an
- * evaluation may not have an item yet, in which case we leave it out.
+ * Pairs each flag in the live release with its evaluation.
  *
- * @param {{ items?: Items, version?: number, in_rollout?: boolean }} release
- * @param {FlagRow["result"][]} results
- * @returns {FlagRow[]}
+ * @param {Config} config
+ * @returns {{ source: Source, rows: FlagRow[] }}
  */
-const flagRows = (
-  { items = {}, version, in_rollout: inRollout } = {},
-  results,
-) =>
-  results
-    .map((result) => ({
-      name: result.key,
-      value: items[result.key]?.value,
-      result,
-      base: inRollout ? undefined : version,
-    }))
-    .filter(
-      (row) => definitionOf(row) && matchesFilter(row.name, whoGetsWhat(row)),
-    );
+function flagsOf(config) {
+  const release = config.read(`/releases/${config.live.version}?view=full`);
+  const evaluations = polled(`${config.path}/ofrep/v1/evaluate/flags`, {
+    body: {},
+    edition: config.live,
+  });
+  const rows = memo("flags", [release.value, evaluations.value], () =>
+    /** @type {FlagRow["result"][]} */ (evaluations.value?.flags ?? [])
+      .map((result) => ({
+        name: result.key,
+        value: release.value?.items[result.key]?.value,
+        result,
+      }))
+      .filter((row) => definitionOf(row)),
+  );
+  // The list needs both responses, so report the state of whichever one is missing.
+  return { source: evaluations.value ? release : evaluations, rows };
+}
+
+/**
+ * Returns the named flag, if it exists.
+ *
+ * @param {Config} config
+ * @param {string} name
+ */
+function flagOf(config, name) {
+  const { source, rows } = flagsOf(config);
+  need(source);
+  return rows.find((row) => row.name === name);
+}
 
 /**
  * Renders links to the current configuration and to every configuration that has flags.
@@ -214,7 +231,8 @@ function staticVariant({ value, result }) {
 function whoGetsWhat(flag) {
   const { reason, errorCode, errorDetails } = flag.result;
   if (errorCode === "PARSE_ERROR") return `invalid: ${errorDetails}`;
-  if (reason === "STATIC") return `${staticVariant(flag)} for everyone`;
+  if (reason === "STATIC")
+    return `${variantLabel(flag, staticVariant(flag))} for everyone`;
   if (reason === "DISABLED")
     return `disabled, so clients use the ${OWN_DEFAULT}`;
   return hasRule(flag.value)
@@ -235,27 +253,43 @@ function reach({ value, result }) {
   return hasRule(value) ? "targeted" : "no one";
 }
 
-/** @param {string} variant */
-const actionLabel = (variant) =>
-  ({ on: "Turn on", off: "Turn off" })[variant] ?? `Set to ${variant}`;
+/**
+ * Returns whether a variant is `on` or `off`, with the value that its name suggests.
+ *
+ * @param {FlagRow} flag
+ * @param {string} variant
+ */
+const isSwitch = (flag, variant) =>
+  ["on", "off"].includes(variant) &&
+  definitionOf(flag).variants?.[variant] === (variant === "on");
 
 /**
- * @param {ConfigSet} set
- * @param {Source} source
  * @param {FlagRow} flag
+ * @param {string} variant
+ */
+const variantLabel = (flag, variant) =>
+  isSwitch(flag, variant) ? variant : `variant “${variant}”`;
+
+/**
+ * @param {FlagRow} flag
+ * @param {string} variant
+ */
+const actionLabel = (flag, variant) =>
+  `${isSwitch(flag, variant) ? "Turn" : "Set to"} ${variantLabel(flag, variant)}`;
+
+/**
+ * @param {Config} config
  * @param {string} key
  */
-function details(set, source, flag, key) {
-  const title = h("h2", h("code", key));
-  if (!flag)
-    return panel(title, quiet(source.value ? "Flag not found." : "Loading…"));
+function details(config, key) {
+  const flag = flagOf(config, key);
+  if (!flag) return quiet("This flag doesn’t exist.");
   const { variants = {}, defaultVariant, targeting } = definitionOf(flag);
   const values = Object.entries(variants).map(([variant, value]) => [
     variant,
     h("code", JSON.stringify(value)),
   ]);
-  return panel(
-    title,
+  return [
     h("p.sentence", whoGetsWhat(flag), "."),
     h(
       "div.actions",
@@ -263,23 +297,20 @@ function details(set, source, flag, key) {
       Object.keys(variants)
         .sort()
         .reverse()
-        .slice(0, VARIANT_BUTTONS_MAX)
         .map((variant) =>
           button(
-            `${actionLabel(variant)} for everyone…`,
-            () => setForEveryone(set, flag, variant),
+            `${actionLabel(flag, variant)} for everyone…`,
+            () => confirm(() => setForEveryone(config.reload(), key, variant)),
             {
               disabled: staticVariant(flag) === variant,
-              class: variant === "off" && "danger quiet",
+              class: variants[variant] === false && "danger quiet",
             },
           ),
         ),
     ),
-    definitions({
-      ...Object.fromEntries(values),
-      "Default variant": defaultVariant,
-    }),
-    evaluationForm(set, key),
+    definitions(Object.fromEntries(values)),
+    definitions({ "Default variant": defaultVariant }),
+    evaluationForm(config, key),
     hasRule(flag.value) && [
       h("h3", "Targeting rule"),
       h("pre", pretty(targeting)),
@@ -287,105 +318,166 @@ function details(set, source, flag, key) {
     h(
       "p",
       link(
-        href("configuration", [set.app, set.env, "values", key]),
+        href("configuration", [config.app, config.env, "values", key]),
         "Edit in Configuration",
       ),
     ),
-  );
+  ];
 }
 
 /**
- * Asks for confirmation, and then sets a flag to `variant` for everyone. Only this flag is
- * published, and any edits on the page stay unpublished.
+ * Returns the request that publishes a single flag, leaving any edits on the page unpublished. We
+ * write the whole definition, so without `base` we could undo a newer change.
  *
- * @param {ConfigSet} set
- * @param {FlagRow} flag
- * @param {string} variant
+ * @param {Config} config
+ * @param {Form} form
+ * @param {{ name: string, value: Json, message: string }} flag
+ * @returns {ApiCall}
  */
-function setForEveryone(set, { name, value, base }, variant) {
-  const rollout = activeRollout(set);
-  const { targeting, ...withoutRule } = value;
-  const changes = {
-    [name]:
-      typeof value === "boolean"
-        ? variant === "on"
-        : { ...withoutRule, state: "ENABLED", defaultVariant: variant },
-  };
-  confirm({
-    title: ["on", "off"].includes(variant)
+const flagRequest = ({ path, live }, { abort }, { name, value, message }) => [
+  "POST",
+  `${path}/releases`,
+  {
+    message,
+    changes: { [name]: value },
+    base: live.version,
+    ...(abort && { abort_rollout: true }),
+  },
+];
+
+/**
+ * Returns the confirmation for setting a flag to `variant` for everyone.
+ *
+ * @param {Config} config
+ * @param {string} name
+ * @param {string} variant
+ * @returns {Confirmation}
+ */
+function setForEveryone(config, name, variant) {
+  const { app, env, set, live, rollout } = config;
+  const flag = flagOf(config, name);
+  if (!flag || !(variant in definitionOf(flag).variants))
+    return {
+      title: name,
+      action: "Set flag",
+      problem: () => "Someone else removed this flag or variant.",
+    };
+  const value =
+    typeof flag.value === "boolean"
+      ? variant === "on"
+      : {
+          ...flag.value,
+          targeting: undefined,
+          state: "ENABLED",
+          defaultVariant: variant,
+        };
+  const label = variantLabel(flag, variant);
+  return {
+    title: isSwitch(flag, variant)
       ? `Turn ${variant} ${name} for everyone?`
-      : `Set ${name} to ${variant} for everyone?`,
+      : `Set ${name} to ${label} for everyone?`,
     text: [
-      `This change will go live immediately in ${set.app}/${set.env} (${plural(set.clients, "client")}). No other values are affected.`,
-      hasRule(value) &&
-        `The flag’s targeting rule will be removed. To restore it, roll back to release ${set.live?.version}.`,
+      `This change will go live immediately in ${app}/${env} (${plural(set.clients, "client")}). No other values are affected.`,
+      hasRule(flag.value) &&
+        `The flag’s targeting rule will be removed. To restore it, roll back to release ${live.version}.`,
     ],
     fields: (form) => abortFirst(form, rollout),
-    action: actionLabel(variant),
-    danger: variant === "off",
-    done: `${name} is now ${variant} for everyone.`,
-    request: ({ abort }) => [
-      "POST",
-      configPath(set.app, set.env, "/releases"),
-      {
-        message: `${name}: ${variant} for everyone`,
-        changes,
-        // We write the whole definition back, so without `base` we could undo a newer change.
-        ...(typeof value !== "boolean" && { base }),
-        ...(abort && { abort_rollout: true }),
-      },
-    ],
-  });
+    action: actionLabel(flag, variant),
+    danger: definitionOf(flag).variants[variant] === false,
+    done: `${name} is now ${label} for everyone.`,
+    conflict: NEWER_RELEASE,
+    request: (form) =>
+      flagRequest(config, form, {
+        name,
+        value,
+        message: `${name}: ${label} for everyone`,
+      }),
+  };
 }
 
-/** @type {Form} */
-const evaluation = { context: '{ "targetingKey": "ada", "country": "DE" }' };
+/**
+ * Opens the dialog for adding a flag.
+ *
+ * @param {Config} opened
+ */
+const create = (opened) =>
+  confirm(
+    () => {
+      const config = opened.reload();
+      const { items } = releaseOf(config, config.live.version);
+      const value = definitionOf({ value: false });
+      return {
+        title: `New flag in ${config.app}/${config.env}`,
+        text: "The flag will be published immediately, and starts out off for everyone.",
+        fields: (form) => [
+          field(
+            "Name",
+            "input",
+            bindInput(form, "name", {
+              ...keyProps,
+              placeholder: "new-checkout",
+            }),
+          ),
+          abortFirst(form, config.rollout),
+        ],
+        problem: ({ name }) =>
+          name in items && `The key ${name} already exists.`,
+        action: "Create flag",
+        done: "Flag created.",
+        conflict: NEWER_RELEASE,
+        request: (form) =>
+          flagRequest(config, form, {
+            name: form.name,
+            value,
+            message: `Add flag ${form.name}`,
+          }),
+      };
+    },
+    { name: "" },
+  );
 
 /**
- * Renders a form for evaluating a flag against a context that the user enters.
+ * Renders a form for evaluating a flag against a context that the user enters. The result follows
+ * the flag until the user changes the context.
  *
- * @param {ConfigSet} set
+ * @param {Config} config
  * @param {string} key
  */
-function evaluationForm(set, key) {
-  const { response } = evaluation.key === key ? evaluation : {};
-  const url = configPath(
-    set.app,
-    set.env,
-    `/ofrep/v1/evaluate/flags/${enc(key)}`,
-  );
+function evaluationForm(config, key) {
+  const form = keptForm("evaluation", {
+    context: '{ "targetingKey": "ada", "country": "DE" }',
+  });
+  const path = `${config.path}/ofrep/v1/evaluate/flags/${enc(key)}`;
+  const submission = path + form.context;
+  const result = () => {
+    const { value: context, problem } = tryParse(form.context);
+    if (problem) return h("span.bad", problem);
+    const { value, error } = polled(path, {
+      body: { context },
+      edition: config.live,
+    });
+    if (!value)
+      return error ? h("span.bad", errorText(error)) : quiet("Loading…");
+    return [
+      h("b", JSON.stringify(value.value) ?? OWN_DEFAULT),
+      ` (${value.variant ? `variant: ${value.variant}, ` : ""}reason: ${value.reason.toLowerCase().replaceAll("_", " ")})`,
+    ];
+  };
   /** @param {Event} event */
-  const evaluate = async (event) => {
+  const evaluate = (event) => {
     event.preventDefault();
-    evaluation.key = key;
-    try {
-      evaluation.response = await callApi("POST", url, {
-        body: { context: parseExact(evaluation.context) },
-      });
-    } catch (error) {
-      evaluation.response = { error };
-    }
-    draw();
+    setterOf(form)({ submission });
   };
   return h(
     "form.try",
-    { onsubmit: evaluate },
+    { key: "evaluation", onsubmit: evaluate },
     h("h3", "Test this flag"),
     field(
       "Evaluation context (JSON)",
       "textarea",
-      bindInput(evaluation, "context", { rows: 3 }),
+      bindInput(form, "context", { rows: 3 }),
     ),
     h("button", "Evaluate"),
-    response &&
-      h(
-        "output",
-        response.error
-          ? h("span.bad", errorText(response.error))
-          : [
-              h("b", JSON.stringify(response.value) ?? OWN_DEFAULT),
-              ` (${response.variant ? `variant: ${response.variant}, ` : ""}reason: ${response.reason.toLowerCase().replaceAll("_", " ")})`,
-            ],
-      ),
+    form.submission === submission && h("output", result()),
   );
 }

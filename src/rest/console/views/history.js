@@ -1,5 +1,15 @@
 // Shows the history of a lock or election: who held it, and why each hold ended.
-import { errorText, hrefWith, page, polled } from "../app.js";
+import {
+  apiPath,
+  auth,
+  enc,
+  guarded,
+  hrefWith,
+  ifMatch,
+  need,
+  page,
+  polled,
+} from "../app.js";
 import {
   ago,
   formatMs,
@@ -18,13 +28,16 @@ const abnormalCauses = {
 };
 
 /**
- * Links to the history of the name that the user typed in the filter. We need this because a free
- * lock, or an election without candidates, doesn't appear in any list.
+ * Links to the history of the name that the user typed in the filter, if it has any. We need this
+ * because a free lock, or an election without candidates, doesn't appear in any list.
  */
 export function historyLink() {
   const name = page.params.q?.trim();
+  const { value } = name
+    ? polled(apiPath(`${page.view}/${enc(name)}/history`))
+    : {};
   return (
-    !!name &&
+    value?.holds?.length > 0 &&
     h("p.note", link(hrefWith({}, [name]), `View history for ${name}`))
   );
 }
@@ -34,20 +47,37 @@ export function historyLink() {
  *
  * @param {string} path
  */
-export function history(path) {
-  /** @type {Source<Api["History"]>} */
-  const { value, error } = polled(`${path}/history`, 1500);
-  return h(
+export const history = (path) =>
+  h(
     "section",
     { key: "history" },
     h("h3", "History"),
-    value
-      ? [value.holds.length > 0 && holdTable(value.holds), coverage(value)]
-      : h(
-          "p.quiet",
-          error ? errorText(error, "view this history") : "Loading…",
-        ),
+    guarded(() => {
+      /** @type {Api["History"]} */
+      const value = need(polled(`${path}/history`, { intervalMs: 1500 }));
+      return [
+        value.holds.length > 0 && holdTable(value.holds),
+        coverage(value),
+      ];
+    }),
   );
+
+/**
+ * Returns the request that takes a lock or leadership away from `holder`, provided that it still
+ * has the same fencing token. The history records who did it.
+ *
+ * @param {string} claims The path of the lock's claims or the election's candidates.
+ * @param {{ id: string, token?: number }} holder
+ * @returns {ApiCall}
+ */
+export function breakRequest(claims, { id, token }) {
+  const reason = `broken${auth.user ? ` by ${auth.user}` : ""} in the console`;
+  return [
+    "DELETE",
+    `${claims}/${enc(id)}?force=true&reason=${enc(reason)}`,
+    undefined,
+    ifMatch(token),
+  ];
 }
 
 /** @param {Api["Hold"][]} holds */

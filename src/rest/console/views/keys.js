@@ -1,19 +1,32 @@
 // Renders the Keys view, which presents the whole store as directories. Keys that belong to locks
 // and other recipes are read-only.
 import {
+  actionButton,
+  apiPath,
   auth,
   bindInput,
+  bytesOf,
   confirm,
   curlExample,
   enc,
+  errorText,
   fetchedOnce,
+  guarded,
   hrefWith,
+  ifAbsent,
   ifMatch,
+  isBinary,
+  keyIn,
+  keyLabel,
+  memo,
   mutate,
+  need,
   page,
   polled,
+  polledList,
   polledMe,
-  showToast,
+  setterOf,
+  sizeOf,
 } from "../app.js";
 import {
   button,
@@ -28,30 +41,54 @@ import {
   matchesFilter,
   nameColumn,
   panel,
-  panelPlaceholder,
   plural,
   quiet,
   risky,
   sessionLink,
 } from "../components.js";
-import { textEditor } from "../editor.js";
+import { editor } from "../drafts.js";
+import { preview, valueField } from "../value-field.js";
+import { readableRanges } from "./key-search.js";
 
 export const title = "Keys";
 
 const VERSIONS_MAX = 8;
 
 /**
- * Returns the text to show for a row: a directory's key count, the size of a binary value, or the
- * value itself.
- *
- * @param {KeyRow} keyRow
+ * The directories in a namespace that belong to recipes. Writing to one could let two clients hold
+ * the same lock.
  */
-export const preview = ({ prefix, keys, encoding, value }) =>
-  prefix
-    ? keys && plural(keys, "key")
-    : encoding === "base64"
-      ? `${formatBytes(value.length * 0.75)} of binary data`
-      : value;
+const RECIPE_FOLDERS = [
+  "locks",
+  "rw-locks",
+  "semaphores",
+  "elections",
+  "queues",
+  "schedules",
+  "groups",
+  "barriers",
+  "counters",
+  "config",
+  "_meta",
+  "_notices",
+  "_requests",
+  "_sessions",
+];
+
+/** @param {string} key */
+const isManaged = (key) =>
+  key.startsWith("/_timers/") ||
+  RECIPE_FOLDERS.includes(key.match(/^\/[^/]*\/([^/]+)\//)?.[1]);
+
+const MANAGED = "a lock, election, or other recipe";
+
+/**
+ * Returns the text to show for a row, which is either a directory's key count or a key's value.
+ *
+ * @param {KeyRow} row
+ */
+const summary = (row) =>
+  row.prefix ? row.keys && plural(row.keys, "key") : preview(row);
 
 /** @type {Column<KeyRow>[]} */
 const columns = [
@@ -59,13 +96,13 @@ const columns = [
     "Key",
     1,
     (row) => h(row.managed ? "code.quiet" : "code", row.name),
-    preview,
+    summary,
   ),
   {
     head: "Value",
     width: 1.6,
     minTableWidth: 640,
-    cell: (row) => h(row.prefix ? "span.quiet" : "code", preview(row)),
+    cell: (row) => h(row.prefix ? "span.quiet" : "code", summary(row)),
   },
   {
     head: "Revision",
@@ -91,36 +128,51 @@ function homeFolder() {
 }
 
 /**
- * Returns the readable prefixes inside a directory, for when the token can't list the directory
- * itself.
+ * Returns a directory's rows. If the user can't list it, we show the prefixes inside it that they
+ * can read.
  *
  * @param {string} folder
+ * @param {Source<{ items: KeyRow[], folders?: KeyRow[] }>} source
  * @returns {KeyRow[]}
  */
-function readableFolders(folder) {
-  return (polledMe()?.keys ?? [])
-    .filter((prefix) => prefix !== folder && prefix.startsWith(folder))
-    .map((prefix) => ({ prefix }));
+function rowsOf(folder, { value, items, error }) {
+  const readable =
+    error?.status === 403 ? readableRanges().map(({ key }) => key) : [];
+  return memo("keys", [folder, value, readable.join(), page.query], () => {
+    /**
+     * @param {string} name
+     * @param {string} [encoding]
+     */
+    const decoded = (name, encoding) => (encoding ? keyIn(atob(name)) : name);
+    /** @type {KeyRow[]} */
+    const rows = [
+      ...[...new Set(readable)]
+        .filter((prefix) => prefix !== folder && prefix.startsWith(folder))
+        .map((prefix) => ({ prefix })),
+      ...(value?.folders ?? []).map((row) => ({
+        ...row,
+        prefix: decoded(row.prefix, row.prefix_encoding),
+      })),
+      ...items.map((row) => ({
+        ...row,
+        key: decoded(row.key, row.key_encoding),
+      })),
+    ];
+    for (const row of rows)
+      row.name =
+        keyLabel((row.prefix ?? row.key).slice(folder.lastIndexOf("/") + 1)) ||
+        "(no name)";
+    return rows
+      .filter((row) =>
+        matchesFilter(row.name, row.encoding === "utf8" ? row.value : ""),
+      )
+      .sort((a, b) => Number(!!a.managed) - Number(!!b.managed));
+  });
 }
 
 export function show() {
   const [prefix = homeFolder(), selected] = page.parts;
-  /** @param {string} key */
-  const relativeName = (key) => key.slice(prefix.lastIndexOf("/") + 1);
-  /** @type {Source<{ items: KeyRow[], folders?: KeyRow[] }>} */
-  const source = polled(`v1/kv?prefix=${enc(prefix)}&delimiter=/&limit=1000`);
-  const folders =
-    source.value?.folders ?? (source.error ? readableFolders(prefix) : []);
-  /** @type {KeyRow[]} */
-  const rows = [
-    ...folders.map((folder) => ({
-      ...folder,
-      name: relativeName(folder.prefix),
-    })),
-    ...source.items.map((item) => ({ ...item, name: relativeName(item.key) })),
-  ]
-    .filter((row) => matchesFilter(row.name, row.value))
-    .sort((a, b) => Number(!!a.managed) - Number(!!b.managed));
+  const source = polledList(`v1/kv?prefix=${enc(prefix)}&delimiter=/`);
   const segments = prefix.split("/").slice(0, -1);
   /** @param {number} index */
   const folder = (index) =>
@@ -133,8 +185,9 @@ export function show() {
   return [
     listing({
       title,
+      id: `Keys in ${keyLabel(prefix) || "the store"}`,
       source,
-      rows,
+      rows: rowsOf(prefix, source),
       columns,
       filter: "Filter this folder",
       key: (row) => row.prefix ?? row.key,
@@ -143,167 +196,224 @@ export function show() {
         row.prefix
           ? hrefWith({ q: "" }, [row.prefix])
           : hrefWith({}, [prefix, row.key]),
-      tools: button("Add key…", () => add(prefix)),
+      tools: !isManaged(prefix) && button("Add key…", () => add(prefix)),
       above: h(
         "nav.trail",
         { "aria-label": "Folders" },
         link(hrefWith({ q: "" }, [""]), "All keys"),
-        segments.map((segment, index) => link(folder(index), `${segment}/`)),
+        segments.map((segment, index) =>
+          link(folder(index), `${keyLabel(segment)}/`),
+        ),
       ),
-      empty: emptyState(
-        "No keys here yet",
-        "Add a key, or create one from the command line:",
-        "PUT",
-        `v1/kv/${enc(`${prefix}greeting`)}`,
-        "hello",
-      ),
+      empty: isManaged(prefix)
+        ? "No keys here."
+        : emptyState(
+            "No keys here yet",
+            "Add a key, or create one from the command line:",
+            "PUT",
+            `v1/kv/${enc(`${prefix}greeting`)}`,
+            "hello",
+          ),
     }),
     selected !== undefined && details(selected, prefix),
   ];
 }
 
 /**
- * Returns a key's value, as bytes if it was encoded in base64.
+ * Returns the body for writing a value. Text stays text, so that the `curl` command can show it.
  *
- * @param {KeyRow} keyRow
+ * @param {Content} content
  */
-export const decoded = ({ encoding, value }) =>
-  encoding === "base64"
-    ? Uint8Array.from(atob(value), (part) => part.charCodeAt(0))
-    : value;
+const bodyOf = (content) =>
+  isBinary(content) ? bytesOf(content) : content.value;
 
 /**
  * @param {string} key
  * @param {string} prefix
  */
 function details(key, prefix) {
-  const path = `v1/kv/${enc(key)}`;
-  const entryPath = `v1/kv-entries/${enc(key)}`;
-  /** @type {Source<KeyRow>} */
-  const source = polled(entryPath, 2000);
-  const { value: current, error } = source;
   const title = h(
     "h2",
     h(
       "code",
-      h("span.folder", key.slice(0, prefix.length)),
-      key.slice(prefix.length),
+      h("span.folder", keyLabel(key.slice(0, prefix.length))),
+      keyLabel(key.slice(prefix.length)),
     ),
   );
-  if (!current || error?.status === 404)
-    return panelPlaceholder(title, source, "This key no longer exists.");
-  const edit = textEditor(path, current.value, current.mod_revision);
-  const { managed } = current;
-  const isBinary = current.encoding === "base64";
-  // Make writes conditional on the revision we're displaying, so that we can't overwrite another
-  // client's change.
-  const headers = ifMatch(current.mod_revision);
-  const savePath = current.session
-    ? `${path}?session=${current.session}`
-    : path;
-  const save = () =>
-    mutate("PUT", savePath, edit.text, { headers, done: `Saved ${key}.` }).then(
-      edit.markSaved,
-    );
-  const undo = () =>
-    mutate("PUT", path, decoded(current), {
-      headers: { "if-none-match": "*" },
-      done: `Restored ${key}.`,
-    });
-  const remove = async () => {
-    if (await mutate("DELETE", path, undefined, { headers }))
-      showToast(`Deleted ${key}.`, { undo });
+  return panel(title, () => content(key), "This key no longer exists.");
+}
+
+/** @param {string} key */
+function content(key) {
+  const path = `v1/kv/${enc(key)}`;
+  const entryPath = `v1/kv-entries/${enc(key)}`;
+  /** @type {Source<KeyRow>} */
+  const source = polled(entryPath, { intervalMs: 2000 });
+  const current = source.value;
+  const stored = current && {
+    value: current.value,
+    encoding: current.encoding,
   };
-  const confirmDelete = () =>
-    confirm({
-      title: `Delete ${key}?`,
-      text: "This key is attached to a session or has a TTL, so deleting it can’t be undone.",
-      action: "Delete key",
-      danger: true,
-      request: () => ["DELETE", path, undefined, headers],
-      done: `Deleted ${key}.`,
-    });
-  return panel(
-    title,
-    managed &&
+  const edit = editor(path, stored, current?.mod_revision);
+  // Whatever happens to the key, the user's text stays on screen.
+  if (!edit.isEdited) need(source);
+  const isDeleted = source.error?.status === 404;
+  const name = keyLabel(key);
+  const set = isManaged(key) ? undefined : edit.set;
+  const save = async () => {
+    const session = current?.session ? `?session=${current.session}` : "";
+    // Make the write conditional on what we're displaying, so that we can't overwrite a change that
+    // the user hasn't seen.
+    const headers = current ? ifMatch(current.mod_revision) : ifAbsent;
+    const { mod_revision } = await mutate(
+      ["PUT", path + session, bodyOf(edit.form), headers],
+      {
+        done: `Saved ${name}.`,
+      },
+    );
+    edit.markSaved(mod_revision);
+    if (current) source.value = { ...current, ...edit.form, mod_revision };
+  };
+  return [
+    !set &&
       quiet(
-        "This key is read-only because it’s managed by a lock, election, or other recipe. Editing it directly could let two clients hold the same lock.",
+        `This key is read-only because it’s managed by ${MANAGED}. Editing it directly could let two clients hold the same lock.`,
       ),
-    edit.area("Value", { readonly: managed || isBinary }),
-    edit.conflict(preview(current)),
-    !managed &&
-      h(
-        "div.actions",
-        button(edit.isStale ? "Overwrite" : "Save", save, {
-          class: "primary",
-          disabled: !edit.isEdited,
-        }),
-        edit.discard,
-        button("Delete", current.session ? confirmDelete : remove, risky),
-      ),
-    definitions({
-      Revision: `${current.mod_revision} (created at revision ${current.create_revision})`,
-      Version: current.version,
-      "Expires in": current.expires_in && formatDuration(current.expires_in),
-      Session: current.session && sessionLink(current),
-    }),
-    current.version > 1 && [
-      h("h3", "Previous versions"),
-      h(
-        "ol.versions",
-        earlierVersions(entryPath, current).map((old) =>
+    valueField({ label: "Value", name, content: edit.form, set }),
+    isDeleted
+      ? h(
+          "p.warn",
+          { role: "alert" },
+          "This key was deleted while you were editing. Saving will recreate it.",
+        )
+      : !current
+        ? guarded(() => need(source) && "")
+        : edit.isStale &&
           h(
-            "li",
-            { key: old.mod_revision ?? "end" },
-            old.text
-              ? quiet(old.text)
-              : [
-                  h("code.quiet", old.mod_revision),
-                  h("code", preview(old)),
-                  !managed &&
-                    old.encoding !== "base64" &&
-                    button("Use this value", () => edit.setText(old.value), {
-                      class: "plain",
-                    }),
-                ],
+            "p.warn",
+            { role: "alert" },
+            "Someone else changed this value while you were editing. Saving will overwrite their version: ",
+            h("code", preview(current)),
           ),
-        ),
-      ),
+    h(
+      "div.actions",
+      { key: "actions" },
+      set &&
+        actionButton(current && edit.isStale ? "Overwrite" : "Save", save, {
+          class: "primary",
+          disabled: !edit.isEdited || !(current || isDeleted),
+        }),
+      edit.discard,
+      current && deleteButton(key, path, current),
+    ),
+    current && [
+      definitions({
+        Size: formatBytes(sizeOf(current)),
+        Revision: `${current.mod_revision} (created at revision ${current.create_revision})`,
+        Version: current.version,
+        "Expires in": current.expires_in && formatDuration(current.expires_in),
+        ...(current.session && owner(current.session)),
+      }),
+      current.version > 1 && [
+        h("h3", "Previous versions"),
+        earlierVersions(entryPath, current, set),
+      ],
     ],
     curlExample("GET", path),
-  );
+  ];
 }
 
 /**
- * Fetches a key's previous values with one read per version, going no further back than the
+ * Returns the term for a key's lease. We only link to it if it's a session in this namespace, which
+ * the lease behind a TTL isn't.
+ *
+ * @param {string} session
+ */
+const owner = (session) =>
+  polled(apiPath(`sessions/${session}`), { intervalMs: 30000 }).value
+    ? { Session: sessionLink({ session }) }
+    : { Lease: h("code", session) };
+
+/**
+ * Renders the Delete button, which asks first unless we can offer to undo the deletion.
+ *
+ * @param {string} key
+ * @param {string} path
+ * @param {KeyRow} current
+ */
+function deleteButton(key, path, current) {
+  const name = keyLabel(key);
+  /** @type {ApiCall} */
+  const request = ["DELETE", path, undefined, ifMatch(current.mod_revision)];
+  const done = `Deleted ${name}.`;
+  const undo = () =>
+    mutate(["PUT", path, bodyOf(current), ifAbsent], {
+      done: `Restored ${name}.`,
+      conflict: `${name} wasn’t restored, because it has been created again.`,
+    });
+  if (!isManaged(key) && !current.session)
+    return actionButton("Delete", () => mutate(request, { done, undo }), risky);
+  const text = isManaged(key)
+    ? `This key is managed by ${MANAGED}. Deleting it could take a lock away from a client that’s still working, or leave the recipe unusable. This can’t be undone.`
+    : "This key is attached to a session or has a TTL, so deleting it can’t be undone.";
+  const ask = () =>
+    confirm({
+      title: `Delete ${name}?`,
+      text,
+      action: "Delete key",
+      danger: true,
+      request: () => request,
+      done,
+    });
+  return button("Delete…", ask, risky);
+}
+
+/**
+ * Renders a key's previous values, with one read per version and going no further back than the
  * compacted revision.
  *
  * @param {string} path
  * @param {KeyRow} current
- * @returns {(KeyRow & { text?: string })[]}
+ * @param {(content: Content) => void} [set]
  */
-function earlierVersions(path, current) {
+function earlierVersions(path, current, set) {
   const versions = [];
   for (
     let last = current;
     versions.length < VERSIONS_MAX && last.version > 1;
   ) {
-    const { value, error } = fetchedOnce(
+    const { value: old, error } = fetchedOnce(
       `${path}?revision=${last.mod_revision - 1}`,
     );
-    if (!value)
-      return [
-        ...versions,
-        {
-          text:
-            error?.status === 410
+    if (!old) {
+      const isCompacted = error?.status === 410;
+      versions.push(
+        h(
+          "li",
+          quiet(
+            isCompacted
               ? "Older versions were removed by compaction."
-              : (error?.message ?? "Loading…"),
-        },
-      ];
-    versions.push((last = value));
+              : error
+                ? errorText(error)
+                : "Loading…",
+          ),
+        ),
+      );
+      break;
+    }
+    const use = () => set({ value: old.value, encoding: old.encoding });
+    versions.push(
+      h(
+        "li",
+        { key: old.mod_revision },
+        h("code.quiet", old.mod_revision),
+        h("code", preview(old)),
+        set && button("Use this value", use, { class: "plain" }),
+      ),
+    );
+    last = old;
   }
-  return versions;
+  return h("ol.versions", versions);
 }
 
 /**
@@ -312,23 +422,36 @@ function earlierVersions(path, current) {
  * @param {string} prefix
  */
 const add = (prefix) =>
-  confirm({
-    title: "Add key",
-    form: { key: prefix, value: "" },
-    fields: (form) => [
-      field(
-        "Key",
-        "input",
-        bindInput(form, "key", { autofocus: true, required: true }),
-      ),
-      field("Value", "textarea", bindInput(form, "value", { rows: 4 })),
-    ],
-    action: "Add key",
-    request: ({ key, value }) => [
-      "PUT",
-      `v1/kv/${enc(key)}`,
-      value,
-      { "if-none-match": "*" },
-    ],
-    done: "Key added.",
-  });
+  confirm(
+    {
+      title: "Add key",
+      fields: (form) => [
+        field(
+          "Key",
+          "input",
+          bindInput(form, "key", { autofocus: true, required: true }),
+        ),
+        h("span", "Value"),
+        valueField({
+          label: "Value",
+          name: form.key,
+          content: form,
+          set: setterOf(form),
+        }),
+      ],
+      problem: ({ key }) =>
+        isManaged(key) &&
+        `Keys in this folder are managed by ${MANAGED}, so you can’t add one here.`,
+      action: "Add key",
+      request: (form) => [
+        "PUT",
+        `v1/kv/${enc(form.key)}`,
+        bodyOf(form),
+        ifAbsent,
+      ],
+      done: "Key added.",
+      conflict:
+        "This key already exists. Select it in the list to edit its value.",
+    },
+    { key: prefix, value: "", encoding: "utf8" },
+  );

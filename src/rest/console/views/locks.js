@@ -2,20 +2,21 @@
 // lease, and who's waiting.
 import {
   apiPath,
-  auth,
   confirm,
   enc,
   hrefWith,
-  ifMatch,
+  need,
   page,
   polled,
   polledList,
+  shellQuoted,
 } from "../app.js";
 import { LONG_QUEUE } from "../attention.js";
 import {
   button,
   definitions,
   emptyState,
+  entries,
   filtered,
   formatCount,
   formatPairs,
@@ -23,18 +24,18 @@ import {
   listing,
   nameColumn,
   panel,
-  panelPlaceholder,
   quiet,
   resourceName,
   risky,
   sessionLink,
   sessionName,
   sessionText,
+  shownCount,
   since,
   TIME_LEFT_WIDTH,
   timeLeft,
 } from "../components.js";
-import { history, historyLink } from "./history.js";
+import { breakRequest, history, historyLink } from "./history.js";
 
 export const title = "Locks";
 
@@ -106,7 +107,7 @@ export const noLocks = () =>
 
 export function show() {
   /** @type {ListSource<Api["LockSummary"]>} */
-  const source = polledList("locks");
+  const source = polledList(apiPath("locks"));
   const { queued } = page.params;
   const rows = filtered(
     title,
@@ -141,31 +142,30 @@ export function show() {
       ),
       empty: queued ? "No clients are waiting for a lock." : noLocks(),
     }),
-    page.parts.length > 0 && details(page.parts[0]),
+    page.parts.length > 0 &&
+      panel(h("h2", resourceName(page.parts[0])), () => details(page.parts[0])),
   ];
 }
 
 /** @param {string} lock */
 function details(lock) {
   const path = apiPath(`locks/${enc(lock)}`);
-  /** @type {Source<Api["LockState"]>} */
-  const source = polled(path, 1500);
-  const title = h("h2", resourceName(lock));
-  if (!source.value) return panelPlaceholder(title, source);
-  const { holder, queue, waiting, etcd_prefix: prefix } = source.value;
-  if (!holder) return panel(title, h("p", "This lock is free."), history(path));
-  const claimPath = `${path}/claims/${holder.id}`;
-  const holderName = sessionText(holder);
-  return panel(
-    title,
-    h("p", "Held by ", h("b", holderName), since(holder.since, " for ")),
+  /** @type {Api["LockState"]} */
+  const state = need(
+    polled(path, { intervalMs: 1500, itemsMax: shownCount() }),
+  );
+  const { holder, queue, waiting, etcd_prefix: prefix } = state;
+  if (!holder) return [h("p", "This lock is free."), history(path)];
+  return [
+    h(
+      "p",
+      "Held by ",
+      h("b", sessionText(holder)),
+      since(holder.since, " for "),
+    ),
     h(
       "div.actions",
-      button(
-        "Break lock…",
-        () => breakLock(lock, holderName, queue[0], holder.token, claimPath),
-        risky,
-      ),
+      button("Break lock…", () => breakLock(path, state), risky),
     ),
     definitions({
       "Expires in": timeLeft(holder.session),
@@ -173,50 +173,40 @@ function details(lock) {
       Metadata: formatPairs(holder.meta),
       "Fencing token": h("code", holder.token),
       Session: sessionLink({ session: holder.session }),
-      "etcdctl command": h("code", `etcdctl lock ${prefix}`),
+      "etcdctl command": h("code", `etcdctl lock ${shellQuoted(prefix)}`),
     }),
     h("h3", waiting ? `${formatCount(waiting)} waiting` : "No clients waiting"),
-    h(
-      "ol.entries",
-      queue.map((claim, index) =>
+    entries(
+      queue,
+      (claim, index) =>
         h(
           "li",
           { key: claim.id },
           sessionLink(claim),
           quiet(index ? since(claim.since) : "next"),
         ),
-      ),
+      { total: waiting },
     ),
     history(path),
-  );
+  ];
 }
 
-const breakReason = () =>
-  auth.user ? `broken by ${auth.user} in the console` : "broken in the console";
-
 /**
- * Asks for confirmation and then breaks a lock, provided that its fencing token is still `token`.
- *
- * @param {string} lock
- * @param {string} holderName
- * @param {Api["Waiter"]} next
- * @param {number} token
- * @param {string} claimPath
+ * @param {string} path
+ * @param {Api["LockState"]} state
  */
-const breakLock = (lock, holderName, next, token, claimPath) =>
+function breakLock(path, { name, holder, queue: [next] }) {
+  const holderName = sessionText(holder);
   confirm({
-    title: `Break lock ${lock}?`,
+    title: `Break lock ${name}?`,
     text: [
       `${holderName} will lose the lock immediately, ${next ? `and ${sessionText(next)} will acquire it` : "leaving it free"}.`,
-      `${holderName} may not notice and could keep working. Its writes will be rejected only by systems that check fencing tokens. The next holder’s token will be higher than ${token}.`,
+      `${holderName} may not notice and could keep working. Its writes will be rejected only by systems that check fencing tokens. The next holder’s token will be higher than ${holder.token}.`,
     ],
     action: "Break lock",
     danger: true,
-    request: () => [
-      "DELETE",
-      `${claimPath}?force=true&reason=${enc(breakReason())}`,
-      undefined,
-      ifMatch(token),
-    ],
-    done: `Lock broken. ${holderName} no longer holds ${lock}.`,
+    request: () => breakRequest(`${path}/claims`, holder),
+    done: `Lock broken. ${holderName} no longer holds ${name}.`,
+    gone: `Nothing was broken, because ${holderName} no longer held ${name}.`,
   });
+}

@@ -4,18 +4,26 @@ import {
   apiPath,
   draw,
   enc,
+  errorText,
   href,
   memo,
+  need,
   now,
   page,
   polled,
   polledList,
 } from "../app.js";
-import { attention, health, LONG_WAIT_MS } from "../attention.js";
+import {
+  attention,
+  health,
+  LONG_WAIT_MS,
+  polledCluster,
+} from "../attention.js";
 import {
   ago,
   bar,
   capitalised,
+  entries,
   formatBytes,
   formatCount,
   formatMs,
@@ -23,7 +31,6 @@ import {
   h,
   icon,
   link,
-  listPlaceholder,
   parseSeconds,
   quiet,
   seats,
@@ -33,6 +40,7 @@ import {
   table,
   tag,
 } from "../components.js";
+import { polledConfigs } from "./config-data.js";
 import { noLocks } from "./locks.js";
 
 export const title = "Overview";
@@ -131,27 +139,36 @@ function disk({ free_bytes: free, total_bytes: total }) {
 }
 
 export function show() {
-  /** @type {Source<Api["Cluster"]>} */
-  const source = polled("v1/cluster", 2000);
-  const cluster = source.value;
-  if (!cluster) return h("section.list.overview", listPlaceholder(source));
-  const traffic = polled("v1/cluster/traffic", 5000).value;
-  const namespace = polled(`v1/namespaces/${enc(page.ns)}`, 10000).value;
-  const [configs, queuesAndSchedules] = [
-    "configs?limit=1000",
-    "resources?kind=queues,schedules&limit=1000",
-  ].map((path) => polled(apiPath(path)).value?.items);
+  const source = polledCluster();
+  const lists = {
+    configurations: polledConfigs(),
+    locks: polledList(apiPath("locks")),
+    queues: polledList(apiPath("resources?kind=queues,schedules")),
+    elections: polledList(apiPath("elections")),
+  };
+  const traffic = polled("v1/cluster/traffic", { intervalMs: 5000 }).value;
+  const namespace = polled(`v1/namespaces/${enc(page.ns)}`, {
+    intervalMs: 10000,
+  }).value;
+  const cluster = need(source);
+  const sources = Object.values(lists);
+  const [configs, , queuesAndSchedules, elections] = sources.map(
+    ({ items }) => items,
+  );
   /** @type {Api["LockSummary"][]} */
-  const locks = polledList("locks").value?.items;
-  const elections = polledList("elections").value?.items;
+  const locks = lists.locks.items;
   // The list doesn't include wait times, so we fetch the long-held locks individually.
-  const longHeld = (locks ?? [])
+  const longHeld = locks
     .filter(
       ({ waiting, holder }) =>
         waiting && now() - Date.parse(holder?.since) > LONG_WAIT_MS,
     )
     .slice(0, LONG_HELD_MAX)
-    .map(({ name }) => polled(apiPath(`locks/${enc(name)}`), 15000).value)
+    .map(
+      ({ name }) =>
+        polled(apiPath(`locks/${enc(name)}?limit=1`), { intervalMs: 15000 })
+          .value,
+    )
     .filter(Boolean);
   const notices = memo(
     "attention",
@@ -168,11 +185,10 @@ export function show() {
   );
   const verdict = health(source);
   const isHealthy = verdict.severity === "good";
-  const lists = [configs, queuesAndSchedules, locks, elections];
-  const isEmpty = lists.every((items) => items?.length === 0);
-  const checkedParts = lists.includes(undefined)
-    ? "members or disks"
-    : `members or disks, or with rollouts, locks, queues, or elections in ${page.ns}`;
+  const isEmpty = sources.every(({ value }) => value?.items.length === 0);
+  const isLoading = sources.some(({ value, error }) => !value && !error);
+  const unchecked = Object.entries(lists).filter(([, { error }]) => error);
+  const isClear = isHealthy && !notices.length;
   return h(
     "section.list.overview",
     { key: "list" },
@@ -183,17 +199,28 @@ export function show() {
         "section",
         h(
           "h2",
-          isHealthy && !notices.length
-            ? "Nothing needs attention"
-            : "Needs attention",
+          !isClear
+            ? "Needs attention"
+            : isLoading || unchecked.length
+              ? "No problems found so far"
+              : "Nothing needs attention",
         ),
         notices.length
-          ? h("ul.attention", notices.map(notice))
-          : quiet(
-              isHealthy
-                ? `No issues found with ${checkedParts}.`
-                : verdict.text,
-            ),
+          ? entries(notices, notice, { tag: "ul.attention" })
+          : !isHealthy && quiet(verdict.text),
+        isLoading
+          ? quiet("Loading…")
+          : isClear &&
+              !unchecked.length &&
+              quiet(
+                `No issues found with members or disks, or with configurations, locks, queues, or elections in ${page.ns}.`,
+              ),
+        unchecked.map(([what, { error }]) =>
+          h(
+            "p.warn",
+            `Couldn’t check ${what}: ${errorText(error, `list ${what}`)}`,
+          ),
+        ),
       ),
       traffic && charts(traffic),
     ),
@@ -254,7 +281,7 @@ const notice = ({ severity, what, why, url }) =>
  *
  * @param {ConfigSet[]} configs
  */
-function releases(configs = []) {
+function releases(configs) {
   const newest = configs
     .filter((set) => set.newest)
     .sort((a, b) => (b.newest.released_at < a.newest.released_at ? -1 : 1))

@@ -1,109 +1,121 @@
 // Publishes the edits made on this page. The form shows the diff, any conflicts and validation
 // errors, and the rollout plan.
 import {
+  act,
+  actionButton,
+  base64Of,
   bindCheckbox,
   bindInput,
   curlExample,
   draw,
   errorAlert,
-  fetchedOnce,
-  href,
   hrefWith,
+  ifAbsent,
   ifMatch,
+  memo,
   mutate,
   navigate,
+  page,
+  setterOf,
+  showError,
   showToast,
+  violation,
 } from "../app.js";
 import {
   button,
+  choice,
   field,
   find,
   h,
-  listPlaceholder,
+  link,
   plural,
   quiet,
 } from "../components.js";
+import { keptForm } from "../drafts.js";
 import { parseExact } from "../json.js";
 import { canariesOf, canaryPicker } from "./clients.js";
-import { discard, dropEdits, hasConflict } from "./edits.js";
+import { keyOf, SCHEMA } from "./config-data.js";
 import {
-  activeRollout,
-  changeList,
-  configPath,
-  isFile,
-  keyOf,
-} from "./items.js";
-import { abortFirst } from "./rollout.js";
-
-/**
- * Each configuration has its own form, so that canaries don't carry over to a different fleet.
- *
- * @type {Record<string, Form>}
- */
-const plans = {};
+  contentOf,
+  discard,
+  dropEdits,
+  hasConflict,
+  keepEdit,
+  releasesInView,
+} from "./edits.js";
+import { changeList, itemType } from "./items.js";
+import { abortFirst, NEWER_RELEASE } from "./rollout.js";
+import { unaddedText } from "./values.js";
 
 /**
  * Renders the form for reviewing and publishing changes.
  *
- * @param {Tab} tab
+ * @param {Config} config
  */
-export function publish(tab) {
-  const { app, env, set, live, changes, source } = tab;
-  if (!source.value) return listPlaceholder(source);
-  if (!changes.length) return h("div.empty", "You have no changes to publish.");
-  const id = configPath(app, env);
-  const plan = (plans[id] ??= { bake: "60s", failures: 0 });
-  const content = releaseContent(changes, live);
-  const check = JSON.stringify({ ...content, abort_rollout: true });
-  const { error } = fetchedOnce(`POST ${id}/release-checks ${check}`);
+export function publish(config) {
+  const { app, env, path, set, live, rollout } = config;
+  const { changes, rows } = contentOf(config);
+  const reminders = unaddedText(config).map(({ name, url }) =>
+    h(
+      "p.note.warn",
+      h(
+        "span",
+        "What you typed for ",
+        link(url, name),
+        " isn’t included, because you haven’t added it to your changes.",
+      ),
+    ),
+  );
+  if (!changes.length)
+    return h("div.empty", "You have no changes to publish.", reminders);
+  // Each configuration has its own form, so that canaries don't carry over to a different fleet.
+  const plan = keptForm(path, { bake: "60s", failures: 0 });
+  const content = memo("release", [changes], () =>
+    releaseContent(changes, live.version),
+  );
+  const { error } = config.read("/release-checks", {
+    ...content,
+    abort_rollout: true,
+  });
   const errors = error?.errors ?? [];
-  const conflicts = changes.filter((row) => hasConflict(row, live));
-  const isClear = changes.every((row) => hasConflict(row, live) === false);
-  const rollout = activeRollout(set);
-  // Agreeing to abort one rollout doesn't mean agreeing to abort a different one.
-  if (plan.abortVersion !== rollout.version)
-    Object.assign(plan, { abortVersion: rollout.version, abort: false });
+  const conflicts = changes.filter(({ edit }) => hasConflict(config, edit));
+  const abort = abortFirst(plan, rollout);
   // Once we've offered a rollout, it stays selected even if the clients disconnect.
   if (set?.clients) plan.hasRollout ??= true;
   const exposed = error?.code === "secret-exposed" && error.keys;
   // Agreeing to reuse one exposed value doesn't mean agreeing to reuse a different one.
-  if (plan.checked !== check)
-    Object.assign(plan, { checked: check, allowExposed: false });
+  if (plan.checked !== content)
+    Object.assign(plan, { checked: content, allowExposed: false });
   const body = { ...content, ...releaseOptions(plan) };
   const request = JSON.stringify(body);
-  /**
-   * Handles the rejections that we show in the form rather than in a toast.
-   *
-   * @param {Problem} error
-   */
-  const onError = (error) => {
-    if (error.status !== 400 && error.code !== "no-clients") return false;
-    plan.rejected = { request, error };
-    draw();
-    return true;
-  };
   if (plan.rejected?.request !== request) plan.rejected = undefined;
-  /** @param {Event} event */
-  const submit = async (event) => {
-    event.preventDefault();
-    const headers = set?.newest && ifMatch(set.newest.version);
-    const done = body.rollout ? "Rollout started." : "Release published.";
+  const send = async () => {
     plan.rejected = undefined;
-    const release = await mutate("POST", `${id}/releases`, body, {
-      headers,
-      done,
-      onError,
+    const headers = set?.newest ? ifMatch(set.newest.version) : ifAbsent;
+    const release = await mutate(["POST", `${path}/releases`, body, headers], {
+      done: body.rollout ? "Rollout started." : "Release published.",
+      conflict: NEWER_RELEASE,
     });
-    if (!release) return;
     dropEdits(changes.map(({ edit }) => edit));
-    Object.assign(plan, { message: "", checked: undefined });
-    navigate(href("configuration", [app, env]));
-    find("main").scrollTop = 0;
+    if (plan.message === body.message) plan.message = "";
+    if (page.parts[2] === "publish")
+      navigate(hrefWith({}, page.parts.slice(0, 2)));
+    find("main")?.scrollTo(0, 0);
     if (release.shown_in?.length)
       showToast(
         `Warning: a secret’s previous value is still visible in these releases: ${release.shown_in.join(", ")}.`,
         { isWarning: true },
       );
+  };
+  /** @param {Event} event */
+  const submit = (event) => {
+    event.preventDefault();
+    act(send, (error) => {
+      // These are about the plan, so they belong next to its fields.
+      if (error.status === 400 || error.code === "no-clients")
+        plan.rejected = { request, error };
+      else showError(error);
+    });
   };
   /**
    * Prevents the user from starting a rollout by pressing Enter in a field before they've chosen
@@ -129,10 +141,8 @@ export function publish(tab) {
    * @param {DiffRow} row
    */
   const problems = (row) => [
-    conflicts.includes(row) && conflict(row.edit, live),
-    errors
-      .filter(({ pointer }) => keyOf(pointer) === row.name)
-      .map(({ detail }) => h("p.bad", { role: "alert" }, detail)),
+    conflicts.includes(row) && conflict(config, row.edit),
+    errors.filter(({ pointer }) => keyOf(pointer) === row.name).map(violation),
   ];
   return h(
     "form.publish",
@@ -141,27 +151,31 @@ export function publish(tab) {
     quiet(
       "Your changes exist only in this browser tab until you publish them.",
     ),
+    reminders,
     changeList(changes, problems),
-    otherErrors.map(({ pointer, detail }) =>
-      h("p.bad", { role: "alert" }, h("code", keyOf(pointer)), " ", detail),
-    ),
+    otherErrors.map(violation),
     exposed
       ? exposedSecrets(plan, exposed)
       : !errors.length && errorAlert(error, "validate this release"),
-    field(
-      ["Message ", quiet("(required)")],
-      "input",
-      bindInput(plan, "message", {
-        required: true,
-        placeholder: "Describe what changed and why",
-      }),
+    error?.status === 400 && otherSpellings(config, rows, error),
+    h(
+      "div",
+      { key: "message" },
+      field(
+        ["Message ", quiet("(required)")],
+        "input",
+        bindInput(plan, "message", {
+          required: true,
+          placeholder: "Describe what changed and why",
+        }),
+      ),
     ),
     h(
       "fieldset",
       { key: "rollout" },
       h("legend", "Rollout"),
       strategy(plan, true, "Roll out with automatic rollback if clients fail"),
-      plan.hasRollout && rolloutFields(plan, tab),
+      plan.hasRollout && rolloutFields(plan, config),
       strategy(
         plan,
         false,
@@ -173,9 +187,9 @@ export function publish(tab) {
           "No clients are connected. They’ll get this release when they connect.",
         ),
     ),
-    abortFirst(plan, rollout),
+    abort,
     // Don't show the command if it would expose secrets.
-    !body.secret && curlExample("POST", `${id}/releases`, body),
+    !body.secret && curlExample("POST", `${path}/releases`, body),
     plan.rejected &&
       h(
         "div",
@@ -189,35 +203,66 @@ export function publish(tab) {
       "footer",
       { key: "footer" },
       h("a.button", { href: hrefWith({}, [app, env]) }, "Back to values"),
-      h(
-        "button.primary",
-        { disabled: errors.length > 0 || !isClear },
+      actionButton(
         conflicts.length
           ? `Resolve ${plural(conflicts.length, "conflict")} first`
           : errors.length
             ? `Fix ${plural(errors.length, "value")} first`
             : `Publish release ${(set?.newest?.version ?? 0) + 1}`,
+        undefined,
+        {
+          class: "primary",
+          disabled: errors.length > 0 || conflicts.length > 0,
+        },
       ),
     ),
   );
 }
 
 /**
+ * Offers to send the unchanged keys that a rejection names. The server only accepts a second
+ * spelling of a key, such as `maxSize` next to `max-size`, from a request that has both.
+ *
+ * @param {Config} config
+ * @param {DiffRow[]} rows
+ * @param {Problem} error
+ */
+const otherSpellings = (config, rows, { message }) =>
+  rows
+    .filter(
+      ({ name, was, edit }) =>
+        was && !was.secret && !edit && message.includes(` ${name} instead`),
+    )
+    .map(({ name, was }) =>
+      h(
+        "p",
+        button(`Keep ${name} as well`, () =>
+          keepEdit(config, {
+            name,
+            item: was,
+            seen: releasesInView(config),
+            isUnchanged: true,
+          }),
+        ),
+      ),
+    );
+
+/**
  * Lets the user choose between their own edit and someone else's change to the same value.
  *
+ * @param {Config} config
  * @param {Edit} edit
- * @param {number} live
  */
-const conflict = (edit, live) =>
+const conflict = (config, edit) =>
   h(
     "p.note.warn",
     { role: "alert" },
     "Someone else changed this after you started editing.",
     button("Keep mine", () => {
-      edit.base = live;
+      edit.seen = releasesInView(config);
       draw();
     }),
-    button("Keep theirs", () => discard([edit])),
+    button("Keep theirs", () => discard(edit)),
   );
 
 /**
@@ -232,10 +277,10 @@ const exposedSecrets = (plan, keys) => [
     { role: "alert" },
     `Encrypting ${keys.join(", ")} won’t hide the value, because an earlier release has it in plaintext. Use a new value if you can.`,
   ),
-  h(
-    "label.choice.warn",
-    h("input", { ...bindCheckbox(plan, "allowExposed"), required: true }),
+  choice(
     "Publish the exposed value anyway",
+    { ...bindCheckbox(plan, "allowExposed"), required: true },
+    "warn",
   ),
 ];
 
@@ -247,30 +292,22 @@ const exposedSecrets = (plan, keys) => [
  * @param {string} label
  */
 const strategy = (plan, hasRollout, label) =>
-  h(
-    "label.choice",
-    { key: label },
-    h("input", {
-      type: "radio",
-      name: "strategy",
-      checked: Boolean(plan.hasRollout) === hasRollout,
-      onchange: () => {
-        plan.hasRollout = hasRollout;
-        draw();
-      },
-    }),
-    label,
-  );
+  choice(label, {
+    type: "radio",
+    name: "strategy",
+    checked: Boolean(plan.hasRollout) === hasRollout,
+    onchange: () => setterOf(plan)({ hasRollout }),
+  });
 
 /**
  * @param {Form} plan
- * @param {Tab} tab
+ * @param {Config} config
  */
-const rolloutFields = (plan, tab) =>
+const rolloutFields = (plan, config) =>
   h(
     "div.plan",
     { key: "plan" },
-    canaryPicker(plan, tab),
+    canaryPicker(plan, config),
     field(
       ["Bake time ", quiet("(how long to monitor each stage)")],
       "input",
@@ -279,12 +316,11 @@ const rolloutFields = (plan, tab) =>
     field(
       "Client failures allowed before rollback",
       "input",
-      bindInput(plan, "failures", { type: "number", min: 0 }),
+      bindInput(plan, "failures", { type: "number", min: 0, required: true }),
     ),
-    h(
-      "label.choice",
-      h("input", bindCheckbox(plan, "allowRestarts")),
+    choice(
       "Allow restarts during the bake (for short-lived workers)",
+      bindCheckbox(plan, "allowRestarts"),
     ),
   );
 
@@ -296,15 +332,17 @@ const rolloutFields = (plan, tab) =>
  * @param {number} base
  */
 function releaseContent(rows, base) {
-  const schema = rows.find((row) => row.isSchema);
-  const items = rows.filter((row) => !row.isSchema);
+  const schema = rows.find((row) => row.name === SCHEMA);
+  const items = rows.filter((row) => row !== schema);
+  /** @param {Item} [item] */
+  const isFile = (item) => item && itemType(item) === "file";
   const secret = items.filter(({ now }) => now?.secret).map(({ name }) => name);
   const values = items
     .filter(({ now }) => !isFile(now))
     .map(({ name, now }) => [name, now?.value ?? null]);
   const files = items
     .filter(({ now }) => isFile(now))
-    .map(({ name, now }) => [name, toBase64(now.value)]);
+    .map(({ name, now }) => [name, base64Of(now)]);
   return {
     base,
     changes: Object.fromEntries(values),
@@ -313,16 +351,6 @@ function releaseContent(rows, base) {
     ...(schema?.now && { schema: parseExact(schema.now.value) }),
     ...(schema && !schema.now && { delete_schema: true }),
   };
-}
-
-/**
- * Encodes the UTF-8 bytes of `text` in base64.
- *
- * @param {string} text
- */
-function toBase64(text) {
-  const bytes = new TextEncoder().encode(text);
-  return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
 }
 
 /**

@@ -1,5 +1,6 @@
 // Shows queues, schedules, and the other recipes in a single list.
 import {
+  actionButton,
   apiPath,
   bindInput,
   confirm,
@@ -7,8 +8,10 @@ import {
   enc,
   href,
   mutate,
+  need,
   page,
   polled,
+  polledList,
   setParams,
 } from "../app.js";
 import {
@@ -18,6 +21,7 @@ import {
   capitalised,
   definitions,
   emptyState,
+  entries,
   field,
   formatCount,
   h,
@@ -25,15 +29,17 @@ import {
   link,
   listing,
   nameColumn,
+  options,
   panel,
-  panelPlaceholder,
   plural,
   quiet,
   resourceName,
   sessionLink,
+  shownCount,
   since,
   tag,
 } from "../components.js";
+import { typeOf } from "../json.js";
 import { DEAD_SUFFIX, deadLetters } from "./dead-letters.js";
 
 export const title = "Queues & more";
@@ -167,12 +173,12 @@ const scalarFields = (state) =>
   Object.entries(state)
     .filter(
       ([id, value]) =>
-        ["number", "boolean"].includes(typeof value) &&
+        ["number", "boolean"].includes(typeOf(value)) &&
         !id.endsWith("revision"),
     )
     .map(([id, value]) => [
       id === "in_flight" ? "In progress" : capitalised(id.replaceAll("_", " ")),
-      typeof value === "number" ? formatCount(value) : value ? "yes" : "no",
+      typeOf(value) === "number" ? formatCount(value) : value ? "yes" : "no",
     ]);
 
 /**
@@ -216,12 +222,13 @@ const columns = [
 
 export function show() {
   /** @type {ListSource<Resource>} */
-  const source = polled(
-    apiPath("resources?except=locks,elections,configs,sessions,kv&limit=1000"),
+  const source = polledList(
+    apiPath("resources?except=locks,elections,configs,sessions,kv"),
   );
   const { kind = "" } = page.params;
-  const all = source.items;
-  const kinds = [...new Set(all.map((row) => row.kind))];
+  const kinds = [...new Set([kind, ...source.items.map((row) => row.kind)])]
+    .filter(Boolean)
+    .sort();
   const [, selectedKind, selected] =
     page.parts[0]?.match(/^([^/]+)\/(.*)$/) ?? [];
   return [
@@ -234,19 +241,16 @@ export function show() {
       filter: "Filter by name or type",
       key: rowKey,
       tools:
-        kinds.length > 1 &&
+        (kind || kinds.length > 1) &&
         h(
           "select",
           {
             "aria-label": "Filter by type",
+            value: kind,
             onchange: (event) => setParams({ kind: event.target.value }),
           },
-          ["", ...kinds].map((id) =>
-            h(
-              "option",
-              { key: id, value: id, selected: kind === id },
-              id ? kindName(id) : "All types",
-            ),
+          options(
+            ["", ...kinds].map((id) => [id, id ? kindName(id) : "All types"]),
           ),
         ),
       empty: emptyState(
@@ -257,7 +261,12 @@ export function show() {
         "the invoice",
       ),
     }),
-    selectedKind && details(selectedKind, selected),
+    selectedKind &&
+      panel(
+        h("h2", resourceName(selected), " ", tag(kindName(selectedKind))),
+        () => details(selectedKind, selected),
+        "This resource no longer exists.",
+      ),
   ];
 }
 
@@ -276,17 +285,18 @@ const queue = (name) => link(href("queues", [`queues/${name}`]), name);
  */
 function details(kind, selected) {
   const path = apiPath(`${kind}/${enc(selected)}`);
-  const source = polled(path, 1500);
-  const { value } = source;
-  const title = h("h2", resourceName(selected), " ", tag(kindName(kind)));
-  if (!value)
-    return panelPlaceholder(title, source, "This resource no longer exists.");
+  const isPaged = ["semaphores", "rw-locks"].includes(kind);
+  const value = need(
+    polled(path, {
+      intervalMs: 1500,
+      itemsMax: isPaged ? shownCount() : undefined,
+    }),
+  );
   const { holders = [], members = [], dead_letters: deadLetterQueue } = value;
   const active = [...holders, ...members];
   const waiting = Array.isArray(value.queue) ? value.queue : [];
   const isDeadLetterQueue = kind === "queues" && selected.endsWith(DEAD_SUFFIX);
-  return panel(
-    title,
+  return [
     actions[kind] && h("div.actions", actions[kind](selected, path, value)),
     definitions(
       terms[kind]?.(value) ?? {
@@ -297,21 +307,21 @@ function details(kind, selected) {
     ),
     active.length + waiting.length > 0 && [
       h("h3", "Participants"),
-      h(
-        "ol.entries",
-        [...active, ...waiting].map((row, index) =>
+      entries(
+        [...active, ...waiting],
+        (row, index) =>
           h(
             "li",
-            { key: row.session },
+            { key: row.id ?? row.session },
             sessionLink(row),
             quiet(index < active.length ? participantNote(row) : "waiting"),
           ),
-        ),
+        { total: isPaged ? value.holding + value.waiting : value.size },
       ),
     ],
     isDeadLetterQueue && deadLetters(value),
     curlExample("GET", path),
-  );
+  ];
 }
 
 /** @param {Json} participant */
@@ -351,24 +361,27 @@ const terms = {
 const actions = {
   semaphores: (name, path, { limit, ...sources }) => [
     button("Change limit…", () =>
-      confirm({
-        title: `Change limit for ${name}`,
-        form: { limit },
-        text: "This overrides the limit in your clients’ code until you clear the override. Lowering the limit won’t revoke existing permits.",
-        fields: (form) =>
-          field(
-            "Limit",
-            "input",
-            bindInput(form, "limit", {
-              type: "number",
-              min: 0,
-              autofocus: true,
-            }),
-          ),
-        action: "Change limit",
-        request: (form) => ["PUT", path, { limit: Number(form.limit) }],
-        done: `Updated the limit for ${name}.`,
-      }),
+      confirm(
+        {
+          title: `Change limit for ${name}`,
+          text: "This overrides the limit in your clients’ code until you clear the override. Lowering the limit won’t revoke existing permits.",
+          fields: (form) =>
+            field(
+              "Limit",
+              "input",
+              bindInput(form, "limit", {
+                type: "number",
+                min: 0,
+                required: true,
+                autofocus: true,
+              }),
+            ),
+          action: "Change limit",
+          request: (form) => ["PUT", path, { limit: Number(form.limit) }],
+          done: `Updated the limit for ${name}.`,
+        },
+        { limit },
+      ),
     ),
     isOverridden(sources) &&
       button("Clear override…", () =>
@@ -385,8 +398,8 @@ const actions = {
     const done = paused
       ? `Resumed ${name}.`
       : `Paused ${name}. Scheduled runs will be skipped until you resume it.`;
-    return button(paused ? "Resume" : "Pause", () =>
-      mutate("PUT", path, { paused: !paused }, { done }),
+    return actionButton(paused ? "Resume" : "Pause", () =>
+      mutate(["PUT", path, { paused: !paused }], { done }),
     );
   },
 };

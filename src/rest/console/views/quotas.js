@@ -1,9 +1,11 @@
 // Renders the Quotas tab of the Access view, which shows a namespace's limits, usage, and
-// rejections.
-import { codeBlock, page, polled } from "../app.js";
+// rejections, and lets an administrator change the limits.
+import { bindInput, confirm, enc, need, page, polled } from "../app.js";
 import {
+  button,
   capitalised,
   definitions,
+  field,
   formatBytes,
   formatCount,
   h,
@@ -13,10 +15,22 @@ import {
   panel,
   tag,
 } from "../components.js";
+import { tryParse } from "../json.js";
 
 /** @typedef {Api["QuotaLimit"] & { limit: number }} Row */
 
-/** @param {Row} row */
+/** @type {(keyof Api["Quota"])[]} */
+const QUOTAS = [
+  "keys",
+  "bytes",
+  "sessions",
+  "streams",
+  "waiters",
+  "writes_per_second",
+  "writes_per_second_per_subject",
+];
+
+/** @param {{ name: string }} row */
 const labelOf = ({ name }) => capitalised(name.replaceAll("_", " "));
 
 /**
@@ -56,11 +70,12 @@ const columns = [
  * @param {Child} above
  */
 export function showQuotas(title, above) {
-  const source = polled(`v1/namespaces/${encodeURIComponent(page.ns)}`);
+  const source = polled(`v1/namespaces/${enc(page.ns)}`);
   /** @type {{ quota?: Record<string, number>, limits?: Api["QuotaLimit"][] }} */
   const { quota, limits = [] } = source.value ?? {};
   const rows = limits.map((row) => ({ ...row, limit: quota[row.name] }));
-  const selected = rows.find(({ name }) => name === page.parts[0]);
+  const [selected] = page.parts;
+  const row = rows.find(({ name }) => name === selected);
   return [
     listing({
       title,
@@ -71,30 +86,69 @@ export function showQuotas(title, above) {
       filter: "Filter by name",
       empty: [
         h("h2", `No quotas in ${page.ns}`),
-        h(
-          "p",
-          "Quotas limit how much of the cluster a namespace can use. To set one, run:",
-        ),
-        codeBlock(`quorate quota set ${page.ns} --writes-per-second 500`),
+        h("p", "Quotas limit how much of the cluster a namespace can use."),
       ],
+      tools: source.value && button("Edit quotas…", () => edit(page.ns, quota)),
       above,
     }),
-    selected && details(selected),
+    selected !== undefined &&
+      panel(h("h2", labelOf({ name: selected })), () =>
+        need(source) && row ? details(row) : h("p", "This quota isn’t set."),
+      ),
   ];
 }
 
 /** @param {Row} row */
 const details = (row) =>
-  panel(
-    h("h2", labelOf(row)),
-    definitions({
-      Limit: amount(row, row.limit),
-      [["keys", "bytes", "sessions"].includes(row.name)
-        ? "Cluster-wide usage"
-        : "Usage on this member"]: usageOf(row),
-      "Rejected since member startup": row.refused,
-    }),
-    codeBlock(
-      `quorate quota set ${page.ns} --${row.name.replaceAll("_", "-")} ${row.limit}`,
+  definitions({
+    Limit: amount(row, row.limit),
+    [["keys", "bytes", "sessions"].includes(row.name)
+      ? "Cluster-wide usage"
+      : "Usage on this member"]: usageOf(row),
+    "Rejected since member startup": row.refused,
+  });
+
+/**
+ * Opens the dialog for changing all of a namespace's quotas.
+ *
+ * @param {string} ns
+ * @param {Api["Quota"]} quota
+ */
+function edit(ns, quota = {}) {
+  const path = `v1/namespaces/${enc(ns)}/quota`;
+  const inputProps = {
+    inputmode: "numeric",
+    pattern: "0|[1-9][0-9]*",
+    title: "A whole number",
+    placeholder: "Unlimited",
+  };
+  /**
+   * @param {Form} form
+   * @returns {ApiCall}
+   */
+  const request = (form) => {
+    const limits = QUOTAS.filter((name) => form[name]).map((name) => [
+      name,
+      tryParse(form[name]).value,
+    ]);
+    return limits.length
+      ? ["PUT", path, Object.fromEntries(limits)]
+      : ["DELETE", path];
+  };
+  confirm(
+    {
+      title: `Edit quotas for ${ns}`,
+      text: "Leave a field blank to remove its limit. Keys, bytes, and sessions are counted across the cluster, and the rest on each member.",
+      fields: (form) =>
+        QUOTAS.map((name) =>
+          field(labelOf({ name }), "input", bindInput(form, name, inputProps)),
+        ),
+      action: "Save quotas",
+      request,
+      done: `Updated the quotas for ${ns}.`,
+    },
+    Object.fromEntries(
+      QUOTAS.map((name) => [name, JSON.stringify(quota[name] ?? undefined)]),
     ),
   );
+}

@@ -1,23 +1,29 @@
 // Shows a configuration's releases and what each one changed, and lets the user roll back.
 import {
   confirm,
-  draw,
-  fetchedOnce,
-  hrefWith,
+  guarded,
+  href,
   ifMatch,
-  polled,
+  need,
+  page,
+  polledList,
+  setParams,
+  setterOf,
 } from "../app.js";
-import { ago, button, h, panel, quiet, tableOf, tag } from "../components.js";
 import {
-  activeRollout,
-  changeList,
-  compare,
-  compareSchemas,
-  configPath,
-  readRelease,
-  schemaOf,
-} from "./items.js";
-import { abortFirst, controls } from "./rollout.js";
+  ago,
+  button,
+  choice,
+  field,
+  h,
+  options,
+  quiet,
+  tableOf,
+  tag,
+} from "../components.js";
+import { changesBetween, isGone, releaseOf } from "./config-data.js";
+import { changeList } from "./items.js";
+import { abortFirst, controls, NEWER_RELEASE } from "./rollout.js";
 
 /** @type {Strings} */
 const stateStyles = {
@@ -30,14 +36,14 @@ const stateStyles = {
  * Returns the state to display for a release. A release's `base` is whichever release was live when
  * it was published, so any releases in between were never live.
  *
- * @param {ConfigSet} set
+ * @param {Config} config
  * @param {Api["ListedRelease"]} release
  * @param {Api["ListedRelease"]} [newer]
  */
-function stateOf(set, { version, live }, newer) {
+function stateOf(config, { version, live }, newer) {
   if (live) return "live";
-  if (version === activeRollout(set).version) return "rolling out";
-  const lastLive = newer ? newer.base : set?.live?.version;
+  if (version === config.rollout.version) return "rolling out";
+  const lastLive = newer ? newer.base : config.live.version;
   return version > (lastLive ?? 0) ? "never live" : undefined;
 }
 
@@ -72,42 +78,34 @@ const columns = [
   },
 ];
 
+/** @param {Config} config */
+function polledReleases(config) {
+  /** @type {Source<Api["ReleaseList"]>} */
+  const source = polledList(`${config.path}/releases`);
+  const rows = source.items.map((row, index, all) => ({
+    ...row,
+    state: stateOf(config, row, all[index - 1]),
+  }));
+  return { source, rows };
+}
+
 /**
  * Renders the Releases tab.
  *
- * @param {Tab} tab
+ * @param {Config} config
+ * @param {string} [selected]
  */
-export function releases({ app, env, set, selected }) {
-  /** @type {Source<{ items: Api["ListedRelease"][], secret_keys: string[] }>} */
-  const source = polled(configPath(app, env, "/releases?limit=100"));
-  const rows = source.items.map((row, index, all) => ({
-    ...row,
-    state: stateOf(set, row, all[index - 1]),
-  }));
-  const state = rows.find((row) => row.version === Number(selected))?.state;
-  /** @param {Api["ListedRelease"]} row */
-  const url = (row) => hrefWith({}, [app, env, "releases", row.version]);
-  /** @param {Api["ListedRelease"]} row */
-  const key = (row) => String(row.version);
-  return [
-    tableOf(source, "No releases yet.", {
-      id: `${app}/${env} releases`,
-      rows,
-      columns,
-      key,
-      selected,
-      url,
-    }),
-    selected !== undefined &&
-      details(
-        app,
-        env,
-        set,
-        Number(selected),
-        source.value?.secret_keys ?? [],
-        state,
-      ),
-  ];
+export function releases(config, selected) {
+  const { app, env } = config;
+  const { source, rows } = polledReleases(config);
+  return tableOf(source, "No releases yet.", {
+    id: `${app}/${env} releases`,
+    rows,
+    columns,
+    key: (row) => String(row.version),
+    selected,
+    url: (row) => href(page.view, [app, env, "releases", row.version]),
+  });
 }
 
 /**
@@ -127,133 +125,141 @@ const secretFields = (form, secrets) =>
     Object.entries({
       keep: "Keep the current secrets",
       restore: "Restore the old secrets, which may have been revoked",
-    }).map(([choice, label]) =>
-      h(
-        "label.choice",
-        h("input", {
-          type: "radio",
-          name: "secrets",
-          required: true,
-          checked: form.secretChoice === choice,
-          onchange: () => {
-            form.secretChoice = choice;
-            draw();
-          },
-        }),
-        label,
-      ),
+    }).map(([secretChoice, label]) =>
+      choice(label, {
+        type: "radio",
+        name: "secrets",
+        required: true,
+        checked: form.secretChoice === secretChoice,
+        onchange: () => setterOf(form)({ secretChoice }),
+      }),
     ),
   );
 
 /**
- * @param {string} app
- * @param {string} env
- * @param {ConfigSet} set
- * @param {number} version
- * @param {string[]} secretKeys
- * @param {string} [state]
+ * Renders a release, and how it differs from its base or from the release that the user chose.
+ *
+ * @param {Config} config
+ * @param {string} selected
  */
-function details(app, env, set, version, secretKeys, state) {
-  /**
-   * @param {number} version
-   * @param {string} rest
-   */
-  const read = (version, rest = "?view=full") =>
-    version
-      ? fetchedOnce(configPath(app, env, `/releases/${version}${rest}`)).value
-      : { items: {} };
-  const release = read(version);
-  // Old releases expire, so the base may be gone.
-  const lacksBase = release?.base && readRelease(app, env, release.base).error;
-  const base = lacksBase ? undefined : release?.base;
-  const liveVersion = set?.live?.version;
-  const rollout = activeRollout(set);
-  const isRolling = version === rollout.version;
+export function releaseDetails(config, selected) {
+  if (!/^[1-9]\d*$/.test(selected))
+    return h("p", "This release doesn’t exist.");
+  const version = Number(selected);
+  const { rows } = polledReleases(config);
+  const {
+    base,
+    message,
+    author,
+    released_at: at,
+    rollback_to: restored,
+  } = releaseOf(config, version);
+  const against = Number(page.params.against) || base;
   // The button rolls back to the release being displayed. If that's the live release, it rolls back
-  // to the base instead, unless doing so would undo a rollback.
+  // to the base instead, unless doing so would undo a rollback. Old releases expire, so the base
+  // may be gone.
+  const { live, rollout } = config;
   const target =
-    liveVersion &&
-    !isRolling &&
-    (version !== liveVersion ? version : !release?.rollback_to && base);
-  const rollbackPatch = target
-    ? read(target, `/diff?against=${liveVersion}`)
-    : [];
-  const title = h("h2", `Release ${version}`);
-  const responses = [
-    release && read(base),
-    lacksBase ? [] : read(version, "/diff"),
-    read(liveVersion),
-    read(target),
-    rollbackPatch,
-  ];
-  const [baseRelease, patch, liveRelease, targetRelease] = responses;
-  const schemas = [baseRelease, release, liveRelease, targetRelease].map(
-    (document) => schemaOf(app, env, document),
-  );
-  if (!release || [...responses, ...schemas].includes(undefined))
-    return panel(title, quiet("Loading…"));
-  /**
-   * @param {Api["ReleaseDocument"]} was
-   * @param {Api["ReleaseDocument"]} now
-   * @param {Patch} patch
-   */
-  const changedRows = (was, now, patch) => [
-    ...compare(was.items, now.items, patch).filter(({ change }) => change),
-    ...compareSchemas(
-      schemaOf(app, env, was).text,
-      schemaOf(app, env, now).text,
+    version !== live.version
+      ? version
+      : !restored && base && !isGone(config, base) && base;
+  const others = [
+    ...new Set([against, ...rows.map((row) => row.version)]),
+  ].filter((other) => other && other !== version);
+  return [
+    h("p", message),
+    quiet(author && `${author}, `, ago(at)),
+    version === rollout.version
+      ? controls(config)
+      : live.version > 0 &&
+        target &&
+        h(
+          "div.actions",
+          button(`Roll back to release ${target}…`, () =>
+            confirm(() => rollback(config.reload(), target)),
+          ),
+        ),
+    others.length > 0 &&
+      field(
+        "Compare with",
+        "select",
+        {
+          value: String(against ?? ""),
+          onchange: ({ target }) => setParams({ against: target.value }),
+        },
+        !base && h("option", { value: "" }, "Nothing"),
+        options(
+          others
+            .sort((a, b) => b - a)
+            .map((other) => [other, `Release ${other}`]),
+        ),
+      ),
+    h(
+      "h3",
+      !against
+        ? "Values"
+        : `${against < version ? "Changes since" : "Differences from"} release ${against}`,
+    ),
+    guarded(
+      () => {
+        const changes = changesBetween(config, against, version);
+        return changes.length ? changeList(changes) : quiet("No differences.");
+      },
+      { missing: `Release ${against} isn’t available for comparison.` },
     ),
   ];
-  const undone = changedRows(liveRelease, targetRelease, rollbackPatch);
-  // After an aborted rollout, a secret key can have plaintext values on both sides.
-  const secrets = undone.filter(
-    ({ name, was, now }) =>
-      was?.secret || now?.secret || (now && secretKeys.includes(name)),
+}
+
+/**
+ * Returns the confirmation for rolling back from whichever release is live now.
+ *
+ * @param {Config} config
+ * @param {number} target
+ * @returns {Confirmation}
+ */
+function rollback(config, target) {
+  const { source, rows } = polledReleases(config);
+  const { secret_keys: secretKeys } = need(source);
+  // Once a key has been a secret, the server encrypts any old value that it gets back.
+  const undone = changesBetween(config, config.live.version, target).map(
+    (row) =>
+      row.now && secretKeys.includes(row.name)
+        ? { ...row, now: { ...row.now, secret: true } }
+        : row,
   );
+  const secrets = undone.filter(({ was, now }) => was?.secret || now?.secret);
   /** @param {Form} form */
   const changes = ({ secretChoice }) =>
     undone.filter((row) => secretChoice !== "keep" || !secrets.includes(row));
-  const rollBack = () =>
-    confirm({
-      title: `Roll back to release ${target}?`,
-      text: `The values from release ${target} will be published to all clients immediately as release ${set.newest.version + 1}.`,
-      fields: (form) => [
-        state === "never live" &&
-          h(
-            "p.note.warn",
-            `Release ${version} was never live because its rollout failed or was aborted.`,
-          ),
-        changes(form).length
-          ? changeList(changes(form))
-          : h("p", "No values will change."),
-        secrets.length > 0 && secretFields(form, secrets),
-        abortFirst(form, rollout),
-      ],
-      action: "Roll back",
-      done: `Rolled back to release ${target}.`,
-      request: ({ abort, secretChoice }) => [
-        "POST",
-        configPath(app, env, "/releases"),
-        {
-          rollback_to: target,
-          message: `Roll back to release ${target}`,
-          ...(secretChoice && { rollback_secrets: secretChoice }),
-          ...(abort && { abort_rollout: true }),
-        },
-        ifMatch(set.newest.version),
-      ],
-    });
-  return panel(
-    title,
-    h("p", release.message),
-    quiet(release.author && `${release.author}, `, ago(release.released_at)),
-    isRolling
-      ? controls(app, env, rollout)
-      : target &&
-          h("div.actions", button(`Roll back to release ${target}…`, rollBack)),
-    h("h3", release.base ? `Changes since release ${release.base}` : "Values"),
-    lacksBase
-      ? quiet(`Release ${release.base} isn’t available for comparison.`)
-      : changeList(changedRows(baseRelease, release, patch)),
-  );
+  const newest = config.set.newest.version;
+  return {
+    title: `Roll back to release ${target}?`,
+    text: `The values from release ${target} will be published to all clients immediately as release ${newest + 1}.`,
+    fields: (form) => [
+      rows.find(({ version }) => version === target)?.state === "never live" &&
+        h(
+          "p.note.warn",
+          `Release ${target} was never live because its rollout failed or was aborted.`,
+        ),
+      changes(form).length
+        ? changeList(changes(form))
+        : h("p", "No values will change."),
+      secrets.length > 0 && secretFields(form, secrets),
+      abortFirst(form, config.rollout),
+    ],
+    action: "Roll back",
+    done: `Rolled back to release ${target}.`,
+    conflict: NEWER_RELEASE,
+    request: ({ abort, secretChoice }) => [
+      "POST",
+      `${config.path}/releases`,
+      {
+        rollback_to: target,
+        message: `Roll back to release ${target}`,
+        ...(secretChoice && { rollback_secrets: secretChoice }),
+        ...(abort && { abort_rollout: true }),
+      },
+      ifMatch(newest),
+    ],
+  };
 }

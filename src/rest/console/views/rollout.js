@@ -3,13 +3,14 @@ import { bindCheckbox, confirm, href, polled } from "../app.js";
 import {
   bar,
   button,
+  choice,
   formatCount,
   h,
   plural,
   quiet,
   risky,
 } from "../components.js";
-import { configPath, lastRollback } from "./items.js";
+import { lastRollback } from "./config-data.js";
 
 /**
  * Renders a required checkbox if a rollout is running, since it has to be aborted before another
@@ -18,25 +19,26 @@ import { configPath, lastRollback } from "./items.js";
  * @param {Form} form
  * @param {Rollout} rollout
  */
-export const abortFirst = (form, { version }) =>
-  version &&
-  h(
-    "label.choice.warn",
-    h("input", { ...bindCheckbox(form, "abort"), required: true }),
-    `Abort the current rollout of release ${version}`,
+export function abortFirst(form, { version }) {
+  // Agreeing to abort one rollout doesn't mean agreeing to abort a different one.
+  if (form.abortVersion !== version)
+    Object.assign(form, { abortVersion: version, abort: false });
+  const props = { ...bindCheckbox(form, "abort"), required: true };
+  return (
+    version &&
+    choice(`Abort the current rollout of release ${version}`, props, "warn")
   );
+}
+
+export const NEWER_RELEASE =
+  "Nothing was published, because someone else published a release first. Check the changes and try again.";
 
 /**
  * Renders the Promote and Abort buttons.
  *
- * @param {string} app
- * @param {string} env
- * @param {Rollout} rollout
+ * @param {Config} config
  */
-export function controls(app, env, { version, applied }) {
-  /** @param {string} operation */
-  const operationPath = (operation) =>
-    configPath(app, env, `/rollout/${operation}?version=${version}`);
+export function controls({ path, rollout: { version, applied } }) {
   /**
    * @param {string} operation
    * @param {string} title
@@ -50,7 +52,10 @@ export function controls(app, env, { version, applied }) {
       text,
       action,
       danger: operation === "abort",
-      request: () => ["POST", operationPath(operation)],
+      request: () => [
+        "POST",
+        `${path}/rollout/${operation}?version=${version}`,
+      ],
       done,
     });
   const promote = confirmAction(
@@ -78,12 +83,9 @@ export function controls(app, env, { version, applied }) {
   );
 }
 
-/**
- * @param {string} app
- * @param {string} env
- * @param {Rollout} rollout
- */
-export function rolloutBanner(app, env, rollout) {
+/** @param {Config} config */
+export function rolloutBanner(config) {
+  const { app, env, rollout } = config;
   const { version, canaries, failed, lost } = rollout;
   return h(
     "section.rollout",
@@ -104,7 +106,7 @@ export function rolloutBanner(app, env, rollout) {
       ],
       lost > 0 && ` (${formatCount(lost)} lost)`,
       h("br"),
-      quiet(detailOf(app, env, rollout)),
+      quiet(detailOf(config, rollout)),
     ),
     h(
       "ol",
@@ -112,18 +114,17 @@ export function rolloutBanner(app, env, rollout) {
         stageProgress(rollout, "canary", `Canaries: ${canaries.join(", ")}`),
       stageProgress(rollout, "all", "All clients"),
     ),
-    controls(app, env, rollout),
+    controls(config),
   );
 }
 
 /**
  * Explains why the newest release was rolled back, and which release is live.
  *
- * @param {string} app
- * @param {string} env
- * @param {ConfigSet} set
+ * @param {Config} config
  */
-export function rollbackNote(app, env, set) {
+export function rollbackNote(config) {
+  const { set } = config;
   const rollout = lastRollback(set);
   return (
     rollout &&
@@ -137,7 +138,7 @@ export function rollbackNote(app, env, set) {
           ? `Release ${set.live.version} is live.`
           : "No release is live.",
       ),
-      detailOf(app, env, rollout),
+      detailOf(config, rollout),
     )
   );
 }
@@ -146,13 +147,12 @@ export function rollbackNote(app, env, set) {
  * Returns the member's explanation of a rollout that came from the list. Client names and errors
  * only appear in the rollout's own document, so we fetch that too.
  *
- * @param {string} app
- * @param {string} env
+ * @param {Config} config
  * @param {Rollout} rollout
  */
-function detailOf(app, env, { version, state, detail }) {
+function detailOf({ path }, { version, state, detail }) {
   /** @type {Rollout} */
-  const own = polled(configPath(app, env, "/rollout")).value;
+  const own = polled(`${path}/rollout`).value;
   if (own?.version !== version || own.state !== state) return detail;
   const failure = own.failures?.find(({ error }) => error);
   return [own.detail, failure && ` ${failure.name}: ${failure.error}`];

@@ -2,7 +2,9 @@
 import {
   apiPath,
   confirm,
+  enc,
   memo,
+  need,
   page,
   polled,
   polledList,
@@ -12,6 +14,7 @@ import {
   button,
   definitions,
   emptyState,
+  entries,
   filtered,
   formatDuration,
   formatMs,
@@ -22,7 +25,6 @@ import {
   listing,
   nameColumn,
   panel,
-  panelPlaceholder,
   plural,
   quiet,
   resourceName,
@@ -65,7 +67,7 @@ const columns = [
 
 export function show() {
   /** @type {ListSource<Api["Session"]>} */
-  const source = polledList("sessions");
+  const source = polledList(apiPath("sessions"));
   const sorted = memo("sessions", [source.items], () =>
     sortedBy(source.items, (row) => row.name ?? row.owner),
   );
@@ -95,17 +97,36 @@ export function show() {
 
 /** @param {string} id */
 function details(id) {
-  const path = apiPath(`sessions/${id}`);
+  const path = apiPath(`sessions/${enc(id)}`);
   /** @type {Source<Api["SessionState"]>} */
-  const source = polled(path, 2000);
-  const { value, error } = source;
-  if (!value || error?.status === 404)
-    return panelPlaceholder(
-      h("h2", h("code", id)),
-      source,
-      "This session expired or was closed. Everything it held has been released.",
-    );
-  const { claims } = value;
+  const source = polled(path, { intervalMs: 2000 });
+  return panel(h("h2", sessionText({ ...source.value, session: id })), () =>
+    source.error?.status === 404 ? lease(id) : content(path, need(source)),
+  );
+}
+
+/**
+ * Explains an ID that isn't an open session. An etcd client holds its locks with a plain lease.
+ *
+ * @param {string} id
+ */
+const lease = (id) =>
+  need(polled(apiPath(`sessions?ids=${enc(id)}`))).items.length
+    ? [
+        h("p", "This is an etcd client’s lease, not a session."),
+        definitions({ "Expires in": timeLeft(id) }),
+      ]
+    : h(
+        "p",
+        `This session expired or was closed, or it doesn’t belong to ${page.ns}.`,
+      );
+
+/**
+ * @param {string} path
+ * @param {Api["SessionState"]} value
+ */
+function content(path, value) {
+  const { id, claims, labels = {} } = value;
   const client = sessionText({ ...value, session: id });
   const waiting = claims.filter(({ state }) => state === "queued").length;
   const held = claims.length - waiting;
@@ -123,9 +144,9 @@ function details(id) {
       danger: true,
       request: () => ["DELETE", path],
       done: `Closed session ${client}.`,
+      gone: `Session ${client} had already expired or been closed.`,
     });
-  return panel(
-    h("h2", client),
+  return [
     h(
       "p",
       held ? ["Holding ", h("b", plural(held, "claim"))] : "No claims held",
@@ -136,15 +157,15 @@ function details(id) {
       "Expires in": timeLeft(id),
       TTL: formatDuration(value.ttl),
       Keepalive: `every ${formatMs(value.keepalive_interval_ms)}`,
-      ...value.labels,
       Owner: value.owner,
       ID: h("code", id),
       "etcd lease ID": h("code", value.lease_id),
     }),
+    Object.keys(labels).length > 0 && [h("h3", "Labels"), definitions(labels)],
     claims.length > 0 && h("h3", "Claims"),
-    h(
-      "ol.entries.bare",
-      claims.map(({ id: claim, resource, state }) => {
+    entries(
+      claims,
+      ({ id: claim, resource, state }) => {
         const { kind, name: what, url } = routeOf(resource);
         return h(
           "li",
@@ -152,7 +173,8 @@ function details(id) {
           link(url, resourceName(what)),
           quiet(kindName(kind) + (state === "queued" ? ", waiting" : "")),
         );
-      }),
+      },
+      { tag: "ol.entries.bare" },
     ),
-  );
+  ];
 }

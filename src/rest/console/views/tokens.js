@@ -3,21 +3,22 @@
 import {
   bindCheckbox,
   bindInput,
-  callApi,
   closeDialog,
   codeBlock,
   confirm,
+  mutate,
+  need,
   openDialog,
   page,
   polled,
 } from "../app.js";
 import {
   button,
+  choice,
   definitions,
   field,
   h,
   listing,
-  matchesFilter,
   nameColumn,
   panel,
   quiet,
@@ -66,47 +67,48 @@ const columns = [
  * @param {Child} above
  */
 export function showTokens(title, above) {
-  const source = polled("v1/tokens", 15000);
-  /** @type {Token[]} */
-  const tokens = source.value?.items ?? [];
-  const selected = tokens.find(({ id }) => id === page.parts[0]);
+  /** @type {ListSource<Token>} */
+  const source = polled("v1/tokens", { intervalMs: 15000 });
+  const [selected] = page.parts;
+  const token = source.items.find(({ id }) => id === selected);
   return [
     listing({
       title,
       id: "Service tokens",
       source,
-      rows: tokens.filter((row) =>
-        matchesFilter(row.name, row.id, coverageOf(row)),
-      ),
+      words: (row) => [row.name, row.id, coverageOf(row)],
       columns,
       filter: "Filter tokens",
       empty: "No service tokens yet.",
       tools: source.value && button("Create token…", create),
       above,
     }),
-    selected && details(selected),
+    selected !== undefined &&
+      panel(h("h2", token?.name ?? selected), () =>
+        need(source) && token
+          ? details(token)
+          : h("p", "This token was revoked or never existed."),
+      ),
   ];
 }
 
 /** @param {Token} token */
-const details = (token) =>
-  panel(
-    h("h2", token.name),
-    definitions({
-      ID: h("code", token.id),
-      Namespace: namespaceOf(token),
-      "Name prefix": token.prefix,
-      "Key prefixes": token.keys?.map((key) => h("div", h("code", key))),
-      Scopes: token.scopes.join(", "),
-      Created: token.created_at,
-      "Created by": token.created_by,
-      [token.expired ? "Expired" : "Expires"]: token.expires_at ?? "never",
-    }),
-    h(
-      "div.actions",
-      button("Revoke…", () => revoke(token), risky),
-    ),
-  );
+const details = (token) => [
+  definitions({
+    ID: h("code", token.id),
+    Namespace: namespaceOf(token),
+    "Name prefix": token.prefix,
+    "Key prefixes": token.keys?.map((key) => h("div", h("code", key))),
+    Scopes: token.scopes.join(", "),
+    Created: token.created_at,
+    "Created by": token.created_by,
+    [token.expired ? "Expired" : "Expires"]: token.expires_at ?? "never",
+  }),
+  h(
+    "div.actions",
+    button("Revoke…", () => revoke(token), risky),
+  ),
+];
 
 /** @param {Token} token */
 const revoke = ({ id, name }) =>
@@ -135,73 +137,74 @@ function grantOf(form) {
 }
 
 const create = () =>
-  confirm({
-    title: "Create service token",
-    text: "By default, a token can use locks, elections, and all other recipes in its namespace, and can read configurations but not their secrets. If the service is already running, choose the namespace it uses now, since locks aren’t shared between namespaces.",
-    form: { scopes: "default", expires_in: "90d" },
-    fields: (form) => [
-      field(
-        "Service name",
-        "input",
-        bindInput(form, "name", {
-          required: true,
-          autofocus: true,
-          autocomplete: "off",
-        }),
-      ),
-      field(
-        [
-          "Raw key prefixes ",
-          quiet("(optional, one per line, such as services/)"),
-        ],
-        "textarea",
-        bindInput(form, "keys", { rows: 2, spellcheck: "false" }),
-      ),
-      field(
-        "Namespace",
-        "input",
-        bindInput(form, "namespace", {
-          value: grantOf(form).namespace ?? "",
-          required: !grantOf(form).keys,
-          placeholder: grantOf(form).keys && "None (keys only)",
-        }),
-      ),
-      field(
-        ["Name prefix ", quiet("(optional, such as shop/staging/)")],
-        "input",
-        bindInput(form, "prefix"),
-      ),
-      field("Scopes", "input", bindInput(form, "scopes", { required: true })),
-      field(
-        ["Expires in ", quiet("(such as 12h, 30d, or never)")],
-        "input",
-        bindInput(form, "expires_in", { required: true }),
-      ),
-      "widen" in form &&
-        h(
-          "label.choice",
-          h("input", bindCheckbox(form, "widen")),
-          "Give this token more access than the one it replaces",
+  confirm(
+    {
+      title: "Create service token",
+      text: "By default, a token can use locks, elections, and all other recipes in its namespace, and can read configurations but not their secrets. If the service is already running, choose the namespace it uses now, since locks aren’t shared between namespaces.",
+      fields: (form) => [
+        field(
+          "Service name",
+          "input",
+          bindInput(form, "name", {
+            required: true,
+            autofocus: true,
+            autocomplete: "off",
+          }),
         ),
-    ],
-    action: "Create token",
-    run: async (form) => {
-      const body = {
-        ...form,
-        ...grantOf(form),
-        prefix: form.prefix || undefined,
-        scopes: form.scopes.match(/[^\s,]+/g) ?? [],
-      };
-      try {
-        showOnce(await callApi("POST", "v1/tokens", { body }));
-      } catch (error) {
-        // We only offer the checkbox once the member has said what would change.
-        if (/** @type {Problem} */ (error).code === "token-widens")
-          form.widen = false;
-        throw error;
-      }
+        field(
+          [
+            "Raw key prefixes ",
+            quiet("(optional, one per line, such as services/)"),
+          ],
+          "textarea",
+          bindInput(form, "keys", { rows: 2, spellcheck: "false" }),
+        ),
+        field(
+          "Namespace",
+          "input",
+          bindInput(form, "namespace", {
+            value: grantOf(form).namespace ?? "",
+            required: !grantOf(form).keys,
+            placeholder: grantOf(form).keys && "None (keys only)",
+          }),
+        ),
+        field(
+          ["Name prefix ", quiet("(optional, such as shop/staging/)")],
+          "input",
+          bindInput(form, "prefix"),
+        ),
+        field("Scopes", "input", bindInput(form, "scopes", { required: true })),
+        field(
+          ["Expires in ", quiet("(such as 12h, 30d, or never)")],
+          "input",
+          bindInput(form, "expires_in", { required: true }),
+        ),
+        "widen" in form &&
+          choice(
+            "Give this token more access than the one it replaces",
+            bindCheckbox(form, "widen"),
+          ),
+      ],
+      action: "Create token",
+      run: async (form) => {
+        const body = {
+          ...form,
+          ...grantOf(form),
+          prefix: form.prefix || undefined,
+          scopes: form.scopes.match(/[^\s,]+/g) ?? [],
+        };
+        try {
+          showOnce(await mutate(["POST", "v1/tokens", body]));
+        } catch (error) {
+          // We only offer the checkbox once the member has said what would change.
+          if (/** @type {Problem} */ (error).code === "token-widens")
+            form.widen = false;
+          throw error;
+        }
+      },
     },
-  });
+    { scopes: "default", expires_in: "90d" },
+  );
 
 /**
  * Shows a newly created token. This is the user's only chance to copy it.
@@ -209,15 +212,17 @@ const create = () =>
  * @param {Token} created
  */
 const showOnce = ({ name, token }) =>
-  openDialog(() =>
-    h(
-      "div.question",
-      h("h2", `Token created for ${name}`),
+  openDialog({
+    holdsWork: true,
+    show: () =>
       h(
-        "p",
-        "Copy this token now, because you won’t be able to see it again. The SDKs read it from the QUORATE_TOKEN environment variable.",
+        "div.question",
+        h("h2", `Token created for ${name}`),
+        h(
+          "p",
+          "Copy this token now, because you won’t be able to see it again. The SDKs read it from the QUORATE_TOKEN environment variable.",
+        ),
+        codeBlock(token, "token"),
+        h("footer", button("Done", closeDialog, { class: "primary" })),
       ),
-      codeBlock(token, "token"),
-      h("footer", button("Done", closeDialog, { class: "primary" })),
-    ),
-  );
+  });

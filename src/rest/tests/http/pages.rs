@@ -29,6 +29,21 @@ fn files(dir: &Path, within: &str) -> Vec<(String, String)> {
     found.collect()
 }
 
+#[test]
+fn console_knows_every_recipe_directory() {
+    let script = include_str!("../../console/views/keys.js");
+    let (_, rest) = script.split_once("const RECIPE_FOLDERS = [").unwrap();
+    let (list, _) = rest.split_once(']').unwrap();
+    let folders: Vec<_> = list.split('"').skip(1).step_by(2).collect();
+    for kind in recipes::ResourceKind::ALL {
+        assert!(folders.contains(&kind.folder()), "{kind:?}");
+    }
+    for folder in folders {
+        let key = format!("/shop/{folder}/x");
+        assert!(recipes::is_managed(key.as_bytes()), "{key}");
+    }
+}
+
 #[tokio::test]
 async fn console_files_are_served_with_same_origin_csp() {
     let member = RestMember::start().await;

@@ -3,13 +3,10 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { fits, picture } from "./browser.mjs";
-import { edit } from "./configuration.mjs";
 import { authorize, execute, fillInClaim } from "./docs.mjs";
 import { oidcToken } from "./issuer.mjs";
 import { control, member, send, signIn, until } from "./members.mjs";
-
-const dialog = (page) => page.getByRole("dialog");
-const details = (page) => page.getByRole("complementary", { name: "Details" });
+import { details, dialog, edit, enter, paste } from "./steps.mjs";
 
 const root = { name: "root", password: "right" };
 const enable = async () => {
@@ -33,17 +30,6 @@ export async function turnOn() {
     perm: { permType: "READ", key, range_end: end },
   });
   await enable();
-}
-
-async function enter(page, password) {
-  await dialog(page).getByLabel("Username").fill("root");
-  await dialog(page).getByLabel("Password").fill(password);
-  await dialog(page).getByRole("button", { name: "Sign in" }).click();
-}
-
-async function paste(page, token) {
-  await dialog(page).getByLabel("Password or token").fill(token);
-  await dialog(page).getByRole("button", { name: "Sign in" }).click();
 }
 
 const openRow = (page, hasText) =>
@@ -106,12 +92,7 @@ export const checks = {
     await disable();
     await space.open(page, "locks");
     await page.locator(".row", { hasText: "orders" }).waitFor();
-    const refused = page.waitForResponse(
-      (response) =>
-        response.url().includes("/locks?") && response.status() === 401,
-    );
     await enable();
-    await refused;
     await enter(page, "right");
     await dialog(page).waitFor({ state: "detached" });
     assert.equal(await page.locator(".note").count(), 0);
@@ -269,9 +250,8 @@ export const checks = {
       await dialog(page)
         .getByRole("button", { name: button, exact: true })
         .click();
-      await details(page)
-        .locator(`input:${isGiven ? "checked" : "not(:checked)"}`)
-        .first()
+      await role
+        .and(page.locator(isGiven ? ":checked" : ":not(:checked)"))
         .waitFor();
       await dialog(page).waitFor({ state: "detached" });
       assert.deepEqual(

@@ -46,6 +46,8 @@ export async function browse(browser, size, origins, visit, provokes = []) {
   const context = await browser.newContext({
     viewport: { width, height },
     hasTouch: width < 600,
+    // A test cluster has its own CA.
+    ignoreHTTPSErrors: true,
   });
   const failures = [];
   const fail = (text) => {

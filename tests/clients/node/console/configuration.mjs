@@ -1,36 +1,18 @@
 // Tests configurations and flags in the console, from editing to rollback.
 import assert from "node:assert/strict";
 import { audit, picture } from "./browser.mjs";
-import { member, until } from "./members.mjs";
-
-const details = (page) => page.getByRole("complementary", { name: "Details" });
-const dialog = (page) => page.getByRole("dialog");
-const live = (space) => space.send("GET", "/configs/shop/prod/values");
-
-const press = (within, name) =>
-  within.getByRole("button", { name, exact: true }).click();
-const open = (page, space, ...parts) =>
-  space.open(page, "configuration", "shop", "prod", ...parts);
-const release = (space, changes, more) =>
-  space.send("POST", "/configs/shop/prod/releases", { changes, ...more });
-
-export async function edit(page, space, key, text) {
-  await open(page, space, "values", key);
-  await details(page).getByLabel(`Value of ${key}`).fill(text);
-  await press(details(page), "Add to changes");
-}
-
-// Starts a client on release 1 and returns a function that sends its later reports.
-async function client(space, name) {
-  const session = await space.session(name);
-  const report = (body) =>
-    space.send("PUT", `/configs/shop/prod/clients/${name}`, {
-      session,
-      ...body,
-    });
-  await report({ version: 1, status: "applied" });
-  return report;
-}
+import { control, member, send, until } from "./members.mjs";
+import {
+  client,
+  details,
+  dialog,
+  edit,
+  live,
+  open,
+  press,
+  publish,
+  release,
+} from "./steps.mjs";
 
 // Connects the named clients and opens the publish form with one pending edit. Returns a report
 // function for each client.
@@ -52,14 +34,6 @@ const warnsOfLoss = (page) =>
   page.evaluate(
     () => !dispatchEvent(new Event("beforeunload", { cancelable: true })),
   );
-
-async function publish(page, version) {
-  await page.getByLabel("Message (required)").fill("from the console");
-  await page
-    .getByRole("button", { name: `Publish release ${version}` })
-    .click();
-  await page.waitForURL(/prod$/);
-}
 
 async function changedLines(parent) {
   await parent.locator(".lines").waitFor();
@@ -173,7 +147,7 @@ export const checks = {
     await open(page, space, "values", "pin");
     await details(page).getByLabel("Value of pin").fill("mine");
     await release(space, { pin: "theirs" }, { schema: { minProperties: 2 } });
-    await details(page).getByText("release 2").waitFor();
+    await details(page).locator("dl").getByText("release 2").waitFor();
     await press(details(page), "Add to changes");
     await open(page, space, "publish");
     await page.getByText("Resolve 2 conflicts first").waitFor();
@@ -244,7 +218,7 @@ export const checks = {
     await open(page, space, "values", "pool");
     await details(page).getByText("release 1").waitFor();
     await release(space, { pool: 6 });
-    await details(page).getByText("release 2").waitFor();
+    await details(page).locator("dl").getByText("release 2").waitFor();
     await press(details(page), "Delete");
     await press(details(page), "Revert");
     assert.ok(!(await warnsOfLoss(page)));
@@ -408,13 +382,13 @@ export const checks = {
     );
     for (const [key, text, problem] of [
       ["debug", "False", "Invalid JSON"],
-      ["debug", '"false"', "from a boolean to a string"],
-      ["debug", "0", "from a boolean to a number"],
-      ["pin", '"2"', "from a number to a string"],
-      ["pin", "true", "from a number to a boolean"],
+      ["debug", '"false"', "isn’t a JSON boolean"],
+      ["debug", "0", "isn’t a JSON boolean"],
+      ["pin", '"2"', "isn’t a JSON number"],
+      ["pin", "true", "isn’t a JSON number"],
       ["pool", "5O", "Invalid JSON"],
-      ["pool", "null", "can’t be null"],
-      ["pool", '"auto"', "from a number to a string"],
+      ["pool", "null", "isn’t a JSON number"],
+      ["pool", "auto", "Invalid JSON"],
     ]) {
       await open(page, space, "values", key);
       await details(page).getByLabel(`Value of ${key}`).fill(text);
@@ -422,7 +396,8 @@ export const checks = {
       assert.ok(await details(page).getByText("Add to changes").isDisabled());
     }
     await picture(page, "type-change");
-    await press(details(page), "Change type");
+    await details(page).getByRole("combobox").selectOption("string");
+    await press(details(page), "Add to changes");
     await edit(page, space, "pin", "2");
     await edit(page, space, "rate", "1.0");
     await edit(page, space, "zip", "10001");
@@ -434,8 +409,8 @@ export const checks = {
     await press(page, "Add value…");
     await dialog(page).getByLabel("Key").fill("debug");
     await dialog(page).getByLabel("Value").fill("False");
-    await press(dialog(page), "Add to changes");
-    await dialog(page).getByLabel("from a boolean to a string").waitFor();
+    await dialog(page).getByText("Invalid JSON").waitFor();
+    assert.ok(await dialog(page).getByText("Add to changes").isDisabled());
     await dialog(page).getByLabel("Value").fill("false");
     await press(dialog(page), "Add to changes");
     await open(page, space, "publish");
@@ -631,6 +606,7 @@ export const checks = {
     await details(page)
       .getByRole("button", { name: "Roll back to release 1…" })
       .click();
+    await dialog(page).locator(".changes").waitFor();
     assert.equal(await dialog(page).locator(".changes li").count(), 1);
     assert.deepEqual(
       [
@@ -770,5 +746,46 @@ export const rejectedRolloutChecks = {
     await page.getByLabel("Publish to all clients").check();
     await publish(page, 2);
     assert.deepEqual(await live(space), { color: "blue" });
+  },
+};
+
+export const failoverChecks = {
+  "a rollout continues across a leader change": async (page, space) => {
+    const leader = async () =>
+      (await send("GET", "/v1/cluster")).members.find(
+        ({ role }) => role === "leader",
+      )?.name;
+    // The console and our requests go to n1, so it has to survive.
+    if ((await leader()) === "n1") {
+      await control("stop", "n1");
+      await control("start", "n1");
+    }
+    await until("another member leads", async () =>
+      /n[23]/.test(await leader()),
+    );
+    const reports = await planRollout(page, space, ["web-1", "web-2"]);
+    await page.getByLabel("web-1").check();
+    await page.getByRole("textbox", { name: "Bake time" }).fill("0s");
+    await publish(page, 2);
+    await stage(page, "Canaries").getByText("0 of 1 applied").waitFor();
+    const killed = await leader();
+    await control("kill", killed);
+    try {
+      await until(
+        "there's a new leader",
+        async () => ![killed, undefined].includes(await leader()),
+      );
+      const { session } = await reports[0]({ version: 2, status: "applied" });
+      await until("the canary stage passes", async () => {
+        await space.send("POST", `/sessions/${session}/keepalive`);
+        return stage(page, "Canaries").getByText("Passed").isVisible();
+      });
+      await press(page, "Promote…");
+      await press(dialog(page), "Promote release");
+      await page.locator(".rollout").waitFor({ state: "detached" });
+      assert.deepEqual(await live(space), { color: "blue" });
+    } finally {
+      await control("start", killed);
+    }
   },
 };

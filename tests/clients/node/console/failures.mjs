@@ -1,8 +1,7 @@
 // Tests the console while members are stopped. Any stale data must be marked as stale.
 import assert from "node:assert/strict";
 import { control, members, send, until } from "./members.mjs";
-
-const details = (page) => page.getByRole("complementary", { name: "Details" });
+import { details } from "./steps.mjs";
 
 export const checks = {
   "the member stops: a banner, no lease counts down, and a link to the same view elsewhere":

@@ -1,18 +1,7 @@
 // Tests viewing and editing keys in the console.
 import assert from "node:assert/strict";
 import { send } from "./members.mjs";
-
-const details = (page) => page.getByRole("complementary", { name: "Details" });
-
-function key(space, name) {
-  const folder = `/${space.name}/kv/`,
-    escaped = encodeURIComponent(folder + name);
-  return {
-    open: (page) => space.open(page, "keys", folder, folder + name),
-    put: (value) => send("PUT", `/v1/kv/${escaped}`, value, {}),
-    get: async () => (await send("GET", `/v1/kv-entries/${escaped}`)).value,
-  };
-}
+import { details, key } from "./steps.mjs";
 
 export const checks = {
   "the page opens at plain keys rather than internal records": async (

@@ -2,10 +2,7 @@
 import assert from "node:assert/strict";
 import { audit } from "./browser.mjs";
 import { claimId, send as sendToMember, until } from "./members.mjs";
-
-const row = (page, name) => page.locator(".row", { hasText: name });
-const details = (page) => page.getByRole("complementary", { name: "Details" });
-const dialog = (page) => page.getByRole("dialog");
+import { details, dialog, row } from "./steps.mjs";
 
 // Finds the row in the history table that matches `pattern`.
 const hold = (page, pattern) =>
@@ -120,7 +117,7 @@ export const checks = {
     await dialog(page).getByRole("button", { name: "Remove leader" }).click();
     await details(page).getByText("search-2 has been the leader").waitFor();
     await details(page).getByText("10.0.0.2").waitFor();
-    await hold(page, /search-1.*released/).waitFor();
+    await hold(page, /search-1.*broken in the console/).waitFor();
     await space.send("DELETE", `/sessions/${next}`);
     await details(page).getByText("This election has no leader.").waitFor();
     await hold(page, /search-2.*closed/).waitFor();

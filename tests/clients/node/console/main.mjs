@@ -1,7 +1,7 @@
 // Runs the console tests in a real headless browser, at desktop and phone sizes, against the three
 // members in MEMBERS. Each check gets its own page and namespace.
 //
-// Set ONLY to a string to run just the checks whose names contain it. To save a screenshot of a
+// Set ONLY to a pattern to run just the checks whose names match it. To save a screenshot of a
 // failure, set PICTURE to a file name. To save screenshots of important states, set PICTURES to a
 // directory.
 import {
@@ -11,22 +11,37 @@ import {
   rejectedTokenChecks,
   turnOn,
 } from "./access.mjs";
+import { checks as actions } from "./actions.mjs";
 import { browse, start } from "./browser.mjs";
 import {
   checks as configuration,
   exposedSecretChecks,
+  failoverChecks,
   rejectedRolloutChecks,
 } from "./configuration.mjs";
 import { checks as docs } from "./docs.mjs";
+import { checks as exactness } from "./exactness.mjs";
 import { checks as failures } from "./failures.mjs";
+import { checks as freshness } from "./freshness.mjs";
+import { checks as identity } from "./identity.mjs";
 import { checks as keys } from "./keys.mjs";
 import { checks as locks } from "./locks.mjs";
 import { origins, space } from "./members.mjs";
 import { checks as polling } from "./polling.mjs";
-import { checks as queues, failureChecks } from "./queues.mjs";
+import {
+  checks as queues,
+  failureChecks,
+  sizeChecks,
+  tokenChecks,
+} from "./queues.mjs";
+import { checks as sizes } from "./sizes.mjs";
+import { checks as tasks } from "./tasks.mjs";
+import { checks as truth } from "./truth.mjs";
+import { checks as typing } from "./typing.mjs";
 import { checks as views } from "./views.mjs";
 
-const sizes = { screen: [1440, 900], phone: [390, 844] };
+const desktop = { screen: [1440, 900] };
+const allScreens = { ...desktop, phone: [390, 844] };
 // The browser logs an error for every rejected request.
 const refused = (status) => `the server responded with a status of ${status} `;
 const provoked = [
@@ -44,12 +59,12 @@ let count = 0;
 
 const chosen = (checks) =>
   Object.entries(checks).filter(([what]) =>
-    what.includes(process.env.ONLY ?? ""),
+    new RegExp(process.env.ONLY ?? "").test(what),
   );
 
-async function run(checks, provokes = provoked) {
+async function run(checks, provokes = provoked, screens = allScreens) {
   for (const [what, check] of chosen(checks)) {
-    for (const [screen, size] of Object.entries(sizes)) {
+    for (const [screen, size] of Object.entries(screens)) {
       const began = Date.now(),
         own = space(`console-${process.pid}-${++count}`);
       const verdict = await browse(
@@ -77,13 +92,34 @@ try {
   await run(exposedSecretChecks, [...provoked, refused(409)]);
   await run(polling, [...provoked, ...lost]);
   await run({ ...failureChecks, ...failures }, [...provoked, ...lost]);
-  const secured = [access, rejectedTokenChecks, limitedChecks, outageChecks];
+  // These checks are about behavior that doesn't depend on the layout.
+  await run({ ...exactness, ...freshness, ...typing }, provoked, desktop);
+  await run(tasks, [...provoked, refused(400)], desktop);
+  await run(
+    { ...actions, ...truth, ...failoverChecks },
+    [...provoked, ...lost],
+    desktop,
+  );
+  await run({ ...sizes, ...sizeChecks }, provoked, desktop);
+  const secured = [
+    identity,
+    tokenChecks,
+    access,
+    rejectedTokenChecks,
+    limitedChecks,
+    outageChecks,
+  ];
   if (secured.flatMap(chosen).length) await turnOn();
   // The etcd API returns 400 for a wrong password, and also for a request without a user.
   await run(access, [...provoked, refused(400)]);
   await run(rejectedTokenChecks, [...provoked, refused(400), refused(409)]);
   // Only administrators can list namespaces.
   await run(limitedChecks, [...provoked, refused(403)]);
+  await run(
+    { ...identity, ...tokenChecks },
+    [...provoked, refused(400), refused(403)],
+    desktop,
+  );
   await run(outageChecks, [...provoked, ...lost]);
 } finally {
   await close();

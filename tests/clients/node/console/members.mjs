@@ -20,7 +20,7 @@ export const signIn = (found) => {
 
 export async function send(method, path, body, headers = json, at = member) {
   const content =
-    body === undefined || typeof body === "string"
+    body === undefined || typeof body === "string" || Buffer.isBuffer(body)
       ? body
       : JSON.stringify(body);
   const response = await fetch(at + path, {

@@ -1,10 +1,9 @@
 // Tests that lists refresh automatically without disrupting the user or overloading the member.
 import assert from "node:assert/strict";
 import { claimId, until } from "./members.mjs";
+import { row } from "./steps.mjs";
 
 const LOCK_LIST = /\/locks\?/;
-
-const row = (page, name) => page.locator(".row", { hasText: name });
 
 export const checks = {
   "polling adds and removes locks, elections and sessions": async (

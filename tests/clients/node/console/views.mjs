@@ -2,12 +2,11 @@
 // of the screen, and only ever render stored data as text.
 import assert from "node:assert/strict";
 import http from "node:http";
-import { audit, fits } from "./browser.mjs";
-import { edit } from "./configuration.mjs";
+import { audit, fits, picture } from "./browser.mjs";
 import { execute, fillInClaim } from "./docs.mjs";
 import { claimId, member, origins, send } from "./members.mjs";
+import { details, edit } from "./steps.mjs";
 
-const details = (page) => page.getByRole("complementary", { name: "Details" });
 const script = "<img src=x onerror=alert(1)>";
 
 // Creates one object of each kind and returns the addresses of their detail views.
@@ -76,8 +75,7 @@ async function furnish(page, space) {
 // Waits until there are no requests in flight.
 async function settled(page) {
   await page.locator(".list").waitFor();
-  await page.locator(".loading").waitFor({ state: "detached" });
-  await page.getByText("Loading…").waitFor({ state: "detached" });
+  await page.getByText("Loading…").first().waitFor({ state: "detached" });
 }
 
 // Starts a proxy that serves the member under a path prefix.
@@ -213,6 +211,7 @@ export const checks = {
         const rules = colorScheme === "dark" ? ["color-contrast"] : undefined;
         const look = async (what) => {
           await fits(page);
+          await picture(page, `${what.replaceAll(/\W+/g, "-")}-${colorScheme}`);
           for (const problem of await audit(page, rules))
             found.push(`${what}, ${colorScheme}: ${problem}`);
         };
