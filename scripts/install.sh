@@ -48,7 +48,7 @@ install_tool() { # TOOL
     qemu) has qemu-aarch64-static || from_system qemu-user-static ;;
     containerd) container_runtime ;;
     # Debian's Go is too old for the etcd client.
-    go) has go || from_conda go-nocgo go gofmt || missing "Go 1.25 or later" ;;
+    go) has go || from_conda go-nocgo go gofmt || missing "Go 1.27 or later" ;;
 
     # Libraries.
     python-*) python_environment "${1#python-}" ;;
@@ -114,7 +114,7 @@ install_tool() { # TOOL
         ;;
     oasdiff)
         cached oasdiff || { need go && from_go github.com/oasdiff/oasdiff@v1.46.0; } ||
-            missing "Go 1.26 or later, for oasdiff"
+            missing "Go 1.27 or later, for oasdiff"
         ;;
     promtool) has promtool || from_debian prometheus promtool || missing promtool ;;
     nfpm) has nfpm || from_go github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.46.3 || missing nfpm ;;
@@ -370,7 +370,7 @@ java_libraries() { # NAME POM
     ! cmp -s "$pom" "$into/installed.xml" || return 0
     rm -rf "$into"
     maven --quiet --file "$pom" "-DoutputDirectory=$into" \
-        org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies
+        org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies
     cp "$pom" "$into/installed.xml"
 }
 
@@ -381,18 +381,17 @@ keycloak() {
     local version=26.7.3
     local archive=$tools/java/keycloak-quarkus-dist-$version.tar.gz
     [ -e "$archive" ] || maven --quiet \
-        org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy "-DoutputDirectory=$tools/java" \
+        org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy "-DoutputDirectory=$tools/java" \
         "-Dartifact=org.keycloak:keycloak-quarkus-dist:$version:tar.gz"
     ln -sf "$archive" "$tools/keycloak.tar.gz"
 }
 
 google_java_format() {
     need maven
-    # Newer versions need JDK 21.
-    local version=1.28.0
+    local version=2.0.0
     local jar=$tools/java/google-java-format-$version-all-deps.jar
     [ -e "$jar" ] || maven --quiet \
-        org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy "-DoutputDirectory=$tools/java" \
+        org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy "-DoutputDirectory=$tools/java" \
         "-Dartifact=com.google.googlejavaformat:google-java-format:$version:jar:all-deps"
     launcher google-java-format java -XX:TieredStopAtLevel=1 -jar "$jar"
 }
@@ -402,7 +401,7 @@ openapi_generator() {
     local version=7.27.0
     local jar=$tools/java/openapi-generator-cli-$version.jar
     [ -e "$jar" ] || maven --quiet \
-        org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy "-DoutputDirectory=$tools/java" \
+        org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy "-DoutputDirectory=$tools/java" \
         "-Dartifact=org.openapitools:openapi-generator-cli:$version"
     launcher openapi-generator-cli java -XX:TieredStopAtLevel=1 -jar "$jar"
 }
