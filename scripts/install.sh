@@ -35,8 +35,8 @@ install_tool() { # TOOL
     # System runtimes and programs.
     curl | openssl) has "$1" || from_system "$1" ;;
     ip) has ip || from_system iproute2 ;;
-    python) python3 -c 'import venv, ensurepip' 2>/dev/null || from_system python3-venv ;;
-    node) has npm || from_system nodejs npm ;;
+    python) has_python || missing "Python 3.15 or later, with its venv module" ;;
+    node) has_node || missing "Node.js 26 or later, with npm" ;;
     java) has javac || from_system default-jdk-headless ;;
     maven)
         need java
@@ -152,6 +152,14 @@ missing() { # WHAT
     exit 77
 }
 
+has_python() {
+    python3 -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 15))' 2>/dev/null
+}
+
+has_node() {
+    has npm && [[ $(node --version) =~ ^v([0-9]+) ]] && ((BASH_REMATCH[1] >= 26))
+}
+
 # The generated client needs Guzzle, which Debian puts on PHP's include path.
 has_php() {
     php -r 'require "GuzzleHttp/autoload.php"; curl_init(); mb_strlen("");' &>/dev/null
@@ -226,7 +234,8 @@ libfaketime() {
 }
 
 # PyPI only has the source, which takes a minute to compile. The conda-forge build embeds a Python
-# interpreter, so it needs the standard library from exactly the same Python version.
+# interpreter, so it needs the standard library from exactly the same Python version. There's no
+# build for a Python later than 3.13.
 install_uwsgi() {
     if from_conda "uwsgi=2.0.31 python=3.13.11"; then
         launcher uwsgi env "PYTHONHOME=$tools/conda/uwsgi" "$tools/conda/uwsgi/bin/uwsgi"

@@ -5,9 +5,6 @@
 # The requests are deterministic by default. Set SCHEMATHESIS_SECONDS to keep sending random
 # requests for that long. rest/schemathesis.toml lists the exceptions and the reasons for them, and
 # rest/schemathesis_hooks.py shortens waits.
-#
-# We use a single worker because Python 3.11 shares one parser depth counter between threads, which
-# makes concurrent parsing fail at random.
 set -euo pipefail
 . "$(dirname "$0")/../../scripts/tools.sh"
 cd "$(mktemp -d)"
@@ -15,4 +12,4 @@ extent=(--generation-deterministic --max-examples 10)
 [ -z "${SCHEMATHESIS_SECONDS:-}" ] || extent=(--max-time "$SCHEMATHESIS_SECONDS")
 export SCHEMATHESIS_HOOKS=$root/tests/clients/rest/schemathesis_hooks.py
 "$tools/python-openapi/bin/schemathesis" --config-file "$root/tests/clients/rest/schemathesis.toml" run "$1/openapi.json" \
-    "${extent[@]}" --workers 1 --no-color 2>&1
+    "${extent[@]}" --no-color 2>&1
