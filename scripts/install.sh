@@ -10,11 +10,13 @@
 set -euo pipefail
 . "$(dirname "$0")/tools.sh"
 sdk=$root/sdk
+# pyenv looks for .python-version in the working directory.
+cd "$root"
 
 export PIP_QUIET=1 PIP_DISABLE_PIP_VERSION_CHECK=1
 
 main() {
-    [ $# != 0 ] || { sed -n 2p "$0" >&2 && exit 2; }
+    [ $# != 0 ] || { sed -n 2p scripts/install.sh >&2 && exit 2; }
     mkdir -p "$tools"/{bin,locks}
     local tool status=0
     if [ $# = 1 ]; then
@@ -35,7 +37,7 @@ install_tool() { # TOOL
     # System runtimes and programs.
     curl | openssl) has "$1" || from_system "$1" ;;
     ip) has ip || from_system iproute2 ;;
-    python) has_python || missing "Python 3.15 or later, with its venv module" ;;
+    python) has_python || missing "Python 3.14 or later, with its venv module" ;;
     node) has_node || missing "Node.js 26 or later, with npm" ;;
     java) has javac || from_system default-jdk-headless ;;
     maven)
@@ -153,7 +155,7 @@ missing() { # WHAT
 }
 
 has_python() {
-    python3 -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 15))' 2>/dev/null
+    python3 -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 14))' 2>/dev/null
 }
 
 has_node() {
@@ -332,7 +334,7 @@ launcher() { # NAME COMMAND...
 python_environment() { # NAME
     local list=$root/scripts/requirements/$1.txt into=$tools/python-$1
     # Upgrading Python can remove a virtual environment's interpreter.
-    if cmp -s "$list" "$into/installed.txt" && [ -x "$into/bin/python" ]; then
+    if cat .python-version "$list" | cmp -s - "$into/installed.txt" && [ -x "$into/bin/python" ]; then
         return
     fi
     need python
@@ -340,7 +342,7 @@ python_environment() { # NAME
     rm -rf "$into"
     python3 -m venv "$into"
     "$into/bin/pip" install --no-compile --requirement "$list"
-    cp "$list" "$into/installed.txt"
+    cat .python-version "$list" >"$into/installed.txt"
 }
 
 # Downloads a Python package's source, to get the tests that the installed package doesn't include.
