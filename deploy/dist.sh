@@ -19,7 +19,7 @@ umask 022
 . deploy/zig.sh
 . deploy/pack.sh
 
-python_packages=(zstandard==0.26.0 certifi==2026.10.19.post1 setuptools==80.9.0
+python_packages=(zstandard==0.26.0 certifi==2026.10.19.post1 setuptools==84.2.1
     hatchling==1.33.0 wheel==0.48.0 auditwheel==6.8.2)
 cargo_packages=(cargo-cyclonedx@0.5.10)
 own_architecture=$(dpkg --print-architecture)

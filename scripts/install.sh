@@ -10,6 +10,7 @@
 set -euo pipefail
 . "$(dirname "$0")/tools.sh"
 sdk=$root/sdk
+dependency_plugin=org.apache.maven.plugins:maven-dependency-plugin:3.11.0
 # pyenv looks for .python-version in the working directory.
 cd "$root"
 
@@ -334,7 +335,8 @@ launcher() { # NAME COMMAND...
 python_environment() { # NAME
     local list=$root/scripts/requirements/$1.txt into=$tools/python-$1
     # Upgrading Python can remove a virtual environment's interpreter.
-    if cat .python-version "$list" | cmp -s - "$into/installed.txt" && [ -x "$into/bin/python" ]; then
+    if cat .python-version "$list" | cmp -s - "$into/installed.txt" &&
+        [ -x "$into/bin/python" ]; then
         return
     fi
     need python
@@ -381,7 +383,7 @@ java_libraries() { # NAME POM
     ! cmp -s "$pom" "$into/installed.xml" || return 0
     rm -rf "$into"
     maven --quiet --file "$pom" "-DoutputDirectory=$into" \
-        org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies
+        "$dependency_plugin:copy-dependencies"
     cp "$pom" "$into/installed.xml"
 }
 
@@ -391,8 +393,7 @@ keycloak() {
     need maven
     local version=26.7.3
     local archive=$tools/java/keycloak-quarkus-dist-$version.tar.gz
-    [ -e "$archive" ] || maven --quiet \
-        org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy "-DoutputDirectory=$tools/java" \
+    [ -e "$archive" ] || maven --quiet "$dependency_plugin:copy" "-DoutputDirectory=$tools/java" \
         "-Dartifact=org.keycloak:keycloak-quarkus-dist:$version:tar.gz"
     ln -sf "$archive" "$tools/keycloak.tar.gz"
 }
@@ -401,8 +402,7 @@ google_java_format() {
     need maven
     local version=2.0.0
     local jar=$tools/java/google-java-format-$version-all-deps.jar
-    [ -e "$jar" ] || maven --quiet \
-        org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy "-DoutputDirectory=$tools/java" \
+    [ -e "$jar" ] || maven --quiet "$dependency_plugin:copy" "-DoutputDirectory=$tools/java" \
         "-Dartifact=com.google.googlejavaformat:google-java-format:$version:jar:all-deps"
     launcher google-java-format java -XX:TieredStopAtLevel=1 -jar "$jar"
 }
@@ -411,8 +411,7 @@ openapi_generator() {
     need maven
     local version=7.27.0
     local jar=$tools/java/openapi-generator-cli-$version.jar
-    [ -e "$jar" ] || maven --quiet \
-        org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy "-DoutputDirectory=$tools/java" \
+    [ -e "$jar" ] || maven --quiet "$dependency_plugin:copy" "-DoutputDirectory=$tools/java" \
         "-Dartifact=org.openapitools:openapi-generator-cli:$version"
     launcher openapi-generator-cli java -XX:TieredStopAtLevel=1 -jar "$jar"
 }

@@ -239,7 +239,7 @@ def noisy_neighbour(cluster):
                 response.read()
                 if response.status == 429:
                     refusing.add(member)
-            except (OSError, HTTPException):
+            except OSError, HTTPException:
                 connection.close()  # The next request reconnects.
         connection.close()
 

@@ -87,7 +87,7 @@ class Reader:
         self.scene = copy.deepcopy(scene)
         self.setup = f"{scene.page}:{scene.blocks[0][0]} (setup)"
 
-    def read(self, for_setup: Replacements) -> Generator[Result, None, None]:
+    def read(self, for_setup: Replacements) -> Generator[Result]:
         with closing(runner.Shell(self.program, self.scene.page)) as self.shell:
             try:
                 self.run_command(*self.scene.setting, for_setup)

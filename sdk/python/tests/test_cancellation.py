@@ -1,7 +1,6 @@
 """Tests that a canceled block releases its lock on exit, unless the SDK canceled it."""
 
 import asyncio
-import sys
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Any
@@ -27,7 +26,6 @@ KINDS: dict[str, Acquire] = {
     "term": lambda q: q.election("x").campaign("me"),
 }
 each_kind = pytest.mark.parametrize("acquire", KINDS.values(), ids=KINDS)
-needs_task_groups = pytest.mark.skipif(sys.version_info < (3, 11), reason="Python 3.11")
 
 
 class Job:
@@ -104,7 +102,6 @@ def test_canceling_task_releases_its_lock(acquire: Acquire) -> None:
     run(test)
 
 
-@needs_task_groups
 def test_timeout_around_block_releases_its_lock() -> None:
     async def test(q: AsyncQuorate) -> None:
         with pytest.raises(TimeoutError):
@@ -116,7 +113,6 @@ def test_timeout_around_block_releases_its_lock() -> None:
     run(test)
 
 
-@needs_task_groups
 def test_failing_task_group_releases_locks_held_by_its_tasks() -> None:
     async def test(q: AsyncQuorate) -> None:
         job = Job(q.lock("x"))
@@ -258,7 +254,7 @@ each_nesting = pytest.mark.parametrize(
     "nest",
     [
         directly,
-        pytest.param(in_a_task_group, marks=needs_task_groups),
+        in_a_task_group,
         in_an_abandoned_task,
     ],
 )
@@ -365,7 +361,6 @@ def test_release_is_delayed_in_older_task_awaited_by_a_canceled_leader(
     expect_held(q)
 
 
-@needs_task_groups
 def test_canceled_health_check_delays_release_of_inner_lock(q: Quorate) -> None:
     async def test(client: AsyncQuorate) -> None:
         job = Job(client.lock("x"))

@@ -18,7 +18,7 @@ def select(document, path):
                 document = len(document) if step == "count" else document[int(step)]
             else:
                 document = document[step]
-    except (LookupError, TypeError):
+    except LookupError, TypeError:
         return "(missing)"
     return document
 

@@ -23,7 +23,7 @@ def reserve_port(count=1):
             try:
                 for port in range(first + 1, first + count):
                     _bind(sockets, port)
-            except (OSError, OverflowError):
+            except OSError, OverflowError:
                 continue
             if sys.platform == "linux":
                 _reservations.append(sockets.pop_all())

@@ -10,7 +10,7 @@ from collections.abc import (
     Iterable,
     Mapping,
 )
-from typing import Any, TypeVar, overload
+from typing import Any, overload
 
 from ._core.base.diagnostics import OnError, log
 from ._core.base.endpoints import relative_path
@@ -31,8 +31,6 @@ from .lock import AsyncLock, AsyncReadWriteLock, AsyncSemaphore, AsyncTryLock
 from .queue import AsyncHandler, AsyncQueue
 from .raw import Response, StreamEvent
 from .worker import AsyncWorker
-
-T = TypeVar("T")
 
 
 class AsyncQuorate(BaseClient):
@@ -187,7 +185,7 @@ class AsyncQuorate(BaseClient):
         return decorate if handler is None else start(create(handler))
 
     @overload
-    async def config(
+    async def config[T](
         self,
         name: str,
         *,
@@ -273,7 +271,7 @@ class AsyncQuorate(BaseClient):
         """
         return await self._request(method, path, body, headers, wait)
 
-    def events(self, path: str) -> AsyncGenerator[StreamEvent, None]:
+    def events(self, path: str) -> AsyncGenerator[StreamEvent]:
         """Subscribe to a stream, such as `locks/job/events`, until the client
         closes.
         """

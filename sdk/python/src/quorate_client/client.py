@@ -3,7 +3,7 @@
 import os
 import ssl
 from collections.abc import Callable, Collection, Generator, Iterable, Mapping
-from typing import Any, TypeVar, overload
+from typing import Any, overload
 
 from ._core.base.diagnostics import OnError
 from ._core.base.endpoints import relative_path
@@ -27,8 +27,6 @@ from .lock import AsyncReadWriteLock, AsyncSemaphore, Lock, ReadWriteLock, Semap
 from .queue import AsyncQueue, Handler, Queue
 from .raw import Response, StreamEvent
 from .worker import AsyncWorker, Worker
-
-T = TypeVar("T")
 
 
 class Quorate(BaseClient):
@@ -209,7 +207,7 @@ class Quorate(BaseClient):
         return decorate if handler is None else start(handler)
 
     @overload
-    def config(
+    def config[T](
         self,
         name: str,
         *,
@@ -360,7 +358,7 @@ class Quorate(BaseClient):
         """
         return self._runtime.run(self._request(method, path, body, headers, wait))
 
-    def events(self, path: str) -> Generator[StreamEvent, None, None]:
+    def events(self, path: str) -> Generator[StreamEvent]:
         """Subscribe to a stream, such as `locks/job/events`, until the client
         closes.
         """

@@ -4,7 +4,7 @@ import json
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import aclosing, suppress
 from datetime import timedelta
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from ._core.base.endpoints import segment, with_query
 from ._core.base.retry import Backoff
@@ -19,10 +19,8 @@ from ._core.transport.channel import STREAM_SILENCE_SECONDS
 from ._core.transport.transport import AttemptFailed, Request
 from .errors import ConfigError, Problem, Unavailable
 
-T = TypeVar("T")
 
-
-class Settings(Mapping[str, Any], Generic[T]):
+class Settings[T](Mapping[str, Any]):
     """The latest release that the application has accepted, updated automatically.
 
     Use `settings["pool.size"]` to read one item, or `settings.current` to read several

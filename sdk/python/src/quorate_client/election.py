@@ -79,7 +79,7 @@ class Election(Blocking["AsyncElection"]):
         """Return the current leader, or None if there isn't one."""
         return self._runtime.run(self._inner.leader())
 
-    def observe(self) -> Generator[Leader | None, None, None]:
+    def observe(self) -> Generator[Leader | None]:
         """Yield the current leader and then each change, until the client closes."""
         return self._runtime.iterate(self._inner.observe())
 
@@ -126,7 +126,7 @@ class AsyncElection:
         leader = (await self._channel.call("GET", self._path)).get("leader")
         return _leader_of(leader) if leader else None
 
-    async def observe(self) -> AsyncGenerator[Leader | None, None]:
+    async def observe(self) -> AsyncGenerator[Leader | None]:
         """Yield the current leader and then each change, until the client closes."""
         previous: object = object()
         async with aclosing(self._channel.events(f"{self._path}/events")) as events:

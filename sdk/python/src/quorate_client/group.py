@@ -41,7 +41,7 @@ class Group(Blocking["AsyncGroup"]):
         """Return the group's members in the order they joined."""
         return self._runtime.run(self._inner.members())
 
-    def observe(self) -> Generator[list[GroupMember], None, None]:
+    def observe(self) -> Generator[list[GroupMember]]:
         """Yield the member list now and on every change, until the client closes."""
         return self._runtime.iterate(self._inner.observe())
 
@@ -80,7 +80,7 @@ class AsyncGroup:
         """Return the group's members in the order they joined."""
         return _members_of(await self._channel.call("GET", self._path))
 
-    async def observe(self) -> AsyncGenerator[list[GroupMember], None]:
+    async def observe(self) -> AsyncGenerator[list[GroupMember]]:
         """Yield the member list now and on every change, until the client closes."""
         async with aclosing(self._channel.events(f"{self._path}/events")) as events:
             async for event in events:

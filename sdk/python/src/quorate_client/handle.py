@@ -8,7 +8,7 @@ import itertools
 import sys
 import threading
 import warnings
-from typing import TypeVar
+from typing import Self
 
 from ._core.base.diagnostics import log
 from ._core.base.thread_runtime import ThreadRuntime
@@ -16,9 +16,6 @@ from ._core.base.values import display_string
 from ._core.claims.claim import Claim
 from ._core.claims.hold import Hold
 from .errors import LockLost
-
-B = TypeVar("B", bound="Handle")
-A = TypeVar("A", bound="AsyncHandle")
 
 
 class Fence:
@@ -157,7 +154,7 @@ class Handle(BaseHandle):
         """
         self.__exit__(None, None, None)
 
-    def __enter__(self: B) -> B:
+    def __enter__(self) -> Self:
         self._enter_once()
         try:
             self.check()
@@ -206,7 +203,7 @@ class AsyncHandle(BaseHandle):
         """
         await self._hold.check_and_release()
 
-    async def __aenter__(self: A) -> A:
+    async def __aenter__(self) -> Self:
         self._enter_once()
         try:
             self.check()
@@ -215,7 +212,7 @@ class AsyncHandle(BaseHandle):
             raise
         self._hold.scope.enter()
         self._hold.task = task = asyncio.current_task()
-        if sys.version_info >= (3, 11) and task:
+        if task:
             self._earlier_cancellations = task.cancelling()
         return self
 
@@ -225,7 +222,7 @@ class AsyncHandle(BaseHandle):
         # Like `asyncio.timeout`, we only turn a cancellation into an error if we
         # requested it ourselves.
         is_own = self._hold.was_cancelled
-        if sys.version_info >= (3, 11) and is_own and self._hold.task:
+        if is_own and self._hold.task:
             is_own = self._hold.task.uncancel() <= self._earlier_cancellations
         time_to_stop = self._hold.lease.deadline.time_to_stop
         if self._hold.scope.was_interrupted(error, time_to_stop):

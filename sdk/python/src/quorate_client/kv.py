@@ -98,7 +98,7 @@ class KV(Blocking["AsyncKV"]):
         """Return the entries under a prefix in byte order, all read at one revision."""
         return self._runtime.run(self._inner.list(prefix))
 
-    def watch(self, prefix: str) -> Generator[Change, None, None]:
+    def watch(self, prefix: str) -> Generator[Change]:
         """Yield the existing keys under a prefix, followed by changes as they happen.
 
         The watch resumes after an outage and runs until the client closes. If the
@@ -169,7 +169,7 @@ class AsyncKV:
             if not (token := page.get("next_page_token")):
                 return entries
 
-    async def watch(self, prefix: str) -> AsyncGenerator[Change, None]:
+    async def watch(self, prefix: str) -> AsyncGenerator[Change]:
         """Yield the existing keys under a prefix, followed by changes as they happen.
 
         The watch resumes after an outage and runs until the client closes. See

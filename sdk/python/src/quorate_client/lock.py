@@ -3,7 +3,7 @@
 import os
 import threading
 from collections.abc import Generator
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from ._core.base.endpoints import segment
 from ._core.base.thread_runtime import Blocking, ThreadRuntime
@@ -14,9 +14,6 @@ from ._core.claims.limit import Limit
 from ._core.recipes.context import Context
 from .errors import LockHeld
 from .handle import AsyncHandle, AsyncHeld, Handle, Held
-
-B = TypeVar("B", bound=Handle)
-A = TypeVar("A", bound=AsyncHandle)
 
 # A lock object supports one `with` block at a time. `__exit__` can't tell which block
 # is exiting, and a wrong guess would release another block's lock.
@@ -37,7 +34,7 @@ class _NotTaken:
         raise TypeError(_NOT_TAKEN)
 
 
-class Lock(_NotTaken, Generic[B]):
+class Lock[B: Handle](_NotTaken):
     """A lock that hasn't been acquired yet. Use `with` or `acquire` to acquire it.
 
     Each use is a separate acquisition, so threads that share a lock object still
@@ -117,7 +114,7 @@ class Lock(_NotTaken, Generic[B]):
         return not self._block or threading.get_ident() == thread != self._thread
 
 
-class AsyncLock(_NotTaken, Generic[A]):
+class AsyncLock[A: AsyncHandle](_NotTaken):
     """The asyncio version of `Lock`. Use `async with`, or await it to get a handle."""
 
     def __init__(self, plan: Plan, kind: type[A]) -> None:

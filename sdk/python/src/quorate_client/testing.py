@@ -13,7 +13,7 @@ import subprocess
 import threading
 from collections.abc import Mapping
 from contextlib import suppress
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from importlib import metadata
 from typing import Any
 
@@ -127,10 +127,10 @@ class Member:
             LookupError: The schedule doesn't exist.
             ValueError: `due` has no time zone.
         """
-        due = due or datetime.now(timezone.utc)
+        due = due or datetime.now(UTC)
         if due.utcoffset() is None:
             raise ValueError(f"due must have a time zone, but got {due}")
-        tick = due.astimezone(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.000Z")
+        tick = due.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%S.000Z")
         with self._client_beside(client) as q:
             try:
                 q.request("GET", f"schedules/{segment(name)}")

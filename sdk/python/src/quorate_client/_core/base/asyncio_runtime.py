@@ -15,7 +15,7 @@ from collections.abc import (
 )
 from contextvars import Context, ContextVar
 from math import inf
-from typing import Any, Literal, TypeVar, cast
+from typing import Any, Literal, cast
 from weakref import WeakSet
 
 import aiohttp
@@ -35,7 +35,6 @@ from .runtime import (
     is_background,
 )
 
-T = TypeVar("T")
 Pool = Literal["short", "long", "new"]
 
 sending = ContextVar["AsyncioExchange"]("sending")
@@ -128,7 +127,7 @@ class AsyncioRuntime:
         finally:
             is_background.reset(previous)
 
-    async def offload(self, function: Callable[..., T], *arguments: object) -> T:
+    async def offload[T](self, function: Callable[..., T], *arguments: object) -> T:
         return await asyncio.to_thread(function, *arguments)
 
     async def close(self) -> None:
@@ -249,12 +248,12 @@ class AsyncioExchange:
         if self._response:
             self._response.close()
 
-    async def _await(self, step: Awaitable[T]) -> T:
+    async def _await[T](self, step: Awaitable[T]) -> T:
         try:
             return await (self._abortable(step) if self._is_long else step)
         except aiohttp.ClientConnectorCertificateError as error:
             raise Broken(cast(OSError, error.certificate_error)) from None
-        except asyncio.TimeoutError as error:
+        except TimeoutError as error:
             raise Broken(TimeoutError("timed out")) from error
         except aiohttp.ClientError as error:
             if isinstance(error.__cause__, HandshakeClosed):
@@ -265,7 +264,7 @@ class AsyncioExchange:
         except OSError as error:
             raise Broken(error) from error
 
-    async def _abortable(self, step: Awaitable[T]) -> T:
+    async def _abortable[T](self, step: Awaitable[T]) -> T:
         future = asyncio.ensure_future(step)
         self._step = future
         if self._is_aborted:
@@ -275,7 +274,7 @@ class AsyncioExchange:
         finally:
             is_pending = future.cancel()
         if is_pending:
-            raise asyncio.TimeoutError
+            raise TimeoutError
         if future.cancelled():
             raise ConnectionAbortedError
         return future.result()

@@ -11,11 +11,9 @@ import time
 from collections.abc import Callable, Coroutine, Mapping
 from contextvars import ContextVar
 from math import inf
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from .endpoints import Endpoint
-
-T = TypeVar("T")
 
 OnConnected = Callable[[float], None]
 """A callback that receives a new connection's TCP and TLS setup time in seconds."""
@@ -159,7 +157,7 @@ class Runtime(Protocol):
     async def call(self, function: Callable[..., Any], *arguments: object) -> Any:
         """Run one of the application's functions."""
 
-    async def offload(self, function: Callable[..., T], *arguments: object) -> T:
+    async def offload[T](self, function: Callable[..., T], *arguments: object) -> T:
         """Run a function that blocks on the disk or DNS without stalling keepalives."""
 
     async def close(self) -> None:

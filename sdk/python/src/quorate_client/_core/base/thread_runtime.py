@@ -17,7 +17,7 @@ from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Mapp
 from contextlib import suppress
 from contextvars import Context
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 from .endpoints import Endpoint
 from .runtime import (
@@ -30,7 +30,6 @@ from .runtime import (
     is_background,
 )
 
-T = TypeVar("T")
 Pool = deque[tuple[float, HTTPConnection]]
 
 JUST_USED_SECONDS = 0.001
@@ -67,7 +66,7 @@ class ThreadRuntime:
         self._pid = os.getpid()
         self._locks_of_children: dict[int, threading.RLock] = {}
 
-    def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a protocol coroutine on the calling thread."""
         try:
             self.locked(coroutine.send, None)
@@ -77,7 +76,7 @@ class ThreadRuntime:
             "internal error: a coroutine suspended in the synchronous client"
         )
 
-    def locked(self, function: Callable[..., T], *arguments: object) -> T:
+    def locked[T](self, function: Callable[..., T], *arguments: object) -> T:
         """Run a protocol function on the calling thread while holding the lock."""
         self.follow_fork()
         pid = self._pid
@@ -110,7 +109,7 @@ class ThreadRuntime:
         if _get_running_loop() and not hasattr(builtins, "__IPYTHON__"):
             raise RuntimeError(IN_EVENT_LOOP)
 
-    def iterate(self, items: AsyncGenerator[T, None]) -> Generator[T, None, None]:
+    def iterate[T](self, items: AsyncGenerator[T]) -> Generator[T]:
         self.check_may_block()
         try:
             while True:
@@ -183,13 +182,13 @@ class ThreadRuntime:
             raise TypeError(NEEDS_ASYNC)
         return result
 
-    async def offload(self, function: Callable[..., T], *arguments: object) -> T:
+    async def offload[T](self, function: Callable[..., T], *arguments: object) -> T:
         return self.unlocked(lambda: function(*arguments))
 
     async def close(self) -> None:
         self._close_idle()
 
-    def unlocked(self, function: Callable[[], T]) -> T:
+    def unlocked[T](self, function: Callable[[], T]) -> T:
         lock, pid = self.lock, self._pid
         try:
             lock.release()
@@ -202,7 +201,7 @@ class ThreadRuntime:
             self._recover_lock()
             raise
 
-    def block(self, function: Callable[[], T], interrupt: Callable[[], None]) -> T:
+    def block[T](self, function: Callable[[], T], interrupt: Callable[[], None]) -> T:
         """Make a blocking call, using `interrupt` to unblock it on cancellation."""
         task = self._own_task()
         pid = self._pid
@@ -249,7 +248,7 @@ def halt_if_forked(pid: int) -> None:
         threading.Event().wait()
 
 
-class Blocking(Generic[T]):
+class Blocking[T]:
     """The base class for threaded recipes, which drive their asyncio counterparts."""
 
     def __init__(self, runtime: ThreadRuntime, inner: T) -> None:
@@ -409,7 +408,7 @@ class ThreadExchange:
                 raise
         return socket.create_connection((endpoint.fallback_ip, port), self.timeout)
 
-    def _block(self, function: Callable[[], T]) -> T:
+    def _block[T](self, function: Callable[[], T]) -> T:
         if self._is_aborted:
             raise Broken(ConnectionAbortedError())
         began = clock()

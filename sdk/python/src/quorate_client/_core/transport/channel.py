@@ -57,7 +57,7 @@ class Channel:
         check = self.check_may_wait if request.poll else self.check_open
         return await self.transport.send(request, deadline or self.deadline(), check)
 
-    async def events(self, path: str) -> AsyncGenerator[StreamEvent, None]:
+    async def events(self, path: str) -> AsyncGenerator[StreamEvent]:
         """Yield a stream's events, reconnecting as needed, until the client closes."""
         self.check_may_wait()
         request = Request("GET", path, poll=STREAM_SILENCE_SECONDS)
@@ -110,9 +110,7 @@ class Channel:
         if not self.may_wait():
             raise Closed("the client is closed")
 
-    async def _complete_events(
-        self, request: Request
-    ) -> AsyncGenerator[StreamEvent, None]:
+    async def _complete_events(self, request: Request) -> AsyncGenerator[StreamEvent]:
         """Yield the events from one connection, buffering a large event until it's
         complete.
 

@@ -15,7 +15,6 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import suppress
 from dataclasses import KW_ONLY, dataclass, field
 from math import inf
-from typing import TypeVar
 
 from ...errors import Problem, Unavailable
 from ...raw import Response, StreamEvent
@@ -40,7 +39,6 @@ from .rotation import Rotation
 # How each version of OpenSSL reports a plain HTTP response to its handshake.
 _NOT_TLS = re.compile("wrong version number|record layer failure|length too long")
 
-T = TypeVar("T")
 
 FAILBACK_SECONDS = 10.0
 PARALLEL_REQUESTS = 64
@@ -210,9 +208,7 @@ class Transport:
         self._check_response(request, endpoint, response)
         return response
 
-    async def stream(
-        self, request: Request
-    ) -> AsyncGenerator[StreamEvent | None, None]:
+    async def stream(self, request: Request) -> AsyncGenerator[StreamEvent | None]:
         """Yield the events from one connection until it's silent for `request.poll`
         seconds.
 
@@ -587,7 +583,7 @@ class Permits:
         self._holders: set[object] = set()
         self._queue = OrderedDict[object, Event]()
 
-    async def run(self, step: Callable[[], Awaitable[T]], deadline: float) -> T:
+    async def run[T](self, step: Callable[[], Awaitable[T]], deadline: float) -> T:
         caller = object()
         try:
             if len(self._holders) < self._count:
