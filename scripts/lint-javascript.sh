@@ -23,7 +23,7 @@ files_for format "${scripts[@]}" 'src/rest/*.html' src/rest/console tests/client
 # client suites share the build.
 scripts/typescript_build.sh
 built=({sdk,examples}/typescript/tsconfig.json)
-tsc=$sdk_modules/.bin/tsc
+tsc=$PWD/sdk/typescript/node_modules/.bin/tsc
 
 files_for lint "${scripts[@]}" | with_files "$sdk_modules/.bin/oxlint" --deny-warnings --no-ignore
 (cd sdk/typescript && "$sdk_modules/.bin/publint" --strict --pack false)
@@ -44,5 +44,5 @@ while read -r file; do echo "${file#"$PWD/"}"; done <"$work/listed" >"$work/chec
 
 # A source that belongs to no project is checked as a Node.js program.
 files_for types "${scripts[@]}" "${except_tests[@]}" | without "$work/checked" |
-    with_files "$tsc" --ignoreConfig --noEmit --strict --checkJs --target es2023 --module nodenext \
+    with_files "$tsc" --ignoreConfig --noEmit --strict --checkJs --target es2026 --module nodenext \
         --moduleDetection force --types node --typeRoots "$sdk_modules/@types"

@@ -12,7 +12,7 @@ typescript_client() {
     ln -s "$tools/node/node_modules" node_modules
     node_modules/.bin/openapi-typescript openapi.json --output quorate.d.ts
     cp "$root/tests/clients/generated/program.mts" .
-    node_modules/.bin/tsc --strict --noUncheckedIndexedAccess --target es2022 --module nodenext --types node program.mts
+    node_modules/.bin/tsc --strict --noUncheckedIndexedAccess --target esnext --module nodenext --types node program.mts
     node program.mjs
 }
 

@@ -175,7 +175,7 @@ const abortListeners = new WeakMap<AbortSignal, Set<() => void>>();
 
 /**
  * Calls `listener` when the signal aborts, and returns a function that unsubscribes it. All callers
- * share one underlying listener, because Node warns if a signal has more than ten listeners.
+ * share one underlying listener, because Node scans all of a signal's listeners to add one.
  */
 export function onAbort(
     signal: AbortSignal | undefined,

@@ -1,16 +1,7 @@
 // Reads and writes a release's JSON without changing its numbers.
 //
-// `JSON.parse` rounds large integers and forgets the fraction in `2.0`, and Node.js 20 doesn't show
-// a reviver the source text. We therefore pass those numbers through it as marked strings.
-
-import { randomUUID } from "node:crypto";
-
-const STRING_OR_NUMBER =
-    /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d+(?:\.\d+)?(?:e[+-]?\d+)?/gi;
-
-/** A prefix that no published string has. */
-const MARK = randomUUID();
-const MARKED_NUMBER = new RegExp(`"${MARK}([^"]*)"`, "g");
+// A plain `JSON.parse` rounds large integers and forgets the fraction in `2.0`, so we keep the
+// source text of those numbers.
 
 /** A JSON number whose text a JavaScript number wouldn't preserve. */
 export class ExactNumber {
@@ -27,24 +18,18 @@ export class ExactNumber {
 
 /** Works like `JSON.parse`, but returns an {@link ExactNumber} wherever one is needed. */
 export function parseExact(text: string): ReturnType<typeof JSON.parse> {
-    const marked = text.replace(STRING_OR_NUMBER, (token) =>
-        token.startsWith('"') || survivesParsing(token)
-            ? token
-            : `"${MARK}${token}"`,
-    );
-    return JSON.parse(marked, (_, value) =>
-        typeof value === "string" && value.startsWith(MARK)
-            ? new ExactNumber(value.slice(MARK.length))
+    return JSON.parse(text, (_, value, { source }) =>
+        typeof value === "number" && source && !survivesParsing(source)
+            ? new ExactNumber(source)
             : value,
     );
 }
 
 /** Works like `JSON.stringify`, but also accepts the result of {@link parseExact}. */
 export function stringifyExact(document: object): string {
-    const marked = JSON.stringify(document, (_, value) =>
-        value instanceof ExactNumber ? `${MARK}${value}` : value,
+    return JSON.stringify(document, (_, value) =>
+        value instanceof ExactNumber ? JSON.rawJSON(value.text) : value,
     );
-    return marked.replace(MARKED_NUMBER, "$1");
 }
 
 /** Copies a parsed value for the application, which gets an unsafe integer as a `bigint`. */
