@@ -10,9 +10,10 @@ set -euo pipefail
 
 case $1 in
 # The benchmarks in bench/ use this version.
-newest) version=3.7.4 ;;
+newest) version=3.7.5 ;;
 # tests/it compares our responses with this version, since Quorate matches 3.6. In 3.7, by contrast,
-# any client may query the auth status, and a keys-only range omits leases.
+# any client may query the auth status, and a keys-only range omits leases. The patch release
+# is the one that Quorate reports as its own version (see src/server/src/version.rs).
 3.6) version=3.6.14 ;;
 *) echo "usage: etcd.sh newest|3.6" >&2; exit 2 ;;
 esac

@@ -165,8 +165,8 @@ func (e endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	// The server may reject a fenced write before the SDK notices the lock is gone.
-	var problem *quorate.Problem
-	isStale := errors.As(err, &problem) && problem.Code == "fencing-token-stale"
+	problem, ok := errors.AsType[*quorate.Problem](err)
+	isStale := ok && problem.Code == "fencing-token-stale"
 	status := http.StatusServiceUnavailable
 	if isStale || errors.Is(err, quorate.ErrLost) {
 		err = fmt.Errorf("lost the stock lock: %w", err)

@@ -56,8 +56,7 @@ func (p *Problem) Is(target error) bool {
 
 // problemIn returns the Problem that err wraps, or the zero value if there isn't one.
 func problemIn(err error) Problem {
-	var problem *Problem
-	if errors.As(err, &problem) {
+	if problem, ok := errors.AsType[*Problem](err); ok {
 		return *problem
 	}
 	return Problem{}

@@ -100,8 +100,7 @@ func (t *transport) backOff(ctx context.Context, r *request, delays *backoff, er
 	r.lastFailure = err
 	delay := delays.next()
 	var paced time.Duration
-	var failure *transientError
-	if errors.As(err, &failure) {
+	if failure, ok := errors.AsType[*transientError](err); ok {
 		delay = max(delay, failure.retryAfter)
 		if failure.error == errNoResponse {
 			r.attemptTimeout = min(2*r.attemptTimeout, maxAttemptTimeout)

@@ -1,6 +1,6 @@
 module quorate/sse
 
-go 1.26
+go 1.27.0
 
 require (
 	github.com/r3labs/sse/v2 v2.10.0
@@ -8,4 +8,4 @@ require (
 	gopkg.in/cenkalti/backoff.v1 v1.1.0
 )
 
-require golang.org/x/net v0.0.0-20191116160921-f9c825593386 // indirect
+require golang.org/x/net v0.65.0 // indirect

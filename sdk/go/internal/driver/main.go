@@ -189,8 +189,7 @@ func (c *call) emitError(err error) {
 	}
 	event := fields{"error": errorName(err), "message": err.Error()}
 	event["outcome_unknown"] = errors.Is(err, quorate.ErrOutcomeUnknown)
-	var problem *quorate.Problem
-	if errors.As(err, &problem) {
+	if problem, ok := errors.AsType[*quorate.Problem](err); ok {
 		event["code"] = problem.Code
 		if problem.Holder != nil {
 			event["holder"] = problem.Holder.Name
