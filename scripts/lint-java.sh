@@ -25,7 +25,7 @@ compile() { # FILE
     local project package sources libraries=''
     if project=$(closest pom.xml "$1"); then
         maven --quiet --file "$project" -Dmdep.outputFile="$work/classpath" \
-            org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath
+            org.apache.maven.plugins:maven-dependency-plugin:3.11.0:build-classpath
         libraries=$(cat "$work/classpath")
     fi
     package=$(sed -n 's/^package \(.*\);$/\1/p' "$1" | tr . /)

@@ -5,6 +5,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import com.google.gson.JsonObject;
 import com.google.gson.JsonParser;
 import java.io.BufferedReader;
+import java.io.IOException;
 import java.io.InputStreamReader;
 import java.util.ArrayList;
 import java.util.List;
@@ -18,11 +19,13 @@ import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
 import org.apache.curator.retry.RetryOneTime;
-import org.apache.hc.client5.http.impl.classic.BasicHttpClientResponseHandler;
+import org.apache.hc.client5.http.impl.classic.AbstractHttpClientResponseHandler;
 import org.apache.hc.client5.http.impl.classic.CloseableHttpClient;
 import org.apache.hc.client5.http.impl.classic.HttpClients;
 import org.apache.hc.client5.http.impl.io.PoolingHttpClientConnectionManagerBuilder;
 import org.apache.hc.core5.http.ContentType;
+import org.apache.hc.core5.http.HttpEntity;
+import org.apache.hc.core5.http.io.entity.EntityUtils;
 import org.apache.hc.core5.http.io.support.ClassicRequestBuilder;
 import quorate.Quorate;
 
@@ -72,15 +75,12 @@ public final class Contender {
   }
 
   private static long sum(List<Callable<Long>> loops) throws Exception {
-    ExecutorService threads = Executors.newCachedThreadPool();
-    try {
+    try (ExecutorService threads = Executors.newCachedThreadPool()) {
       long cycles = 0;
       for (Future<Long> loop : threads.invokeAll(loops)) {
         cycles += loop.get();
       }
       return cycles;
-    } finally {
-      threads.shutdown();
     }
   }
 
@@ -116,7 +116,13 @@ public final class Contender {
                 .setMaxConnPerRoute(CONNECTIONS_MAX)
                 .setMaxConnTotal(CONNECTIONS_MAX)
                 .build());
-    var text = new BasicHttpClientResponseHandler();
+    var text =
+        new AbstractHttpClientResponseHandler<String>() {
+          @Override
+          public String handleEntity(HttpEntity entity) throws IOException {
+            return new String(EntityUtils.toByteArray(entity, Integer.MAX_VALUE), UTF_8);
+          }
+        };
     String session = System.getenv("SESSION");
     return name -> {
       String id = session + "." + UUID.randomUUID();

@@ -8,9 +8,9 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
-import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
@@ -29,13 +29,12 @@ final class Background implements Executor {
   private static final long IDLE_SECONDS = 10;
   private static final Logger LOG = LoggerFactory.getLogger(Background.class);
 
-  private final AtomicInteger threadCount = new AtomicInteger();
-  private final Executor threads = Executors.newCachedThreadPool(this::newThread);
+  private final ThreadFactory factory = Thread.ofPlatform().name("quorate-", 1).daemon().factory();
+  private final Executor threads = Executors.newCachedThreadPool(factory);
   private final Executor stateThread =
       new ThreadPoolExecutor(
-          0, 1, IDLE_SECONDS, TimeUnit.SECONDS, new LinkedBlockingQueue<>(), this::newThread);
-  private final ScheduledThreadPoolExecutor timer =
-      new ScheduledThreadPoolExecutor(1, this::newThread);
+          0, 1, IDLE_SECONDS, TimeUnit.SECONDS, new LinkedBlockingQueue<>(), factory);
+  private final ScheduledThreadPoolExecutor timer = new ScheduledThreadPoolExecutor(1, factory);
   private final Consumer<ConnectionState> onState;
   private final Consumer<Throwable> onError;
   private ConnectionState state;
@@ -130,11 +129,5 @@ final class Background implements Executor {
     } catch (RuntimeException | Error e) {
       LOG.warn("Uncaught exception in a listener or background task", e);
     }
-  }
-
-  private Thread newThread(Runnable task) {
-    Thread thread = new Thread(task, "quorate-" + threadCount.incrementAndGet());
-    thread.setDaemon(true);
-    return thread;
   }
 }

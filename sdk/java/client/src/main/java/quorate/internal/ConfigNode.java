@@ -156,12 +156,12 @@ record ConfigNode(String name, List<Entry> entries) {
 
   /** Returns the members of a map of maps, whose keys are single segments. */
   Map<String, ConfigNode> members() {
-    return group(readings().map(each -> each.get(0)));
+    return group(readings().map(List::getFirst));
   }
 
   /** Returns the members of a map of scalars, whose keys are the whole paths. */
   Map<String, ConfigNode> flatMembers() {
-    return group(readings().map(each -> each.get(each.size() - 1)));
+    return group(readings().map(List::getLast));
   }
 
   /** Returns the members of a map of records, whose keys end just before a field. */

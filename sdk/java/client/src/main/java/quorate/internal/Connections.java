@@ -4,13 +4,18 @@ import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import javax.net.ssl.SSLContext;
+import org.apache.hc.client5.http.DnsResolver;
+import org.apache.hc.client5.http.SchemePortResolver;
 import org.apache.hc.client5.http.config.ConnectionConfig;
 import org.apache.hc.client5.http.impl.classic.CloseableHttpClient;
 import org.apache.hc.client5.http.impl.classic.HttpClients;
 import org.apache.hc.client5.http.impl.io.PoolingHttpClientConnectionManager;
+import org.apache.hc.client5.http.impl.io.PoolingHttpClientConnectionManagerBuilder;
+import org.apache.hc.client5.http.io.HttpClientConnectionOperator;
 import org.apache.hc.client5.http.ssl.DefaultClientTlsStrategy;
 import org.apache.hc.client5.http.ssl.HostnameVerificationPolicy;
 import org.apache.hc.client5.http.ssl.HttpsSupport;
+import org.apache.hc.client5.http.ssl.TlsSocketStrategy;
 import org.apache.hc.core5.io.CloseMode;
 import org.apache.hc.core5.pool.PoolConcurrencyPolicy;
 import org.apache.hc.core5.pool.PoolReusePolicy;
@@ -58,12 +63,11 @@ final class Connections {
     http = HttpClients.createMinimal(pool);
     streams = HttpClients.createMinimal(newPool(tls, background, disconnected));
     background.eachTick(disconnected, () -> exchanges.forEach(Exchange::abortIfDue));
-    disconnected.listen(
-        () -> {
-          exchanges.forEach(Exchange::close);
-          http.close(CloseMode.IMMEDIATE);
-          streams.close(CloseMode.IMMEDIATE);
-        });
+    disconnected.listen(() -> {
+      exchanges.forEach(Exchange::close);
+      http.close(CloseMode.IMMEDIATE);
+      streams.close(CloseMode.IMMEDIATE);
+    });
   }
 
   /** Returns the HTTP client to use for this thread's next request. */
@@ -79,17 +83,27 @@ final class Connections {
 
   private static PoolingHttpClientConnectionManager newPool(
       SSLContext tls, Background background, Signal disconnected) {
-    var dialer =
-        new Dialer(
-            new DefaultClientTlsStrategy(
-                tls, HostnameVerificationPolicy.BOTH, HttpsSupport.getDefaultHostnameVerifier()));
+    // Spring Boot may substitute another HttpClient version, and the pool's constructors differ
+    // between versions, so we go through the builder.
+    var builder =
+        new PoolingHttpClientConnectionManagerBuilder() {
+          @Override
+          protected HttpClientConnectionOperator createConnectionOperator(
+              SchemePortResolver ports, DnsResolver names, TlsSocketStrategy strategy) {
+            return new Dialer(strategy);
+          }
+        };
     var pool =
-        new PoolingHttpClientConnectionManager(
-            dialer,
-            PoolConcurrencyPolicy.STRICT,
-            PoolReusePolicy.LIFO,
-            null,
-            UnloggedConnection::new);
+        builder
+            .setTlsSocketStrategy(
+                new DefaultClientTlsStrategy(
+                    tls,
+                    HostnameVerificationPolicy.BOTH,
+                    HttpsSupport.getDefaultHostnameVerifier()))
+            .setPoolConcurrencyPolicy(PoolConcurrencyPolicy.STRICT)
+            .setConnPoolPolicy(PoolReusePolicy.LIFO)
+            .setConnectionFactory(UnloggedConnection::new)
+            .build();
     // The transport already limits short requests, and a limit here would make keepalives queue
     // behind long polls.
     pool.setDefaultMaxPerRoute(Integer.MAX_VALUE);

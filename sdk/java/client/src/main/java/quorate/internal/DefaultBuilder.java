@@ -10,7 +10,6 @@ import java.util.Optional;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 import javax.net.ssl.SSLContext;
-import org.apache.hc.core5.ssl.SSLContexts;
 import quorate.ConnectionState;
 import quorate.Quorate;
 
@@ -142,7 +141,7 @@ public final class DefaultBuilder implements Quorate.Builder {
     if (sslContext != null) {
       return sslContext;
     }
-    return caFile == null ? SSLContexts.createSystemDefault() : Tls.trusting(caFile);
+    return caFile == null ? Tls.systemDefault() : Tls.trusting(caFile);
   }
 
   private Optional<String> variable(String name) {

@@ -35,10 +35,8 @@ record DefaultElection(Core core, Resource resource) implements Election {
     Target candidacy = candidacy(value);
     DefaultWorker worker = new DefaultWorker(core);
     Consumer<Throwable> reporter = core.background.reporter("Campaign for " + resource);
-    return worker.start(
-        () ->
-            core.background.repeat(
-                worker.stopping, reporter, () -> runTerm(worker, candidacy, lead)));
+    return worker.start(() ->
+        core.background.repeat(worker.stopping, reporter, () -> runTerm(worker, candidacy, lead)));
   }
 
   @Override

@@ -27,14 +27,13 @@ record DefaultGroup(Core core, Resource resource) implements Group {
       throw e;
     }
     CompletableFuture<Void> left =
-        core.background.start(
-            () -> {
-              stay(first, leaving);
-              core.background.repeat(
-                  leaving,
-                  core.background.reporter("Joining " + resource),
-                  () -> stay(enter(body, Call.until(leaving)), leaving));
-            });
+        core.background.start(() -> {
+          stay(first, leaving);
+          core.background.repeat(
+              leaving,
+              core.background.reporter("Joining " + resource),
+              () -> stay(enter(body, Call.until(leaving)), leaving));
+        });
     return () -> {
       leaving.fire();
       Call.awaitQuietly(left, Clock.now() + Call.RELEASE_WAIT_MS);

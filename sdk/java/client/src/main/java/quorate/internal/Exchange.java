@@ -82,7 +82,7 @@ final class Exchange implements Response, AutoCloseable {
         lines = new BufferedReader(new InputStreamReader(entity.getContent(), UTF_8));
         deadline = Clock.NEVER;
       } else {
-        body = entity == null ? new byte[0] : EntityUtils.toByteArray(entity);
+        body = entity == null ? new byte[0] : EntityUtils.toByteArray(entity, Integer.MAX_VALUE);
         connections.exchanges.remove(this);
       }
     } catch (IOException | IllegalStateException e) {

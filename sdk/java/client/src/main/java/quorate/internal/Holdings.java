@@ -117,12 +117,11 @@ final class Holdings {
     String path = Delivery.path(queue, delivery);
     // A take that's in flight may still receive this delivery.
     Map.copyOf(takes)
-        .forEach(
-            (take, takenFrom) -> {
-              if (takenFrom.equals(queue) && !deliveries.contains(path)) {
-                take.join();
-              }
-            });
+        .forEach((take, takenFrom) -> {
+          if (takenFrom.equals(queue) && !deliveries.contains(path)) {
+            take.join();
+          }
+        });
     if (!deliveries.contains(path)) {
       release(Delivery.returnUnhandled(path));
     }

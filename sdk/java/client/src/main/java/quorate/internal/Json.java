@@ -85,14 +85,13 @@ final class Json {
   /** Converts the changes to publish. An error names the item that caused it. */
   static Json ofChanges(Map<String, ?> changes) {
     Json json = new Json();
-    changes.forEach(
-        (key, value) -> {
-          try {
-            json.object.add(key, CHANGES.toJsonTree(value));
-          } catch (JsonParseException | IllegalArgumentException e) {
-            throw new IllegalArgumentException("can't publish " + key + ": " + e.getMessage(), e);
-          }
-        });
+    changes.forEach((key, value) -> {
+      try {
+        json.object.add(key, CHANGES.toJsonTree(value));
+      } catch (JsonParseException | IllegalArgumentException e) {
+        throw new IllegalArgumentException("can't publish " + key + ": " + e.getMessage(), e);
+      }
+    });
     return json;
   }
 

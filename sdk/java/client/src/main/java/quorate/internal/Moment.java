@@ -9,9 +9,10 @@ import java.io.RandomAccessFile;
  * A timestamp for measuring a holder's deadlines. We never use the wall clock, because an operator
  * or NTP can step it.
  *
- * <p>The JVM's monotonic clock stops while Linux is suspended, and Java 17 can't call {@code
- * clock_gettime}. We therefore also read {@code /proc/uptime}, which exposes {@code CLOCK_BOOTTIME}
- * with a granularity of 10 ms. If that file is missing, we rely on the monotonic clock alone.
+ * <p>The JVM's monotonic clock stops while Linux is suspended, and calling {@code clock_gettime}
+ * would require every application to pass {@code --enable-native-access}. We therefore also read
+ * {@code /proc/uptime}, which exposes {@code CLOCK_BOOTTIME} with a granularity of 10 ms. If that
+ * file is missing, we rely on the monotonic clock alone.
  *
  * @param uptimeMs the system's uptime, or 0 if it's unknown
  */

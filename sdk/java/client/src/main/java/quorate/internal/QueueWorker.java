@@ -42,13 +42,12 @@ final class QueueWorker {
   /** Starts a worker that retries {@code prepare} until it succeeds, and then takes messages. */
   Worker start(Consumer<Call> prepare) {
     worker = new DefaultWorker(core);
-    return worker.start(
-        () -> {
-          core.background.retry(
-              worker.stopping, reporter, () -> prepare.accept(core.call(worker.stopping)));
-          core.background.repeat(worker.stopping, reporter, this::takeNext);
-          drain();
-        });
+    return worker.start(() -> {
+      core.background.retry(
+          worker.stopping, reporter, () -> prepare.accept(core.call(worker.stopping)));
+      core.background.repeat(worker.stopping, reporter, this::takeNext);
+      drain();
+    });
   }
 
   private void takeNext() {

@@ -53,7 +53,7 @@ final class Reconnects {
   synchronized long windowMs() {
     boolean isRecent = clock.getAsLong() - measuredAt <= MEASUREMENT_AGE_MAX_MS;
     long excessMs = isRecent ? latestMs - fastestMs : 0;
-    return Math.max(WINDOW_MIN_MS, Math.min(WINDOW_PER_EXCESS * excessMs, WINDOW_MAX_MS));
+    return Math.clamp(WINDOW_PER_EXCESS * excessMs, WINDOW_MIN_MS, WINDOW_MAX_MS);
   }
 
   /** Records how long a member took to answer one attempt at a short request. */
@@ -69,7 +69,7 @@ final class Reconnects {
   synchronized long firstTimeoutMs() {
     boolean isRecent = clock.getAsLong() - respondedAt <= MEASUREMENT_AGE_MAX_MS;
     long timeoutMs = isRecent ? TIMEOUT_PER_RESPONSE * responseMs : 0;
-    return Math.max(Transport.ATTEMPT_MS, Math.min(timeoutMs, FIRST_TIMEOUT_MAX_MS));
+    return Math.clamp(timeoutMs, Transport.ATTEMPT_MS, FIRST_TIMEOUT_MAX_MS);
   }
 
   /** Blocks until a stream may reconnect, which takes at least the stream's own backoff. */

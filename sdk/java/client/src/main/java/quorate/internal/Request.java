@@ -165,7 +165,7 @@ final class Request {
 
   private String beginPoll(Call call) {
     kind = Kind.WAITING;
-    pollMs = Math.max(0, Math.min(POLL_MAX_MS, call.waitEnd() - Clock.now()));
+    pollMs = Math.clamp(call.waitEnd() - Clock.now(), 0, POLL_MAX_MS);
     return pollMs + "ms";
   }
 

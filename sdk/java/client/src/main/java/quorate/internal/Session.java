@@ -141,11 +141,10 @@ final class Session {
    */
   void add(Hold hold) {
     holds.add(hold);
-    hold.stopped.thenRun(
-        () -> {
-          holds.remove(hold);
-          deleteIfVacant();
-        });
+    hold.stopped.thenRun(() -> {
+      holds.remove(hold);
+      deleteIfVacant();
+    });
   }
 
   /**

@@ -74,11 +74,10 @@ final class SessionStream {
     Moment renewedAt = lifetime.renewedAt();
     call.sleep(backoff.nextMs());
     sleepUnlessQueued(() -> lifetime.renewedAt().equals(renewedAt));
-    core.transport.reconnects.spread(
-        millis -> {
-          long end = Clock.now() + millis;
-          sleepUnlessQueued(() -> Clock.now() < end);
-        });
+    core.transport.reconnects.spread(millis -> {
+      long end = Clock.now() + millis;
+      sleepUnlessQueued(() -> Clock.now() < end);
+    });
   }
 
   private void sleepUnlessQueued(BooleanSupplier shouldWait) {

@@ -9,6 +9,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.security.KeyStore;
+import java.security.NoSuchAlgorithmException;
 import java.security.cert.Certificate;
 import java.security.cert.CertificateException;
 import java.security.cert.CertificateFactory;
@@ -22,6 +23,15 @@ import org.apache.hc.core5.ssl.SSLContexts;
 /** Sets up trust in a private CA, and recognizes the TLS errors that shouldn't be retried. */
 final class Tls {
   private Tls() {}
+
+  /** Asks the JDK first, because before HttpCore 5.5, createDefault ignores the JVM's default. */
+  static SSLContext systemDefault() {
+    try {
+      return SSLContext.getDefault();
+    } catch (NoSuchAlgorithmException e) {
+      return SSLContexts.createDefault();
+    }
+  }
 
   static SSLContext trusting(Path caFile) {
     try (InputStream pem = open(caFile)) {
@@ -54,9 +64,7 @@ final class Tls {
 
   static boolean isUntrusted(Throwable error) {
     return Stream.iterate(error, Objects::nonNull, Throwable::getCause)
-        .anyMatch(
-            cause ->
-                cause instanceof CertificateException
-                    || cause instanceof SSLPeerUnverifiedException);
+        .anyMatch(cause ->
+            cause instanceof CertificateException || cause instanceof SSLPeerUnverifiedException);
   }
 }

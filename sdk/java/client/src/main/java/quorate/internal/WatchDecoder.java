@@ -19,7 +19,7 @@ final class WatchDecoder implements Function<List<Json>, List<Change>> {
 
   @Override
   public List<Change> apply(List<Json> parts) {
-    Json last = parts.get(parts.size() - 1);
+    Json last = parts.getLast();
     boolean isReset = last.text("event").equals("reset");
     Set<String> vanished = isReset ? new TreeSet<>(keys) : new TreeSet<>();
     List<Change> changes = new ArrayList<>();

@@ -128,9 +128,7 @@ public final class QuorateLockProvider implements ExtensibleLockProvider {
 
   /** Runs a task on its own thread. Requests block, so we keep them off the common pool. */
   private static void startDaemon(Runnable task) {
-    Thread thread = new Thread(task, "quorate-shedlock");
-    thread.setDaemon(true);
-    thread.start();
+    Thread.ofPlatform().name("quorate-shedlock").daemon().start(task);
   }
 
   private static String ttl(Duration duration) {
@@ -158,12 +156,11 @@ public final class QuorateLockProvider implements ExtensibleLockProvider {
       this.token = token;
       this.finished = finished;
       over.completeOnTimeout(null, job.getLockAtMostFor().toMillis(), MILLISECONDS)
-          .thenRun(
-              () -> {
-                if (!isExtended) {
-                  finished.complete(null);
-                }
-              });
+          .thenRun(() -> {
+            if (!isExtended) {
+              finished.complete(null);
+            }
+          });
     }
 
     @Override

@@ -32,7 +32,7 @@ final class Failures {
         Stream.iterate(error, Objects::nonNull, Throwable::getCause).limit(CAUSES_MAX).toList();
     List<String> named = causes.stream().flatMap(Failures::propertiesOf).distinct().toList();
     String keys = String.join(", ", named.isEmpty() ? changedKeys : named);
-    String type = causes.get(causes.size() - 1).getClass().getName();
+    String type = causes.getLast().getClass().getName();
     return new RedactedException(keys.isEmpty() ? type : type + " for " + keys, error);
   }
 

@@ -57,9 +57,8 @@ final class ReleaseProperties extends MapPropertySource {
   /** Flattens a value into the names that Spring's loader would produce for the equivalent YAML. */
   private static void flatten(String key, Object value, Map<String, Object> flat) {
     if (value instanceof Map<?, ?> map && !map.isEmpty()) {
-      map.forEach(
-          (field, element) ->
-              flatten(key + (field.toString().startsWith("[") ? "" : ".") + field, element, flat));
+      map.forEach((field, element) ->
+          flatten(key + (field.toString().startsWith("[") ? "" : ".") + field, element, flat));
     } else if (value instanceof List<?> list && !list.isEmpty()) {
       for (int i = 0; i < list.size(); i++) {
         flatten(key + "[" + i + "]", list.get(i), flat);

@@ -62,11 +62,10 @@ class ReconnectsTest {
 
   private int drawsWithSetupOf(long setupMs) {
     List<Long> sleeps = new ArrayList<>();
-    reconnects.spread(
-        millis -> {
-          sleeps.add(millis);
-          reconnects.onClosedHandshake(setupMs);
-        });
+    reconnects.spread(millis -> {
+      sleeps.add(millis);
+      reconnects.onClosedHandshake(setupMs);
+    });
     return sleeps.size();
   }
 

@@ -55,11 +55,10 @@ class ClientTest extends MemberFixture {
     try (Quorate other = newClient();
         Held held = other.lock("job")) {
       var waiter =
-          new FutureTask<>(
-              () -> {
-                assertThrows(CancellationException.class, () -> client.lock("job"));
-                return Thread.interrupted();
-              });
+          new FutureTask<>(() -> {
+            assertThrows(CancellationException.class, () -> client.lock("job"));
+            return Thread.interrupted();
+          });
       Thread thread = new Thread(waiter);
       thread.start();
       eventually(() -> read("locks/job", "waiting").equals(1L));
@@ -101,16 +100,13 @@ class ClientTest extends MemberFixture {
       for (int i = 0; i < 100; i++) {
         Quorate contender = i % 2 == 0 ? client : other;
         cycles.add(
-            threads.submit(
-                () -> {
-                  try (Held held = contender.lock("job")) {
-                    assertEquals(1, holders.incrementAndGet());
-                    contender
-                        .kv()
-                        .put(namespace, new byte[0], WriteOptions.DEFAULT.withFence(held));
-                    holders.decrementAndGet();
-                  }
-                }));
+            threads.submit(() -> {
+              try (Held held = contender.lock("job")) {
+                assertEquals(1, holders.incrementAndGet());
+                contender.kv().put(namespace, new byte[0], WriteOptions.DEFAULT.withFence(held));
+                holders.decrementAndGet();
+              }
+            }));
       }
       for (Future<?> cycle : cycles) {
         cycle.get();
@@ -155,13 +151,12 @@ class ClientTest extends MemberFixture {
     client.queue("jobs").send("a");
     client
         .queue("jobs")
-        .work(
-            message -> {
-              Thread.currentThread().interrupt();
-              if (message.attempt() == 1) {
-                throw new StackOverflowError("expected");
-              }
-            });
+        .work(message -> {
+          Thread.currentThread().interrupt();
+          if (message.attempt() == 1) {
+            throw new StackOverflowError("expected");
+          }
+        });
     eventually(() -> read("queues/jobs", "messages").equals(0L));
   }
 

@@ -163,10 +163,9 @@ class ConfigTest extends MemberFixture {
             defaults.withHealth(isReady::get),
             defaults.withHealth(() -> Boolean.FALSE),
             new ConfigOptions(false, null, () -> isReady.get(), LONG),
-            defaults.withHealth(
-                () -> {
-                  throw new ConfigException("sick", null);
-                }))) {
+            defaults.withHealth(() -> {
+              throw new ConfigException("sick", null);
+            }))) {
       assertThrows(ConfigException.class, failing.health()::check);
     }
     defaults.withHealth(() -> {}).health().check();

@@ -47,12 +47,11 @@ class ExitTest extends MemberFixture {
               });
       client
           .queue("jobs")
-          .work(
-              message -> {
-                running.countDown();
-                draining.await();
-                Thread.sleep(1500); // Outlasts the drain's extra second.
-              });
+          .work(message -> {
+            running.countDown();
+            draining.await();
+            Thread.sleep(1500); // Outlasts the drain's extra second.
+          });
       client.lock("plain");
       new QuorateLockProvider(client)
           .lock(new LockConfiguration(Instant.now(), "shed", HOUR, Duration.ZERO));

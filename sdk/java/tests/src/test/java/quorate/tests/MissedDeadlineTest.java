@@ -22,11 +22,10 @@ class MissedDeadlineTest extends MemberFixture {
     try (Quorate slow = MEMBER.builder().namespace(namespace).ttl(Duration.ofSeconds(6)).build()) {
       Worker worker =
           slow.queue("jobs")
-              .work(
-                  message -> {
-                    delivery.complete(message);
-                    mayReturn.join();
-                  });
+              .work(message -> {
+                delivery.complete(message);
+                mayReturn.join();
+              });
       client.queue("jobs").send("a");
       CompletableFuture<String> lost = delivery.get().lost().toCompletableFuture();
       // The client keeps its short deadline, but from now on the session won't end until the client

@@ -55,16 +55,15 @@ class ReentrantLockTest extends MemberFixture {
   void otherThreadsCannotAcquireOrUnlockHeldLock() throws Exception {
     lock.lock();
     var other =
-        new FutureTask<Void>(
-            () -> {
-              assertFalse(lock.tryLock());
-              for (long millis : new long[] {Long.MIN_VALUE, 0, 50}) {
-                assertFalse(lock.tryLock(millis, MILLISECONDS));
-              }
-              assertThrows(IllegalMonitorStateException.class, lock::unlock);
-              assertThrows(IllegalMonitorStateException.class, lock::held);
-              return null;
-            });
+        new FutureTask<Void>(() -> {
+          assertFalse(lock.tryLock());
+          for (long millis : new long[] {Long.MIN_VALUE, 0, 50}) {
+            assertFalse(lock.tryLock(millis, MILLISECONDS));
+          }
+          assertThrows(IllegalMonitorStateException.class, lock::unlock);
+          assertThrows(IllegalMonitorStateException.class, lock::held);
+          return null;
+        });
     new Thread(other).start();
     other.get();
     lock.unlock();
@@ -118,11 +117,10 @@ class ReentrantLockTest extends MemberFixture {
   void interruptedTryLockLeavesWaitQueue() throws Exception {
     lock.lock();
     Future<Boolean> isInterrupted =
-        interruptOnceQueued(
-            () -> {
-              assertThrows(InterruptedException.class, () -> lock.tryLock(Long.MAX_VALUE, DAYS));
-              return Thread.interrupted();
-            });
+        interruptOnceQueued(() -> {
+          assertThrows(InterruptedException.class, () -> lock.tryLock(Long.MAX_VALUE, DAYS));
+          return Thread.interrupted();
+        });
     assertFalse(isInterrupted.get());
     eventually(() -> read("locks/job", "waiting").equals(0L));
     lock.unlock();
@@ -132,12 +130,11 @@ class ReentrantLockTest extends MemberFixture {
   void lockKeepsWaitingAfterInterrupt() throws Exception {
     lock.lock();
     Future<Boolean> isInterrupted =
-        interruptOnceQueued(
-            () -> {
-              lock.lock();
-              lock.unlock();
-              return Thread.interrupted();
-            });
+        interruptOnceQueued(() -> {
+          lock.lock();
+          lock.unlock();
+          return Thread.interrupted();
+        });
     lock.unlock();
     assertTrue(isInterrupted.get());
   }

@@ -72,14 +72,13 @@ class SignalTest extends MemberFixture {
   void leaderCanWriteAndResignAfterStopSignal() throws Exception {
     var resigned = new CompletableFuture<Void>();
     Worker worker =
-        lead(
-            term -> {
-              term.awaitEnd(LONG);
-              assertThrows(LockLostException.class, term::check);
-              client.kv().put(namespace, new byte[0], WriteOptions.DEFAULT.withFence(term));
-              term.close();
-              resigned.complete(null);
-            });
+        lead(term -> {
+          term.awaitEnd(LONG);
+          assertThrows(LockLostException.class, term::check);
+          client.kv().put(namespace, new byte[0], WriteOptions.DEFAULT.withFence(term));
+          term.close();
+          resigned.complete(null);
+        });
     terms.take();
     worker.stop(LONG);
     assertTrue(resigned.isDone());

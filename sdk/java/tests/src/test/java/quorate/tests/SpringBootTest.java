@@ -131,12 +131,11 @@ class SpringBootTest extends MemberFixture {
                 draining.countDown();
               });
       bean.queue("jobs")
-          .work(
-              message -> {
-                running.countDown();
-                draining.await();
-                hadDatabase.set(database.getCount() == 1);
-              });
+          .work(message -> {
+            running.countDown();
+            draining.await();
+            hadDatabase.set(database.getCount() == 1);
+          });
       client.queue("jobs").send("a");
       running.await();
     }

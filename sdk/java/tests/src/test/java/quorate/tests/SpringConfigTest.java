@@ -249,11 +249,10 @@ class SpringConfigTest extends MemberFixture {
     var application =
         application()
             .properties("spring.cloud.refresh.never-refreshable=" + Shop.class.getName())
-            .initializers(
-                context -> {
-                  client.publish(SHOP, Map.of("pool.size", 2, "shop.greeting", "b"));
-                  awaitReport(2, "applying");
-                });
+            .initializers(context -> {
+              client.publish(SHOP, Map.of("pool.size", 2, "shop.greeting", "b"));
+              awaitReport(2, "applying");
+            });
     try (var context = application.run()) {
       assertEquals(needsRestart("shop.greeting"), awaitReport(2, "failed"));
       assertValues(context, 2, "a");
@@ -268,12 +267,11 @@ class SpringConfigTest extends MemberFixture {
     var duringStart = new AtomicReference<String>();
     var application =
         application()
-            .initializers(
-                context -> {
-                  client.publish(SHOP, Map.of("pool.size", 2, "shop.greeting", "b"));
-                  awaitReport(3, "applying");
-                  duringStart.set(context.getEnvironment().getProperty("pool.size"));
-                });
+            .initializers(context -> {
+              client.publish(SHOP, Map.of("pool.size", 2, "shop.greeting", "b"));
+              awaitReport(3, "applying");
+              duringStart.set(context.getEnvironment().getProperty("pool.size"));
+            });
     try (var context = application.run()) {
       assertEquals("1", duringStart.get());
       assertValues(context, 2, "b");

@@ -129,15 +129,14 @@ class SpringIntegrationTest extends MemberFixture {
 
     Proxy() throws IOException {
       URI member = URI.create(MEMBER.url());
-      threads.submit(
-          () -> {
-            while (true) {
-              Socket downstream = listener.accept();
-              Socket upstream = new Socket(member.getHost(), member.getPort());
-              threads.submit(() -> forward(downstream, upstream));
-              threads.submit(() -> forward(upstream, downstream));
-            }
-          });
+      threads.submit(() -> {
+        while (true) {
+          Socket downstream = listener.accept();
+          Socket upstream = new Socket(member.getHost(), member.getPort());
+          threads.submit(() -> forward(downstream, upstream));
+          threads.submit(() -> forward(upstream, downstream));
+        }
+      });
     }
 
     String address() {
