@@ -66,7 +66,7 @@ jobs:
       - uses: actions/checkout@v5
       # Trusted publishing needs npm 11.5.1 or later.
       - uses: actions/setup-node@v5
-        with: { node-version: 24 }
+        with: { node-version: 26 }
       - run: gh release download "$TAG" --dir dist --pattern '*.tgz'
         env:
           GH_TOKEN: ${{ github.token }}
@@ -80,7 +80,7 @@ jobs:
       - uses: actions/setup-java@v5
         with:
           distribution: temurin
-          java-version: 17
+          java-version: 25
           server-id: central
           # These are the names of environment variables.
           server-username: MAVEN_CENTRAL_USERNAME

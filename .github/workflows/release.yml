@@ -46,15 +46,15 @@ jobs:
     runs-on: ubuntu-24.04
     container:
       # The release image gets its C library from this version of Debian.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init
     timeout-minutes: 300
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
-        with: { go-version: "1.26", cache: false }
+        with: { go-version: "1.27", cache: false }
       - uses: actions/setup-node@v5
-        with: { node-version: 20 }
+        with: { node-version: 26 }
       - run: |
           apt-get update
           apt-get install --yes python3-venv python3-pip default-jdk-headless maven qemu-user-static

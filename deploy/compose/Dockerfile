@@ -17,7 +17,7 @@ VOLUME /data
 EXPOSE 2379 2380
 ENTRYPOINT ["/usr/local/bin/quorate"]
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 ARG PROFILE=release
 WORKDIR /source
 COPY . .

@@ -10,7 +10,7 @@ runs:
   using: composite
   steps:
     - uses: actions/setup-go@v6
-      with: { go-version: "1.26", cache: false }
+      with: { go-version: "1.27", cache: false }
     - uses: actions/setup-python@v6
       with: { python-version: "3.11" }
     - run: rustup toolchain install

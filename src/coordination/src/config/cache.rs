@@ -25,10 +25,6 @@ use crate::config::error::Error;
 /// The overhead of an entry in bytes, not counting its key and value.
 const ENTRY_BYTES: usize = 256;
 
-/// The expected number of entries. The eviction policy uses this to decide how many evicted keys to
-/// track.
-const ENTRIES_EXPECTED: usize = 4096;
-
 #[derive(Debug)]
 pub(super) struct Cache {
     entries: Mutex<unsync::Cache<Key, Entry, ByMemory>>,
@@ -61,7 +57,7 @@ struct ByMemory;
 impl Cache {
     /// Creates a cache that holds up to `bytes_max` bytes of memory.
     pub(super) fn new(bytes_max: usize) -> Self {
-        let entries = unsync::Cache::with_weighter(ENTRIES_EXPECTED, bytes_max as u64, ByMemory);
+        let entries = unsync::Cache::with_weighter(bytes_max as u64, ByMemory);
         Self {
             entries: Mutex::new(entries),
             pending: WeakMap::default(),

@@ -85,8 +85,9 @@ async fn keep_renewing(
             }
             // The session is gone, or the client is no longer allowed to renew it. We stop renewing
             // and let `wait` report the problem.
-            Ok(None) | Err(Error::Rejected(_)) => return pending().await,
+            Ok(None) | Err(Error::Rejected(_)) => break,
             Err(_unavailable) => RETRY_INTERVAL,
         };
     }
+    pending().await
 }
