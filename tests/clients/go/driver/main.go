@@ -16,7 +16,6 @@ import (
 	"os"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 )
@@ -109,8 +108,8 @@ func (d *driver) hold(c command) error {
 		return err
 	}
 	// This comparison is the only place where the mutex exposes its key's create revision.
-	isOwner := etcdserverpb.Compare(mutex.IsOwner())
-	c.emit("held", fields{"token": isOwner.GetCreateRevision()})
+	isOwner := mutex.IsOwner()
+	c.emit("held", fields{"token": isOwner.GetCompare().GetCreateRevision()})
 	select {
 	case <-d.session.Done():
 		return concurrency.ErrSessionExpired
