@@ -64,7 +64,7 @@ impl TryFrom<authpb::User> for EtcdUser {
         let has_password = !options.is_some_and(|options| options.no_password);
         Ok(Self {
             name: text(name)?,
-            password: Some(password).filter(|_| has_password),
+            password: has_password.then_some(password),
             roles,
         })
     }

@@ -44,7 +44,6 @@ pub fn is_command(word: &str) -> bool {
 
 /// Runs the CLI and returns its exit code. The first argument is the name of the binary, which is
 /// used in messages.
-#[must_use]
 pub fn main(arguments: Vec<OsString>, snapshot_sink: SnapshotSink) -> ExitCode {
     let name = arguments.first().cloned().unwrap_or_default();
     let name = name.to_string_lossy();

@@ -100,7 +100,7 @@ impl Run {
         let garbage = |event: &Event| {
             Some(weight_left_by(
                 event.previous.as_ref()?,
-                Some(&event.kv).filter(|_| event.kind == EventKind::Put),
+                (event.kind == EventKind::Put).then_some(&event.kv),
             ))
         };
         let removed: i64 = change.events[indexes.clone()]

@@ -21,7 +21,6 @@ pub const CHUNK_BYTES_MAX: usize = 256 * 1024;
 /// `pieces` yields the state's bytes in pieces of any size. If it yields an error, the frames end
 /// there without a tail, so the receiver keeps its old state. The source of `pieces` must report
 /// that error itself.
-#[must_use]
 pub fn snapshot_frames(
     head: SnapshotHead,
     pieces: impl Stream<Item = io::Result<Bytes>> + Send + 'static,

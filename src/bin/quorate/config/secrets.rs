@@ -51,7 +51,7 @@ fn parse(text: &str) -> Result<server::SecretKey> {
          32`"
     );
     let mut key = [0; KEY_BYTES];
-    for (byte, pair) in key.iter_mut().zip(digits.chunks_exact(2)) {
+    for (byte, pair) in key.iter_mut().zip(digits.as_chunks::<2>().0) {
         *byte = u8::try_from(pair[0] << 4 | pair[1]).context("invalid hexadecimal byte")?;
     }
     Ok(server::SecretKey::new(key))

@@ -77,7 +77,7 @@ impl HashSource for OddHashes {
             live_hash: number + 1,
             compact_revision: Revision::new(3),
         };
-        future::ready(Some(hash).filter(|_| number <= 10)).boxed()
+        future::ready((number <= 10).then_some(hash)).boxed()
     }
 }
 

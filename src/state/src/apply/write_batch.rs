@@ -254,9 +254,7 @@ impl<'a> WriteBatch<'a> {
     /// the price of the write covers it.
     pub(crate) fn get_to_write(&self, key: &[u8]) -> Result<Option<KeyValue>, Fault> {
         match self.find(key) {
-            Some(event) => Ok(Some(&event.kv)
-                .filter(|_| event.kind == EventKind::Put)
-                .cloned()),
+            Some(event) => Ok((event.kind == EventKind::Put).then(|| event.kv.clone())),
             None => self.view.newest_to_keep(key),
         }
     }

@@ -115,7 +115,7 @@ pub(crate) fn decode_user(record: &Bytes) -> Result<User, Fault> {
     let has_password = rest.try_get_u8().map_err(|_| CORRUPT)? == 1;
     let added = rest.try_get_u64().map_err(|_| CORRUPT)?;
     let since = rest.try_get_u64().map_err(|_| CORRUPT)?;
-    let password = Some(get_bytes(&mut rest)?).filter(|_| has_password);
+    let password = has_password.then_some(get_bytes(&mut rest)?);
     let mut roles = BTreeSet::new();
     while rest.has_remaining() {
         roles.insert(String::from_utf8(get_bytes(&mut rest)?.into()).map_err(|_| CORRUPT)?);

@@ -28,7 +28,7 @@ impl Storage for Failing {
     fn ingest(&self, group: &mut dyn Iterator<Item = Edit>) -> Result<(), Fault> {
         let fails = self
             .left
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
                 left.checked_sub(1)
             })
             .is_err();

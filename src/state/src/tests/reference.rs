@@ -220,7 +220,7 @@ impl Reference {
     }
 
     fn write(&mut self, kind: EventKind, kv: KeyValue) {
-        let version = Some(kv.clone()).filter(|_| kind == EventKind::Put);
+        let version = (kind == EventKind::Put).then(|| kv.clone());
         let previous = self.now(&kv.key);
         self.versions
             .entry(kv.key.clone())

@@ -102,7 +102,7 @@ async fn check(cluster: Cluster, committed: Arc<Mutex<committed::Committed>>) {
     let mut bootstrapped = bootstrapped_once::Bootstrapped::new(cluster.trace.clone());
     let mut lease_keys = lease_keys::LeaseKeys::new(cluster.trace.clone());
     let mut voters = log_before_vote::Voters::default();
-    for nth in 0_u32.. {
+    for nth in 0..=u32::MAX {
         for (node, process) in cluster.processes() {
             monotone.check(node, &process);
             bootstrapped.check(node, &process);
@@ -122,7 +122,7 @@ async fn check_closely(
     committed: Arc<Mutex<committed::Committed>>,
 ) {
     let mut identities = member_identity::Identities::default();
-    for nth in 1_u32.. {
+    for nth in 1..=u32::MAX {
         sleep(CLOSE_CHECK_INTERVAL).await;
         committed.lock().check(&cluster);
         let last = committed.lock().last();

@@ -49,7 +49,7 @@ wire!(Effect {
 });
 
 pub(super) fn read(path: &Path) -> Vec<Log> {
-    let encoded = lz4_flex::decompress_size_prepended(&fs::read(path).unwrap()).unwrap();
+    let encoded = lz4_flex::block::decompress_size_prepended(&fs::read(path).unwrap()).unwrap();
     Wire::decode(encoded.into()).unwrap()
 }
 
@@ -65,7 +65,7 @@ pub(super) fn record(path: &Path, logs: impl IntoIterator<Item = (String, Vec<By
         let hash = replay.hash();
         Log { name, steps, hash }
     });
-    let compressed = lz4_flex::compress_prepend_size(&logs.collect::<Vec<_>>().encode());
+    let compressed = lz4_flex::block::compress_prepend_size(&logs.collect::<Vec<_>>().encode());
     let mut file = fs::File::create_new(path)
         .unwrap_or_else(|error| panic!("can't create {}: {error}", path.display()));
     file.write_all(&compressed).unwrap();
