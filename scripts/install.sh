@@ -2,8 +2,8 @@
 # Installs non-Rust test tools. Usage: install.sh TOOL... (see `install_tool` for the names)
 #
 # Test tools and client libraries go into the cache that tools.sh defines, which doesn't require
-# root. Only missing runtimes and the browser are installed as system packages, and the script tells
-# you before it installs them. Set QUORATE_SYSTEM_PACKAGES=no to skip them.
+# root. Only a few programs, such as the browser, are installed as system packages, and the script
+# tells you before it installs them. Set QUORATE_SYSTEM_PACKAGES=no to skip them.
 #
 # If there's no way to get a tool on this machine, the script prints how to fix that, installs the
 # remaining tools, and exits with status 77. If CI is set, it fails immediately instead.
@@ -40,10 +40,11 @@ install_tool() { # TOOL
     ip) has ip || from_system iproute2 ;;
     python) has_python || missing "Python 3.14 or later, with its venv module" ;;
     node) has_node || missing "Node.js 26 or later, with npm" ;;
-    java) has javac || from_system default-jdk-headless ;;
+    java) has_java || missing "JDK 25 or later" ;;
     maven)
         need java
-        has mvn || from_system maven
+        # The SDK's build checks the version.
+        has mvn || missing "Maven 3.10 or later"
         ;;
     php) has_php || from_system php-{cli,curl,mbstring,guzzlehttp-guzzle} ;;
     # Set CHROMIUM to use a different browser.
@@ -161,6 +162,10 @@ has_python() {
 
 has_node() {
     has npm && [[ $(node --version) =~ ^v([0-9]+) ]] && ((BASH_REMATCH[1] >= 26))
+}
+
+has_java() {
+    [[ $(javac -version 2>&1) =~ javac\ ([0-9]+) ]] && [ "${BASH_REMATCH[1]}" -ge 25 ]
 }
 
 # The generated client needs Guzzle, which Debian puts on PHP's include path.

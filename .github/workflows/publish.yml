@@ -85,6 +85,8 @@ jobs:
           # These are the names of environment variables.
           server-username: MAVEN_CENTRAL_USERNAME
           server-password: MAVEN_CENTRAL_PASSWORD
+      - uses: stCarolas/setup-maven@v5
+        with: { maven-version: 3.10.3 }
       - run: |
           mvn --batch-mode --file sdk/java --activate-profiles release,central -Dmaven.test.skip \
             -Dproject.build.outputTimestamp="$(git log -1 --format=%ct)" deploy

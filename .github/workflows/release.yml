@@ -55,9 +55,15 @@ jobs:
         with: { go-version: "1.27", cache: false }
       - uses: actions/setup-node@v5
         with: { node-version: 26 }
+      - uses: actions/setup-python@v6
+        with: { python-version-file: .python-version }
+      - uses: actions/setup-java@v5
+        with: { distribution: temurin, java-version: 25 }
+      - uses: stCarolas/setup-maven@v5
+        with: { maven-version: 3.10.3 }
       - run: |
           apt-get update
-          apt-get install --yes python3-venv python3-pip default-jdk-headless maven qemu-user-static
+          apt-get install --yes qemu-user-static
           git config --global --add safe.directory "$PWD"
           rustup toolchain install
       - run: make dist dist-check

@@ -12,7 +12,13 @@ runs:
     - uses: actions/setup-go@v6
       with: { go-version: "1.27", cache: false }
     - uses: actions/setup-python@v6
-      with: { python-version: "3.11" }
+      with: { python-version-file: .python-version }
+    - uses: actions/setup-node@v5
+      with: { node-version: 26 }
+    - uses: actions/setup-java@v5
+      with: { distribution: temurin, java-version: 25 }
+    - uses: stCarolas/setup-maven@v5
+      with: { maven-version: 3.10.3 }
     - run: rustup toolchain install
       shell: bash
     - uses: Swatinem/rust-cache@v2
@@ -28,7 +34,7 @@ runs:
           ~/go/pkg/mod
           ~/.m2/repository
           ~/.npm
-        key: tools-${{ inputs.cache }}-${{ hashFiles('scripts/*.sh', 'scripts/requirements/*.txt', '**/package-lock.json', '**/go.sum', '**/pom.xml') }}
+        key: tools-${{ inputs.cache }}-${{ hashFiles('.python-version', 'scripts/*.sh', 'scripts/requirements/*.txt', '**/package-lock.json', '**/go.sum', '**/pom.xml') }}
     - name: Allow the user namespaces and the tracing that some tests need
       run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0 kernel.yama.ptrace_scope=0
       shell: bash
