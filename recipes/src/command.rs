@@ -25,6 +25,7 @@ use crate::config::{
     RemoveRelease, WaitOutcome,
 };
 use crate::counter::{CounterOutcome, Increment, SetCounter};
+use crate::dead_letter::{RetryLetter, RetryOutcome};
 use crate::election::{Campaign, Proclaim, ProclaimOutcome};
 use crate::facts::{Effect, Facts, Repeat, Work};
 use crate::group::{Join, JoinOutcome};
@@ -240,6 +241,8 @@ recipes! {
     tag 36: Take -> TakeOutcome, effect: Drains, repeat: Stored(5);
     /// Settles the delivery of a message.
     tag 37: Settle -> SettleOutcome, effect: Frees, repeat: Safe;
+    /// Moves a dead letter back to its queue.
+    tag 47: RetryLetter needs Participate -> RetryOutcome, effect: Ordinary, repeat: Stored(15);
     /// Creates, updates, or deletes a schedule.
     tag 42: SetSchedule needs Participate -> ScheduleOutcome, effect: Ordinary, repeat: Stored(14);
     /// Records that a schedule has come due.

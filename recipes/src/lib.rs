@@ -19,6 +19,7 @@
 pub mod barrier;
 pub mod config;
 pub mod counter;
+pub mod dead_letter;
 pub mod election;
 pub mod group;
 pub mod lock;

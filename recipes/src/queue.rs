@@ -102,6 +102,12 @@ impl QueueKeys {
     pub fn hold(&self, id: &str) -> Bytes {
         [&self.holds[..], id.as_bytes()].concat().into()
     }
+
+    /// Returns the key that marks the message with this ID as unhandled.
+    #[must_use]
+    pub fn mark(&self, id: &str) -> Bytes {
+        [&self.unhandled[..], id.as_bytes()].concat().into()
+    }
 }
 
 /// Adds a message to the back of a queue.

@@ -48,6 +48,8 @@ def main(previous: str, program: str) -> None:
 
             client = Client(first if via == leader else others[0])
             send_everything(write.Recorder(client))
+            if via == "new":
+                reject_newer_command(client)
             if cluster.leader() is not first:
                 raise Failure(f"{first.name} lost its leadership during the test")
             compare({each.name: Client(each, client.token) for each in cluster.members})
@@ -103,6 +105,13 @@ def interrupt_rollout(data: write.Recorder) -> None:
     rollout = data.call("GET", f"{config}/rollout")
     if rollout["failed"] != 1:
         raise Failure(f"the canary should have failed: {rollout}")
+
+
+def reject_newer_command(client: Client) -> None:
+    """Check that a new member won't propose a command that old members can't decode."""
+    _, problem = client.request("POST", "/v1/queues/jobs/dead-letters/1/retry")
+    if problem["code"] != "cluster-version-too-low":
+        raise Failure(f"the retry should have been rejected: {problem}")
 
 
 def compare(clients: dict[str, Client]) -> None:

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
+use crate::dead_letter::{RetryLetter, RetryOutcome};
 
 const MESSAGES: &str = "/ns/queues/jobs/";
 const HOLDS: &str = "/ns/_meta/queues/jobs/holds/";
@@ -47,7 +48,16 @@ pub(super) fn commands() -> impl Strategy<Value = Command> {
                 verdict,
             }
         });
+    let retry = (bytes(), bytes(), bytes(), bytes()).prop_map(|(letter, hold, mark, messages)| {
+        RetryLetter {
+            letter,
+            hold,
+            mark,
+            messages,
+        }
+    });
     prop_oneof![
+        retry.prop_map(Command::RetryLetter),
         send.prop_map(Command::Send),
         take.prop_map(Command::Take),
         settle.prop_map(Command::Settle),
@@ -112,6 +122,33 @@ fn taken(outcome: TakeOutcome) -> ((KeyValue, KeyValue), u64) {
 }
 
 const EMPTY: TakeOutcome = TakeOutcome::Empty { try_again: false };
+
+#[test]
+fn retried_letter_goes_to_the_back_and_leaves_nothing_behind() {
+    let mut ledger = MemoryLedger::default();
+    let retry = RetryLetter {
+        letter: format!("{DEAD}1").into(),
+        hold: "/ns/_meta/queues/jobs.dead/holds/1".into(),
+        mark: "/ns/_meta/queues/jobs.dead/unhandled/1".into(),
+        messages: MESSAGES.into(),
+    };
+    assert_eq!(run(&mut ledger, retry.clone()), RetryOutcome::Gone);
+    for (key, value) in [(&retry.letter, "ann"), (&retry.mark, "")] {
+        ledger
+            .put(key.clone(), value.into(), LeaseId::NONE)
+            .unwrap();
+    }
+    let earlier = send(&mut ledger, "bob", None);
+    let RetryOutcome::Moved(key) = run(&mut ledger, retry.clone()) else {
+        panic!("the letter wasn't moved");
+    };
+    assert!(key > earlier);
+    let message = ledger.get(&key).unwrap().unwrap();
+    assert_eq!((&message.value[..], message.version), (&b"ann"[..], 1));
+    for key in [&retry.letter, &retry.mark] {
+        assert_eq!(ledger.get(key).unwrap(), None);
+    }
+}
 
 #[test]
 fn messages_are_delivered_in_order_and_deleted_when_done() {

@@ -27,6 +27,7 @@ mod tokens;
 mod barrier;
 mod config;
 mod counter;
+mod dead_letter;
 mod deletion;
 mod election;
 mod events;

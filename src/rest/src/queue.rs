@@ -24,7 +24,6 @@ use serde_json::Value;
 use server::{Encoded, read_range};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::deletion;
 use crate::lists::{Item, list_of};
 use crate::lock::if_lock::{Guarded, IfLock};
 use crate::operation::Target;
@@ -45,6 +44,7 @@ use crate::session::lifetime::Lifetime;
 use crate::session::new_session::open_session;
 use crate::session::settings::SessionRequest;
 use crate::state::Rest;
+use crate::{dead_letter, deletion};
 
 pub(crate) fn table() -> Vec<Route> {
     [
@@ -62,6 +62,9 @@ pub(crate) fn table() -> Vec<Route> {
             nack =>
                 callers: Owners, effect: Free, holds: Nothing, scope: "acquire", audit: Routine,
                 retry: Harmless;
+            dead_letter::retry =>
+                callers: Participants, effect: Write, holds: Nothing, scope: "acquire",
+                audit: Change, retry: IdempotencyKey;
             show =>
                 callers: Readers, effect: Read, holds: Nothing, scope: "read", audit: Read;
             set =>
@@ -393,12 +396,7 @@ pub(crate) async fn send(
         .await
         .map_err(Problem::from_write_error)?;
     let SendOutcome::Sent(message) = outcome else {
-        let detail = format!(
-            "queue {} has reached its limit of {MESSAGES_MAX} messages (a large message counts \
-             as one extra for each full KiB); wait for consumers to process some",
-            queue.name
-        );
-        return Err(Problem::new(Kind::QueueFull, detail));
+        return Err(queue_full(&queue));
     };
     let message = String::from_utf8_lossy(&message[id_at..]).into_owned();
     Ok(reply(
@@ -410,6 +408,15 @@ pub(crate) async fn send(
             revision: revision.get(),
         },
     ))
+}
+
+pub(crate) fn queue_full(queue: &Resource) -> Problem {
+    let detail = format!(
+        "queue {} has reached its limit of {MESSAGES_MAX} messages (a large message counts as one \
+         extra for each full KiB); wait for consumers to process some",
+        queue.name
+    );
+    Problem::new(Kind::QueueFull, detail)
 }
 
 fn delay_lease(
@@ -641,11 +648,9 @@ pub(crate) async fn nack(
                 "specify either `unhandled` or `delay`, not both",
             ));
         }
-        (true, None) => {
-            let marks = QueueKeys::new(&delivery.resource).unhandled;
-            let mark = [&marks[..], delivery.message.as_bytes()].concat().into();
-            Verdict::Unhandled { mark }
-        }
+        (true, None) => Verdict::Unhandled {
+            mark: QueueKeys::new(&delivery.resource).mark(&delivery.message),
+        },
         (false, None) => Verdict::Failed {
             lease: rest.handle().leases().new_id(),
         },

@@ -52,7 +52,7 @@ const METHODS: HeaderValue = HeaderValue::from_static("POST, GET, OPTIONS, PUT, 
 /// The response headers that CORS exposes, which are all the headers that the REST API sends.
 const EXPOSED: HeaderValue = HeaderValue::from_static(
     "etag, location, revision, request-id, retry-after, config-version, config-rollout, \
-     ratelimit, ratelimit-policy, www-authenticate, quorate-stale",
+     ratelimit, ratelimit-policy, www-authenticate, quorate-stale, quorate-deleted",
 );
 
 /// How long a browser may cache the CORS rules, in seconds.

@@ -200,6 +200,7 @@ INSTEAD = {
     "curl -f localhost:8008": "retry curl -f localhost:8008",
     "quorate unlock": "curl localhost:2379/v1/locks/my-job/claims --json '{\"ttl\": \"60s\"}' >claim.json; quorate unlock",
     "while true; do quorate queue take": "for _ in 1 2; do quorate queue send emails ann@example.com; quorate queue take",
+    "retry emails 0000000000001842": 'retry emails "$(quorate queue send emails.dead ann@example.com)"',
     "quorate queue take emails.dead": "quorate queue send emails.dead ann@example.com; quorate queue take emails.dead",
     "quorate config follow shop/prod ./reload.sh": "until_output quorate config follow shop/prod ./reload.sh",
     "--to /etc/web --check": "--to /etc/web --once --check",

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use configuration::report::{Report, Status};
 use configuration::secret::{Vault, is_sealed};
 use configuration::set::ConfigSet;
 use model::{Identity, KeyRange, RangeRequest, Revision};
@@ -17,10 +18,13 @@ use crate::config::error::Error;
 use crate::config::release;
 use crate::config::state::SetCounts;
 use crate::coordinator::Coordinator;
-use crate::read_at::ReadAt;
+use crate::read_at::{ReadAt, bytes_of};
 
 /// The maximum number of sets whose counts we cache.
 const COUNTED_SETS_MAX: usize = 10_000;
+
+/// How many client reports we hold in memory while counting them.
+const REPORTS_AT_ONCE: i64 = 2000;
 
 /// The state of a set at one revision.
 #[derive(Debug)]
@@ -33,6 +37,8 @@ pub struct Summary {
     pub rollout: Option<Rollout>,
     /// The number of clients that have reported their status and still have an open session.
     pub clients: i64,
+    /// The number of those clients that failed to apply the live release or rejected it.
+    pub failed_clients: usize,
     /// Counts of the set's flags and secrets.
     pub counts: SetCounts,
 }
@@ -89,9 +95,36 @@ pub async fn summary(at: ReadAt<'_>, set: &ConfigSet, vault: &Vault) -> Result<S
             .count(set.key(part::CLIENTS))
             .await
             .map_err(Error::Read)?,
+        failed_clients: failed_clients(at, set, live).await.map_err(Error::Read)?,
         counts: counts(at, set, vault, live, rolling).await?,
         rollout,
     })
+}
+
+async fn failed_clients(
+    at: ReadAt<'_>,
+    set: &ConfigSet,
+    live: Option<u64>,
+) -> Result<usize, node::Error> {
+    let has_failed = |report: &Report| {
+        Some(report.version) == live && matches!(report.status, Status::Failed | Status::Rejected)
+    };
+    let mut range = set.folder(part::CLIENTS);
+    let mut failed = 0;
+    loop {
+        let page = RangeRequest::new(range.clone()).with_limit(REPORTS_AT_ONCE);
+        let read = at.range(page).await?;
+        let reports = read.kvs.iter().filter_map(|kv| Report::read(&kv.value));
+        let count = || reports.filter(has_failed).count();
+        failed += at
+            .coordinator
+            .render(at.caller, bytes_of(&read.kvs), count)
+            .await;
+        match read.kvs.last().filter(|_| read.more) {
+            Some(last) => range = range.starting_at([&last.key[..], b"\0"].concat().into()),
+            None => return Ok(failed),
+        }
+    }
 }
 
 async fn counts(

@@ -551,6 +551,14 @@ pub(crate) enum Queue {
         #[arg(long, value_parser = rest_duration)]
         delay: Option<String>,
     },
+    /// Move a dead letter back to its queue and print its new ID
+    Retry {
+        /// Name of the original queue, without .dead
+        queue: String,
+        /// Message ID, which is the last part of the dead letter's key. To list the keys, run
+        /// "quorate get --prefix /NAMESPACE/queues/QUEUE.dead/"
+        message: String,
+    },
 }
 
 #[derive(Clone, Debug, Args)]

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use client::Method;
+use client::{Method, RawRequest};
 use dial::{sleep_until_uptime, timeout_at_uptime, uptime};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
@@ -49,10 +49,12 @@ pub(crate) async fn run(context: &Context, task: &Queue) -> Result<(), Exit> {
                 .unwrap_or_default();
             let path = format!("queues/{}/messages{delay}", escaped(queue));
             let request = request(context, Method::POST, &path)?.body(content(message.as_deref())?);
-            context.out.show(&Document {
-                json: send(request).await?,
-                lines: |sent| plain(&sent["message"]) + "\n",
-            })
+            show_sent(context, request).await
+        }
+        Queue::Retry { queue, message } => {
+            let (queue, message) = (escaped(queue), escaped(message));
+            let path = format!("queues/{queue}/dead-letters/{message}/retry");
+            show_sent(context, request(context, Method::POST, &path)?).await
         }
         Queue::Take(take) => self::take(context, take).await,
         Queue::Done { queue, claim } => done(context, queue, claim).await,
@@ -62,6 +64,14 @@ pub(crate) async fn run(context: &Context, task: &Queue) -> Result<(), Exit> {
             delay,
         } => nack(context, queue, claim, json!({ "delay": delay })).await,
     }
+}
+
+/// Sends a request that adds a message to a queue, and prints the message's ID.
+async fn show_sent(context: &Context, request: RawRequest) -> Result<(), Exit> {
+    context.out.show(&Document {
+        json: send(request).await?,
+        lines: |sent| plain(&sent["message"]) + "\n",
+    })
 }
 
 /// Returns the message given on the command line, or reads it from stdin if there isn't one.

@@ -53,6 +53,10 @@ pub(crate) struct ListedConfig {
     /// The number of connected clients, meaning those that have sent a report and still have an
     /// open session.
     pub(crate) clients: i64,
+    /// The number of connected clients whose latest report says that they failed to apply the live
+    /// release or rejected it.
+    #[schema(required = false)]
+    pub(crate) failed_clients: usize,
     /// The number of feature flags in the live release.
     pub(crate) flags: usize,
     /// The number of secrets that can't be decrypted with the first key in this member's key file.
@@ -165,6 +169,7 @@ impl ListedConfig {
             live,
             newest,
             clients: summary.clients,
+            failed_clients: summary.failed_clients,
             flags: summary.counts.flags,
             old_key_secrets: summary.counts.old_key_secrets,
             rollout,

@@ -59,8 +59,8 @@ pub(crate) struct ConfigAbsent {
     pub(crate) revision: i64,
 }
 
-/// Watch a configuration. Opens an event stream that sends all of the configuration's values when
-/// you connect, and again whenever a new release reaches this client.
+/// Watch a configuration. Subscribes to an event stream that sends all of the configuration's
+/// values when you connect, and again whenever a new release reaches this client.
 ///
 /// Configuration events are unnamed, so `EventSource` delivers them to `onmessage`. Each one
 /// replaces the last, and a client that falls behind receives only the newest. If you receive a

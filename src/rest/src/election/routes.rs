@@ -272,7 +272,14 @@ pub(crate) async fn candidacy(
         ),
     ),
     responses(
-        (status = 204, description = "The candidacy was removed, or didn't exist"),
+        (
+            status = 204,
+            description = "The candidacy was removed, or didn't exist",
+            headers((
+                "Quorate-Deleted" = String,
+                description = "`false` if the candidacy didn't exist. Otherwise omitted"
+            ))
+        ),
         (
             status = 412,
             description = "`not-leader`: the fencing token in `If-Match` doesn't \

@@ -5,6 +5,10 @@ use recipes::ResourceKind;
 use utoipa::openapi::OpenApi;
 use utoipa::openapi::tag::TagBuilder;
 
+/// Points from the recipes that most people start with to the operation that they need next.
+const KEEPALIVE: &str = "\n\nYour claim lasts as long as its session, so \
+     [send keepalives](#tag/sessions/POST/v1/sessions/{id}/keepalive) while you work.";
+
 /// The most popular groups, in display order.
 const FIRST: [&str; 4] = ["locks", "elections", "configuration", "sessions"];
 
@@ -12,9 +16,13 @@ const FIRST: [&str; 4] = ["locks", "elections", "configuration", "sessions"];
 /// Recipes are ordered by kind, and each kind's tag is its directory name.
 pub(crate) fn add_tags(api: &mut OpenApi) {
     let mut tags = Vec::from(ResourceKind::ALL.map(|kind| {
+        let mut description = kind.description().to_owned();
+        if matches!(kind, ResourceKind::Locks | ResourceKind::Elections) {
+            description += KEEPALIVE;
+        }
         TagBuilder::new()
             .name(kind.folder())
-            .description(Some(kind.description()))
+            .description(Some(description))
             .build()
     }));
     tags.extend(api.tags.take().unwrap_or_default());

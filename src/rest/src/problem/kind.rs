@@ -97,6 +97,9 @@ problems! {
          one.";
     ClaimNotFound("claim-not-found", NOT_FOUND, "Claim not found"):
         "The claim was released, was removed when its session expired or closed, or never existed.";
+    MessageNotFound("message-not-found", NOT_FOUND, "Message not found"):
+        "The dead letter was already retried, acknowledged, or deleted, or it never existed. \
+         Nothing was written.";
     ClaimLost("claim-lost", CONFLICT, "Claim lost while waiting"):
         "Before you could acquire the lock, your session expired or was closed, or another \
          request released your claim. Retry with an open session, and keep sending keepalives \
@@ -133,8 +136,13 @@ problems! {
          written.";
     InUse("in-use", CONFLICT, "Resource in use"):
         "You can't delete a semaphore that has claims, a configuration that has clients, or a \
-         configuration's latest or live release. Send a GET request to see what's using the \
-         resource, and retry once it's no longer in use.";
+         configuration's latest or live release. You also can't retry a dead letter that a \
+         consumer has taken. Send a GET request to see what's using the resource, and retry once \
+         it's no longer in use.";
+    ClusterVersionTooLow("cluster-version-too-low", CONFLICT, "Upgrade not finished"):
+        "This operation isn't available until every member has been upgraded and the cluster has \
+         moved to a newer cluster version. `quorate status` shows the progress. Nothing was \
+         written.";
     RevisionAheadOfClock("revision-ahead-of-clock", CONFLICT, "Can't raise the revision using the current time"):
         "The member tried to raise the store revision to a value based on the current time, but \
          the revision is already at least that high. Either the member's clock is wrong or the \

@@ -53,6 +53,12 @@ pub(crate) struct DeliveryPath {
     pub(crate) token: Revision,
 }
 
+/// Extracts a dead letter from `…/queues/{name}/dead-letters/{message}`.
+pub(crate) struct MessagePath {
+    pub(crate) resource: Resource,
+    pub(crate) message: String,
+}
+
 /// Extracts the key from `/v1/kv/{key}` and similar paths. The key is the rest of the path as
 /// bytes, including any slashes.
 pub(crate) struct KeyPath(pub(crate) Bytes);
@@ -219,6 +225,18 @@ impl<S: Send + Sync> FromRequestParts<S> for DeliveryPath {
             resource: params.resource()?,
             message,
             token,
+        })
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for MessagePath {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
+        let params = Params::extract(parts, state).await?;
+        Ok(Self {
+            resource: params.resource()?,
+            message: params.part("message").to_owned(),
         })
     }
 }

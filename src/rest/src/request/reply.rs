@@ -54,6 +54,12 @@ pub(crate) fn reply<const N: usize>(
     response
 }
 
+/// Builds the response for deleting something that was already gone. That counts as a success so
+/// that retries are safe, but a header lets a person find out that nothing happened.
+pub(crate) fn nothing_deleted() -> Response {
+    (StatusCode::NO_CONTENT, [("quorate-deleted", "false")]).into_response()
+}
+
 pub(crate) fn no_content(revision: Revision) -> Response {
     (
         StatusCode::NO_CONTENT,

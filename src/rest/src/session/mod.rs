@@ -38,7 +38,7 @@ use crate::request::duration::ApiDuration;
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
 use crate::request::path::{NamespacePath, SessionPath};
 use crate::request::query::Query;
-use crate::request::reply::reply;
+use crate::request::reply::{nothing_deleted, reply};
 use crate::session::claims::{ListedClaim, SessionClaim, SessionDelivery};
 use crate::session::lifetime::{Lifetime, expires_in};
 use crate::session::settings::{SessionRequest, lifetime_seconds, ttl_seconds};
@@ -491,7 +491,11 @@ pub(crate) struct CloseParams {
         (
             status = 204,
             description = "The session was closed or didn't exist. If you sent \
-             `after`, it's now set to expire"
+             `after`, it's now set to expire",
+            headers((
+                "Quorate-Deleted" = String,
+                description = "`false` if the session didn't exist. Otherwise omitted"
+            ))
         ),
         (
             status = 404,
@@ -534,7 +538,7 @@ pub(crate) async fn close(
         return if is_another {
             Err(not_found(id))
         } else {
-            Ok(StatusCode::NO_CONTENT.into_response())
+            Ok(nothing_deleted())
         };
     };
     let leases = rest.handle().leases();
@@ -547,9 +551,8 @@ pub(crate) async fn close(
         None => leases.revoke(caller.identity(), id.lease()).await.map(drop),
     };
     match ended {
-        Ok(()) | Err(Error::Rejected(Rejection::LeaseNotFound)) => {
-            Ok(StatusCode::NO_CONTENT.into_response())
-        }
+        Ok(()) => Ok(StatusCode::NO_CONTENT.into_response()),
+        Err(Error::Rejected(Rejection::LeaseNotFound)) => Ok(nothing_deleted()),
         Err(error) if after.is_some() => Err(ttl_problem(error, &caller, &info.owner)),
         Err(error) => Err(Problem::from_write_error(error)),
     }

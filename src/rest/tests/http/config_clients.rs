@@ -23,6 +23,32 @@ async fn report(client: Client, session: &str, name: &str, version: u64) -> Valu
 }
 
 #[tokio::test]
+async fn list_counts_clients_that_failed_on_the_live_release() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    for size in [1, 2] {
+        publish(client, json!({"changes": {"size": size}})).await;
+    }
+    let session = client.post("/v1/sessions", "{}").await.expect(201)["id"].take();
+    for (name, version, status) in [
+        ("old", 1, "failed"),
+        ("fine", 2, "applied"),
+        ("failed", 2, "failed"),
+        ("rejected", 2, "rejected"),
+    ] {
+        let report = json!({"session": session, "version": version, "status": status});
+        let path = format!("{SET}/clients/{name}");
+        client.put(&path, &report.to_string()).await.expect(201);
+    }
+    let set = client.get("/v1/configs").await.expect(200)["items"][0].take();
+    assert_eq!(
+        (&set["clients"], &set["failed_clients"]),
+        (&json!(4), &json!(2))
+    );
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn filter_for_lagging_clients_compares_each_with_its_expected_release() {
     let member = RestMember::start().await;
     let client = member.client;

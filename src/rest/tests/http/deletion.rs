@@ -25,6 +25,31 @@ async fn publish(client: Client, set: &str, changes: Value) {
 }
 
 #[tokio::test]
+async fn deleting_a_claim_or_session_twice_says_that_nothing_was_deleted() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    for query in ["", "?force=true"] {
+        for (claims, body) in [
+            ("locks/a/claims", r#"{"ttl":"1m"}"#),
+            ("rw-locks/a/claims", r#"{"ttl":"1m","mode":"shared"}"#),
+            ("elections/a/candidates", r#"{"ttl":"1m","value":""}"#),
+            ("sessions", "{}"),
+        ] {
+            let created = client.post(&format!("/v1/{claims}"), body).await;
+            let id = created.expect(201)["id"].take();
+            let query = if claims == "sessions" { "" } else { query };
+            let path = format!("/v1/{claims}/{}{query}", id.as_str().unwrap());
+            for expected in ["", "false"] {
+                let response = client.delete(&path).await;
+                let found = (response.status, response.header("quorate-deleted"));
+                assert_eq!(found, (204, expected), "{path}");
+            }
+        }
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn deleted_resources_leave_no_keys() {
     let member = RestMember::start().await;
     let client = member.client;

@@ -25,6 +25,7 @@ mod config_sharing;
 mod config_time;
 mod config_watch;
 mod counters;
+mod dead_letters;
 mod deletion;
 mod docs;
 mod elections;

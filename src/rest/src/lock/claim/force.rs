@@ -12,6 +12,7 @@ use crate::lock::claim::{not_found, stale, token_in, withdraw};
 use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
 use crate::request::path::ClaimPath;
+use crate::request::reply::nothing_deleted;
 use crate::state::Rest;
 
 /// The maximum length of `reason`, in bytes.
@@ -119,14 +120,19 @@ pub(crate) async fn force(
                 id,
             };
             let released = withdraw(rest.clone(), caller.clone(), of, headers).await?;
-            Box::pin(break_unlisted(&rest, &caller, &resource, id, seen, meant)).await?;
+            let had_keys =
+                Box::pin(break_unlisted(&rest, &caller, &resource, id, seen, meant)).await?;
             if let Some(other) = namespace_elsewhere(&rest, &caller, &resource, id) {
                 return Err(Problem::invalid(format!(
                     "claim {id} was not released because it is in namespace {other}; use a path \
                      starting with /v1/ns/{other}/"
                 )));
             }
-            return Ok(released);
+            return Ok(if had_keys {
+                StatusCode::NO_CONTENT.into_response()
+            } else {
+                released
+            });
         }
         Err(problem) => return Err(problem),
     };
@@ -173,9 +179,7 @@ pub(crate) async fn force(
                 .map_err(Problem::after_write)?;
             Ok(StatusCode::NO_CONTENT.into_response())
         }
-        WithdrawOutcome::NotHeld | WithdrawOutcome::Stays => {
-            Ok(StatusCode::NO_CONTENT.into_response())
-        }
+        WithdrawOutcome::NotHeld | WithdrawOutcome::Stays => Ok(nothing_deleted()),
         WithdrawOutcome::Stale { .. } => Err(stale(&resource)),
     }
 }
@@ -183,7 +187,7 @@ pub(crate) async fn force(
 /// Deletes any keys with the claim's ID that remain on a read-write lock after the claim is gone.
 ///
 /// These keys still hold the lock if a client deleted or modified the claim record. We keep keys
-/// that are newer than `seen`, since they belong to a new claim.
+/// that are newer than `seen`, since they belong to a new claim. Returns whether there were any.
 async fn break_unlisted(
     rest: &Rest,
     caller: &Caller,
@@ -191,9 +195,9 @@ async fn break_unlisted(
     id: ClaimId,
     seen: Revision,
     meant: Option<Revision>,
-) -> Result<(), Problem> {
+) -> Result<bool, Problem> {
     if resource.kind != ResourceKind::RwLocks {
-        return Ok(());
+        return Ok(false);
     }
     let prefix = resource.prefix();
     let mut left = Vec::new();
@@ -218,6 +222,7 @@ async fn break_unlisted(
     {
         return Err(stale(resource));
     }
+    let had_keys = !left.is_empty();
     for kv in left {
         let release = Unlock {
             key: kv.key,
@@ -228,5 +233,5 @@ async fn break_unlisted(
             .await
             .map_err(Problem::from_write_error)?;
     }
-    Ok(())
+    Ok(had_keys)
 }

@@ -32,7 +32,7 @@ use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller::Caller;
 use crate::request::conditions::{Tags, cached_tags, is_cached};
 use crate::request::path::ClaimPath;
-use crate::request::reply::{not_modified, reply};
+use crate::request::reply::{not_modified, nothing_deleted, reply};
 use crate::request::wait::{self, NEEDS_KEEPALIVES};
 use crate::session::lifetime::expires_in;
 use crate::session::participation::Participation;
@@ -367,7 +367,7 @@ pub(crate) async fn nothing_released(
             )));
         }
     }
-    Ok(StatusCode::NO_CONTENT.into_response())
+    Ok(nothing_deleted())
 }
 
 /// Builds the error for a fencing token that doesn't match the claim.

@@ -258,7 +258,14 @@ macro_rules! claims_of {
                     ),
                 ),
                 responses(
-                    (status = 204, description = "The claim was released, or didn't exist"),
+                    (
+                        status = 204,
+                        description = "The claim was released, or didn't exist",
+                        headers((
+                            "Quorate-Deleted" = String,
+                            description = "`false` if the claim didn't exist. Otherwise omitted"
+                        ))
+                    ),
                     (
                         status = 412,
                         description = "`fencing-token-stale`: this ID now belongs to a newer \

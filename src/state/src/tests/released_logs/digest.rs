@@ -19,6 +19,7 @@ use recipes::config::{
     AckOutcome, ControlOutcome, MissingClients, PublishOutcome, ReleaseLimit, Rollout, WaitOutcome,
 };
 use recipes::counter::CounterOutcome;
+use recipes::dead_letter::RetryOutcome;
 use recipes::election::ProclaimOutcome;
 use recipes::group::JoinOutcome;
 use recipes::lock::{
@@ -142,7 +143,8 @@ enums! {
         20 Campaign(it),
         21 Proclaim(it), 32 Increment(it), 33 SetCounter(it), 34 Join(it), 35 Send(it),
         36 Take(it), 37 Settle(it), 42 SetSchedule(it), 43 Tick(it), 45 Arrive(it),
-        46 AbortBarrier(it), 53 Acknowledge(it), 54 ControlRollout(it), 55 EndWait(it),
+        46 AbortBarrier(it), 47 RetryLetter(it),
+        53 Acknowledge(it), 54 ControlRollout(it), 55 EndWait(it),
         56 RemoveRelease(it), 57 Publish(it), 70 Idempotent(it), 71 PutExpiring(it),
         72 Remove(it), 73 TrimResponses(it)
     }
@@ -174,6 +176,7 @@ enums! {
     TakeOutcome {
         1 Taken { message hold attempt }, 2 Empty { try_again }, 3 NoSession(why), 4 Over
     }
+    RetryOutcome { 1 Moved(key), 2 Gone, 3 InFlight, 4 Full }
     SettleOutcome { 1 Settled, 2 Lost }
     AckOutcome {
         1 Recorded { revision is_new is_first_failure kept }, 2 SessionExpired, 3 NoSuchRelease,
