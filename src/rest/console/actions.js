@@ -43,12 +43,16 @@ export const actionButton = (text, work, props) =>
   });
 
 // A request often finishes between the two halves of a double click. By then, there may be a
-// different button under the pointer, such as Resume in place of Pause.
+// different button under the pointer, such as Resume in place of Pause. We also ignore the buttons
+// of content that's reloading, which includes submitting its form with Enter.
 addEventListener(
   "click",
   (event) => {
-    const target = /** @type {Element} */ (event.target);
-    if (event.detail < 2 || !target.closest("button:not(.plain)")) return;
+    const pressed = /** @type {Element} */ (event.target).closest(
+      "button:not(.plain)",
+    );
+    if (!pressed || (event.detail < 2 && !pressed.closest("[aria-busy]")))
+      return;
     event.preventDefault();
     event.stopPropagation();
   },

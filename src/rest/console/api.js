@@ -159,9 +159,12 @@ let recovering;
  */
 export async function signIn(name, password) {
   const token = name ? await newToken({ name, password }) : password.trim();
-  const { user, subject } = name ? { user: name } : await ownerOf(token);
+  const { user, subject, namespaces, keys } = name
+    ? { user: name }
+    : await ownerOf(token);
   credentials = name ? { name, password } : undefined;
-  const identity = JSON.stringify([user, subject]);
+  // Service tokens with the same name have the same subject, even in different namespaces.
+  const identity = JSON.stringify([user, subject, namespaces, keys]);
   setAuth({ user: name, token, identity, needsSignIn: false });
 }
 

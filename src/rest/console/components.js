@@ -6,6 +6,7 @@ import {
   curlCommand,
   drawSoon,
   guarded,
+  guardedForm,
   href,
   hrefWith,
   memo,
@@ -220,6 +221,13 @@ export const sessionText = ({ name, owner, session }) =>
 export const sessionName = (row) =>
   row.name || row.owner ? clientName(sessionText(row)) : h("code", row.session);
 
+/**
+ * Returns false for the holder of a key that was written into a recipe's folder without a lease.
+ *
+ * @param {string} [session]
+ */
+export const isSessionId = (session) => /^[1-9a-f][\da-f]*$/.test(session);
+
 /** @param {SessionNames} row */
 export const sessionLink = (row) =>
   link(href("sessions", [row.session]), sessionName(row));
@@ -412,6 +420,7 @@ export function pollLeases() {
  * @param {string} session
  */
 export function timeLeft(session) {
+  if (!isSessionId(session)) return quiet("–");
   visibleSessions.add(session);
   const lease = leases().get(session);
   if (isNaN(lease?.left)) return quiet(lease ? "–" : "…");
@@ -594,7 +603,11 @@ export const panel = (title, content, missing) =>
         icon("close"),
       ),
     ),
-    guarded(content, { missing }),
+    guardedForm(
+      onScreen(`panel ${href(page.view, page.parts)}`, () => ({})),
+      content,
+      { missing },
+    ),
   );
 
 /**

@@ -2,7 +2,7 @@
 import { act, actionButton, isBusy, mutate } from "./actions.js";
 import { curlExample } from "./commands.js";
 import { button, field, h } from "./dom.js";
-import { errorAlert, guarded } from "./errors.js";
+import { errorAlert, guardedForm } from "./errors.js";
 import { draw } from "./frame.js";
 
 /**
@@ -86,7 +86,8 @@ export function confirm(question, form = {}) {
     h("div.question", placeholder, h("footer", button("Cancel", closeDialog)));
   const content = () =>
     questionForm(typeof question === "function" ? question() : question, form);
-  openDialog({ show: () => guarded(content, { wrap }) });
+  const state = {};
+  openDialog({ show: () => guardedForm(state, content, { wrap }) });
 }
 
 /**

@@ -3,8 +3,47 @@
 // A proxy may serve the member under a path prefix that the OpenAPI document doesn't know about.
 const root = new URL("..", import.meta.url).href;
 
+const documentUrl = `${root}openapi.json`;
+
+/**
+ * Returns a `curl` command for a stream. The one that Scalar generates lacks `-N`, so events would
+ * sit in curl's buffer when its output is piped.
+ *
+ * @param {string} path
+ * @param {Json[]} parameters
+ */
+function streamCommand(path, parameters = []) {
+  for (const { name, example } of parameters)
+    path = path.replace(`{${name}}`, example);
+  const url =
+    root + path.slice(1) + (path === "/v1/watch" ? "?prefix=app/" : "");
+  return `curl -N '${url}' \\\n  --header 'Authorization: Bearer YOUR_SECRET_TOKEN'`;
+}
+
+/**
+ * Makes Scalar's requests, adding our commands for streams to the OpenAPI document.
+ *
+ * @type {typeof fetch}
+ */
+async function customFetch(input, options) {
+  const response = await fetch(input, options);
+  if (input !== documentUrl || !response.ok) return response;
+  const api = await response.json();
+  for (const [path, { get }] of Object.entries(api.paths))
+    if (get?.responses[200]?.["x-events"])
+      get["x-codeSamples"] = [
+        {
+          lang: "shell",
+          label: "curl",
+          source: streamCommand(path, get.parameters),
+        },
+      ];
+  return Response.json(api);
+}
+
 Scalar.createApiReference("#docs", {
-  url: `${root}openapi.json`,
+  url: documentUrl,
+  customFetch,
   servers: [{ url: root.replace(/\/$/, "") }],
   documentDownloadType: "direct",
   // Scalar has no options for these tweaks. The first two rules move the headers, which are rarely
@@ -12,7 +51,7 @@ Scalar.createApiReference("#docs", {
   customCss: `
     .operation-details:has(> .request-body) { display: flex; flex-direction: column; }
     .operation-details > :has([id*=".headers."]), .request-body ~ * { order: 1; }
-    .response-card :is(pre, code) { white-space: pre-wrap !important; overflow-wrap: anywhere; }
+    .response-card :is(pre, code), .whitespace-pre-wrap { white-space: pre-wrap !important; overflow-wrap: anywhere; }
   `,
   featuredClients: [
     "shell/curl",

@@ -58,6 +58,32 @@ export function guarded(content, { missing, wrap = (child) => child } = {}) {
 }
 
 /**
+ * Like `guarded`, but for content that the user may be typing in. While newer data loads, we leave
+ * the content in place so that it keeps the focus, but dim it and don't let it be submitted.
+ *
+ * @param {{ last?: Child }} state Lasts for as long as the content is about the same thing.
+ * @param {() => Child} content
+ * @param {Parameters<typeof guarded>[1]} [options]
+ */
+export function guardedForm(state, content, options) {
+  let isReloading = false;
+  const latest = () => {
+    const { last } = state;
+    state.last = undefined;
+    try {
+      return (state.last = content());
+    } catch (error) {
+      isReloading =
+        Boolean(last) && error instanceof Unavailable && !error.problem;
+      if (!isReloading) throw error;
+      return (state.last = last);
+    }
+  };
+  const children = guarded(latest, options);
+  return h("div.guarded", { "aria-busy": isReloading }, children);
+}
+
+/**
  * @param {Problem} [error]
  * @param {string} [missing]
  */

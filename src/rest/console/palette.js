@@ -36,8 +36,14 @@ function search(views, query) {
   const { keys, sources } = word
     ? findKeys(query.trim(), RESULTS_MAX)
     : { keys: [], sources: [] };
+  // Enter opens the first result, so `jobs` has to come before `jobs.dead`.
+  const named = (resources.items ?? []).toSorted(
+    (a, b) =>
+      Number(b.name.toLowerCase() === word) -
+      Number(a.name.toLowerCase() === word),
+  );
   const results = [
-    ...(resources.items ?? []).map(({ kind, name, resource }) => {
+    ...named.map(({ kind, name, resource }) => {
       const { view, url } = routeOf(resource);
       return {
         what: resourceName(name),
@@ -139,6 +145,7 @@ export function palette(views) {
             options.length > 0 && `found-${selectedIndex}`,
           placeholder: `Search in ${page.ns}, or type the start of a key`,
           "aria-label": "Search",
+          value: query,
           onkeydown,
           oninput: (event) => {
             query = event.target.value;

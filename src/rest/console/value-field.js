@@ -1,5 +1,12 @@
 // Renders the field for a stored value, which keeps every byte that the user doesn't touch.
-import { bytesOf, contentIn, isBinary, showToast, sizeOf } from "./app.js";
+import {
+  bytesOf,
+  contentIn,
+  isBinary,
+  onScreen,
+  showToast,
+  sizeOf,
+} from "./app.js";
 import { button, formatBytes, h, quiet } from "./components.js";
 
 // This only protects the browser. The server has its own, much lower limit.
@@ -23,6 +30,9 @@ export const preview = (content) =>
  */
 export function valueField({ label, name, content, set }) {
   const { value } = content;
+  // Pasting a control character mustn't take the text area away.
+  /** @type {{ value?: string }} */
+  const typed = onScreen(`typed ${label}`, () => ({}));
   /** @param {EventOf<Event, HTMLInputElement>} event */
   const upload = async ({ target }) => {
     const [file] = target.files;
@@ -35,18 +45,17 @@ export function valueField({ label, name, content, set }) {
   return h(
     "div.value",
     { key: "value" },
-    isBinary(content)
+    isBinary(content) && value !== typed.value
       ? h("p.binary", quiet(preview(content)), downloadButton(name, content))
       : h("textarea", {
           "aria-label": label,
           rows: Math.min(18, Math.max(3, value.split("\n").length + 1)),
           readonly: !set,
           value: value.replaceAll("\r\n", "\n"),
-          oninput: ({ target }) =>
-            set({
-              value: edited(value, target.value, target.selectionEnd),
-              encoding: "utf8",
-            }),
+          oninput: ({ target }) => {
+            typed.value = edited(value, target.value, target.selectionEnd);
+            set({ value: typed.value, encoding: "utf8" });
+          },
         }),
     set &&
       h(

@@ -5,10 +5,12 @@ import {
   bindInput,
   confirm,
   guarded,
+  guardedForm,
   href,
   ifReady,
   nameProps,
   navigate,
+  onScreen,
   page,
 } from "../app.js";
 import {
@@ -230,7 +232,10 @@ function details(app, env, tab, selected) {
       h(
         "div",
         { key: tab },
-        guarded(() => tabs[tab].show(config, selected)),
+        guardedForm(
+          onScreen(`tab ${config.path} ${tab}`, () => ({})),
+          () => tabs[tab].show(config, selected),
+        ),
       ),
     ];
   };

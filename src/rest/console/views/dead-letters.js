@@ -60,13 +60,16 @@ function entry(letter, id, path, name) {
       title: `Retry message ${id}?`,
       text: `The message will move to the back of ${queue} with a new ID, and its attempt count will be reset.`,
       action: "Retry",
-      request: () => ["POST", `${path}/messages/${enc(id)}/retry`],
+      request: () => [
+        "POST",
+        `${path.slice(0, -DEAD_SUFFIX.length)}/dead-letters/${enc(id)}/retry`,
+      ],
       done: `Moved the message back to ${queue}.`,
     });
   const remove = () =>
     confirm({
       title: `Delete message ${id}?`,
-      text: "The message will be deleted without being processed. This can’t be undone.",
+      text: "The message will be deleted, although a consumer that has already taken it may still process it. This can’t be undone.",
       action: "Delete",
       danger: true,
       request: () => [

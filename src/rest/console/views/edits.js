@@ -117,12 +117,12 @@ export function contentOf(config) {
     byName.set(SCHEMA, { name: SCHEMA, was: liveSchema, now: liveSchema });
     // The rollout's changes have already been published, so we just show a note instead of marking
     // them as changes.
+    const note = `release ${rollout.version}, rolling out`;
     for (const row of rolling)
-      if (row.name !== SCHEMA)
-        byName.set(row.name, {
-          ...row,
-          note: `release ${rollout.version}, rolling out`,
-        });
+      byName.set(row.name, {
+        ...(row.name === SCHEMA ? byName.get(SCHEMA) : row),
+        note,
+      });
     for (const edit of editsOf(config)) {
       const { name, item } = edit;
       const row = byName.get(name);

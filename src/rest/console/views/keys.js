@@ -243,8 +243,18 @@ function details(key, prefix) {
   return panel(title, () => content(key), "This key no longer exists.");
 }
 
+/**
+ * Explains why we can't use a key whose name a browser would treat as a relative path.
+ *
+ * @param {string} key
+ */
+const dotsProblem = (key) =>
+  [".", ".."].includes(key) &&
+  `Browsers can’t address a key named “${key}”, so use the CLI for it.`;
+
 /** @param {string} key */
 function content(key) {
+  if (dotsProblem(key)) return h("p", dotsProblem(key));
   const path = `v1/kv/${enc(key)}`;
   const entryPath = `v1/kv-entries/${enc(key)}`;
   /** @type {Source<KeyRow>} */
@@ -255,8 +265,8 @@ function content(key) {
     encoding: current.encoding,
   };
   const edit = editor(path, stored, current?.mod_revision);
-  // Whatever happens to the key, the user's text stays on screen.
-  if (!edit.isEdited) need(source);
+  // The user's text stays on screen for as long as they're allowed to read the key.
+  if (!edit.isEdited || source.error?.status === 403) need(source);
   const isDeleted = source.error?.status === 404;
   const name = keyLabel(key);
   const set = isManaged(key) ? undefined : edit.set;
@@ -440,8 +450,9 @@ const add = (prefix) =>
         }),
       ],
       problem: ({ key }) =>
-        isManaged(key) &&
-        `Keys in this folder are managed by ${MANAGED}, so you can’t add one here.`,
+        dotsProblem(key) ||
+        (isManaged(key) &&
+          `Keys in this folder are managed by ${MANAGED}, so you can’t add one here.`),
       action: "Add key",
       request: (form) => [
         "PUT",

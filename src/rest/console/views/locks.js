@@ -4,6 +4,7 @@ import {
   apiPath,
   confirm,
   enc,
+  href,
   hrefWith,
   need,
   page,
@@ -21,6 +22,8 @@ import {
   formatCount,
   formatPairs,
   h,
+  isSessionId,
+  link,
   listing,
   nameColumn,
   panel,
@@ -156,6 +159,12 @@ function details(lock) {
   );
   const { holder, queue, waiting, etcd_prefix: prefix } = state;
   if (!holder) return [h("p", "This lock is free."), history(path)];
+  if (!isSessionId(holder.session))
+    return h(
+      "p",
+      "This lock is blocked by a key that doesn’t belong to a session, so it will never expire. ",
+      link(href("keys", [`${prefix}/`]), "Find the key and delete it."),
+    );
   return [
     h(
       "p",

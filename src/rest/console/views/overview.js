@@ -359,7 +359,8 @@ const store = (used) =>
  * @param {(number: number) => string} format
  */
 function gauge(what, number, limit, format) {
-  const share = number / limit;
+  // A limit that JavaScript can't represent is too far away to matter.
+  const share = typeof limit === "number" ? number / limit : 0;
   return h(
     "div",
     h("dt", what),

@@ -88,7 +88,8 @@ export function publish(config) {
     Object.assign(plan, { checked: content, allowExposed: false });
   const body = { ...content, ...releaseOptions(plan) };
   const request = JSON.stringify(body);
-  if (plan.rejected?.request !== request) plan.rejected = undefined;
+  if (plan.request !== request)
+    Object.assign(plan, { request, rejected: undefined });
   const send = async () => {
     plan.rejected = undefined;
     const headers = set?.newest ? ifMatch(set.newest.version) : ifAbsent;
@@ -110,10 +111,12 @@ export function publish(config) {
   /** @param {Event} event */
   const submit = (event) => {
     event.preventDefault();
+    const { hash } = location;
     act(send, (error) => {
-      // These are about the plan, so they belong next to its fields.
-      if (error.status === 400 || error.code === "no-clients")
-        plan.rejected = { request, error };
+      // These are about the plan, so they belong next to its fields, if those are still on screen.
+      const isShown = location.hash === hash && plan.request === request;
+      if (isShown && (error.status === 400 || error.code === "no-clients"))
+        plan.rejected = error;
       else showError(error);
     });
   };
@@ -197,7 +200,7 @@ export function publish(config) {
           key: "rejected",
           ready: (node) => node.scrollIntoView({ block: "center" }),
         },
-        errorAlert(plan.rejected.error),
+        errorAlert(plan.rejected),
       ),
     h(
       "footer",

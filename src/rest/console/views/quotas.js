@@ -88,7 +88,7 @@ export function showQuotas(title, above) {
         h("h2", `No quotas in ${page.ns}`),
         h("p", "Quotas limit how much of the cluster a namespace can use."),
       ],
-      tools: source.value && button("Edit quotas…", () => edit(page.ns, quota)),
+      tools: source.value && button("Edit quotas…", () => edit(page.ns)),
       above,
     }),
     selected !== undefined &&
@@ -112,43 +112,41 @@ const details = (row) =>
  * Opens the dialog for changing all of a namespace's quotas.
  *
  * @param {string} ns
- * @param {Api["Quota"]} quota
  */
-function edit(ns, quota = {}) {
-  const path = `v1/namespaces/${enc(ns)}/quota`;
-  const inputProps = {
-    inputmode: "numeric",
-    pattern: "0|[1-9][0-9]*",
-    title: "A whole number",
-    placeholder: "Unlimited",
-  };
-  /**
-   * @param {Form} form
-   * @returns {ApiCall}
-   */
-  const request = (form) => {
-    const limits = QUOTAS.filter((name) => form[name]).map((name) => [
-      name,
-      tryParse(form[name]).value,
-    ]);
-    return limits.length
-      ? ["PUT", path, Object.fromEntries(limits)]
-      : ["DELETE", path];
-  };
-  confirm(
-    {
+const edit = (ns) =>
+  confirm(() => {
+    const path = `v1/namespaces/${enc(ns)}`;
+    const { quota = {} } = need(polled(path));
+    // A request replaces every quota, so the fields that the user hasn't touched follow the data.
+    /** @type {(form: Form, name: string) => string} */
+    const textOf = (form, name) =>
+      form[name] ?? JSON.stringify(quota[name] ?? undefined) ?? "";
+    const props = {
+      inputmode: "numeric",
+      pattern: "0|[1-9][0-9]*",
+      title: "A whole number",
+      placeholder: "Unlimited",
+    };
+    return {
       title: `Edit quotas for ${ns}`,
       text: "Leave a field blank to remove its limit. Keys, bytes, and sessions are counted across the cluster, and the rest on each member.",
       fields: (form) =>
         QUOTAS.map((name) =>
-          field(labelOf({ name }), "input", bindInput(form, name, inputProps)),
+          field(
+            labelOf({ name }),
+            "input",
+            bindInput(form, name, { ...props, value: textOf(form, name) }),
+          ),
         ),
       action: "Save quotas",
-      request,
+      request(form) {
+        const limits = QUOTAS.filter((name) => textOf(form, name)).map(
+          (name) => [name, tryParse(textOf(form, name)).value],
+        );
+        return limits.length
+          ? ["PUT", `${path}/quota`, Object.fromEntries(limits)]
+          : ["DELETE", `${path}/quota`];
+      },
       done: `Updated the quotas for ${ns}.`,
-    },
-    Object.fromEntries(
-      QUOTAS.map((name) => [name, JSON.stringify(quota[name] ?? undefined)]),
-    ),
-  );
-}
+    };
+  });

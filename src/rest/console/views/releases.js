@@ -146,7 +146,14 @@ export function releaseDetails(config, selected) {
   if (!/^[1-9]\d*$/.test(selected))
     return h("p", "This release doesn’t exist.");
   const version = Number(selected);
-  const { rows } = polledReleases(config);
+  const { source, rows } = polledReleases(config);
+  // Deleting a release doesn't make us read it again, but it does disappear from the list.
+  const isDeleted =
+    source.value &&
+    !source.value.next_page_token &&
+    version < rows[0]?.version &&
+    !rows.some((row) => row.version === version);
+  if (isDeleted) return h("p", "This release has expired or been deleted.");
   const {
     base,
     message,

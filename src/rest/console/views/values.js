@@ -25,7 +25,7 @@ import {
 import { drafts, editor } from "../drafts.js";
 import { tryParse } from "../json.js";
 import { keyOf, recentReleases, SCHEMA, schemaItem } from "./config-data.js";
-import { contentOf, discard, keepEdit, releasesInView } from "./edits.js";
+import { contentOf, dropEdits, keepEdit, releasesInView } from "./edits.js";
 import { formOf, itemFields, itemOf, keyProps, NEW_ITEM } from "./item-form.js";
 import { difference, itemText, itemType } from "./items.js";
 
@@ -156,6 +156,16 @@ export function unaddedText(config) {
 }
 
 /**
+ * @param {Edit} edit
+ * @param {{ clear(): void }} input
+ */
+const revertButton = (edit, input) =>
+  button("Revert", () => {
+    dropEdits([edit]);
+    input.clear();
+  });
+
+/**
  * Renders the editor for a value. The user's text stays on screen even while we load a newer
  * release, or if someone deletes the value.
  *
@@ -225,7 +235,7 @@ export function valueEditor(config, name) {
         disabled: !item,
       }),
       input.discard,
-      edit && button("Revert", () => discard(edit)),
+      edit && revertButton(edit, input),
       was && now && button("Delete", () => keep(), risky),
     ),
     definitions({ "Last changed": origin(origins(config).get(name)) }),
@@ -316,7 +326,10 @@ export function schema(config) {
     quiet(
       "Every release is validated against this JSON Schema, which can use dotted keys or nested objects. Leave it blank to skip validation.",
     ),
+    row?.note &&
+      h("p.warn", `This is the live schema. It’s different in ${row.note}.`),
     h("textarea", {
+      key: "schema",
       "aria-label": "Schema",
       rows: 22,
       placeholder: '{ "properties": {} }',
@@ -332,7 +345,7 @@ export function schema(config) {
         disabled: !input.isEdited || problem,
       }),
       input.discard,
-      row?.edit && button("Revert", () => discard(row.edit)),
+      row?.edit && revertButton(row.edit, input),
     ),
   );
 }

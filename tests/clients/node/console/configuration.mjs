@@ -4,6 +4,7 @@ import { audit, picture } from "./browser.mjs";
 import { control, member, send, until } from "./members.mjs";
 import {
   client,
+  delay,
   details,
   dialog,
   edit,
@@ -732,6 +733,17 @@ export const rejectedRolloutChecks = {
       "/configs/shop/prod/releases/2",
     );
     assert.deepEqual([message, values], ["blue, slowly", { color: "blue" }]);
+  },
+
+  "a rejection is shown even after leaving the review": async (page, space) => {
+    await planRollout(page, space, []);
+    await page.getByRole("radio", { name: "Roll out" }).check();
+    await page.getByLabel("Message (required)").fill("blue, slowly");
+    const resume = await delay(page, "**/releases", "POST");
+    await press(page, "Publish release 2");
+    await page.getByRole("link", { name: "Back to values" }).click();
+    resume();
+    await page.locator(".toasts .bad").waitFor();
   },
 
   "a rollout can't start without clients": async (page, space) => {

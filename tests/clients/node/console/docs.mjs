@@ -28,6 +28,10 @@ export async function fillInClaim(page, space) {
   await page
     .getByRole("button", { name: "(post /v1/locks/{name}/claims)" })
     .click();
+  await chooseNamespace(page, space);
+}
+
+async function chooseNamespace(page, space) {
   const header = client(page).getByRole("row", { name: "Quorate-Namespace" });
   await header.getByRole("combobox", { name: "Value" }).fill(space.name);
   await header.getByRole("checkbox").check({ force: true });
@@ -65,6 +69,49 @@ export const checks = {
 
     await search(page, "Watch a lock");
     await page.getByText("LockHeld").first().waitFor();
+  },
+
+  "/docs leads from locks to keepalives, and from subscribing to the stream":
+    async (page) => {
+      await page.goto(`${member}/docs#tag/locks`);
+      await page.getByRole("link", { name: "send keepalives" }).first().click();
+      await page
+        .getByRole("region", { name: /^Renew a session/ })
+        .first()
+        .waitFor();
+      await enterQuery(page, "subscribe");
+      await page
+        .getByRole("option", { name: "Operation: Watch a configuration ," })
+        .click();
+      const operation = page.getByRole("region", {
+        name: "Watch a configuration",
+        exact: true,
+      });
+      await operation
+        .getByText(`curl -N '${member}/v1/configs/shop/prod/events'`)
+        .first()
+        .waitFor();
+    },
+
+  "/docs wraps a stream's long lines": async (page, space) => {
+    await space.send("POST", "/configs/shop/prod/releases", {
+      changes: { text: "x".repeat(500) },
+    });
+    await page.goto(`${member}/docs`);
+    await search(page, "Watch a configuration");
+    await page
+      .getByRole("button", { name: "(get /v1/configs/{app}/{env}/events)" })
+      .click();
+    await chooseNamespace(page, space);
+    await client(page)
+      .getByRole("button", { name: "Send get request" })
+      .click();
+    const events = client(page).getByText("xxxxx");
+    assert.ok(
+      await events.evaluate(
+        ({ parentElement: pane }) => pane.scrollWidth <= pane.clientWidth,
+      ),
+    );
   },
 
   "/docs finds its chapters": async (page) => {

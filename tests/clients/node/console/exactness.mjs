@@ -255,7 +255,9 @@ export const checks = {
     );
     await press(dialog(page), "Cancel");
     await send("PUT", `/v1/kv/${encodeURIComponent(`${folder}note`)}`, "x", {});
-    await space.open(page, "keys", folder, `${folder}note`);
+    await space.open(page, "locks", "m1");
+    await details(page).getByRole("link", { name: "Find the key" }).click();
+    await row(page, "note").getByRole("link").click();
     assert.ok(!(await details(page).getByLabel("Value").isEditable()));
     await press(details(page), "Delete…");
     await dialog(page).getByText("could take a lock away").waitFor();

@@ -94,6 +94,15 @@ export const checks = {
     }
   },
 
+  "a deleted release's panel loses its values": async (page, space) => {
+    for (const pin of ["first", "second", "third"])
+      await release(space, { pin });
+    await open(page, space, "releases", "1");
+    await details(page).getByText("first").waitFor();
+    await space.send("DELETE", "/configs/shop/prod/releases/1");
+    await details(page).getByText("expired or been deleted").waitFor();
+  },
+
   "rollback and flag dialogs follow a release that's published meanwhile":
     async (page, space) => {
       await release(space, { checkout: FLAG, size: 1 });

@@ -2,7 +2,7 @@
 // be enabled.
 import assert from "node:assert/strict";
 import { picture } from "./browser.mjs";
-import { send } from "./members.mjs";
+import { send, until } from "./members.mjs";
 import {
   details,
   dialog,
@@ -64,6 +64,44 @@ export const checks = {
       assert.equal(await field.inputValue(), "swordfish");
       assert.equal(await dialog(page).count(), 0);
     },
+
+  "a draft doesn't pass to a token with the same name in another namespace":
+    async (page, space) => {
+      const secret = key(space, "secret");
+      await secret.put("swordfish");
+      const { id, name, token } = await createToken(space, "ann");
+      await secret.open(page);
+      await paste(page, token);
+      await details(page).getByLabel("Value").fill("my draft");
+      await send("DELETE", `/v1/tokens/${id}`);
+      await signInForm(page).waitFor();
+      await paste(
+        page,
+        (await send("POST", "/v1/tokens", { name, namespace: "other" })).token,
+      );
+      await page.getByText("have been discarded").waitFor();
+    },
+
+  "editing quotas keeps one that was added meanwhile, however large": async (
+    page,
+    space,
+  ) => {
+    const path = `/v1/namespaces/${space.name}`;
+    await space.claim("orders", await space.session("billing-7"));
+    await space.open(page, "access");
+    await enter(page, "right");
+    await page.getByRole("link", { name: "Quotas" }).click();
+    await press(page, "Edit quotas…");
+    await dialog(page).getByLabel("Keys").fill("20");
+    await send("PUT", `${path}/quota`, '{"bytes":9223372036854775807}');
+    await until("the field follows", () =>
+      dialog(page).getByLabel("Bytes").inputValue(),
+    );
+    await press(dialog(page), "Save quotas");
+    await row(page, "of 20").waitFor();
+    await space.open(page, "overview");
+    await page.getByText("of 9,223,372,036,854,775,807 B").waitFor();
+  },
 
   "a mangled token is rejected in the form": async (page, space) => {
     const { token } = await createToken(space, "ann");

@@ -95,6 +95,7 @@ export const checks = {
         "constructor",
       ],
       ["shop/dev doesn’t exist", "configuration", "shop", "dev"],
+      ["can’t address a key named “..”", "keys", "", ".."],
       ["This user doesn’t exist", "access", "nobody"],
     ]) {
       await space.open(page, ...parts);
@@ -149,6 +150,16 @@ export const checks = {
     await dialog(page)
       .getByText("Some results may be missing: no leader")
       .waitFor();
+  },
+
+  "search puts an exact match first": async (page, space) => {
+    for (const name of ["jobs.dead", "jobs"])
+      await space.send("POST", `/queues/${name}/messages`, "x", {});
+    await space.open(page, "overview");
+    await search(page, "jobs");
+    await page.getByRole("option", { name: "jobs.dead" }).waitFor();
+    await page.keyboard.press("Enter");
+    await page.waitForURL(/jobs$/);
   },
 
   "sessions and history are only offered if they exist": async (

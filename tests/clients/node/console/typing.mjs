@@ -1,6 +1,7 @@
 // Tests that typed work is never lost silently.
 import assert from "node:assert/strict";
 import {
+  beginAdding,
   client,
   delay,
   details,
@@ -81,6 +82,46 @@ export const checks = {
     await details(page).getByText("Someone else deleted this value").waitFor();
     await page.keyboard.type("!");
     assert.equal(await field.inputValue(), "mine!");
+  },
+
+  "a dialog and the review keep the focus when someone else publishes": async (
+    page,
+    space,
+  ) => {
+    await release(space, { size: 1 });
+    const typeThroughRelease = async (field, version) => {
+      await field.fill("a");
+      const resume = await delay(
+        page,
+        `**/releases/${version}?view=full`,
+        "GET",
+      );
+      await release(space, { size: version });
+      await page.locator("[aria-busy]").first().waitFor();
+      await page.keyboard.type("b");
+      resume();
+      await page.locator("[aria-busy]").first().waitFor({ state: "detached" });
+      await page.keyboard.type("c");
+      assert.equal(await field.inputValue(), "abc");
+    };
+    await open(page, space);
+    await beginAdding(page, "note", "");
+    await typeThroughRelease(dialog(page).getByLabel("Value"), 2);
+    await press(dialog(page), "Add to changes");
+    await open(page, space, "publish");
+    await typeThroughRelease(page.getByLabel("Message (required)"), 3);
+  },
+
+  "text with a pasted control character can still be edited": async (
+    page,
+    space,
+  ) => {
+    const log = key(space, "log");
+    await log.put("one");
+    await log.open(page);
+    await details(page).getByLabel("Value").fill("two\u001b");
+    await page.keyboard.press("Backspace");
+    assert.equal(await details(page).getByLabel("Value").inputValue(), "two");
   },
 
   "the review mentions text that wasn't added": async (page, space) => {
