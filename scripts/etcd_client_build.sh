@@ -43,6 +43,6 @@ CARGO_PROFILE_DEV_DEBUG=0 cargo test --quiet --no-run --test client --test names
     --manifest-path "$work/crate/Cargo.toml" --target-dir "$work/target"
 mkdir -p "$into"
 for name in client namespace; do
-    mv "$(find "$work/target/debug/deps" -name "$name-*" ! -name '*.*')" "$into/$name"
+    mv "$(find "$work/target" -type f -executable -name "$name-*" ! -name '*.*')" "$into/$name"
 done
 cp etcd_client_build.sh "$into/installed.sh"

@@ -133,11 +133,10 @@ fn retried_letter_goes_to_the_back_and_leaves_nothing_behind() {
         messages: MESSAGES.into(),
     };
     assert_eq!(run(&mut ledger, retry.clone()), RetryOutcome::Gone);
-    for (key, value) in [(&retry.letter, "ann"), (&retry.mark, "")] {
-        ledger
-            .put(key.clone(), value.into(), LeaseId::NONE)
-            .unwrap();
-    }
+    ledger.put_all([
+        (retry.letter.clone(), "ann".into(), LeaseId::NONE),
+        (retry.mark.clone(), Bytes::new(), LeaseId::NONE),
+    ]);
     let earlier = send(&mut ledger, "bob", None);
     let RetryOutcome::Moved(key) = run(&mut ledger, retry.clone()) else {
         panic!("the letter wasn't moved");

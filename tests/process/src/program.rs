@@ -49,7 +49,9 @@ fn quorate_path() -> PathBuf {
         return path.into();
     }
     // Test runners other than Cargo may not set the variable, so we rely on the test binary being
-    // in `target/PROFILE/deps`.
+    // somewhere below `target/PROFILE`.
     let test = env::current_exe().expect("the path of the test");
-    test.with_file_name("../quorate")
+    let mut candidates = test.ancestors().map(|directory| directory.join("quorate"));
+    let program = candidates.find(|path| path.is_file());
+    program.expect("quorate is built along with its tests")
 }
