@@ -89,7 +89,12 @@ fn stack_overflow_is_reported_as_schema_error() {
     let mut schema = chain(4000, |next| json!({"allOf": [next], "minItems": 1}));
     schema["$defs"]["4000"] = json!({"items": {"$ref": "#/$defs/0"}});
     let value = (0..120).fold(json!(0), |inner, _| json!([inner]));
-    let error = check(&checker(TIMEOUT), &schema, value).unwrap_err();
+    // Filling the stack takes an unoptimized build several seconds of CPU time.
+    let patient = Checker {
+        timeout: 5 * TIMEOUT,
+        ..checker(TIMEOUT)
+    };
+    let error = check(&patient, &schema, value).unwrap_err();
     assert!(error.to_string().contains("out of stack"), "{error:?}");
 }
 

@@ -112,5 +112,6 @@ export const downloadButton = (name, content) =>
     );
     const download = name.split("/").at(-1) || "value";
     Object.assign(document.createElement("a"), { href, download }).click();
-    URL.revokeObjectURL(href);
+    // The browser may not have started reading the data yet.
+    setTimeout(() => URL.revokeObjectURL(href), 60_000);
   });

@@ -1,5 +1,5 @@
 // Signs in to the console over TLS with the access token in QUORATE_TOKEN, which must only give
-// access to the `payments` namespace, and breaks a lock there.
+// access to the `payments` namespace, and closes a lock holder's session there.
 import assert from "node:assert/strict";
 import { browse, start } from "./browser.mjs";
 import { member, origins } from "./members.mjs";
@@ -17,11 +17,10 @@ async function visit(page) {
     data: { ttl: "5m", name: "billing-7" },
   });
   await row(page, "billing-7").getByRole("link").click();
-  await press(details(page), "Break lock…");
-  await press(dialog(page), "Break lock");
-  await details(page)
-    .getByRole("row", { name: /billing-7.*broken/ })
-    .waitFor();
+  await details(page).locator("dd").getByRole("link").click();
+  await press(details(page), "Close session…");
+  await press(dialog(page), "Close session");
+  await page.getByText("Closed session billing-7.").waitFor();
 }
 
 const { browser, close } = await start();
