@@ -106,7 +106,7 @@ const columns = [
   },
   {
     head: "Revision",
-    width: "7rem",
+    width: "8.5rem",
     alignEnd: true,
     minTableWidth: 760,
     sort: (row) => row.mod_revision,
