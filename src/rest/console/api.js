@@ -180,7 +180,9 @@ async function ownerOf(token) {
     throw new Error(`This isn’t a valid token. ${advice}`);
   return callApi("GET", "v1/me", { token }).catch((error) => {
     if (error.status !== 401 && error.status !== 400) throw error;
-    throw new Error(`This token was rejected: ${error.message}. ${advice}`);
+    // The rest of the server's message is advice for API clients.
+    const [reason] = error.message.replace("etcdserver: ", "").split(";");
+    throw new Error(`This token was rejected: ${reason}. ${advice}`);
   });
 }
 

@@ -36,7 +36,7 @@ export const checks = {
       page.getByRole("button", { name: "Save" }),
       "**/v1/kv/*",
       "PUT",
-      "Saved",
+      "Saved /",
     );
     await edit(page, space, "pool", "6");
     await open(page, space, "publish");

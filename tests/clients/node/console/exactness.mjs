@@ -177,7 +177,7 @@ export const checks = {
     await details(page).getByText("3 B of binary data").waitFor();
     assert.equal(await details(page).locator("textarea").count(), 0);
     await press(details(page), "Save");
-    await page.getByText("Saved").waitFor();
+    await page.getByText("Saved /").waitFor();
     assert.deepEqual(await stored.bytes(), validUtf8);
   },
 

@@ -32,7 +32,7 @@ export const checks = {
     assert.equal(await field.inputValue(), "good morning");
     assert.equal(await greeting.get(), "hola");
     await details(page).getByRole("button", { name: "Overwrite" }).click();
-    await page.getByRole("status").getByText("Saved").waitFor();
+    await page.getByRole("status").getByText("Saved /").waitFor();
     assert.equal(await greeting.get(), "good morning");
   },
 

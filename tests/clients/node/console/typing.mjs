@@ -66,7 +66,7 @@ export const checks = {
     await greeting.remove();
     await details(page).getByText("deleted while you were editing").waitFor();
     await press(details(page), "Save");
-    await page.getByText("Saved").waitFor();
+    await page.getByText("Saved /").waitFor();
     assert.equal(await greeting.get(), "mine");
   },
 
