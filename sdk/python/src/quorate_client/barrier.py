@@ -6,7 +6,7 @@ from ._core.base.runtime import clock
 from ._core.base.thread_runtime import Blocking
 from ._core.base.values import check_seconds, fields, format_duration
 from ._core.recipes.context import Context
-from ._core.transport.transport import Request
+from ._core.transport.request import Request
 from .errors import Problem, WaitTimeout
 
 

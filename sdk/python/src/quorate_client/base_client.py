@@ -13,7 +13,7 @@ from ._core.base.runtime import Runtime
 from ._core.base.values import check_seconds
 from ._core.recipes.context import Context
 from ._core.transport.channel import Channel
-from ._core.transport.transport import Request
+from ._core.transport.request import Request
 from .raw import Response
 
 

@@ -16,7 +16,7 @@ from ._core.recipes.config.release import Release
 from ._core.recipes.context import Context
 from ._core.recipes.service import Service
 from ._core.transport.channel import STREAM_SILENCE_SECONDS
-from ._core.transport.transport import AttemptFailed, Request
+from ._core.transport.request import AttemptFailed, Request
 from .errors import ConfigError, Problem, Unavailable
 
 

@@ -3,7 +3,7 @@
 from ._core.base.endpoints import segment
 from ._core.base.thread_runtime import Blocking
 from ._core.recipes.context import Context
-from ._core.transport.transport import new_idempotency_key
+from ._core.transport.request import new_idempotency_key
 
 
 class Counter(Blocking["AsyncCounter"]):

@@ -13,7 +13,7 @@ from ._core.base.values import as_text, value_of
 from ._core.recipes.context import Context
 from ._core.recipes.service import Service
 from ._core.sessions.use import Use
-from ._core.transport.transport import Request
+from ._core.transport.request import Request
 
 
 @dataclass(frozen=True)

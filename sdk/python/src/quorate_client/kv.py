@@ -16,7 +16,7 @@ from ._core.base.values import (
     value_of,
 )
 from ._core.recipes.context import Context
-from ._core.transport.transport import Request
+from ._core.transport.request import Request
 from .errors import Problem
 from .handle import Fence
 

@@ -27,7 +27,7 @@ from ..sessions.ledger import claim_path
 from ..sessions.pool import SessionPool
 from ..sessions.session import Session
 from ..sessions.use import Use
-from ..transport.transport import Request
+from ..transport.request import Request
 from .limit import Limit
 
 Gates = dict[str, dict["Claim", None]]

@@ -21,7 +21,7 @@ from ..sessions.lease import retry
 from ..sessions.ledger import unhandled_nack
 from ..sessions.session import Session
 from ..sessions.use import Use
-from ..transport.transport import Request
+from ..transport.request import Request
 from .context import Context
 from .service import Service
 

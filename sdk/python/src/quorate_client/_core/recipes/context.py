@@ -40,7 +40,7 @@ class Context:
             await self._closed.wait(clock() + drain + SHORTEST_CALL_SECONDS)
             return
         self.channel.is_draining = True
-        self.channel.transport.stop_failback()
+        self.channel.transport.failover.stop_failback()
         try:
             # `KeyboardInterrupt`, cancellation, and `sys.exit` aren't application
             # failures. None of them derives from `Exception`.
@@ -92,7 +92,7 @@ class Context:
 
     def _wake_waiters(self) -> None:
         """Wake any waiting calls so that they check whether to raise `Closed`."""
-        self.channel.transport.abort_waits()
+        self.channel.transport.failover.abort_waits()
         self.channel.changed.notify()
         for gate in self.gates.values():
             for claim in gate:

@@ -4,7 +4,7 @@ from ...errors import Unavailable
 from ..base.endpoints import segment
 from ..base.retry import SHORTEST_CALL_SECONDS
 from ..base.runtime import clock
-from ..transport.transport import Request, new_idempotency_key
+from ..transport.request import Request, new_idempotency_key
 from .consumer import Consumer, Work
 from .context import Context
 

@@ -13,7 +13,7 @@ from ..base.retry import Backoff
 from ..base.runtime import Event, clock, sleep
 from ..base.values import format_duration
 from ..transport.channel import Channel
-from ..transport.transport import AttemptFailed, Request
+from ..transport.request import AttemptFailed, Request
 from .deadline import Deadline
 
 

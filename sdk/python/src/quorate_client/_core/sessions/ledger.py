@@ -12,7 +12,7 @@ from typing import Any
 from ..base.diagnostics import log
 from ..base.endpoints import resource_of
 from ..base.runtime import Event
-from ..transport.transport import Request
+from ..transport.request import Request
 from .lease import Lease
 from .listener import Listener
 

@@ -16,7 +16,7 @@ from ...errors import QuorateError
 from ..base.retry import GRACE_SECONDS, SHORTEST_CALL_SECONDS
 from ..base.runtime import Task, clock, sleep
 from ..transport.channel import Channel
-from ..transport.transport import Request
+from ..transport.request import Request
 from .holder import Holder
 from .lease import Lease
 from .session import Session
@@ -138,7 +138,7 @@ class SessionPool:
         back.
         """
         if not session.lease.ended.is_set:
-            self.channel.transport.on_session_open(session)
+            self.channel.transport.failover.on_session_open(session)
             self._reopen_at = 0.0
             self.channel.changed.notify()
             paths, self._undeleted = self._undeleted, []

@@ -116,6 +116,6 @@ class Renewal:
         if is_overtaken():
             await self._lease.ended.wait(clock() + margin)
         if is_overtaken():
-            self._transport.move_to(
+            self._transport.failover.move_to(
                 faster, "another endpoint answered a keepalive faster"
             )

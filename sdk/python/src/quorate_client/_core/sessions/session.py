@@ -10,7 +10,7 @@ from ..base.retry import GRACE_SECONDS
 from ..base.runtime import Event, Task, clock
 from ..base.values import parse_duration
 from ..transport.channel import Channel
-from ..transport.transport import Request
+from ..transport.request import Request
 from .deadline import Deadline
 from .holder import Holder
 from .lease import Lease, SessionEnded
@@ -84,7 +84,7 @@ class Session:
             self._waiter_deadlines.append(deadline)
             try:
                 if not await self.opening_done.wait(deadline):
-                    raise self._channel.transport.unavailable()
+                    raise self._channel.transport.failover.unavailable()
             finally:
                 self._waiter_deadlines.remove(deadline)
         if self._opening_error:
@@ -163,14 +163,14 @@ class Session:
         if not self.lease.ended.is_set:
             self.lease.ended.set()
             self.opening_done.set()
-            self._channel.transport.on_session_end(self)
+            self._channel.transport.failover.on_session_end(self)
             self.stream.close()
             for listener in list(self.ledger.entries.values()):
                 listener.on_session_end()
             Holder.lose_all(self.holders, reason)
 
     def _on_keepalive(self, state: Mapping[str, Any]) -> None:
-        self._channel.transport.end_detour()
+        self._channel.transport.failover.end_detour()
         self.ledger.reconcile(state)
         self.stream.allow_reconnect()
         for listener in list(self.ledger.entries.values()):

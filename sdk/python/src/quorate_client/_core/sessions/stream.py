@@ -9,7 +9,7 @@ from typing import Any
 
 from ..base.retry import Backoff
 from ..base.runtime import Event, Task, sleep
-from ..transport.transport import Request
+from ..transport.request import Request
 from .lease import Lease
 from .ledger import Ledger, key_of
 

@@ -1,7 +1,11 @@
 """Sends requests, handling retries, failover, and authentication.
 
 1. `channel`: Calls and event streams, which stop when the client closes.
-2. `transport`: Makes each attempt at a request and chooses its endpoint.
-3. `rotation`: Endpoints and name resolution.
-4. `pacing`: Delays and timeouts that adapt to load.
+2. `transport`: Makes each attempt at a request, and retries.
+3. `failover`: Chooses the endpoint for each attempt.
+4. `credentials`: Access tokens and logins.
+5. `permits`: A semaphore.
+6. `request`: A request and the state of its attempts.
+7. `rotation`: Endpoints and name resolution.
+8. `pacing`: Delays and timeouts that adapt to load.
 """

@@ -11,7 +11,8 @@ from ..base.diagnostics import Hooks
 from ..base.options import Options
 from ..base.retry import Backoff
 from ..base.runtime import Event, Runtime, clock
-from .transport import AttemptFailed, Request, Transport
+from .request import AttemptFailed, Request
+from .transport import Transport
 
 STREAM_SILENCE_SECONDS = 15.0
 CONTROL_EVENTS = ("progress", "auth-expired")

@@ -14,7 +14,7 @@ from ...base.retry import SHORTEST_CALL_SECONDS, Backoff
 from ...base.runtime import Task, clock, sleep
 from ...transport.channel import Channel
 from ...transport.pacing import ATTEMPT_SECONDS
-from ...transport.transport import AttemptFailed, Request
+from ...transport.request import AttemptFailed, Request
 from .release import Release
 
 HEDGE_SECONDS = 0.5
@@ -73,14 +73,14 @@ class HedgedRead:
         await self._changed.wait_for(lambda: self._best or self._error, self._deadline)
         if release := self._result():
             return release
-        raise self._channel.transport.unavailable()
+        raise self._channel.transport.failover.unavailable()
 
     def _result(self) -> Release | None:
         if self._error:
             raise self._error
         transport = self._channel.transport
         if self._best and self._source != self._endpoints.current:
-            transport.prefer(
+            transport.failover.prefer(
                 self._source, "another endpoint returned the configuration"
             )
         return self._best

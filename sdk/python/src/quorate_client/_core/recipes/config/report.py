@@ -10,7 +10,7 @@ from ...base.retry import SHORTEST_CALL_SECONDS
 from ...base.runtime import clock
 from ...sessions.session import Session
 from ...sessions.use import Use
-from ...transport.transport import Request
+from ...transport.request import Request
 from ..context import Context
 from ..service import Service
 
