@@ -13,6 +13,7 @@ from ._core.base.runtime import Runtime
 from ._core.base.values import check_seconds
 from ._core.recipes.context import Context
 from ._core.transport.channel import Channel
+from ._core.transport.decision import Kind
 from ._core.transport.request import Request
 from .raw import Response
 
@@ -156,7 +157,8 @@ class BaseClient(ABC):
         check_seconds(wait=wait)
         method, path, headers = method.upper(), relative_path(path), dict(headers or {})
         is_safe = _is_repeatable(method, path, headers)
-        request = Request(method, path, body, headers, poll=wait, is_repeatable=is_safe)
+        kind: Kind = "repeatable" if is_safe else "unrepeatable"
+        request = Request(method, path, body, headers, poll=wait, kind=kind)
         return await self._channel.send(request, self._channel.deadline() + wait)
 
 

@@ -98,6 +98,7 @@ class _Follower(Service):
         self._applier = Applier(context, self._path, subscription, self._settings._swap)
         self._backoff = Backoff()
         self._request = Request("GET", self._path, poll=STREAM_SILENCE_SECONDS)
+        self._request.phase = "resuming"
 
     async def load_and_start(self) -> Settings[Any]:
         self._applier.reporter.start()

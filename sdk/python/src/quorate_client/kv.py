@@ -141,7 +141,7 @@ class AsyncKV:
         check_seconds(ttl=ttl)
         path = with_query(_path_of(key), ttl=format_duration(ttl))
         headers = _conditions(if_revision, fence)
-        request = Request("PUT", path, encode(value)[0], headers, is_repeatable=False)
+        request = Request("PUT", path, encode(value)[0], headers, kind="unrepeatable")
         return int((await self._channel.send(request)).json()["mod_revision"])
 
     async def delete(
@@ -154,7 +154,7 @@ class AsyncKV:
         if if_revision == 0:
             raise ValueError("if_revision must be the revision of an existing key")
         headers = _conditions(if_revision, fence)
-        request = Request("DELETE", _path_of(key), None, headers, is_repeatable=False)
+        request = Request("DELETE", _path_of(key), None, headers, kind="unrepeatable")
         await self._channel.send(request)
 
     async def list(self, prefix: str) -> Sequence[Entry]:

@@ -240,7 +240,7 @@ class Claim(Use):
         try:
             return (await session.lease.send(request, deadline)).json()
         except Problem:
-            if not request.outcome_unknown:
+            if request.phase == "pending":
                 self._sent = (
                     earlier  # This request had no effect, so there's nothing to undo.
                 )

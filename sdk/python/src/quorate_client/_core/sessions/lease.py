@@ -13,6 +13,7 @@ from ..base.retry import Backoff
 from ..base.runtime import Event, clock, sleep
 from ..base.values import format_duration
 from ..transport.channel import Channel
+from ..transport.decision import Kind
 from ..transport.request import AttemptFailed, Request
 from .deadline import Deadline
 
@@ -66,9 +67,9 @@ class Lease:
         body = {"name": options.name, "ttl": format_duration(options.ttl)}
         return Request("PUT", self.path, body)
 
-    def keepalive_request(self) -> Request:
+    def keepalive_request(self, kind: Kind = "repeatable") -> Request:
         path = f"{self.path}/keepalive"
-        return Request("POST", path, is_paced=False, is_measured=False)
+        return Request("POST", path, kind=kind, is_paced=False, is_measured=False)
 
     async def release(self, request: Request) -> None:
         """Retry `try_release` until it succeeds."""

@@ -119,7 +119,7 @@ class SessionPool:
                 self._lose_if_overdue(session)
                 if not session.lease.is_gone:
                     await self.channel.changed.wait_for(lambda: not session.holders)
-            elif not request.outcome_unknown:
+            elif request.phase == "pending":
                 return  # The session was never created.
             if not session.lease.is_gone:
                 await self._delete(session.lease)

@@ -8,10 +8,10 @@ import itertools
 from collections.abc import Callable
 from typing import Any
 
-from ...errors import Problem
 from ..base.endpoints import Endpoint
 from ..base.retry import Backoff
 from ..base.runtime import clock
+from ..transport.request import Request
 from .lease import Lease
 
 PARALLEL_ATTEMPTS = 3
@@ -52,14 +52,18 @@ class Renewal:
 
     async def _send_until_confirmed(self) -> None:
         backoff = Backoff(longest=0.5)
+        request = self._lease.keepalive_request("keepalive")
+        request.on_error = self._lease.handle_error
+        # An attempt only times out when the session is over.
+        request.fails_over_at_timeout = False
         while not self._is_over():
             number = next(self._numbers)
             endpoint = self._choose_endpoint(number)
             try:
-                await self._attempt(number, endpoint)
+                await self._attempt(request, number, endpoint)
                 break
             except Exception as error:
-                if isinstance(error, Problem) and error.status == 401:
+                if request.was_unauthorized:
                     # The next attempt will log in at the current endpoint. If that
                     # endpoint is unresponsive, switch to the one that just answered.
                     await self._move_if_overtaken(number, endpoint, 0)
@@ -81,10 +85,8 @@ class Renewal:
                 return endpoint
         return endpoints[0]
 
-    async def _attempt(self, number: int, endpoint: Endpoint) -> None:
-        request = self._lease.keepalive_request()
+    async def _attempt(self, request: Request, number: int, endpoint: Endpoint) -> None:
         request.endpoint = endpoint
-        request.fails_over_at_timeout = False
         request.is_hedge = bool(self._in_flight)
         timeout = max(self._lease.deadline.lost_at - clock(), 0.001)
         self._in_flight[number] = endpoint

@@ -47,6 +47,7 @@ class SessionStream:
         silence = min(2 * self._lease.deadline.interval, LONGEST_SILENCE_SECONDS)
         backoff = Backoff(longest=1.0)
         request = Request("GET", f"{self._lease.path}/events", poll=silence)
+        request.phase, request.on_error = "resuming", self._lease.handle_error
         while self._lease.is_alive():
             try:
                 async with aclosing(self._channel.transport.stream(request)) as events:

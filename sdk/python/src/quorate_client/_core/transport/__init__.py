@@ -6,6 +6,7 @@
 4. `credentials`: Access tokens and logins.
 5. `permits`: A semaphore.
 6. `request`: A request and the state of its attempts.
-7. `rotation`: Endpoints and name resolution.
-8. `pacing`: Delays and timeouts that adapt to load.
+7. `decision`: What to do after a failed attempt.
+8. `rotation`: Endpoints and name resolution.
+9. `pacing`: Delays and timeouts that adapt to load.
 """

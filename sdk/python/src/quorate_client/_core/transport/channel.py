@@ -1,11 +1,11 @@
 """Provides calls and event streams that stop when the client closes."""
 
 from collections.abc import AsyncGenerator, Mapping
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from contextvars import ContextVar
 from typing import Any
 
-from ...errors import Closed, Problem
+from ...errors import Closed
 from ...raw import Response, StreamEvent
 from ..base.diagnostics import Hooks
 from ..base.options import Options
@@ -63,26 +63,15 @@ class Channel:
         self.check_may_wait()
         request = Request("GET", path, poll=STREAM_SILENCE_SECONDS)
         backoff = Backoff()
-        has_begun = False
-        was_unauthorized = False
         while self.may_wait():
-            try:
+            with suppress(AttemptFailed):
                 async with aclosing(self._complete_events(request)) as events:
                     async for event in events:
-                        has_begun = True
                         backoff.reset()
                         if event.id:
                             request.headers["last-event-id"] = event.id
                         if event.event not in CONTROL_EVENTS:
                             yield event
-            except AttemptFailed:
-                pass
-            except Exception as error:
-                needs_token = isinstance(error, Problem) and error.status == 401
-                if not has_begun and (was_unauthorized or not needs_token):
-                    raise
-                was_unauthorized = True
-                self.hooks.report(path, error)
             await self.wait_to_reconnect(backoff)
 
     async def wait_to_reconnect(self, backoff: Backoff) -> None:

@@ -70,6 +70,8 @@ class Credentials:
     ) -> str:
         body = {"name": self._options.user, "password": self._options.password}
         login = Request("POST", LOGIN_PATH, body, headers, endpoint=endpoint)
+        # A 401 is only retried once, and the request that needs the login does that.
+        login.was_unauthorized = True
         try:
             return str((await self._attempt(login, timeout)).json()["token"])
         except Problem as problem:

@@ -13,7 +13,8 @@ from ..base.diagnostics import Hooks, log
 from ..base.endpoints import Endpoint
 from ..base.options import Options
 from ..base.runtime import Exchange, Runtime, Task, sleep
-from .request import AttemptFailed, Request
+from .decision import Route
+from .request import Request
 from .rotation import Rotation
 
 FAILBACK_SECONDS = 10.0
@@ -31,7 +32,7 @@ class Failover:
         self.endpoints = Rotation(runtime, options)
         # Where requests go after a timeout on the current endpoint.
         self._detour: Endpoint | None = None
-        self._live_sessions: set[object] = set()
+        self.live_sessions: set[object] = set()
         self._failback: Task | None = None
         self._may_fail_back = options.endpoints_in_order
         self._last_failure = ""
@@ -39,16 +40,16 @@ class Failover:
         # aborted.
         self.waits: dict[Exchange, Request] = {}
 
-    def unavailable(self, *, outcome_unknown: bool = False) -> Unavailable:
+    def unavailable(self, outcome_unknown: bool = False) -> Unavailable:
         cause = self._last_failure or "timed out"
         return Unavailable(f"cluster unavailable: {cause}", outcome_unknown)
 
     def on_session_open(self, session: object) -> None:
-        self._live_sessions.add(session)
+        self.live_sessions.add(session)
 
     def on_session_end(self, session: object) -> None:
-        self._live_sessions.discard(session)
-        if not self._live_sessions:
+        self.live_sessions.discard(session)
+        if not self.live_sessions:
             self.end_detour()
 
     def end_detour(self) -> None:
@@ -65,7 +66,7 @@ class Failover:
         """Route later requests to an endpoint that answered faster than the current
         one.
         """
-        if self._live_sessions:
+        if self.live_sessions:
             self._detour = endpoint
         else:
             self.move_to(endpoint, reason)
@@ -108,9 +109,20 @@ class Failover:
         request.detour = current, endpoint
         return endpoint
 
-    def _advance_own_detour(self, request: Request, failed: Endpoint) -> None:
+    def take(self, route: Route, request: Request, reason: str) -> None:
+        """Take the route that was decided on after an attempt failed."""
+        failed = request.sent_to
+        if route == "stay" or not failed:
+            return
+        self.endpoints.refresh(failed)
         if request.detour:
             request.detour = request.detour[0], self.endpoints.after(failed)
+        if route == "abandon" and failed is not self._detour:
+            self.abort_waits(failed)
+        if route != "detour":
+            self._fail_over(failed, reason)
+        elif request.detour and failed is self._default_endpoint():
+            self._advance_detour(failed)
 
     def _advance_detour(self, failed: Endpoint) -> None:
         following = self.endpoints.after(failed)
@@ -120,9 +132,7 @@ class Failover:
         self._last_failure = ""
         self._hooks.set_state("connected")
 
-    def _fail_over(self, endpoint: Endpoint, reason: str) -> AttemptFailed:
-        failure = f"{endpoint}: {reason}"
-        self.endpoints.refresh(endpoint)
+    def _fail_over(self, endpoint: Endpoint, failure: str) -> None:
         if endpoint is self.endpoints.current:
             self._move(self.endpoints.after(endpoint))
             if failure != self._last_failure:
@@ -131,7 +141,6 @@ class Failover:
             self._hooks.set_state("suspended")
         elif endpoint is self._detour:
             self._advance_detour(endpoint)
-        return AttemptFailed(failure)
 
     def _move(self, endpoint: Endpoint) -> None:
         # Any streams that are on a detour move along with the client.

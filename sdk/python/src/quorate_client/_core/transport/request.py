@@ -8,8 +8,7 @@ from math import inf
 from ...errors import Unavailable
 from ..base.endpoints import Endpoint
 from ..base.values import encode
-
-STREAM_TYPE = "application/x-ndjson"
+from .decision import Action, Kind, Phase, Result
 
 
 @dataclass(eq=False, repr=False)
@@ -28,13 +27,16 @@ class Request:
     # How many seconds the member may wait before responding, or how long a stream may
     # stay silent.
     poll: float = 0
-    # Whether the request is safe to repeat, either because a duplicate is harmless or
-    # because it has an idempotency key. If it isn't, a retry could overwrite another
-    # client's later write, so the call fails when the outcome is unknown.
-    is_repeatable: bool = True
+    # A write is unrepeatable if a duplicate could overwrite another client's later
+    # write.
+    kind: Kind = "repeatable"
+    # A stream that has no caller to raise errors to starts out as `resuming`.
+    phase: Phase = "pending"
+    # Receives the errors to report, in place of the client's hooks.
+    on_error: Callable[[Exception], None] | None = None
     # The endpoint that the request is pinned to, or None to let the client choose.
     endpoint: Endpoint | None = None
-    # Whether a timeout may trigger a failover or send other requests on a detour.
+    # Whether a timeout says anything about the member's health.
     fails_over_at_timeout: bool = True
     # Whether retries are delayed when the cluster is overloaded.
     is_paced: bool = True
@@ -58,18 +60,19 @@ class Request:
         self.respond_by: float | None = None
         self.sent_to: Endpoint | None = None
         self.sent_at = 0.0
-        self.outcome_unknown = False
+        self.is_stream = False
+        self.was_unauthorized = False
         self.headers = {name.lower(): value for name, value in self.headers.items()}
         self.data: bytes | None = None
         if self.body is not None:
             self.data, media_type = encode(self.body)
             self.headers.setdefault("content-type", media_type)
-        if self.method == "POST" and self.is_repeatable:
+        if self.method == "POST" and self.kind == "repeatable":
             self.headers = new_idempotency_key() | self.headers
 
-    @property
-    def is_stream(self) -> bool:
-        return self.headers.get("accept") == STREAM_TYPE
+    def mark_in_doubt(self) -> None:
+        if self.phase == "pending":
+            self.phase = "in-doubt"
 
 
 def new_idempotency_key() -> dict[str, str]:
@@ -81,4 +84,5 @@ class AttemptFailed(Unavailable):
     """A single attempt failed, and the request can be retried."""
 
     retry_after = 0.0
-    was_aborted = False
+    result: Result = "closed"
+    action: Action = "retry"

@@ -5,6 +5,8 @@ import re
 import ssl
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import suppress
+from functools import partial
+from typing import NoReturn
 
 from ...errors import Problem, Unavailable
 from ...raw import Response, StreamEvent
@@ -12,24 +14,18 @@ from ..base.diagnostics import Hooks, traced
 from ..base.endpoints import Endpoint
 from ..base.options import Options
 from ..base.retry import Backoff
-from ..base.runtime import (
-    Broken,
-    Exchange,
-    HandshakeClosed,
-    Runtime,
-    clock,
-    sleep,
-)
+from ..base.runtime import Broken, Exchange, HandshakeClosed, Runtime, clock, sleep
 from ..base.values import parse_duration
 from .credentials import Credentials
+from .decision import Result, decide
 from .failover import Failover
 from .pacing import ATTEMPT_SECONDS, Pacing
 from .permits import Permits
-from .request import STREAM_TYPE, AttemptFailed, Request
+from .request import AttemptFailed, Request
 
 # How each version of OpenSSL reports a plain HTTP response to its handshake.
 _NOT_TLS = re.compile("wrong version number|record layer failure|length too long")
-
+_GOAWAY = "the member asked the client to reconnect (goaway)"
 
 PARALLEL_REQUESTS = 64
 SHEDDING_SECONDS = 0.5
@@ -59,8 +55,7 @@ class Transport:
         """
         backoff = Backoff(longest=LONGEST_BACKOFF_SECONDS)
         timeout = self.pacing.first_timeout
-        was_unauthorized = False
-        request.respond_by = None if request.is_repeatable else deadline
+        request.respond_by = deadline if request.kind == "unrepeatable" else None
         with traced(request.method, request.path, request.headers):
             while clock() < deadline:
                 try:
@@ -68,61 +63,57 @@ class Transport:
                         request, timeout, deadline, check
                     )
                 except AttemptFailed as failure:
-                    if request.outcome_unknown and not request.is_repeatable:
-                        reason = f"the write may have taken effect: {failure}"
-                        raise Unavailable(reason, outcome_unknown=True) from failure
-                    if isinstance(failure.__cause__, TimeoutError):
+                    if failure.action == "log-in":
+                        continue
+                    if failure.result == "timeout":
                         timeout = min(2 * timeout, max(timeout, self._options.timeout))
                     delay = max(backoff.next(), failure.retry_after)
-                    is_paced = request.is_paced and not failure.was_aborted
-                except Problem as problem:
-                    if problem.status != 401 or was_unauthorized:
-                        raise
-                    was_unauthorized = True
-                    continue
-                was_unauthorized = False
+                    is_paced = request.is_paced and failure.result != "closed"
                 pace = self.pacing.retry_delay() if is_paced else 0
                 await self._wait_to_retry(request, delay, pace, deadline, check)
             is_write = request.method not in ("GET", "HEAD")
-            raise self.failover.unavailable(
-                outcome_unknown=is_write and request.outcome_unknown
-            )
+            raise self.failover.unavailable(is_write and request.phase == "in-doubt")
 
     async def attempt(self, request: Request, timeout: float) -> Response:
-        """Make a single attempt at a request, using a single endpoint."""
-        await self._credentials.authorize(request, timeout)
-        endpoint = self.failover.choose_endpoint(request)
-        exchange = self._begin(request, endpoint, timeout)
+        """Make a single attempt, raising `AttemptFailed` if there should be another."""
+        exchange = None
         try:
+            await self._credentials.authorize(request, timeout)
+            endpoint = self.failover.choose_endpoint(request)
+            exchange = self._begin(request, endpoint, timeout)
             status, headers = await self._send(exchange, request, endpoint)
             response = Response(status, headers, await exchange.read())
-        except Broken as broken:
-            error = broken.error
-            raise self._handle_broken(request, endpoint, exchange, error) from error
+            self._check_response(request, response)
+            return response
+        except Exception as error:
+            self._fail(request, exchange, error)
         finally:
-            self._end(exchange, endpoint)
-        self._check_response(request, endpoint, response)
-        return response
+            if exchange:
+                self._end(exchange, endpoint)
 
     async def stream(self, request: Request) -> AsyncGenerator[StreamEvent | None]:
         """Yield the events from one connection until it's silent for `request.poll`
         seconds.
 
-        A heartbeat is yielded as None.
+        A heartbeat is yielded as None. Errors are the same as for `attempt`.
         """
-        request.headers["accept"] = STREAM_TYPE
-        await self._credentials.authorize(request, request.poll)
-        endpoint = self.failover.choose_endpoint(request)
-        exchange = self._begin(request, endpoint, request.poll)
+        request.headers["accept"] = "application/x-ndjson"
+        request.is_stream = True
+        if request.phase == "open":
+            request.phase = "resuming"
+        exchange = None
         try:
+            await self._credentials.authorize(request, request.poll)
+            endpoint = self.failover.choose_endpoint(request)
+            exchange = self._begin(request, endpoint, request.poll)
             status, headers = await self._send(exchange, request, endpoint)
             body = b"" if status == 200 else await exchange.read()
-            self._check_response(request, endpoint, Response(status, headers, body))
+            self._check_response(request, Response(status, headers, body))
             if "ndjson" not in headers.get("content-type", ""):
                 raise ValueError(f"{request.path} is not an event stream")
-            # The stream is open. If it goes silent later, the problem may be limited to
-            # this connection, so we'll reconnect to the current endpoint.
-            request.detour = None
+            # If the stream goes silent later, the problem may be limited to this
+            # connection, so we'll reconnect to the current endpoint.
+            request.phase, request.detour = "open", None
             # A line can be many megabytes long, so make sure we only scan each chunk
             # once.
             line = bytearray()
@@ -132,18 +123,14 @@ class Transport:
                     event = parse_line(line + end)
                     line.clear()
                     if event and event.event == "goaway":
-                        self.failover.abort_waits(endpoint)
-                        raise self.failover._fail_over(
-                            endpoint,
-                            "the member asked the client to reconnect (goaway)",
-                        )
+                        raise Problem(_GOAWAY, "goaway", 503)
                     yield event
                 line += rest
-        except Broken as broken:
-            error = broken.error
-            raise self._handle_broken(request, endpoint, exchange, error) from error
+        except Exception as error:
+            self._fail(request, exchange, error)
         finally:
-            self._end(exchange, endpoint)
+            if exchange:
+                self._end(exchange, endpoint)
 
     async def _attempt_with_permit(
         self,
@@ -210,7 +197,8 @@ class Transport:
             path = f"{self._options.base}/{path}"
         request.sent_at = clock()
         head = await exchange.send(request.method, path, request.headers, request.data)
-        request.outcome_unknown |= exchange.was_repeated
+        if exchange.was_repeated:
+            request.mark_in_doubt()
         return head
 
     def _end(self, exchange: Exchange, endpoint: Endpoint) -> None:
@@ -222,79 +210,86 @@ class Transport:
     def _was_aborted(self, request: Request, exchange: Exchange) -> bool:
         return request.poll > 0 and exchange not in self.failover.waits
 
-    def _handle_broken(
-        self, request: Request, endpoint: Endpoint, exchange: Exchange, error: OSError
-    ) -> AttemptFailed:
-        """Choose between a detour and a failover, and return the error to raise."""
-        request.outcome_unknown |= exchange.may_be_sent
-        if self._was_aborted(request, exchange):
-            request.detour = None
-            failure = AttemptFailed("the client aborted the request")
-            failure.was_aborted = True
-            return failure
-        is_slow = isinstance(error, TimeoutError)
-        if isinstance(error, HandshakeClosed):
-            self.pacing.on_handshake_closed(error.seconds)
-            is_slow = error.seconds >= SHEDDING_SECONDS
-        reason = str(error) or type(error).__name__
-        self.failover._advance_own_detour(request, endpoint)
-        if is_slow and (
-            self.failover._live_sessions or not request.fails_over_at_timeout
-        ):
-            self.endpoints.refresh(endpoint)
-            may_detour = request.detour and request.fails_over_at_timeout
-            if may_detour and endpoint is self.failover._default_endpoint():
-                self.failover._advance_detour(endpoint)
-            return AttemptFailed(f"{endpoint}: {reason}")
-        failure = self.failover._fail_over(endpoint, reason)
-        if isinstance(error, ssl.SSLCertVerificationError):
-            raise error
-        if isinstance(error, ssl.SSLError) and _NOT_TLS.search(reason):
-            raise ValueError(
-                f"{endpoint.url} doesn't use TLS; if you really want an unencrypted "
-                "connection, start the address with http://"
-            ) from error
-        if is_slow:
-            self.failover.abort_waits(endpoint)
-        return failure
+    def _check_response(self, request: Request, response: Response) -> None:
+        is_success = response.status < 300 or response.status == 304
+        problem = None if is_success else problem_of(response)
+        if request.is_measured and not request.poll and (not problem or problem.code):
+            self.pacing.on_response(clock() - request.sent_at)
+        if problem:
+            raise problem
+        request.was_unauthorized = False
+        self.failover.mark_connected()
 
-    def _check_response(
-        self, request: Request, endpoint: Endpoint, response: Response
-    ) -> None:
-        status = response.status
-        if status < 300 or status == 304:
-            self._measure(request)
-            return self.failover.mark_connected()
-        problem = problem_of(response)
-        if problem.code:
-            self._measure(request)
-        if status == 401:
-            self._credentials.discard_token_of(request)
+    def _fail(
+        self, request: Request, exchange: Exchange | None, error: Exception
+    ) -> NoReturn:
+        """Carry out the decision for a failed attempt at a call or a stream."""
+        result: Result = "rejected"
+        if isinstance(error, Problem):
+            result = self._classify_problem(request, error)
+        elif isinstance(error, Broken) and exchange:
+            result, error = self._classify_broken(request, exchange, error.error)
+        request.was_unauthorized = isinstance(error, Problem) and error.status == 401
+        if isinstance(error, AttemptFailed):
+            raise error  # The login failed, and has already been through this.
+        has_session = bool(self.failover.live_sessions)
+        action, route = decide(request.kind, request.phase, result, has_session)
+        reason = f"{request.sent_to}: {str(error) or type(error).__name__}"
+        self.failover.take(route, request, reason)
+        if action == "raise":
+            raise error
+        if action == "give-up":
+            reason = f"the write may have taken effect: {reason}"
+            raise Unavailable(reason, outcome_unknown=True) from error
+        if action == "report":
+            (request.on_error or partial(self._hooks.report, request.path))(error)
+        failure = AttemptFailed(reason)
+        failure.result, failure.action = result, action
+        if isinstance(error, Problem):
+            failure.retry_after = parse_duration(error.document.get("retry_after", 0))
+        raise failure from error
+
+    def _classify_problem(self, request: Request, problem: Problem) -> Result:
+        """Classify an error response. If it has no code, it came from a proxy."""
+        status = problem.status
         is_temporary = status >= 500 or status in (408, 429)
         is_unknown = "outcome" in problem.document
-        if not (is_unknown or problem.document.get("retryable", is_temporary)):
-            if problem.code:
-                self.failover.mark_connected()
-            raise problem
-        request.outcome_unknown |= is_unknown or not problem.code
-        if (
-            problem.code
-            and status in (503, 504)
-            and endpoint is not self.failover._detour
-        ):
-            self.failover.abort_waits(endpoint)
-        if problem.code and status < 500:
-            # The member is healthy, so failing over would only cost us new connections.
-            failure = AttemptFailed(f"{endpoint}: {problem.detail}")
-        else:
-            self.failover._advance_own_detour(request, endpoint)
-            failure = self.failover._fail_over(endpoint, problem.detail)
-        failure.retry_after = parse_duration(problem.document.get("retry_after", 0))
-        raise failure from problem
+        if is_unknown or problem.document.get("retryable", is_temporary):
+            if is_unknown or not problem.code:
+                request.mark_in_doubt()
+            if not problem.code:
+                return "broken"
+            return "unavailable" if status >= 500 else "throttled"
+        if problem.code:
+            self.failover.mark_connected()
+        if status != 401:
+            return "rejected"
+        self._credentials.discard_token_of(request)
+        return "rejected" if request.was_unauthorized else "unauthorized"
 
-    def _measure(self, request: Request) -> None:
-        if request.is_measured and not request.poll:
-            self.pacing.on_response(clock() - request.sent_at)
+    def _classify_broken(
+        self, request: Request, exchange: Exchange, error: OSError
+    ) -> tuple[Result, Exception]:
+        """Classify a connection's error, and return it with the error to show."""
+        if exchange.may_be_sent:
+            request.mark_in_doubt()
+        if self._was_aborted(request, exchange):
+            request.detour = None
+            return "closed", error
+        assert request.sent_to
+        self.endpoints.refresh(request.sent_to)
+        if isinstance(error, TimeoutError):
+            return "timeout" if request.fails_over_at_timeout else "closed", error
+        if isinstance(error, HandshakeClosed):
+            self.pacing.on_handshake_closed(error.seconds)
+            return "shed" if error.seconds >= SHEDDING_SECONDS else "broken", error
+        if isinstance(error, ssl.SSLError) and _NOT_TLS.search(str(error)):
+            return "untrusted", ValueError(
+                f"{request.sent_to.url} doesn't use TLS; if you really want an "
+                "unencrypted connection, start the address with http://"
+            )
+        is_untrusted = isinstance(error, ssl.SSLCertVerificationError)
+        return "untrusted" if is_untrusted else "broken", error
 
     async def _is_ready(self, endpoint: Endpoint) -> bool:
         request = Request("GET", "/readyz")

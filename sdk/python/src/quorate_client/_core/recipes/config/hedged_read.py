@@ -7,7 +7,6 @@ unresponsive members can't use up the time budget.
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from ....errors import Problem
 from ...base.diagnostics import traced
 from ...base.endpoints import Endpoint
 from ...base.retry import SHORTEST_CALL_SECONDS, Backoff
@@ -127,24 +126,21 @@ class HedgedRead:
         request.logs_in_locally = not is_first
         backoff = Backoff(longest=1.0)
         timeout = ATTEMPT_SECONDS
-        was_unauthorized = False
         while not self._is_over() and (remaining := self._deadline - clock()) > 0:
             self._channel.check_open()
             delay = backoff.next()
             try:
                 await self._ask(endpoint, request, min(timeout, remaining))
             except AttemptFailed as failure:
-                if isinstance(failure.__cause__, TimeoutError):
+                if failure.action == "log-in":
+                    # A token from a local login only works on the member that issued
+                    # it, but a load balancer may send it to a different member.
+                    request.logs_in_locally = False
+                    continue
+                if failure.result == "timeout":
                     timeout *= 2
                 delay = max(delay, failure.retry_after)
-            except Problem as problem:
-                if problem.status != 401 or was_unauthorized:
-                    raise
-                # A token from a local login only works on the member that issued it,
-                # but a load balancer may send it to a different member.
-                was_unauthorized, request.logs_in_locally = True, False
-                continue
-            was_unauthorized, request.logs_in_locally = False, True
+            request.logs_in_locally = True
             self._tried.add(endpoint)
             self._changed.notify()
             await sleep(self._channel.runtime, delay)
