@@ -50,7 +50,7 @@ import { type Queue, queue } from "./recipes/queue.js";
 import { Schedule, type ScheduleOptions } from "./recipes/schedule.js";
 import type { Handler, Worker } from "./recipes/worker.js";
 import { Context } from "./transport/context.js";
-import { isRepeatable, Request } from "./transport/request.js";
+import { kindOf, Request } from "./transport/request.js";
 import { follow } from "./transport/stream.js";
 
 const TRY_LOCK_OPTIONS = ["holdAtMostMs", "meta", "signal"] as const;
@@ -267,7 +267,7 @@ export class Quorate implements AsyncDisposable {
             body,
             headers,
             pollMs: waitMs,
-            isRepeatable: isRepeatable(method, path, headers),
+            kind: kindOf(method, path, headers),
         });
         const limit = within(this.#context.options.timeoutMs + waitMs, signal);
         return this.#context.send(request, limit);

@@ -96,7 +96,7 @@ export class Claim extends Holder {
             this.#mayExist = true;
             this.document = response.json();
         } catch (error) {
-            this.#mayExist ||= request.outcomeUnknown;
+            this.#mayExist ||= request.phase === "in-doubt";
             if (!hasCode(error, "lock-held")) throw error;
             throw this.#lockHeldError(error.document);
         }

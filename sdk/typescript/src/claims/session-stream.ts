@@ -74,6 +74,8 @@ export class SessionStream {
         this.#request ??= new Request("GET", `${path}/events`, {
             pollMs: Math.min(deadline.spanMs, LONGEST_SILENCE_MS),
             isBackground: true,
+            phase: "resuming",
+            onError: (error) => session.handleError(error),
         });
         const lines = context.transport.stream(this.#request, signal);
         try {

@@ -157,7 +157,7 @@ async function write(
     if (fence !== undefined) headers["if-lock"] = Hold.ifLock(fence);
     if (ifRevision === 0) headers["if-none-match"] = "*";
     else if (ifRevision !== undefined) headers["if-match"] = `"${ifRevision}"`;
-    const parts = { body, headers, isRepeatable: false };
+    const parts = { body, headers, kind: "unrepeatable" as const };
     return context.call(method, path, { signal }, parts);
 }
 

@@ -5,7 +5,6 @@
 // connection, and new handshakes from many clients would make a slow member even slower.
 
 import { EventEmitter } from "node:events";
-import { hasStatus } from "../base/caught.js";
 import type { RawResponse } from "../base/raw.js";
 import {
     Backoff,
@@ -78,11 +77,16 @@ export class Renewal extends EventEmitter<{
 
     async #sendUntilConfirmed(): Promise<void> {
         const backoff = new Backoff(500);
+        const request = new Request("POST", `${this.sessionPath}/keepalive`, {
+            kind: "keepalive",
+            isBackground: true,
+            onError: (error) => this.emit("failed", error),
+        });
         while (!this.#isOver()) {
             const number = this.#attempts++;
             const endpoint = this.#chooseEndpoint(number);
             try {
-                const response = await this.#attempt(number, endpoint);
+                const response = await this.#attempt(request, number, endpoint);
                 if (this.#isOver()) return;
                 this.#isConfirmed = true;
                 this.#changed.notify();
@@ -96,7 +100,7 @@ export class Renewal extends EventEmitter<{
             } catch (error) {
                 // A 401 calls for a new login, which goes to the current endpoint. If that endpoint
                 // is unresponsive, switch to this member, which has just responded.
-                if (hasStatus(error, 401))
+                if (request.wasUnauthorized)
                     await this.#moveIfOvertaken(number, endpoint, 0);
                 this.emit("failed", error);
             }
@@ -115,14 +119,14 @@ export class Renewal extends EventEmitter<{
         return candidates.find((each) => !busy.has(each)) ?? transport.current;
     }
 
-    async #attempt(number: number, endpoint: Endpoint): Promise<RawResponse> {
-        const { sessionPath, deadline, signal } = this;
+    async #attempt(
+        request: Request,
+        number: number,
+        endpoint: Endpoint,
+    ): Promise<RawResponse> {
+        const { deadline, signal } = this;
         const { transport } = this.context;
-        const request = new Request("POST", `${sessionPath}/keepalive`, {
-            endpoint,
-            isBackground: true,
-        });
-        request.isMeasured = false;
+        request.endpoint = endpoint;
         request.isHedge = this.#open.size > 0;
         const timeoutMs = Math.max(deadline.lostAt - clock(), 1);
         this.#open.set(number, endpoint);

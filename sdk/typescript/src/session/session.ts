@@ -110,7 +110,7 @@ export class Session extends EventEmitter<SessionEvents> {
             this.#tick();
         } catch (error) {
             if (!(error instanceof SessionEnded)) this.openError = error;
-            this.#mayExist &&= request.outcomeUnknown;
+            this.#mayExist &&= request.phase === "in-doubt";
             this.end(messageOf(error));
         }
     }

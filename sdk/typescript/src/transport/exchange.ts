@@ -17,11 +17,12 @@ export class Exchange {
     endReason?: "timeout" | "abort";
     /** Whether we got a connection, meaning that the member may have received the request. */
     mayBeSent = false;
+    /** Whether the whole response has been read. */
+    isComplete = false;
     readonly response: Promise<http.IncomingMessage>;
     readonly #unsubscribe: () => void;
     #outgoing!: http.ClientRequest;
     #timer?: NodeJS.Timeout;
-    #isComplete = false;
     /** When connection setup started. This is only set during the TLS handshake. */
     #handshakeSince?: number;
 
@@ -31,7 +32,7 @@ export class Exchange {
         private readonly path: string,
         private readonly timeoutMs: number,
         private readonly pacing: Pacing,
-        readonly signal?: AbortSignal,
+        signal?: AbortSignal,
     ) {
         signal?.throwIfAborted();
         request.sentAt = clock();
@@ -73,7 +74,7 @@ export class Exchange {
                 "the request was interrupted, so the response may be " +
                     "incomplete",
             );
-        this.#isComplete = true;
+        this.isComplete = true;
         return new RawResponse(
             response.statusCode ?? 0,
             response.headers,
@@ -108,7 +109,7 @@ export class Exchange {
     close(): void {
         clearTimeout(this.#timer);
         this.#unsubscribe();
-        if (!this.#isComplete) this.#outgoing.destroy();
+        if (!this.isComplete) this.#outgoing.destroy();
     }
 
     #send(): Promise<http.IncomingMessage> {
@@ -147,7 +148,7 @@ export class Exchange {
 
     #onConnected(): void {
         this.mayBeSent = true;
-        if (this.request.isRepeatable) return;
+        if (this.request.kind !== "unrepeatable") return;
         // We can't retry this request, so giving up on a slow response would fail the whole call.
         clearTimeout(this.#timer);
         this.#startTimer(this.request.deadline - clock());
@@ -159,12 +160,12 @@ export class Exchange {
      * health, so we try the same member again.
      */
     #resend(error: unknown): Promise<http.IncomingMessage> {
-        if (!this.request.isRepeatable) throw error;
+        if (this.request.kind === "unrepeatable") throw error;
         const wasClosed =
             this.#outgoing.reusedSocket &&
             CONNECTION_CLOSED.includes(Object(error).code);
         if (!wasClosed || this.endReason || this.endpoint.isClosed) throw error;
-        this.request.outcomeUnknown = true;
+        this.request.markInDoubt();
         this.endpoint.closeIdle(this.request.pool);
         return this.#send();
     }

@@ -3,6 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { Unavailable } from "../base/errors.js";
 import { encode } from "../base/values.js";
+import type { Action, Kind, Phase, Result } from "./decision.js";
 import type { Endpoint, Pool } from "./endpoint.js";
 
 export interface RequestParts {
@@ -10,15 +11,15 @@ export interface RequestParts {
     headers?: Record<string, string | undefined>;
     /** How long the member may hold the request, or how long a stream may stay silent. */
     pollMs?: number;
-    /**
-     * True (the default) if a duplicate would be harmless or the request has an idempotency key.
-     * False if a duplicate could undo a later write from another client, in which case an unknown
-     * outcome fails the call.
-     */
-    isRepeatable?: boolean;
+    /** A write is unrepeatable if a duplicate could undo a later write from another client. */
+    kind?: Kind;
+    /** A stream that has no caller to throw errors to starts out as `resuming`. */
+    phase?: Phase;
+    /** Receives the errors to report, in place of the client's hooks. */
+    onError?: (error: unknown) => void;
     /** If true, the connection doesn't keep the process alive. */
     isBackground?: boolean;
-    /** Pins the request to this endpoint. A timeout there won't trigger a failover. */
+    /** Pins the request to this endpoint. */
     endpoint?: Endpoint;
     /** Parses each event of a stream. Defaults to `JSON.parse`. */
     parse?: (line: string) => ReturnType<typeof JSON.parse>;
@@ -33,10 +34,12 @@ export class Request {
     readonly body?: Buffer;
     readonly pollMs: number;
     readonly pool: Pool;
-    readonly isRepeatable: boolean;
+    readonly kind: Kind;
     readonly isBackground: boolean;
-    readonly endpoint?: Endpoint;
+    readonly onError: RequestParts["onError"];
     readonly parse: NonNullable<RequestParts["parse"]>;
+    endpoint?: Endpoint;
+    phase: Phase;
     /**
      * Whether to log in at the request's own `endpoint` without needing a quorum. This only works
      * for reads.
@@ -57,8 +60,8 @@ export class Request {
     /** The call's deadline. */
     deadline = Infinity;
     sentAt = 0;
-    /** Whether any attempt failed in a way that leaves us unsure if it took effect. */
-    outcomeUnknown = false;
+    /** Whether the latest attempt got a 401. */
+    wasUnauthorized = false;
 
     constructor(
         readonly method: string,
@@ -70,8 +73,10 @@ export class Request {
         this.parse = parts.parse ?? JSON.parse;
         this.pollMs = pollMs;
         this.pool = pollMs ? "long" : "short";
-        this.isMeasured = !pollMs;
-        this.isRepeatable = parts.isRepeatable ?? true;
+        this.kind = parts.kind ?? "repeatable";
+        this.isMeasured = !pollMs && this.kind !== "keepalive";
+        this.phase = parts.phase ?? "pending";
+        this.onError = parts.onError;
         this.isBackground = parts.isBackground ?? false;
         for (const [name, value] of Object.entries(headers)) {
             if (value !== undefined) this.headers[name.toLowerCase()] = value;
@@ -82,8 +87,12 @@ export class Request {
             this.headers["content-type"] ??= mediaType;
             this.headers["content-length"] = String(bytes.length);
         }
-        if (method === "POST" && this.isRepeatable)
+        if (method === "POST" && this.kind === "repeatable")
             this.headers["idempotency-key"] ??= randomUUID();
+    }
+
+    markInDoubt(): void {
+        if (this.phase === "pending") this.phase = "in-doubt";
     }
 }
 
@@ -99,23 +108,20 @@ export function newIdempotencyKey(): Record<string, string> {
  * Returns whether a raw request is safe to repeat. A write to `/v1` is safe if it has an
  * idempotency key, because members only accept a key if it makes the write safe to repeat.
  */
-export function isRepeatable(
-    method: string,
-    path: string,
-    headers = {},
-): boolean {
-    if (method === "GET" || method === "HEAD") return true;
+export function kindOf(method: string, path: string, headers = {}): Kind {
+    if (method === "GET" || method === "HEAD") return "repeatable";
     const isInNamespace = !path.startsWith("/") || path.startsWith("/v1/ns/");
-    if (method === "POST" && isInNamespace) return true;
+    if (method === "POST" && isInNamespace) return "repeatable";
     const hasKey = Object.entries(headers).some(
         ([name, value]) => value && name.toLowerCase() === "idempotency-key",
     );
-    return hasKey && (isInNamespace || path.startsWith("/v1/"));
+    const isSafe = hasKey && (isInNamespace || path.startsWith("/v1/"));
+    return isSafe ? "repeatable" : "unrepeatable";
 }
 
 /** A single attempt failed, but a retry may succeed. */
 export class AttemptFailed extends Unavailable {
     retryAfterMs = 0;
-    timedOut = false;
-    wasAborted = false;
+    result: Result = "closed";
+    action: Action = "retry";
 }

@@ -1,6 +1,5 @@
 // Implements event streams that resume after a failover.
 
-import { hasStatus } from "../base/caught.js";
 import type { CallOptions } from "../base/options.js";
 import type { StreamEvent } from "../base/raw.js";
 import { Backoff } from "../base/time.js";
@@ -19,8 +18,6 @@ export async function* follow<T>(
     context.checkMayWait();
     const backoff = new Backoff();
     const request = new Request("GET", path, { pollMs: SILENCE_MS });
-    let hasBegun = false;
-    let hasRetried = false;
     while (context.mayWait()) {
         // A large snapshot arrives as `part` events followed by a final event. Reconnecting resends
         // all the parts, so we buffer them until we have the final event.
@@ -28,7 +25,6 @@ export async function* follow<T>(
         try {
             const lines = context.transport.stream<T>(request, signal);
             for await (const line of lines) {
-                hasBegun = true;
                 backoff.reset();
                 if (line?.id) request.headers["last-event-id"] = line.id;
                 if (!line || CONTROL_EVENTS.includes(line.event)) continue;
@@ -37,14 +33,7 @@ export async function* follow<T>(
             }
         } catch (error) {
             signal?.throwIfAborted();
-            if (!(error instanceof AttemptFailed)) {
-                // If the first connection is rejected, throw the error to the caller. For a 401, we
-                // first retry once with a new token. Once the stream has started, we retry forever.
-                if (!hasBegun && (hasRetried || !hasStatus(error, 401)))
-                    throw error;
-                hasRetried = true;
-                context.diagnostics.report(path, error);
-            }
+            if (!(error instanceof AttemptFailed)) throw error;
         }
         await context.waitToReconnect(backoff, signal);
     }

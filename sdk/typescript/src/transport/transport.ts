@@ -11,6 +11,7 @@ import { Problem, Unavailable } from "../base/errors.js";
 import type { RawResponse, StreamEvent } from "../base/raw.js";
 import { Backoff, clock, type Limit, sleep, within } from "../base/time.js";
 import { parseDuration } from "../base/values.js";
+import { decide, type Result, type Route } from "./decision.js";
 import type { Endpoint } from "./endpoint.js";
 import { Exchange } from "./exchange.js";
 import { ATTEMPT_MS, Pacing } from "./pacing.js";
@@ -22,6 +23,7 @@ import { traced } from "./tracing.js";
 /** How each version of OpenSSL reports a plain HTTP response to its handshake. */
 const NOT_TLS = /wrong version number|record layer failure|length too long/;
 
+const GOAWAY = "the member asked the client to reconnect (goaway)";
 const FAILBACK_MS = 10_000;
 const PARALLEL_REQUESTS = 64;
 /**
@@ -85,61 +87,58 @@ export class Transport {
         return new Unavailable(`cluster unavailable: ${cause}`, outcomeUnknown);
     }
 
-    /** Makes a single attempt at a single endpoint. */
+    /** Makes a single attempt, and throws `AttemptFailed` if there should be another. */
     async attempt(
         request: Request,
         timeoutMs: number,
         signal?: AbortSignal,
     ): Promise<RawResponse> {
-        const exchange = await this.#begin(request, timeoutMs, signal);
-        let response;
+        let exchange;
         try {
-            response = await exchange.read();
+            exchange = await this.#begin(request, timeoutMs, signal);
+            return this.#checkResponse(request, await exchange.read());
         } catch (error) {
-            throw this.#handleFailure(exchange, error);
+            throw this.#fail(request, exchange, error, signal);
         } finally {
-            this.#end(exchange);
+            if (exchange) this.#end(exchange);
         }
-        this.#checkResponse(exchange, response);
-        return response;
     }
 
-    /** Yields the events from a single connection, or `undefined` for a heartbeat. */
+    /**
+     * Yields the events from a single connection, or `undefined` for a heartbeat. Errors are the
+     * same as for `attempt`.
+     */
     async *stream<T>(
         request: Request,
         signal?: AbortSignal,
     ): AsyncGenerator<StreamEvent<T> | undefined> {
         request.headers.accept = STREAM_TYPE;
-        const exchange = await this.#begin(request, request.pollMs, signal);
-        let refusal;
+        if (request.phase === "open") request.phase = "resuming";
+        let exchange;
         try {
+            exchange = await this.#begin(request, request.pollMs, signal);
             const { headers } = await exchange.response;
-            if (headers["content-type"]?.includes("ndjson")) {
-                // The stream is open, so we no longer need the detour. If it goes silent later, it
-                // will reconnect at the current endpoint.
-                request.detour = undefined;
-                this.#noteConnected();
-                for await (const line of exchange.lines()) {
-                    const event = line.trim() ? request.parse(line) : undefined;
-                    if (event?.event === "goaway") {
-                        this.#failOver(
-                            exchange.endpoint,
-                            "the member asked the client to reconnect (goaway)",
-                        );
-                        return this.abortWaits(exchange.endpoint);
-                    }
-                    yield event;
-                }
-                return;
+            if (!headers["content-type"]?.includes("ndjson")) {
+                this.#checkResponse(request, await exchange.read());
+                throw new TypeError(`${request.path} is not an event stream`);
             }
-            refusal = await exchange.read();
+            // We no longer need the detour. If the stream goes silent later, it will reconnect at
+            // the current endpoint.
+            request.detour = undefined;
+            request.phase = "open";
+            request.wasUnauthorized = false;
+            this.#noteConnected();
+            for await (const line of exchange.lines()) {
+                const event = line.trim() ? request.parse(line) : undefined;
+                if (event?.event === "goaway")
+                    throw new Problem(GOAWAY, "goaway", 503);
+                yield event;
+            }
         } catch (error) {
-            throw this.#handleFailure(exchange, error);
+            throw this.#fail(request, exchange, error, signal);
         } finally {
-            this.#end(exchange);
+            if (exchange) this.#end(exchange);
         }
-        this.#checkResponse(exchange, refusal);
-        throw new TypeError(`${request.path} is not an event stream`);
     }
 
     /**
@@ -199,7 +198,6 @@ export class Transport {
         const backoff = new Backoff(LONGEST_BACKOFF_MS);
         const remaining = () => limit.deadline - clock();
         let timeoutMs = this.pacing.firstTimeoutMs;
-        let wasUnauthorized = false;
         const attempt = () => {
             check?.();
             const allowedMs = Math.min(timeoutMs + request.pollMs, remaining());
@@ -211,26 +209,19 @@ export class Transport {
                     ? attempt()
                     : this.#permits.run(limit, attempt));
             } catch (error) {
-                if (hasStatus(error, 401) && !wasUnauthorized) {
-                    wasUnauthorized = true;
-                    continue;
-                }
                 if (!(error instanceof AttemptFailed)) throw error;
-                if (request.outcomeUnknown && !request.isRepeatable) {
-                    const reason = `the write may have taken effect: ${error.message}`;
-                    throw new Unavailable(reason, true);
-                }
-                wasUnauthorized = false;
-                if (error.timedOut && timeoutMs < this.options.timeoutMs)
+                const { action, result } = error;
+                if (action === "log-in") continue;
+                if (result === "timeout" && timeoutMs < this.options.timeoutMs)
                     timeoutMs *= 2;
                 const backoffMs = Math.max(backoff.next(), error.retryAfterMs);
-                const isPaced = request.isPaced && !error.wasAborted;
+                const isPaced = request.isPaced && result !== "closed";
                 const paceMs = isPaced ? this.pacing.retryDelayMs() : 0;
                 await waitToRetry(request, { backoffMs, paceMs }, limit, check);
             }
         }
         throw this.unavailable(
-            request.outcomeUnknown && request.method !== "GET",
+            request.phase === "in-doubt" && request.method !== "GET",
         );
     }
 
@@ -266,7 +257,8 @@ export class Transport {
             ? request.path
             : `${this.options.base}/${request.path}`;
         const endpoint = request.endpoint ?? this.#route(request);
-        if (!request.isRepeatable) await endpoint.dropClosed(request.pool);
+        if (request.kind === "unrepeatable")
+            await endpoint.dropClosed(request.pool);
         const exchange = new Exchange(
             endpoint,
             request,
@@ -305,103 +297,103 @@ export class Transport {
         exchange.close();
     }
 
-    /** Decides whether to fail over after a failed exchange, and returns the error to throw. */
-    #handleFailure(exchange: Exchange, error: unknown): unknown {
-        const { request, endpoint, endReason, signal } = exchange;
-        const handshakeMs = exchange.closedHandshakeMs(error);
-        request.outcomeUnknown ||= exchange.mayBeSent;
-        if (signal?.aborted) return signal.reason;
-        if (endReason === "abort") {
-            request.detour = undefined;
-            const failure = new AttemptFailed("the client aborted the request");
-            failure.wasAborted = true;
-            return failure;
-        }
-        if (handshakeMs !== undefined)
-            this.pacing.onHandshakeClosed(handshakeMs);
-        const reason = endReason ? "timed out" : messageOf(error);
-        if (request.detour)
-            request.detour.next = this.endpoints.after(endpoint);
-        if (endReason === "timeout" || (handshakeMs ?? 0) >= SHEDDING_MS)
-            return this.#handleTimeout(exchange, reason);
-        const failure = this.#failOver(endpoint, reason);
-        if (NOT_TLS.test(reason)) {
-            return new TypeError(
-                `${endpoint.address} doesn't use TLS; if you really want ` +
-                    "an unencrypted connection, start the address with http://",
-                { cause: error },
-            );
-        }
-        return exchange.hasBadCertificate ? error : failure;
+    #checkResponse(request: Request, response: RawResponse): RawResponse {
+        const isSuccess = response.status < 300 || response.status === 304;
+        const problem = isSuccess ? undefined : problemOf(response);
+        if (request.isMeasured && (!problem || problem.code))
+            this.pacing.onResponse(clock() - request.sentAt);
+        if (problem) throw problem;
+        request.wasUnauthorized = false;
+        this.#noteConnected();
+        return response;
     }
 
-    #handleTimeout(
-        { request, endpoint }: Exchange,
-        reason: string,
-    ): AttemptFailed {
-        let failure;
-        if (request.endpoint || this.#liveSessions.size > 0) {
-            endpoint.name.refresh();
-            if (request.detour && endpoint === this.#nextEndpoint)
-                this.#advanceDetour(endpoint);
-            failure = new AttemptFailed(`${endpoint.address}: ${reason}`);
-        } else {
-            failure = this.#failOver(endpoint, reason);
-            this.abortWaits(endpoint);
+    /** Carries out the decision for a failed call or stream attempt. Returns the error to throw. */
+    #fail(
+        request: Request,
+        exchange: Exchange | undefined,
+        error: unknown,
+        signal?: AbortSignal,
+    ): unknown {
+        let result: Result = "rejected";
+        if (error instanceof Problem)
+            result = this.#classifyProblem(request, error);
+        else if (exchange && !exchange.isComplete)
+            [result, error] = this.#classifyBroken(exchange, error, signal);
+        request.wasUnauthorized = hasStatus(error, 401);
+        if (signal?.aborted && !(error instanceof Problem))
+            return signal.reason;
+        // The login failed, and has already been through this.
+        if (error instanceof AttemptFailed) return error;
+        const { kind, phase } = request;
+        const hasSession = this.#liveSessions.size > 0;
+        const [action, route] = decide(kind, phase, result, hasSession);
+        const reason = `${exchange?.endpoint.address}: ${messageOf(error)}`;
+        if (exchange) this.#take(route, exchange, reason);
+        if (action === "raise") return error;
+        if (action === "give-up") {
+            const message = `the write may have taken effect: ${reason}`;
+            return new Unavailable(message, true);
         }
-        failure.timedOut = true;
-        return failure;
+        if (action === "report" && request.onError) request.onError(error);
+        else if (action === "report")
+            this.diagnostics.report(request.path, error);
+        const delay = error instanceof Problem && error.document.retry_after;
+        const retryAfterMs = parseDuration(delay || 0);
+        const details = { result, action, retryAfterMs };
+        return Object.assign(new AttemptFailed(reason), details);
     }
 
-    #advanceDetour(failed: Endpoint): void {
-        const next = this.endpoints.after(failed);
-        this.#detour = next === this.current ? undefined : next;
-    }
-
-    /**
-     * Throws `AttemptFailed` for an error that a retry may fix, or `Problem` for a rejection. Only
-     * problems from members have a `code`, so a problem without one must have come from a proxy.
-     */
-    #checkResponse(
-        { request, endpoint }: Exchange,
-        response: RawResponse,
-    ): void {
-        const { status } = response;
-        if (status < 300 || status === 304) {
-            this.#measure(request);
-            return this.#noteConnected();
+    /** Classifies an error response. If it has no code, it came from a proxy. */
+    #classifyProblem(request: Request, problem: Problem): Result {
+        const { status, code, document } = problem;
+        const isTemporary = status >= 500 || status === 408 || status === 429;
+        const isUnknown = "outcome" in document;
+        if (isUnknown || (document.retryable ?? isTemporary)) {
+            if (isUnknown || !code) request.markInDoubt();
+            if (!code) return "broken";
+            return status >= 500 ? "unavailable" : "throttled";
         }
-        const problem = problemOf(response);
-        if (problem.code) this.#measure(request);
+        if (code) this.#noteConnected();
+        if (status !== 401) return "rejected";
         // Another request may have refreshed the token in the meantime, and we don't want to
         // discard the new one.
-        const usedCurrentToken =
-            request.headers.authorization === `Bearer ${this.#token}`;
-        if (status === 401 && usedCurrentToken) this.#token = undefined;
-        const isTemporary = status >= 500 || status === 408 || status === 429;
-        const isUnknown = "outcome" in problem.document;
-        if (!isUnknown && !(problem.document.retryable ?? isTemporary)) {
-            if (problem.code) this.#noteConnected();
-            throw problem;
-        }
-        request.outcomeUnknown ||= isUnknown || !problem.code;
-        // There's no point in leaving streams and long polls waiting at a member that can't serve
-        // them.
-        const cannotServe = problem.code && hasStatus(problem, 503, 504);
-        if (cannotServe && endpoint !== this.#detour) this.abortWaits(endpoint);
-        // After a 429 from a member, switching endpoints would only add more connections.
-        const keepsEndpoint = problem.code && status < 500;
-        if (request.detour && !keepsEndpoint)
-            request.detour.next = this.endpoints.after(endpoint);
-        const failure = keepsEndpoint
-            ? new AttemptFailed(`${endpoint.address}: ${problem.detail}`)
-            : this.#failOver(endpoint, problem.detail);
-        failure.retryAfterMs = parseDuration(problem.document.retry_after ?? 0);
-        throw failure;
+        if (request.headers.authorization === `Bearer ${this.#token}`)
+            this.#token = undefined;
+        return request.wasUnauthorized ? "rejected" : "unauthorized";
     }
 
-    #measure({ isMeasured, sentAt }: Request): void {
-        if (isMeasured) this.pacing.onResponse(clock() - sentAt);
+    /** Classifies a connection's error, and returns it with the error to show. */
+    #classifyBroken(
+        exchange: Exchange,
+        error: unknown,
+        signal?: AbortSignal,
+    ): [Result, unknown] {
+        const { request, endpoint, endReason } = exchange;
+        if (exchange.mayBeSent) request.markInDoubt();
+        if (endReason === "abort" || signal?.aborted) {
+            request.detour = undefined;
+            return ["closed", error];
+        }
+        endpoint.name.refresh();
+        // A keepalive only times out when the session is over.
+        if (endReason)
+            return [
+                request.kind === "keepalive" ? "closed" : "timeout",
+                "timed out",
+            ];
+        const handshakeMs = exchange.closedHandshakeMs(error);
+        if (handshakeMs !== undefined) {
+            this.pacing.onHandshakeClosed(handshakeMs);
+            if (handshakeMs >= SHEDDING_MS) return ["shed", error];
+        }
+        if (NOT_TLS.test(messageOf(error))) {
+            const message =
+                `${endpoint.address} doesn't use TLS; if you really want ` +
+                "an unencrypted connection, start the address with http://";
+            return ["untrusted", new TypeError(message, { cause: error })];
+        }
+        return [exchange.hasBadCertificate ? "untrusted" : "broken", error];
     }
 
     #noteConnected(): void {
@@ -409,9 +401,25 @@ export class Transport {
         this.diagnostics.setState("connected");
     }
 
-    #failOver(endpoint: Endpoint, reason: string): AttemptFailed {
-        const failure = `${endpoint.address}: ${reason}`;
+    /** Takes the route that was decided on after an exchange failed. */
+    #take(route: Route, { request, endpoint }: Exchange, reason: string): void {
+        if (route === "stay") return;
         endpoint.name.refresh();
+        if (request.detour)
+            request.detour.next = this.endpoints.after(endpoint);
+        if (route === "abandon" && endpoint !== this.#detour)
+            this.abortWaits(endpoint);
+        if (route !== "detour") this.#failOver(endpoint, reason);
+        else if (request.detour && endpoint === this.#nextEndpoint)
+            this.#advanceDetour(endpoint);
+    }
+
+    #advanceDetour(failed: Endpoint): void {
+        const next = this.endpoints.after(failed);
+        this.#detour = next === this.current ? undefined : next;
+    }
+
+    #failOver(endpoint: Endpoint, failure: string): void {
         if (endpoint === this.current) {
             this.#move(this.endpoints.after(endpoint));
             if (failure !== this.#lastFailure) {
@@ -424,7 +432,6 @@ export class Transport {
         } else if (endpoint === this.#detour) {
             this.#advanceDetour(endpoint);
         }
-        return new AttemptFailed(failure);
     }
 
     #move(endpoint: Endpoint): void {
@@ -475,6 +482,8 @@ export class Transport {
         const { user, password } = this.options;
         const body = { name: user, password };
         const login = new Request("POST", LOGIN_PATH, { ...parts, body });
+        // A 401 is only retried once, and the request that needs the login does that.
+        login.wasUnauthorized = true;
         try {
             const response = await this.attempt(login, timeoutMs, signal);
             return response.json<{ token: string }>().token;

@@ -177,6 +177,7 @@ export class Follower<M extends Model> extends Service {
     readonly #request = new Request("GET", this.path, {
         pollMs: SILENCE_MS,
         parse: parseExact,
+        phase: "resuming",
     });
     /** The revision of the newest copy we've seen, even if the application rejected it. */
     #revision = 0;

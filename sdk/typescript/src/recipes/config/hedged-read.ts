@@ -1,7 +1,6 @@
 // Performs the initial read of a configuration. It queries the endpoints one after another while
 // leaving the earlier requests open, so unresponsive members can't use up all the available time.
 
-import { hasStatus } from "../../base/caught.js";
 import {
     Backoff,
     clock,
@@ -130,11 +129,9 @@ export class HedgedRead {
         const { signal } = this.#stopping;
         const backoff = new Backoff(1000);
         let timeoutMs = ATTEMPT_MS;
-        let wasUnauthorized = false;
         while (!signal.aborted && clock() < this.limit.deadline) {
             checkOpen();
             let delayMs = backoff.next();
-            let isUnauthorized = false;
             try {
                 const response = await transport.attempt(
                     request,
@@ -146,16 +143,13 @@ export class HedgedRead {
                 this.#record(releaseOf(document, isStale), endpoint);
             } catch (error) {
                 if (signal.aborted) return;
-                isUnauthorized = hasStatus(error, 401);
-                if (error instanceof AttemptFailed) {
-                    if (error.timedOut) timeoutMs *= 2;
-                    delayMs = Math.max(delayMs, error.retryAfterMs);
-                } else if (!isUnauthorized || wasUnauthorized) throw error;
+                if (!(error instanceof AttemptFailed)) throw error;
+                if (error.result === "timeout") timeoutMs *= 2;
+                delayMs = Math.max(delayMs, error.retryAfterMs);
             }
-            wasUnauthorized = isUnauthorized;
             // Behind a load balancer, a token from a local login may reach a different member,
             // which will reject it. So after a 401, we retry with a normal login.
-            request.logsInLocally = !isUnauthorized;
+            request.logsInLocally = !request.wasUnauthorized;
             await sleep(delayMs, signal);
         }
     }
