@@ -280,7 +280,12 @@ class Command:
         self.emit("joined")
 
     async def members(self, name: str) -> None:
-        members = await result(self.q.group(name).members())
+        self.emit_members(await result(self.q.group(name).members()))
+
+    async def observe_group(self, name: str) -> None:
+        await for_each(self.q.group(name).observe(), self.emit_members)
+
+    def emit_members(self, members: list[Any]) -> None:
         self.emit("members", values=[member.value for member in members])
 
     async def barrier_arrive(

@@ -240,6 +240,12 @@ class Command {
     this.emit("members", { values: members.map(({ value }) => value) });
   }
 
+  async observe_group({ name }) {
+    for await (const members of q.group(name).observe(this.options)) {
+      this.emit("members", { values: members.map(({ value }) => value) });
+    }
+  }
+
   async barrier_arrive({ name, party, count, ttl }) {
     await q.barrier(name, { ttlMs: ms(ttl) }).arrive(party, count);
     this.emit("done");
