@@ -3,9 +3,8 @@
 import pytest
 from quorate_harness import eventually, make_certificates
 
-from harness.api import Api
+from harness.access import add_user, log_in
 from harness.cluster import new_cluster
-from harness.driver import data
 from harness.proxy import Action
 
 
@@ -24,22 +23,6 @@ def cluster(tmp_path, size, scheme):
     with new_cluster(tmp_path, size=size, scheme=scheme) as cluster:
         cluster.start()
         yield cluster
-
-
-def add_user(api, name, permission, folder):
-    keys = {"key": data(f"{folder}/"), "range_end": data(f"{folder}0")}
-    # A retry is rejected if the first attempt took effect, so we rely on the grants
-    # below to confirm that these two requests succeeded.
-    api.attempt("POST", "/v3/auth/role/add", {"name": name})
-    api.attempt("POST", "/v3/auth/user/add", {"name": name, "password": "secret"})
-    grant = {"name": name, "perm": {"permType": permission, **keys}}
-    api.request("POST", "/v3/auth/role/grant", grant)
-    api.request("POST", "/v3/auth/user/grant", {"user": name, "role": name})
-
-
-def log_in(cluster, name, password="secret"):
-    body = {"name": name, "password": password}
-    return Api(cluster, None).request("POST", "/v3/auth/authenticate", body)["token"]
 
 
 def test_clients_support_tokens_passwords_and_read_only_users(
