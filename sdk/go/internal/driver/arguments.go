@@ -204,6 +204,14 @@ func watchConfig[T any](c *call, show func(T) fields) error {
 	return nil
 }
 
+func memberFields(members []quorate.Holder) fields {
+	values := []string{}
+	for _, member := range members {
+		values = append(values, member.Value)
+	}
+	return fields{"values": values}
+}
+
 func emitEach[T any](c *call, kind string, items iter.Seq2[T, error], show func(T) fields) error {
 	for item, err := range items {
 		if err != nil {

@@ -100,11 +100,10 @@ var commands = map[string]func(*call) error{
 	},
 	"members": func(c *call) error {
 		members, err := c.q.Group(c.Name).Members(c.ctx)
-		values := []string{}
-		for _, member := range members {
-			values = append(values, member.Value)
-		}
-		return c.reply(err, "members", fields{"values": values})
+		return c.reply(err, "members", memberFields(members))
+	},
+	"observe_group": func(c *call) error {
+		return emitEach(c, "members", c.q.Group(c.Name).Observe(c.ctx), memberFields)
 	},
 
 	"barrier_arrive": func(c *call) error {

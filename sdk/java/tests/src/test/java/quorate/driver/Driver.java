@@ -195,13 +195,15 @@ public final class Driver {
         keep(command, client.group(name).join(command.get("value")));
         command.emit("joined");
       }
-      case "members" ->
-          command.emit(
-              "members",
-              "values",
-              client.group(name).members().stream().map(Group.Member::value).toList());
+      case "members" -> emitMembers(command, client.group(name).members());
+      case "observe_group" ->
+          follow(client.group(name).observe(), members -> emitMembers(command, members));
       default -> runBarriers(command, verb);
     }
+  }
+
+  private static void emitMembers(Command command, List<Group.Member> members) {
+    command.emit("members", "values", members.stream().map(Group.Member::value).toList());
   }
 
   private void runBarriers(Command command, String verb) {
