@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"net/url"
 	"strings"
 	"sync/atomic"
@@ -39,26 +38,12 @@ func newSubscriber(c *Client, path string, o configOptions, accept func(release)
 }
 
 func (f *subscriber) watchReleases(ctx context.Context) {
-	var err error
+	events := f.client.transport.newStream(f.target("/events"), resuming, f.report)
 	for ctx.Err() == nil {
-		err = f.readStream(ctx, f.client.transport.endpoints.streamRoute(err))
-		if err != nil && !errors.As(err, new(*transientError)) {
-			f.report(err)
-		}
+		events.read(ctx, f.handle)
 		f.isCurrent.Store(false)
 		f.client.transport.awaitReconnect(ctx, &f.delays)
 	}
-}
-
-// readStream reads from a single connection until the client switches endpoints.
-func (f *subscriber) readStream(ctx context.Context, route route) error {
-	var eventErr error
-	source := stream{route: route, path: f.target("/events"), silence: streamSilence}
-	err := f.client.transport.read(ctx, source, func(event Event) bool {
-		eventErr = f.handle(event)
-		return eventErr == nil
-	})
-	return cmp.Or(err, eventErr)
 }
 
 // handle stores the release that an event carries. Returning an error closes the connection.

@@ -1,6 +1,7 @@
 package quorate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -41,16 +42,7 @@ type selection struct {
 type route struct {
 	*endpoint
 	selection *selection
-	use       routeUse
 }
-
-type routeUse int
-
-const (
-	forRequest   routeUse = iota // a request or a stream being opened; detours on timeout
-	forEndpoint                  // an open stream or hedged read, which can't detour
-	forKeepalive                 // a timeout causes a failover
-)
 
 func (r route) isAtCurrent() bool { return r.endpoint == r.selection.endpoint }
 
@@ -134,43 +126,40 @@ func (e *endpoints) describe(target *endpoint) string {
 func (e *endpoints) current() route {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return route{e.selection.endpoint, e.selection, forRequest}
+	return route{e.selection.endpoint, e.selection}
 }
 
 // routeTo returns a route to target. A failure on this route only causes a failover if target is
 // the current endpoint.
-func (e *endpoints) routeTo(target *endpoint, use routeUse) route {
-	return route{target, e.current().selection, use}
+func (e *endpoints) routeTo(target *endpoint) route {
+	return route{target, e.current().selection}
 }
 
-// requestRoute returns the route for a request's next attempt. last is the previous attempt's
-// error, or nil.
-func (e *endpoints) requestRoute(last error) route {
+// requestRoute returns the route for a request's next attempt, given its own detour if it has one.
+func (e *endpoints) requestRoute(own route) route {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.selection.detour != nil {
-		return route{e.selection.detour, e.selection, forRequest}
+		return route{e.selection.detour, e.selection}
 	}
-	return e.retryRouteLocked(last)
+	return e.retryRouteLocked(own)
 }
 
-// streamRoute returns the route for a stream's next connection. last is the previous connection's
-// error, or nil.
-func (e *endpoints) streamRoute(last error) route {
+// streamRoute is like requestRoute, but streams don't share the detours of other requests.
+func (e *endpoints) streamRoute(own route) route {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.retryRouteLocked(last)
+	return e.retryRouteLocked(own)
 }
 
 // retryRouteLocked keeps a retry on its detour, even after a keepalive has cleared the detour for
 // other requests. Otherwise, the request might never escape a member that acknowledges keepalives
 // but stalls on everything else.
-func (e *endpoints) retryRouteLocked(last error) route {
-	var failure *transientError
-	if errors.As(last, &failure) && failure.detour.selection == e.selection && e.sessions > 0 {
-		return failure.detour
+func (e *endpoints) retryRouteLocked(own route) route {
+	if own.selection == e.selection && e.sessions > 0 {
+		return own
 	}
-	return route{e.selection.endpoint, e.selection, forRequest}
+	return route{e.selection.endpoint, e.selection}
 }
 
 // ring returns all of the endpoints, starting with the current one. It also returns a channel that
@@ -191,7 +180,9 @@ func (e *endpoints) ringLocked(first *endpoint) []*endpoint {
 	return slices.Insert(slices.DeleteFunc(others, func(each *endpoint) bool { return each.hasVanished }), 0, first)
 }
 
-func (e *endpoints) afterLocked(previous *endpoint) *endpoint {
+func (e *endpoints) after(previous *endpoint) *endpoint {
+	e.mu.Lock()
+	defer e.mu.Unlock()
 	ring := e.ringLocked(previous)
 	return ring[1%len(ring)]
 }
@@ -221,28 +212,22 @@ func (e *endpoints) beginKeepalives() (end func()) {
 	}
 }
 
-// noteFailure decides whether a failed attempt leads to a failover, a detour for its retry, or
-// neither. If there is no detour, it returns the zero route.
-//
-// A timeout may only mean that the member is overloaded, and failing over would add more
-// handshakes. Keepalives will detect an unresponsive member anyway, so while they're running, a
-// timeout only sends the request on a detour.
-func (e *endpoints) noteFailure(failed route, err error) (hasMoved bool, detour route) {
+func (e *endpoints) hasKeepalives() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.lookUpLocked(failed.host)
-	next := e.afterLocked(failed.endpoint)
-	isTolerated := errors.Is(err, errShed) || isTimeout(err) && failed.use != forKeepalive
-	if failed.isAtCurrent() && (e.sessions == 0 || !isTolerated) {
-		return e.leaveLocked(failed.selection, next), route{}
+	return e.sessions > 0
+}
+
+// detourAfter returns the route on which to retry a failed attempt. If other requests were using
+// the failed endpoint too, they follow it there for as long as keepalives are running.
+func (e *endpoints) detourAfter(failed route) route {
+	next := e.after(failed.endpoint)
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if s := failed.selection; e.sessions > 0 && failed.endpoint == cmp.Or(s.detour, s.endpoint) {
+		s.setDetour(next)
 	}
-	if failed.use != forRequest || e.sessions == 0 {
-		return false, route{}
-	}
-	if shared := failed.selection.detour; shared == nil || shared == failed.endpoint {
-		failed.selection.setDetour(next)
-	}
-	return false, route{next, failed.selection, forRequest}
+	return route{next, failed.selection}
 }
 
 func (s *selection) setDetour(to *endpoint) {
@@ -274,10 +259,6 @@ func (e *endpoints) takeDetour(to *endpoint) bool {
 func (e *endpoints) leave(from *selection, to *endpoint) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.leaveLocked(from, to)
-}
-
-func (e *endpoints) leaveLocked(from *selection, to *endpoint) bool {
 	defer from.endPolls(errMoved)
 	return e.replaceLocked(from, to)
 }

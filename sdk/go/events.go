@@ -18,7 +18,10 @@ const streamSilence = 15 * time.Second
 
 const streamType = "application/x-ndjson"
 
-var errGoaway = errors.New("the member asked the client to reconnect (goaway)")
+var (
+	errStreamEnded = failure{error: io.EOF, result: closed}
+	errGoaway      = failure{error: errors.New("the member asked the client to reconnect (goaway)"), result: unavailable}
+)
 
 // Event is a single item from a REST API stream.
 type Event struct {
@@ -38,7 +41,7 @@ func (c *Client) Events(ctx context.Context, path string) iter.Seq2[Event, error
 	return func(yield func(Event, error) bool) {
 		ctx, cancel := bind(ctx, c.waitScope(ctx))
 		defer cancel()
-		s := subscription{transport: c.transport, path: path, yield: yield}
+		s := subscription{stream: c.transport.newStream(path, pending, c.observer.reporter(path)), yield: yield}
 		s.delays.limit = maxBackgroundBackoff
 		if err := s.run(ctx); err != nil {
 			yield(Event{}, err)
@@ -46,104 +49,115 @@ func (c *Client) Events(ctx context.Context, path string) iter.Seq2[Event, error
 	}
 }
 
-// subscription is a stream that continues across reconnects.
+// subscription delivers a stream's events to the application, and resumes from its cursor.
 type subscription struct {
-	transport *transport
-	path      string
+	*stream
 	yield     func(Event, error) bool
 	delays    backoff
-	cursor    string
-	hasBegun  bool
+	parts     []Event
 	isStopped bool // the consumer broke out of its loop
 }
 
 func (s *subscription) run(ctx context.Context) error {
-	var err error
 	for ctx.Err() == nil {
-		err = s.connect(ctx, s.transport.endpoints.streamRoute(err))
-		if s.isStopped {
-			return nil
-		}
-		if err != nil && !errors.As(err, new(*transientError)) {
-			if !s.hasBegun && problemIn(err).Status != http.StatusUnauthorized {
-				return err
-			}
-			s.transport.observer.reporter(s.path)(err)
+		s.parts = nil
+		if err := s.read(ctx, s.handle); err != nil || s.isStopped {
+			return err
 		}
 		s.transport.awaitReconnect(ctx, &s.delays)
 	}
 	return context.Cause(ctx)
 }
 
-func (s *subscription) connect(ctx context.Context, route route) error {
-	var pending []Event
-	source := stream{route: route, path: s.path, cursor: s.cursor, silence: streamSilence}
-	return s.transport.read(ctx, source, func(event Event) bool {
-		s.hasBegun = true
-		if event.Name == "" || event.Name == "auth-expired" {
-			return true
+func (s *subscription) handle(event Event) error {
+	if event.Name == "" || event.Name == "auth-expired" {
+		return nil
+	}
+	s.delays.reset()
+	s.parts = append(s.parts, event)
+	if event.Name == "part" {
+		return nil
+	}
+	if event.ID != "" {
+		s.request.header.Set("Last-Event-ID", event.ID)
+	}
+	for ; len(s.parts) > 0; s.parts = s.parts[1:] {
+		if s.isStopped = !s.yield(s.parts[0], nil); s.isStopped {
+			return errStreamEnded
 		}
-		s.delays.reset()
-		pending = append(pending, event)
-		if event.Name == "part" {
-			return true
-		}
-		if event.ID != "" {
-			s.cursor = event.ID
-		}
-		for ; len(pending) > 0 && !s.isStopped; pending = pending[1:] {
-			s.isStopped = !s.yield(pending[0], nil)
-		}
-		return !s.isStopped
-	})
+	}
+	return nil
 }
 
-// stream describes a single connection to an event stream.
+// stream holds the state of an event stream across its connections.
 type stream struct {
-	route   route
-	path    string
-	cursor  string
-	silence time.Duration
+	transport *transport
+	request   request
+	silence   time.Duration
+	report    func(error)
 }
 
-// read calls handle for each line of a stream until handle returns false. A heartbeat is passed as
-// an event with an empty name.
-func (t *transport) read(ctx context.Context, s stream, handle func(Event) bool) error {
-	ctx, unbind := bind(ctx, s.route.selection.streams)
+// newStream returns a stream that hasn't connected yet. If there's no caller to return an error to,
+// phase should be [resuming].
+func (t *transport) newStream(path string, phase phase, report func(error)) *stream {
+	r := request{method: "GET", path: path, header: http.Header{"Accept": {streamType}}, phase: phase}
+	return &stream{transport: t, request: r, silence: streamSilence, report: report}
+}
+
+// read connects, and calls handle for each line until the connection ends or handle returns an
+// error. A heartbeat is passed as an event with an empty name.
+//
+// It only returns an error if the stream must not reconnect, which requires it to be [pending].
+func (s *stream) read(ctx context.Context, handle func(Event) error) error {
+	route := s.transport.endpoints.streamRoute(s.request.detour)
+	next, err := s.transport.settle(&s.request, route, s.readAt(ctx, route, handle))
+	if s.request.phase == streaming {
+		s.request.phase = resuming
+	}
+	switch next {
+	case logInAgain:
+		return s.read(ctx, handle)
+	case reportAndRetry:
+		s.report(err)
+	case raise:
+		return err
+	}
+	return nil
+}
+
+// readAt reads from a single connection, and returns the reason that it ended.
+func (s *stream) readAt(ctx context.Context, route route, handle func(Event) error) error {
+	ctx, unbind := bind(ctx, route.selection.streams)
 	defer unbind()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	watchdog := time.AfterFunc(s.silence, func() { cancel(errNoResponse) })
 	defer watchdog.Stop()
-	header := http.Header{"Accept": {streamType}}
-	if s.cursor != "" {
-		header.Set("Last-Event-ID", s.cursor)
-	}
-	response, err := t.open(ctx, s.route, request{method: "GET", path: s.path, header: header}, nil)
+	response, err := s.transport.open(ctx, route, s.request, nil)
 	if err != nil {
 		return err
 	}
 	defer response.Body.Close()
-	s.route.use = forEndpoint
+	s.request.phase = streaming
 	lines := bufio.NewReader(response.Body)
 	for {
 		line, err := lines.ReadBytes('\n')
 		if err == io.EOF {
-			return nil
+			return errStreamEnded
 		}
 		var event Event
 		if err == nil && len(bytes.TrimSpace(line)) > 0 {
 			err = json.Unmarshal(line, &event)
 		}
-		if event.Name == "goaway" {
-			err = errGoaway
-		}
 		if err != nil {
-			return t.fail(ctx, s.route, err)
+			return connectionFailure(ctx, err)
+		}
+		if event.Name == "goaway" {
+			return errGoaway
 		}
 		watchdog.Stop() // a slow consumer isn't the member's fault
-		if !handle(event) {
-			return nil
+		if err := handle(event); err != nil {
+			return err
 		}
 		watchdog.Reset(s.silence)
 	}

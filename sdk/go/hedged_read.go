@@ -18,14 +18,15 @@ const maxHedgeDelay = 500 * time.Millisecond
 type hedgedRead struct {
 	results chan hedgedResult
 	stop    func()
-	failure *transientError // from the last failed attempt
-	err     error           // from the last call to next, for the span
+	failure error // from the last failed attempt
+	err     error // from the last call to next, for the span
 }
 
 type hedgedResult struct {
 	response *Response
 	endpoint *endpoint
 	err      error
+	next     action // if err isn't nil
 }
 
 // hedge starts a read that queries the current endpoint immediately, and all the others by the time
@@ -73,9 +74,10 @@ func (h *hedgedRead) next(ctx context.Context) (response *Response, endpoint *en
 	for {
 		select {
 		case result := <-h.results:
-			if !errors.As(result.err, &h.failure) {
+			if result.err == nil || result.next == raise {
 				return result.response, result.endpoint, result.err
 			}
+			h.failure = result.err
 		case <-ctx.Done():
 			return nil, nil, endOfRetries(ctx, h.failure)
 		}
@@ -86,21 +88,16 @@ func (h *hedgedRead) next(ctx context.Context) (response *Response, endpoint *en
 // results.
 func (t *transport) askRepeatedly(ctx context.Context, r request, results chan<- hedgedResult) {
 	delays := backoff{limit: maxRequestBackoff}
-	wasUnauthorized := false
 	for ctx.Err() == nil {
-		response, err := t.attempt(ctx, r, nil)
-		isUnauthorized := problemIn(err).Status == http.StatusUnauthorized
-		if !isUnauthorized || wasUnauthorized {
-			select {
-			case results <- hedgedResult{response, r.endpoint, err}:
-			case <-ctx.Done():
-			}
+		response, next, err := t.attempt(ctx, &r, nil)
+		select {
+		case results <- hedgedResult{response, r.endpoint, err, next}:
+		case <-ctx.Done():
 		}
-		wasUnauthorized = isUnauthorized
 		// An access token from a local login is only valid on the member that issued it, but a load
 		// balancer may route the read elsewhere. After a 401, we retry with a regular login.
-		r.logsInLocally = !isUnauthorized
-		t.backOff(ctx, &r, &delays, err)
+		r.logsInLocally = r.lastFailure.result != unauthorized
+		t.backOff(ctx, &r, &delays)
 	}
 }
 

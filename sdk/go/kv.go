@@ -118,7 +118,7 @@ func (kv *KV) List(ctx context.Context, prefix string) iter.Seq2[Entry, error] {
 func writeRequest(method, key string, value []byte, options []WriteOption) request {
 	r := resource{"kv", key}.request(method, "", value)
 	r.header = http.Header{}
-	r.isUnrepeatable = true
+	r.kind = unrepeatable
 	return applyOptions(r, options)
 }
 

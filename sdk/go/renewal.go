@@ -61,16 +61,14 @@ func (r *renewal) isPending() bool { return r.pending.Err() == nil && r.session.
 
 func (r *renewal) sendUntilConfirmed(ctx context.Context) {
 	s := r.session
-	keepalive := s.request("POST", "/keepalive", nil)
-	keepalive.header = http.Header{}
+	request := s.request("POST", "/keepalive", nil)
+	request.kind, request.header = keepalive, http.Header{}
 	delays := backoff{limit: maxKeepaliveBackoff}
-	hasNewToken := false
 	for r.isPending() {
 		number, route := r.beginAttempt()
-		response, err := r.transport.exchange(ctx, route, keepalive, nil)
+		response, err := r.transport.exchange(ctx, route, request, nil)
 		r.endAttempt(number)
-		switch {
-		case err == nil:
+		if err == nil {
 			r.transport.endpoints.endDetour()
 			s.locked(func() { s.lease.confirm(response.sentAt, uptime()) })
 			s.noteKeepalive(response)
@@ -81,12 +79,12 @@ func (r *renewal) sendUntilConfirmed(ctx context.Context) {
 				r.moveIfOvertaken(ctx, number, route, r.hedgeDelay/2)
 			}
 			return
-		case errors.As(err, new(*transientError)):
-		case problemIn(err).Status == http.StatusUnauthorized && !hasNewToken:
-			hasNewToken = true
+		}
+		switch next, err := r.transport.settle(&request, route, err); next {
+		case logInAgain:
 			r.moveIfOvertaken(ctx, number, route, 0) // logging in needs a responsive member
-		case s.noteEnd(err) != nil && ctx.Err() == nil:
-			s.report(err)
+		case reportAndRetry:
+			s.reportRejection(err)
 		}
 		sleep(r.pending, delays.next(), nil)
 	}
@@ -106,7 +104,7 @@ func (r *renewal) beginAttempt() (number int, chosen route) {
 		target = ring[(number+offset)%len(ring)]
 	}
 	r.open[number] = target
-	return number, r.transport.endpoints.routeTo(target, forKeepalive)
+	return number, r.transport.endpoints.routeTo(target)
 }
 
 func (r *renewal) endAttempt(number int) {

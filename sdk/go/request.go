@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -55,28 +54,32 @@ func (c *Client) Request(ctx context.Context, method, path string, body any, hea
 	// Members only accept an idempotency key if it makes the write safe to repeat.
 	hasKey := header.Get("Idempotency-Key") != "" && strings.HasPrefix(target.Path, "/v1/")
 	getsKey := method == "POST" && strings.HasPrefix(absolutePath("any", path), "/v1/ns/")
-	r.isUnrepeatable = r.isWrite() && !hasKey && !getsKey
+	if r.isWrite() && !hasKey && !getsKey {
+		r.kind = unrepeatable
+	}
 	return c.transport.do(ctx, r)
 }
 
 type request struct {
+	kind   requestKind
 	method string
 	path   string
 	body   any
 	header http.Header
 	err    error // an argument error for the transport to return
 
-	endpoint       *endpoint       // nil lets the transport choose
-	poll           time.Duration   // how long the server may wait
-	isUnrepeatable bool            // a duplicate could undo a later write, so fail on an unknown outcome
-	isUrgent       bool            // mustn't wait behind a burst of requests
-	logsInLocally  bool            // the member checks the password without a quorum
-	isUnpaced      bool            // a lock depends on this request, so retries skip the pacer
-	skipBackoff    <-chan struct{} // interrupts the pacer's delay
+	endpoint      *endpoint       // nil lets the transport choose
+	poll          time.Duration   // how long the server may wait
+	isUrgent      bool            // mustn't wait behind a burst of requests
+	logsInLocally bool            // the member checks the password without a quorum
+	isUnpaced     bool            // a lock depends on this request, so retries skip the pacer
+	skipBackoff   <-chan struct{} // interrupts the pacer's delay
 
 	// The transport sets the fields below.
 	attemptTimeout time.Duration
-	lastFailure    error
+	phase          phase
+	lastFailure    failure
+	detour         route        // for the next attempt, or zero if none
 	mayBeSent      *atomic.Bool // for this attempt; nil if not needed
 }
 
@@ -96,18 +99,14 @@ func (r request) unpaced() request {
 
 // backOff sleeps between attempts. If the last attempt timed out, it gives the next one a longer
 // timeout.
-func (t *transport) backOff(ctx context.Context, r *request, delays *backoff, err error) {
-	r.lastFailure = err
-	delay := delays.next()
+func (t *transport) backOff(ctx context.Context, r *request, delays *backoff) {
+	if r.lastFailure.error == errNoResponse {
+		r.attemptTimeout = min(2*r.attemptTimeout, maxAttemptTimeout)
+	}
+	delay := max(delays.next(), r.lastFailure.retryAfter)
 	var paced time.Duration
-	if failure, ok := errors.AsType[*transientError](err); ok {
-		delay = max(delay, failure.retryAfter)
-		if failure.error == errNoResponse {
-			r.attemptTimeout = min(2*r.attemptTimeout, maxAttemptTimeout)
-		}
-		if !r.isUnpaced {
-			paced = t.pacer.retryDelay(ctx)
-		}
+	if r.lastFailure.error != nil && !r.isUnpaced {
+		paced = t.pacer.retryDelay(ctx)
 	}
 	sleep(ctx, delay, nil)
 	if paced > delay {
@@ -118,7 +117,7 @@ func (t *transport) backOff(ctx context.Context, r *request, delays *backoff, er
 // encode returns the header and body that all attempts share.
 func (r request) encode() (http.Header, []byte, error) {
 	header := http.Header{}
-	if r.method == "POST" && !r.isUnrepeatable {
+	if r.method == "POST" && r.kind != unrepeatable {
 		header.Set("Idempotency-Key", rand.Text())
 	}
 	var body []byte

@@ -155,6 +155,13 @@ func (s *session) noteEnd(err error) error {
 	return context.Cause(s.ctx)
 }
 
+// reportRejection reports an error from a keepalive or the stream, unless the session is over.
+func (s *session) reportRejection(err error) {
+	if s.noteEnd(err) != nil && s.ctx.Err() == nil {
+		s.report(err)
+	}
+}
+
 // release releases a claim or delivery, unless the session has been lost. It keeps trying briefly
 // after the client is closed. We can't rely on the session being deleted, because another holder
 // may keep it around until it expires.

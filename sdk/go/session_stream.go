@@ -2,7 +2,6 @@ package quorate
 
 import (
 	"encoding/json"
-	"errors"
 	"strings"
 	"time"
 )
@@ -24,12 +23,19 @@ func (s *session) watchEvents() {
 		return
 	}
 	delays := backoff{limit: maxReconnectBackoff}
-	var err error
+	events := s.client.transport.newStream("sessions/"+s.id+"/events", resuming, s.reportRejection)
 	for s.check() == nil {
-		err = s.readEvents(s.client.transport.endpoints.streamRoute(err), delays.reset)
-		if s.noteEnd(err) != nil && s.ctx.Err() == nil && !errors.As(err, new(*transientError)) {
-			s.report(err)
-		}
+		// A member sends at least two lines within this period.
+		events.silence = min(s.currentLease().span, maxSessionSilence)
+		events.read(s.ctx, func(event Event) error {
+			s.isStreaming.Store(true)
+			delays.reset()
+			if err := s.handleEvent(event); err != nil {
+				s.report(err)
+			}
+			return nil
+		})
+		s.isStreaming.Store(false)
 		sleep(s.ctx, delays.next(), nil)
 		s.awaitReconnect()
 	}
@@ -61,25 +67,6 @@ func awaitUnlessQueued[T any](s *session, done <-chan T) {
 }
 
 func isQueued(c *claim) bool { return c.createRevision > c.lastGranted && c.valid.Err() == nil }
-
-// readEvents handles the events from a single connection.
-func (s *session) readEvents(route route, onLine func()) error {
-	defer s.isStreaming.Store(false)
-	source := stream{
-		route: route,
-		path:  "sessions/" + s.id + "/events",
-		// A member sends at least two lines within this period.
-		silence: min(s.currentLease().span, maxSessionSilence),
-	}
-	return s.client.transport.read(s.ctx, source, func(event Event) bool {
-		s.isStreaming.Store(true)
-		onLine()
-		if err := s.handleEvent(event); err != nil {
-			s.report(err)
-		}
-		return true
-	})
-}
 
 func (s *session) handleEvent(event Event) error {
 	switch event.Name {

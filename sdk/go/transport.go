@@ -2,16 +2,11 @@ package quorate
 
 import (
 	"bytes"
-	"cmp"
 	"context"
-	"crypto/tls"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptrace"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,10 +17,7 @@ const (
 	firstAttemptTimeout = 3 * time.Second // doubles after each timeout
 	maxAttemptTimeout   = time.Minute
 	slowAttempt         = 250 * time.Millisecond
-	maxProblemBytes     = 1 << 20
 )
-
-var errNoResponse = errors.New("timed out waiting for a response")
 
 // transport sends requests, retrying each one across all endpoints until its context is done.
 type transport struct {
@@ -35,14 +27,6 @@ type transport struct {
 	credentials   credentials
 	shortRequests permits
 	observer      *observer
-}
-
-// transientError is the error from a failed attempt that can be retried.
-type transientError struct {
-	error
-	isRefusal  bool // a member confirmed that the attempt had no effect
-	retryAfter time.Duration
-	detour     route // route for the retry, or zero if none
 }
 
 func newTransport(o clientOptions, observer *observer) (*transport, error) {
@@ -89,52 +73,48 @@ func (t *transport) do(ctx context.Context, r request) (response *Response, err 
 
 	r.attemptTimeout = t.pacer.firstTimeout(uptime())
 	delays := backoff{limit: maxRequestBackoff}
-	var hasNewToken, isUnknown bool
-	var failure *transientError
+	var last error
 	for ctx.Err() == nil {
 		r.mayBeSent = new(atomic.Bool)
-		response, err = t.attempt(ctx, r, body)
-		if failure, isTransient := err.(*transientError); isTransient && !failure.isRefusal && r.mayBeSent.Load() {
-			isUnknown = r.isWrite()
-		}
+		response, next, err := t.attempt(ctx, &r, body)
 		switch {
 		case err == nil:
 			return response, nil
 		case ctx.Err() != nil:
-		case isUnknown && r.isUnrepeatable:
-			return nil, fmt.Errorf("%w: %v; %w", ErrUnavailable, err, ErrOutcomeUnknown)
-		case errors.As(err, &failure):
-			t.backOff(ctx, &r, &delays, err)
-		case problemIn(err).Status == http.StatusUnauthorized && !hasNewToken:
-			hasNewToken = true
-		default:
+		case next == raise:
 			return nil, err
+		case next == giveUp:
+			return nil, fmt.Errorf("%w: %v; %w", ErrUnavailable, err, ErrOutcomeUnknown)
+		case next == tryAgain:
+			last = err
+			t.backOff(ctx, &r, &delays)
 		}
 	}
-	if isUnknown {
-		return nil, fmt.Errorf("%w; %w", endOfRetries(ctx, failure), ErrOutcomeUnknown)
+	if r.phase == inDoubt && r.isWrite() {
+		return nil, fmt.Errorf("%w; %w", endOfRetries(ctx, last), ErrOutcomeUnknown)
 	}
-	return nil, endOfRetries(ctx, failure)
+	return nil, endOfRetries(ctx, last)
 }
 
 // endOfRetries returns ctx's cause, along with the last failure if there was one.
-func endOfRetries(ctx context.Context, last *transientError) error {
+func endOfRetries(ctx context.Context, last error) error {
 	if last != nil {
 		return fmt.Errorf("%w (last error: %v)", context.Cause(ctx), last)
 	}
 	return context.Cause(ctx)
 }
 
-func (t *transport) attempt(ctx context.Context, r request, body []byte) (*Response, error) {
+// attempt makes a single attempt with a timeout. If it fails, the action says what to do next.
+func (t *transport) attempt(ctx context.Context, r *request, body []byte) (*Response, action, error) {
 	if r.poll == 0 && !r.isUrgent {
 		if err := t.shortRequests.acquire(ctx); err != nil {
-			return nil, err
+			return nil, raise, err
 		}
 		defer t.shortRequests.release()
 	}
-	route := t.endpoints.requestRoute(r.lastFailure)
+	route := t.endpoints.requestRoute(r.detour)
 	if r.endpoint != nil {
-		route = t.endpoints.routeTo(r.endpoint, forEndpoint)
+		route = t.endpoints.routeTo(r.endpoint)
 	}
 	call := ctx
 	ctx, cancel := r.attemptContext(ctx)
@@ -144,24 +124,29 @@ func (t *transport) attempt(ctx context.Context, r request, body []byte) (*Respo
 		defer cancel()
 	}
 	sentAt := uptime()
-	response, err := t.exchange(ctx, route, r, body)
+	response, err := t.exchange(ctx, route, *r, body)
 	if now := uptime(); r.poll == 0 && (err == nil || problemIn(err).Code != "") {
 		t.pacer.noteResponse(now-sentAt, now)
+	}
+	if err == nil {
+		r.lastFailure = failure{}
+		return response, 0, nil
 	}
 	// If the caller's deadline passed, treat that as the endpoint timing out. Otherwise, a call
 	// whose deadline is shorter than the first attempt's timeout would never fail over from a
 	// paused member.
-	if err != nil && call.Err() == context.DeadlineExceeded && uptime()-sentAt > r.poll+slowAttempt {
-		t.noteFailure(route, errNoResponse)
+	if call.Err() == context.DeadlineExceeded && uptime()-sentAt > r.poll+slowAttempt {
+		err = failure{error: errNoResponse, result: timedOut, isUnknown: true}
 	}
-	return response, err
+	next, err := t.settle(r, route, err)
+	return nil, next, err
 }
 
 // attemptContext returns a context that's canceled with errNoResponse when the attempt times out.
 // The exception is an unrepeatable request that has already been sent. Such a request keeps
 // waiting, because giving up on a slow response would fail the whole call.
 func (r request) attemptContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	if !r.isUnrepeatable {
+	if r.kind != unrepeatable {
 		return context.WithTimeoutCause(ctx, r.attemptTimeout+r.poll, errNoResponse)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -186,7 +171,7 @@ func (t *transport) exchange(ctx context.Context, route route, r request, body [
 	defer response.Body.Close()
 	content, err := io.ReadAll(response.Body)
 	if err != nil {
-		return nil, t.fail(ctx, route, err)
+		return nil, connectionFailure(ctx, err)
 	}
 	return &Response{Status: response.StatusCode, Header: response.Header, Body: content, sentAt: sentAt}, nil
 }
@@ -200,7 +185,7 @@ func (t *transport) open(ctx context.Context, route route, r request, body []byt
 		return nil, invalid("%v", err)
 	}
 	outgoing.Header = r.header.Clone()
-	if !r.isUnrepeatable {
+	if r.kind != unrepeatable {
 		// This header never goes on the wire. It lets net/http retry immediately if a reused
 		// connection closes before the response starts, for example because a proxy thought the
 		// connection was idle.
@@ -214,7 +199,7 @@ func (t *transport) open(ctx context.Context, route route, r request, body []byt
 	var token *string
 	if r.path != loginPath && t.credentials.source != nil {
 		if token, err = t.tokenFor(ctx, route, r); ctx.Err() != nil {
-			return nil, t.fail(ctx, route, err)
+			return nil, connectionFailure(ctx, err)
 		} else if err != nil {
 			return nil, err
 		}
@@ -229,14 +214,8 @@ func (t *transport) open(ctx context.Context, route route, r request, body []byt
 		outgoing = outgoing.WithContext(traceSending(ctx, r.mayBeSent))
 	}
 	response, err := send(client, outgoing)
-	if errors.Is(err, http.ErrSchemeMismatch) {
-		return nil, fmt.Errorf("%w: %w; if you really want an unencrypted connection, start the address with http://", ErrInvalid, err)
-	}
-	if errors.As(err, new(*tls.CertificateVerificationError)) {
-		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
-	}
 	if err != nil {
-		return nil, t.fail(ctx, route, err)
+		return nil, connectionFailure(ctx, err)
 	}
 	if response.StatusCode < 300 || response.StatusCode == http.StatusNotModified {
 		t.observer.setState(Connected)
@@ -246,7 +225,11 @@ func (t *transport) open(ctx context.Context, route route, r request, body []byt
 	if response.StatusCode == http.StatusUnauthorized {
 		t.credentials.forget(token)
 	}
-	return nil, t.refusal(ctx, route, response)
+	f := responseFailure(ctx, response)
+	if f.result == rejected && problemIn(f).Code != "" {
+		t.observer.setState(Connected)
+	}
+	return nil, f
 }
 
 // traceSending sets mayBeSent to false only while the request is waiting for its first connection.
@@ -258,73 +241,4 @@ func traceSending(ctx context.Context, mayBeSent *atomic.Bool) context.Context {
 		GetConn: func(string) { onFirstWait() },
 		GotConn: func(httptrace.GotConnInfo) { mayBeSent.Store(true) },
 	})
-}
-
-// refusal converts an error response into a Problem or a transientError.
-func (t *transport) refusal(ctx context.Context, route route, response *http.Response) error {
-	content, err := io.ReadAll(io.LimitReader(response.Body, maxProblemBytes))
-	if err != nil {
-		return t.fail(ctx, route, err)
-	}
-	var document struct {
-		Problem
-		Retryable      bool
-		RetryAfter     string `json:"retry_after"`
-		Outcome        string
-		CreateRevision int64 `json:"create_revision"`
-	}
-	status := response.StatusCode
-	isProblem := strings.HasPrefix(response.Header.Get("Content-Type"), "application/problem+json")
-	if !isProblem || json.Unmarshal(content, &document) != nil || document.Code == "" {
-		problem := &Problem{Status: status, Detail: fmt.Sprintf("%.200s", content)}
-		if status >= 500 || status == http.StatusRequestTimeout || status == http.StatusTooManyRequests {
-			return t.fail(ctx, route, problem)
-		}
-		return problem
-	}
-	if !document.Retryable && document.Outcome != "unknown" {
-		t.observer.setState(Connected)
-		document.createRevision = document.CreateRevision
-		return &document.Problem
-	}
-	failure := &transientError{error: &document.Problem}
-	if status >= 500 {
-		failure = t.fail(ctx, route, &document.Problem)
-	}
-	failure.isRefusal = document.Outcome != "unknown"
-	failure.retryAfter, _ = time.ParseDuration(document.RetryAfter) // the field is optional
-	return failure
-}
-
-// fail returns a transientError for the attempt. It counts the failure against the endpoint, unless
-// we aborted the attempt ourselves.
-func (t *transport) fail(ctx context.Context, route route, err error) *transientError {
-	failure := &transientError{error: cmp.Or(context.Cause(ctx), err)}
-	if ctx.Err() == nil || failure.error == errNoResponse {
-		failure.detour = t.noteFailure(route, failure.error)
-	}
-	return failure
-}
-
-func (t *transport) noteFailure(failed route, err error) (detour route) {
-	hasMoved, detour := t.endpoints.noteFailure(failed, err)
-	if hasMoved {
-		t.logFailover(failed.selection, err)
-		t.observer.setState(Suspended)
-	}
-	return detour
-}
-
-// failOver switches to an endpoint that has responded, unless another switch happened first.
-func (t *transport) failOver(from *selection, to *endpoint, reason error) {
-	if t.endpoints.leave(from, to) {
-		t.logFailover(from, reason)
-	}
-}
-
-func (t *transport) logFailover(from *selection, reason error) {
-	t.observer.logger.Warn("quorate: failing over to another endpoint",
-		"from", t.endpoints.describe(from.endpoint),
-		"to", t.endpoints.describe(t.endpoints.current().endpoint),
-		"reason", reason)
 }
