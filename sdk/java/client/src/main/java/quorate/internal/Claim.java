@@ -194,7 +194,7 @@ final class Claim extends Hold {
       mayExist = true;
       return Optional.empty();
     } finally {
-      if (request.isOutcomeUnknown) {
+      if (request.mayHaveWritten()) {
         mayExist = true;
       }
     }

@@ -72,7 +72,7 @@ final class Connections {
 
   /** Returns the HTTP client to use for this thread's next request. */
   CloseableHttpClient clientFor(Request request) {
-    settings.set(request.isAtMostOnce ? CHECKED : null);
+    settings.set(request.isAtMostOnce() ? CHECKED : null);
     return request.isStream() ? streams : http;
   }
 

@@ -115,8 +115,8 @@ final class Credentials {
   }
 
   /**
-   * Gets a token for a hedged read, making at most one login attempt. This bypasses the lock, which
-   * may be held by a login that's stuck on an unresponsive member.
+   * Gets a token for a hedged read, without retrying a login that fails. This bypasses the lock,
+   * which may be held by a login that's stuck on an unresponsive member.
    */
   private String tokenOfHedge(
       Request login, Transport transport, Request read, Call call, long timeoutMs)
@@ -126,11 +126,11 @@ final class Credentials {
       // A token from a local login is read-only and only valid on that member, so we don't share it
       // with other requests.
       login.header("Grpc-Metadata-Quorate-Local-Login", "true");
-      return transport.attemptOnce(login, call, timeoutMs).document().text("token");
+      return transport.attempt(login, call, timeoutMs).document().text("token");
     }
     read.logsInLocally = true;
     if (isStale) {
-      token = transport.attemptOnce(login, call, timeoutMs).document().text("token");
+      token = transport.attempt(login, call, timeoutMs).document().text("token");
       isStale = false;
     }
     return token;

@@ -80,7 +80,7 @@ record DefaultKeyValueStore(Core core) implements KeyValueStore {
     if (options.fence() != null) {
       request.header("If-Lock", options.fence().fence());
     }
-    request.isAtMostOnce = true;
+    request.retries = Decision.Kind.UNREPEATABLE;
     return core.send(request);
   }
 

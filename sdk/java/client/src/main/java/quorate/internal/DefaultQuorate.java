@@ -137,7 +137,9 @@ record DefaultQuorate(Core core) implements Quorate {
     // APIs just ignore the key.
     boolean hasKey =
         resolved.startsWith("/v1/") && request.headers.containsKey(Request.IDEMPOTENCY_KEY);
-    request.isAtMostOnce = request.isWrite() && !hasKey;
+    if (request.isWrite() && !hasKey) {
+      request.retries = Decision.Kind.UNREPEATABLE;
+    }
     return core.transport.send(request, core.call());
   }
 

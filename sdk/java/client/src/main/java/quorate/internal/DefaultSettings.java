@@ -1,6 +1,5 @@
 package quorate.internal;
 
-import java.io.IOException;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.function.BiFunction;
@@ -36,7 +35,6 @@ final class DefaultSettings<T> implements Settings<T> {
   private final Consumer<Throwable> reporter;
   private final ConfigApplier<T> applier;
   private final Backoff backoff = new Backoff(EventStream.BACKOFF_MAX_MS);
-  private Route streamDetour;
   private volatile boolean isStale = true;
 
   DefaultSettings(
@@ -73,7 +71,11 @@ final class DefaultSettings<T> implements Settings<T> {
       close();
       throw e;
     }
-    core.background.execute(() -> core.background.repeat(stop, reporter, this::follow));
+    Request request = configuration.read("/events", options, core.options.name());
+    var reader =
+        new EventReader(
+            core.transport, request, Decision.Phase.RESUMING, Call.until(stop), reporter);
+    core.background.execute(() -> core.background.repeat(stop, reporter, () -> follow(reader)));
     core.background.execute(
         () -> core.background.repeat(stop, reporter, applier::applyNewestAndWait));
     return this;
@@ -195,48 +197,25 @@ final class DefaultSettings<T> implements Settings<T> {
     LOG.warn("Starting with the cached release of {}: {}", configuration.path(), reason);
   }
 
-  private void follow() {
-    Call call = Call.until(stop);
-    long retryAfterMs = 0;
-    Request request = configuration.read("/events", options, core.options.name()).stream();
-    request.detour = streamDetour;
-    try {
-      readStream(request, call);
-    } catch (Transport.AttemptException e) {
-      retryAfterMs = e.retryAfterMs;
-    } finally {
-      streamDetour = request.detour;
-      isStale = true;
-    }
-    core.transport.reconnects.await(call, Math.max(retryAfterMs, backoff.nextMs()));
-  }
-
   /** Reads events for the lifetime of a single connection. */
-  private void readStream(Request request, Call call) throws Transport.AttemptException {
-    Exchange stream = core.transport.attempt(request, call, EventStream.SILENCE_MAX_MS);
-    try {
-      String line;
-      while ((line = stream.readLine()) != null) {
-        call.check();
-        Json event = Json.parse(line);
+  private void follow(EventReader reader) {
+    try (reader) {
+      for (Json event; (event = reader.next(EventStream.SILENCE_MAX_MS)) != null; ) {
         Json data = event.object("data");
         switch (event.text("event")) {
           case "message" -> receive(Release.of(data, /* isStale= */ false));
           case "stale" -> receive(Release.of(data, /* isStale= */ true));
           case "absent" -> receive(Release.absent(data.number("revision")));
-          case "goaway" -> core.transport.onGoaway(stream);
           case "problem" ->
               throw new ProblemException(
                   (int) data.number("status"), data.text("code"), data.text("detail"));
           default -> {}
         }
       }
-    } catch (IOException e) {
-      call.check();
-      throw core.transport.connectionFailure(stream, e);
     } finally {
-      stream.close();
+      isStale = true;
     }
+    reader.awaitReconnect(backoff);
   }
 
   private void receive(Release release) {

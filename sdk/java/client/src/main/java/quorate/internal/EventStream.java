@@ -1,6 +1,5 @@
 package quorate.internal;
 
-import java.io.IOException;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Deque;
@@ -8,10 +7,8 @@ import java.util.Iterator;
 import java.util.List;
 import java.util.NoSuchElementException;
 import java.util.Set;
-import java.util.function.Consumer;
 import java.util.function.Function;
 import quorate.ClosedException;
-import quorate.ProblemException;
 import quorate.Subscription;
 
 /**
@@ -21,16 +18,13 @@ final class EventStream<T> implements Subscription<T>, Iterator<T> {
   static final long SILENCE_MAX_MS = 15_000;
   static final long BACKOFF_MAX_MS = 5000;
 
-  private final Transport transport;
   private final Request request;
   private final Call call;
-  private final Consumer<Throwable> reporter;
+  private final EventReader reader;
   private final Function<List<Json>, List<T>> decoder;
   private final Backoff backoff = new Backoff(BACKOFF_MAX_MS);
   private final List<Json> parts = new ArrayList<>();
   private final Deque<T> ready = new ArrayDeque<>();
-  private Exchange exchange;
-  private boolean hasConnected;
   private volatile boolean isClosed;
 
   /**
@@ -38,10 +32,10 @@ final class EventStream<T> implements Subscription<T>, Iterator<T> {
    * event. The decoder receives all of them together as a single list.
    */
   EventStream(Core core, Request request, Function<List<Json>, List<T>> decoder) {
-    this.transport = core.transport;
-    this.request = request.stream();
+    this.request = request;
     this.call = Call.until(core.waitingCall(null).stop().child());
-    this.reporter = core.background.reporter("Event stream " + request.path);
+    var reporter = core.background.reporter("Event stream " + request.path);
+    this.reader = new EventReader(core.transport, request, Decision.Phase.PENDING, call, reporter);
     this.decoder = decoder;
   }
 
@@ -68,10 +62,12 @@ final class EventStream<T> implements Subscription<T>, Iterator<T> {
     try {
       while (ready.isEmpty()) {
         call.check();
-        if (exchange == null) {
-          connect();
+        Json event = reader.next(SILENCE_MAX_MS);
+        if (event != null) {
+          handle(event);
         } else {
-          read();
+          parts.clear();
+          reader.awaitReconnect(backoff);
         }
       }
     } catch (ClosedException e) {
@@ -96,43 +92,9 @@ final class EventStream<T> implements Subscription<T>, Iterator<T> {
     call.stop().fire();
   }
 
-  private void connect() {
-    try {
-      exchange = transport.attempt(request, call, SILENCE_MAX_MS);
-      hasConnected = true;
-    } catch (Transport.AttemptException e) {
-      transport.reconnects.await(call, Math.max(e.retryAfterMs, backoff.nextMs()));
-    } catch (ProblemException e) {
-      boolean mayBeTemporary = e.status() == 401 || e.code().isEmpty();
-      if (!hasConnected || !mayBeTemporary) {
-        throw e;
-      }
-      reporter.accept(e);
-      transport.reconnects.await(call, backoff.nextMs());
-    }
-  }
-
-  private void read() {
-    try {
-      String line = exchange.readLine();
-      if (line != null) {
-        handle(Json.parse(line));
-        return;
-      }
-    } catch (IOException e) {
-      call.check();
-      transport.connectionFailure(exchange, e);
-    }
-    exchange.close();
-    exchange = null;
-    parts.clear();
-    transport.reconnects.await(call, backoff.nextMs());
-  }
-
   private void handle(Json event) {
     switch (event.text("event")) {
       case "" -> backoff.reset();
-      case "goaway" -> transport.onGoaway(exchange);
       case "auth-expired" -> {
         // The stream is about to close, and we'll resume it once it does.
       }

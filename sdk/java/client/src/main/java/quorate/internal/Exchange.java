@@ -26,6 +26,7 @@ import org.apache.hc.core5.http.NoHttpResponseException;
 import org.apache.hc.core5.http.io.entity.ByteArrayEntity;
 import org.apache.hc.core5.http.io.entity.EntityUtils;
 import quorate.Response;
+import quorate.internal.Decision.Result;
 
 /** A single attempt at a request, along with its response. It can be aborted from any thread. */
 final class Exchange implements Response, AutoCloseable {
@@ -70,7 +71,7 @@ final class Exchange implements Response, AutoCloseable {
     long sentAt = Clock.now();
     deadline = Math.min(sentAt + timeoutMs, call.deadline());
     // This timeout applies to each read, so it also limits how long a stream can be silent.
-    long readMs = request.isAtMostOnce ? Math.max(timeoutMs, call.remainingMs()) : timeoutMs;
+    long readMs = request.isAtMostOnce() ? Math.max(timeoutMs, call.remainingMs()) : timeoutMs;
     message.setConfig(
         RequestConfig.custom().setResponseTimeout(readMs, TimeUnit.MILLISECONDS).build());
     awaitAddress();
@@ -115,18 +116,19 @@ final class Exchange implements Response, AutoCloseable {
     close();
   }
 
-  /** Returns whether the member accepted the request as a stream. */
-  boolean isOpenStream() {
-    return lines != null;
-  }
-
   /** Returns false if the attempt never had a connection, and so can't have taken effect. */
   boolean mayBeSent() {
     return setup != null && !setup.isUnfinished();
   }
 
-  boolean isMoved() {
-    return isMoved;
+  /** Classifies an error from this attempt's connection. */
+  Result resultOf(IOException error) {
+    return switch (error) {
+      case IOException _ when isMoved -> Result.CLOSED;
+      case Setup.ShedException _ -> Result.SHED;
+      case SocketTimeoutException _ -> request.failsOverAtTimeout ? Result.TIMEOUT : Result.CLOSED;
+      default -> Result.BROKEN;
+    };
   }
 
   /**
@@ -172,7 +174,7 @@ final class Exchange implements Response, AutoCloseable {
    * slow member until the call's deadline.
    */
   private long currentDeadline() {
-    return request.isAtMostOnce && mayBeSent() ? call.deadline() : deadline;
+    return request.isAtMostOnce() && mayBeSent() ? call.deadline() : deadline;
   }
 
   /** Waits for a DNS lookup, but only if the name has never been resolved. */

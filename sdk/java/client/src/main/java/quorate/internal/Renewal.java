@@ -7,7 +7,6 @@ import java.util.concurrent.ConcurrentSkipListMap;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 import quorate.ConnectionState;
-import quorate.ProblemException;
 
 /**
  * Renews a session once, using hedged keepalives.
@@ -67,11 +66,12 @@ final class Renewal implements Runnable {
 
   private void sendUntilConfirmed() {
     Backoff backoff = new Backoff(BACKOFF_MAX_MS);
-    boolean hasNewToken = false;
+    Request request = session.keepalive();
+    request.failsOverAtTimeout = false;
     while (isPending()) {
       Attempt attempt = beginAttempt();
       try {
-        Exchange response = send(attempt);
+        Exchange response = send(request, attempt);
         if (!finished.complete(null)) {
           return;
         }
@@ -86,17 +86,21 @@ final class Renewal implements Runnable {
         // unresponsive.
         endpoints.endDetour();
       } catch (Transport.AttemptException e) {
-        LOG.debug("Keepalive for session {} failed", session.id, e);
-      } catch (RuntimeException e) {
-        if (e instanceof ProblemException problem && problem.status() == 401 && !hasNewToken) {
-          hasNewToken = true;
-          // We need a responsive member to log in.
-          moveIfOvertaken(attempt);
-        } else if (!session.loseIfNotFound(e) && session.isAlive()) {
-          core.background.reporter("Keepalive").accept(e);
+        switch (e.action) {
+          case LOG_IN -> moveIfOvertaken(attempt); // We need a responsive member to log in.
+          case REPORT -> report(e.getCause());
+          default -> LOG.debug("Keepalive for session {} failed", session.id, e);
         }
+      } catch (RuntimeException e) {
+        report(e);
       }
       Call.awaitQuietly(finished, Clock.now() + backoff.nextMs());
+    }
+  }
+
+  private void report(Throwable error) {
+    if (!session.loseIfNotFound(error) && session.isAlive()) {
+      core.background.reporter("Keepalive").accept(error);
     }
   }
 
@@ -115,10 +119,10 @@ final class Renewal implements Runnable {
     return new Attempt(number, choice);
   }
 
-  private Exchange send(Attempt attempt) throws Transport.AttemptException {
-    Request request = session.keepalive();
+  private Exchange send(Request request, Attempt attempt) throws Transport.AttemptException {
+    // Each attempt needs its own key, since it extends the deadline from the time that it was sent.
+    request.idempotent();
     request.endpoint = attempt.endpoint;
-    request.failsOverAtTimeout = false;
     try {
       long timeoutMs = Math.max(1, lifetime.untilDeadlineMs());
       Moment sent = Moment.now();

@@ -7,6 +7,8 @@ import java.util.TreeMap;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
+import quorate.internal.Decision.Phase;
+import quorate.internal.Decision.Result;
 
 /** A request and the state of its attempts. Only one thread may use it at a time. */
 final class Request {
@@ -41,13 +43,8 @@ final class Request {
   Route detour;
 
   boolean isRelease;
-  boolean isKeepalive;
 
-  /**
-   * Whether a duplicate could undo another client's write. If so, we don't retry after an unknown
-   * outcome.
-   */
-  boolean isAtMostOnce;
+  Decision.Kind retries = Decision.Kind.REPEATABLE;
 
   /** Whether to treat a {@code wait-timeout} problem as a normal response. */
   boolean acceptsWaitTimeout;
@@ -69,8 +66,10 @@ final class Request {
    */
   boolean logsInLocally;
 
-  /** Whether an unanswered attempt may have taken effect, or still might. */
-  boolean isOutcomeUnknown;
+  Phase phase = Phase.PENDING;
+
+  /** Whether the previous attempt got a 401. */
+  boolean wasUnauthorized;
 
   Request(String method, String path) {
     this.method = method;
@@ -128,12 +127,29 @@ final class Request {
     return !method.equals("GET") && !method.equals("HEAD");
   }
 
+  boolean isAtMostOnce() {
+    return retries == Decision.Kind.UNREPEATABLE;
+  }
+
   boolean mayHaveWritten() {
-    return isWrite() && isOutcomeUnknown;
+    return isWrite() && phase == Phase.IN_DOUBT;
   }
 
   boolean mayRetry() {
-    return !(isAtMostOnce && isOutcomeUnknown);
+    return !(isAtMostOnce() && phase == Phase.IN_DOUBT);
+  }
+
+  void onUnknownOutcome() {
+    if (phase == Phase.PENDING) {
+      phase = Phase.IN_DOUBT;
+    }
+  }
+
+  /** Decides what follows a failed attempt. A second 401 in a row counts as a rejection. */
+  Decision decide(Result result, boolean hasSession) {
+    boolean isRepeat = wasUnauthorized && result == Result.UNAUTHORIZED;
+    wasUnauthorized = result == Result.UNAUTHORIZED;
+    return Decision.of(retries, phase, isRepeat ? Result.REJECTED : result, hasSession);
   }
 
   boolean isStream() {
@@ -150,7 +166,7 @@ final class Request {
 
   /** Returns whether the duration of an attempt counts as the member's response time. */
   boolean isMeasured() {
-    return pollMs == 0 && !isStream() && !isKeepalive;
+    return pollMs == 0 && !isStream() && retries != Decision.Kind.KEEPALIVE;
   }
 
   /** Makes this a long poll, with {@code wait} in the query string. */

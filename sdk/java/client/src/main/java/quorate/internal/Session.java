@@ -211,7 +211,7 @@ final class Session {
    * If the error is a member telling us that the session is gone, ends the session and returns
    * true.
    */
-  boolean loseIfNotFound(RuntimeException error) {
+  boolean loseIfNotFound(Throwable error) {
     boolean isGone =
         error instanceof ProblemException problem && problem.code().equals("session-not-found");
     if (isGone) {
@@ -309,7 +309,7 @@ final class Session {
 
   Request keepalive() {
     Request request = new Request("POST", path + "/keepalive").kind(Request.Kind.URGENT);
-    request.isKeepalive = true;
+    request.retries = Decision.Kind.KEEPALIVE;
     return request;
   }
 

@@ -1,10 +1,10 @@
 package quorate.internal;
 
-import java.io.IOException;
 import java.util.Optional;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.BooleanSupplier;
-import quorate.ProblemException;
+import java.util.function.Consumer;
+import quorate.internal.Decision.Phase;
 
 /**
  * Reads a session's events, which report grants and losses for all of its claims.
@@ -20,7 +20,8 @@ final class SessionStream {
   private final Core core;
   private final Session session;
   private final Call call;
-  private final Request request;
+  private final Consumer<Throwable> reporter;
+  private final EventReader reader;
   private final Backoff backoff = new Backoff(BACKOFF_MAX_MS);
   private final AtomicBoolean isStarted = new AtomicBoolean();
   private volatile boolean isConnected;
@@ -29,13 +30,14 @@ final class SessionStream {
     this.core = core;
     this.session = session;
     call = Call.until(session.ended);
-    request = new Request("GET", session.path + "/events").stream();
+    reporter = core.background.reporter("Session event stream");
+    var request = new Request("GET", session.path + "/events");
+    reader = new EventReader(core.transport, request, Phase.RESUMING, call, this::onRejected);
   }
 
   /** Starts reading events until the session ends. Calling this again has no effect. */
   void start() {
     if (!isStarted.getAndSet(true)) {
-      var reporter = core.background.reporter("Session event stream");
       core.background.execute(() -> core.background.repeat(session.ended, reporter, this::follow));
     }
   }
@@ -52,11 +54,9 @@ final class SessionStream {
   private void follow() {
     // Members send at least two lines within this period.
     long silenceMaxMs = Math.min(2 * session.lifetime().intervalMs, SILENCE_MAX_MS);
-    try (Exchange stream = core.transport.attempt(request, call, silenceMaxMs)) {
-      read(stream);
-    } catch (Transport.AttemptException | ProblemException e) {
-      if (e instanceof ProblemException problem && !session.loseIfNotFound(problem)) {
-        throw problem;
+    try (reader) {
+      for (Json event; (event = reader.next(silenceMaxMs)) != null; ) {
+        handle(event);
       }
     } finally {
       isConnected = false;
@@ -87,21 +87,15 @@ final class SessionStream {
     }
   }
 
-  private void read(Exchange stream) {
-    try {
-      for (String line = stream.readLine(); line != null; line = stream.readLine()) {
-        handle(stream, Json.parse(line));
-      }
-    } catch (IOException e) {
-      call.check();
-      core.transport.connectionFailure(stream, e);
+  private void onRejected(Throwable error) {
+    if (!session.loseIfNotFound(error)) {
+      reporter.accept(error);
     }
   }
 
-  private void handle(Exchange stream, Json event) {
+  private void handle(Json event) {
     Json data = event.object("data");
     switch (event.text("event")) {
-      case "goaway" -> core.transport.onGoaway(stream);
       case "auth-expired" -> {
         // The stream is about to close, and we'll reconnect then.
       }

@@ -4,6 +4,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.io.IOException;
 import java.net.SocketTimeoutException;
+import java.net.URI;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
@@ -13,6 +14,9 @@ import quorate.ConnectionState;
 import quorate.LockHeldException;
 import quorate.ProblemException;
 import quorate.UnavailableException;
+import quorate.internal.Decision.Action;
+import quorate.internal.Decision.Result;
+import quorate.internal.Decision.Routing;
 
 /**
  * Sends requests with retries and failover, and tells a member's responses apart from a proxy's.
@@ -22,10 +26,12 @@ final class Transport {
   static final class AttemptException extends Exception {
     private static final long serialVersionUID = 1;
 
+    final Action action;
     final long retryAfterMs;
 
-    AttemptException(Exchange exchange, Exception cause, long retryAfterMs) {
-      super(exchange.route.endpoint() + ": " + cause, cause);
+    AttemptException(Route route, Exception cause, Action action, long retryAfterMs) {
+      super(route.endpoint() + ": " + cause, cause);
+      this.action = action;
       this.retryAfterMs = retryAfterMs;
     }
   }
@@ -91,16 +97,54 @@ final class Transport {
    * token.
    */
   Exchange attempt(Request request, Call call, long timeoutMs) throws AttemptException {
-    Exchange exchange = executeWithToken(request, call, timeoutMs);
-    if (exchange.status() == 401) {
-      exchange = executeWithToken(request, call, timeoutMs);
+    try {
+      return attemptOnce(request, call, timeoutMs);
+    } catch (AttemptException e) {
+      if (e.action != Action.LOG_IN) {
+        throw e;
+      }
+      return attemptOnce(request, call, timeoutMs);
     }
-    return requireSuccess(exchange);
   }
 
   /** Makes exactly one attempt, even if the response is a 401. */
   Exchange attemptOnce(Request request, Call call, long timeoutMs) throws AttemptException {
-    return requireSuccess(executeWithToken(request, call, timeoutMs));
+    String token = authorize(request, call, timeoutMs);
+    Exchange exchange =
+        request.kind == Request.Kind.SHORT
+            ? executeWithPermit(request, call, timeoutMs)
+            : execute(request, call, timeoutMs);
+    if (exchange.status() == 401) {
+      credentials.onRefused(token);
+      // A token from a local login is only valid on the member that issued it, but a load balancer
+      // may route the read elsewhere. After a 401, we therefore retry with a normal login.
+      request.logsInLocally = false;
+    }
+    return requireSuccess(exchange);
+  }
+
+  /**
+   * Carries out the {@link Decision} for a failed attempt. Returns the failure if the request
+   * should be retried, and throws the caller's error otherwise.
+   */
+  AttemptException settle(
+      Request request, Route route, Result result, Exception cause, long retryAfterMs) {
+    Decision decision = request.decide(result, endpoints.hasKeepalives());
+    var failure = new AttemptException(route, cause, decision.action(), retryAfterMs);
+    if (decision.action() == Action.RETRY && result != Result.CLOSED) {
+      lastFailure = failure;
+    }
+    if (decision.routing() != Routing.STAY || result == Result.TIMEOUT || result == Result.SHED) {
+      route.endpoint().name.lookUp();
+    }
+    reroute(request, route, decision.routing(), failure);
+    return switch (decision.action()) {
+      case RETRY, LOG_IN, REPORT -> failure;
+      case RAISE -> throw (RuntimeException) cause;
+      case GIVE_UP ->
+          throw new UnavailableException(
+              request + " may have taken effect: " + failure.getMessage(), true, failure);
+    };
   }
 
   /** Fails over to an endpoint that has just responded. */
@@ -111,21 +155,45 @@ final class Transport {
     }
   }
 
-  /** Fails over, because a member that sends goaway is either stopping or stale. */
-  void onGoaway(Exchange stream) {
-    connectionFailure(stream, new IOException("the member asked the client to reconnect (goaway)"));
-    stream.move();
-    moveWaitingRequests(stream.route);
-  }
-
   private Exchange requireSuccess(Exchange exchange) throws AttemptException {
-    Json problem = !isSuccess(exchange) && isProblem(exchange) ? exchange.document() : new Json();
+    Json document = !isSuccess(exchange) && isProblem(exchange) ? exchange.document() : new Json();
+    Json problem = document.has("code") ? document : new Json();
     if (isSuccess(exchange)
         || exchange.request.acceptsWaitTimeout && problem.text("code").equals("wait-timeout")) {
       onMemberResponse();
+      exchange.request.wasUnauthorized = false;
       return exchange;
     }
-    throw problem.has("code") ? memberFailure(exchange, problem) : proxyFailure(exchange);
+    Result result = resultOf(exchange.status(), problem);
+    if (result == Result.BROKEN || problem.has("outcome")) {
+      exchange.request.onUnknownOutcome();
+    } else if (problem.has("code") && !problem.isTrue("retryable")) {
+      onMemberResponse();
+    }
+    ProblemException cause = toException(exchange, problem);
+    throw settle(exchange.request, exchange.route, result, cause, problem.millis("retry_after"));
+  }
+
+  /** Classifies an error response. If it came from a proxy, the problem is empty. */
+  private static Result resultOf(int status, Json problem) {
+    if (!problem.has("code") && (status / 100 != 4 || status == 408 || status == 429)) {
+      return Result.BROKEN;
+    }
+    if (problem.isTrue("retryable") || problem.has("outcome")) {
+      return status >= 500 ? Result.UNAVAILABLE : Result.THROTTLED;
+    }
+    return status == 401 ? Result.UNAUTHORIZED : Result.REJECTED;
+  }
+
+  private static ProblemException toException(Exchange exchange, Json problem) {
+    String detail = problem.text("detail");
+    return switch (problem.text("code")) {
+      case "" ->
+          new ProblemException(
+              exchange.status(), "", "%.200s".formatted(new String(exchange.body(), UTF_8)));
+      case "lock-held" -> new LockHeldException(detail, problem.object("holder").text("name"));
+      case String code -> new ProblemException(exchange.status(), code, detail);
+    };
   }
 
   private static boolean isSuccess(Exchange exchange) {
@@ -134,31 +202,6 @@ final class Transport {
 
   private static boolean isProblem(Exchange exchange) {
     return exchange.header("Content-Type").orElse("").startsWith("application/problem+json");
-  }
-
-  /**
-   * Handles a connection that broke or went silent, unless the client closed it itself. A timeout
-   * only causes a failover if no keepalives are running to tell us whether the member is healthy.
-   */
-  AttemptException connectionFailure(Exchange exchange, IOException cause) {
-    var failure = new AttemptException(exchange, cause, 0);
-    boolean isTimeout = cause instanceof SocketTimeoutException;
-    if (exchange.isMoved() || isTimeout && !exchange.request.failsOverAtTimeout) {
-      return failure;
-    }
-    if (isTimeout && endpoints.hasKeepalives()) {
-      lastFailure = failure;
-      exchange.route.endpoint().name.lookUp();
-      if (!exchange.isOpenStream()) {
-        exchange.request.detour = endpoints.detourAfter(exchange.route);
-      }
-    } else {
-      failOver(exchange, failure);
-      if (isTimeout) {
-        moveWaitingRequests(exchange.route);
-      }
-    }
-    return failure;
   }
 
   UnavailableException unavailable(Object activity, boolean isOutcomeUnknown) {
@@ -177,10 +220,6 @@ final class Transport {
       try {
         return attempt(request, call, request.pollMs + timeoutMs);
       } catch (AttemptException e) {
-        if (!request.mayRetry()) {
-          throw new UnavailableException(
-              request + " may have taken effect: " + e.getMessage(), true, e);
-        }
         if (e.getCause() instanceof SocketTimeoutException) {
           timeoutMs = Math.min(2 * timeoutMs, ATTEMPT_MAX_MS);
         }
@@ -204,27 +243,20 @@ final class Transport {
     call.sleep(backoffEnd - Clock.now());
   }
 
-  private Exchange executeWithToken(Request request, Call call, long timeoutMs)
-      throws AttemptException {
+  /** Adds the access token to a request, and returns the token if there is one. */
+  private String authorize(Request request, Call call, long timeoutMs) throws AttemptException {
     call.check();
-    String token =
-        request.path.equals(Credentials.LOGIN_PATH)
-            ? null
-            : credentials.token(this, request, call, timeoutMs);
-    if (token != null) {
-      request.header("Authorization", "Bearer " + token);
+    if (request.path.equals(Credentials.LOGIN_PATH)) {
+      return null;
     }
-    Exchange exchange =
-        request.kind == Request.Kind.SHORT
-            ? executeWithPermit(request, call, timeoutMs)
-            : execute(request, call, timeoutMs);
-    if (exchange.status() == 401) {
-      credentials.onRefused(token);
-      // A token from a local login is only valid on the member that issued it, but a load balancer
-      // may route the read elsewhere. After a 401, we therefore retry with a normal login.
-      request.logsInLocally = false;
+    try {
+      String token = credentials.token(this, request, call, timeoutMs);
+      request.header("Authorization", token == null ? null : "Bearer " + token);
+      return token;
+    } catch (RuntimeException e) {
+      call.check();
+      throw settle(request, endpoints.current(), Result.REJECTED, e, 0);
     }
-    return exchange;
   }
 
   private Exchange executeWithPermit(Request request, Call call, long timeoutMs)
@@ -260,22 +292,12 @@ final class Transport {
       }
       return exchange;
     } catch (IOException e) {
-      if (Tls.isPlaintext(e)) {
-        throw new IllegalArgumentException(
-            route.endpoint().name.url
-                + " doesn't use TLS; if you really want an unencrypted connection, start the"
-                + " address with http://",
-            e);
+      if (Tls.isPlaintext(e) || Tls.isUntrusted(e)) {
+        throw settle(request, route, Result.UNTRUSTED, tlsError(route, e), 0);
       }
-      if (Tls.isUntrusted(e)) {
-        throw new IllegalArgumentException(
-            "failed to verify the TLS certificate for "
-                + route.endpoint().name.url
-                + ": "
-                + e.getMessage(),
-            e);
+      if (exchange.mayBeSent()) {
+        request.onUnknownOutcome();
       }
-      request.isOutcomeUnknown |= exchange.mayBeSent();
       call.check();
       if (exchange.wasClosedWhileIdle() && !isRepeat && request.mayRetry()) {
         // A proxy closed an idle connection, so there's no need to fail over. The other pooled
@@ -283,48 +305,19 @@ final class Transport {
         connections.closeIdle();
         return execute(request, route, call, timeoutMs, /* isRepeat= */ true);
       }
-      throw connectionFailure(exchange, e);
+      throw settle(request, route, exchange.resultOf(e), e, 0);
     }
   }
 
-  /**
-   * Handles an error from a member. Returns the failure if it's retryable, and throws otherwise.
-   */
-  private AttemptException memberFailure(Exchange exchange, Json problem) {
-    String detail = problem.text("detail");
-    ProblemException refusal =
-        problem.text("code").equals("lock-held")
-            ? new LockHeldException(detail, problem.object("holder").text("name"))
-            : new ProblemException(exchange.status(), problem.text("code"), detail);
-    exchange.request.isOutcomeUnknown |= problem.has("outcome");
-    if (!problem.isTrue("retryable") && !problem.has("outcome")) {
-      onMemberResponse();
-      throw refusal;
-    }
-    var failure = new AttemptException(exchange, refusal, problem.millis("retry_after"));
-    lastFailure = failure;
-    // A member that's enforcing a rate limit or a quota is healthy.
-    if (exchange.status() >= 500) {
-      failOver(exchange, failure);
-    }
-    if (exchange.status() == 503 || exchange.status() == 504) {
-      moveWaitingRequests(exchange.route);
-    }
-    return failure;
-  }
-
-  /** Handles an error from a proxy. Returns the failure if it's retryable, and throws otherwise. */
-  private AttemptException proxyFailure(Exchange exchange) {
-    int status = exchange.status();
-    var refusal =
-        new ProblemException(status, "", "%.200s".formatted(new String(exchange.body(), UTF_8)));
-    if (status / 100 == 4 && status != 408 && status != 429) {
-      throw refusal;
-    }
-    exchange.request.isOutcomeUnknown = true;
-    var failure = new AttemptException(exchange, refusal, 0);
-    failOver(exchange, failure);
-    return failure;
+  private static IllegalArgumentException tlsError(Route route, IOException cause) {
+    URI url = route.endpoint().name.url;
+    return new IllegalArgumentException(
+        Tls.isPlaintext(cause)
+            ? url
+                + " doesn't use TLS; if you really want an unencrypted connection, start the"
+                + " address with http://"
+            : "failed to verify the TLS certificate for " + url + ": " + cause.getMessage(),
+        cause);
   }
 
   private void onMemberResponse() {
@@ -332,19 +325,20 @@ final class Transport {
     background.setState(ConnectionState.CONNECTED);
   }
 
-  /**
-   * Moves away from the failed attempt's endpoint, whether that's the current endpoint or a detour.
-   */
-  private void failOver(Exchange exchange, AttemptException failure) {
-    lastFailure = failure;
-    Route route = exchange.route;
-    route.endpoint().name.lookUp();
+  /** Routes around a failed attempt's endpoint. A failure on a detour only advances the detour. */
+  private void reroute(Request request, Route route, Routing routing, AttemptException failure) {
+    if (routing == Routing.STAY) {
+      return;
+    }
     Endpoint next = endpoints.after(route.endpoint());
-    if (endpoints.move(route, next)) {
+    if (routing != Routing.DETOUR && endpoints.move(route, next)) {
       LOG.warn("Failing over to {} after an error from {}", next, failure.getMessage());
       background.setState(ConnectionState.SUSPENDED);
-    } else if (!exchange.isOpenStream()) {
-      exchange.request.detour = endpoints.detourAfter(route);
+    } else if (request.phase != Decision.Phase.OPEN) {
+      request.detour = endpoints.detourAfter(route);
+    }
+    if (routing == Routing.ABANDON) {
+      moveWaitingRequests(route);
     }
   }
 
