@@ -104,6 +104,7 @@
         <directory>../../tests</directory>
         <includes>
           <include>deadlines.json</include>
+          <include>decisions.json</include>
         </includes>
       </testResource>
     </testResources>
