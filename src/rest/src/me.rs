@@ -6,7 +6,9 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::{Extensions, HeaderMap, StatusCode};
 use axum::response::Response;
-use model::Grant;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use model::{Grant, Identity, PermissionKind};
 use serde::Serialize;
 use server::{Credentials, TokenGrant};
 use utoipa::ToSchema;
@@ -61,9 +63,24 @@ pub(crate) struct MeDocument {
     /// The raw key prefixes that the access token covers, if any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     keys: Vec<String>,
+    /// The key ranges that the caller can read, in ascending order and without overlaps. They
+    /// reflect a user's roles, or an access token's scopes and prefixes. Omitted if the caller has
+    /// full access.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    readable: Option<Vec<RangeDocument>>,
     /// When the access token expires. Omitted if it never expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<Timestamp>,
+}
+
+/// A range of keys, in the form that `/v3/kv/range` accepts.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = KeyRange, example = json!({"key": "YXBwLw==", "range_end": "YXBwMA=="}))]
+pub(crate) struct RangeDocument {
+    /// The first key in the range, in base64.
+    key: String,
+    /// The first key after the range, in base64. A single zero byte means that there's no end.
+    range_end: String,
 }
 
 /// The result of signing out.
@@ -111,16 +128,14 @@ pub(crate) async fn show(
                     .map(|home| home.as_str().to_owned()),
                 namespaces: Some(namespaces.map(|name| name.as_str().to_owned()).collect()),
                 keys: token_grant.keys.clone(),
+                readable: readable_ranges(&rest, &caller)?,
                 expires_at: expires_at_ms.and_then(Timestamp::from_ms),
                 ..MeDocument::default()
             }
         }
         None if !caller.is_user() => MeDocument::default(),
         None => {
-            rest.handle()
-                .auth()
-                .permit_user(&caller)
-                .map_err(Problem::from_read_error)?;
+            let readable = readable_ranges(&rest, &caller)?;
             let roles = rest
                 .handle()
                 .auth()
@@ -132,6 +147,7 @@ pub(crate) async fn show(
                 authentication,
                 user,
                 roles: Some(roles),
+                readable,
                 ..MeDocument::default()
             }
         }
@@ -142,6 +158,21 @@ pub(crate) async fn show(
         [],
         &document,
     ))
+}
+
+/// Returns the ranges that `caller` can read, or `None` if they have full access.
+fn readable_ranges(rest: &Rest, caller: &Identity) -> Result<Option<Vec<RangeDocument>>, Problem> {
+    let auth = rest.handle().auth().current();
+    let permissions = auth
+        .current_permissions(caller)
+        .map_err(Problem::from_read_error)?;
+    let ranges = permissions
+        .granted(PermissionKind::Read)
+        .map(|range| RangeDocument {
+            key: STANDARD.encode(range.start()),
+            range_end: STANDARD.encode(range.range_end()),
+        });
+    Ok((!permissions.is_all()).then(|| ranges.collect()))
 }
 
 /// Sign out. Revokes the login token used to make this request.

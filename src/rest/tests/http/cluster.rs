@@ -1,10 +1,14 @@
 //! Tests the cluster status endpoints, which report member health, traffic, and the caller's
 //! identity.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use http::Method;
 use serde_json::{Value, json};
 use testkit::Poller;
 
+use crate::access::call;
+use crate::issuers::{provider, token};
 use crate::support::{Issuer, RestMember, joined, log_in, seconds, secured};
 
 #[tokio::test]
@@ -101,7 +105,12 @@ async fn callers_can_read_their_identity() {
     let svc = request(&log_in(&member, "svc").await).await;
     assert_eq!(
         svc,
-        json!({"authentication": true, "user": "svc", "roles": ["svc"]})
+        json!({
+            "authentication": true,
+            "user": "svc",
+            "roles": ["svc"],
+            "readable": [key_range("/default/", "/default0")],
+        })
     );
     let mut subject = request(&issuer.token("ci-7", "locks:read kv:read")).await;
     let expires_at = subject["expires_at"].take();
@@ -122,6 +131,42 @@ async fn callers_can_read_their_identity() {
         client.get(path).await.problem(401, "unauthenticated");
     }
     member.stop().await;
+}
+
+#[tokio::test]
+async fn identity_lists_readable_ranges_unless_caller_has_full_access() {
+    let rules = json!([
+        {"match": {"roles": "eu"}, "namespace": "pay", "prefix": "eu-", "scopes": ["config:read"]},
+        {"match": {"roles": "eu"}, "keys": ["app/"], "scopes": ["kv:read"]},
+        {"match": {"roles": "admin"}, "scopes": ["cluster:admin"]},
+    ]);
+    let issuer = provider()
+        .with("raw_keys", json!(true))
+        .with("cluster_admin", json!(true))
+        .with("rules", rules);
+    let member = secured(issuer.access_tokens()).await;
+    let readable = async |token: String| {
+        let me = call(member.client, &token, Method::GET, "/v1/me", "").await;
+        me.expect(200).get("readable").cloned()
+    };
+    assert_eq!(
+        readable(token(&issuer, json!({"roles": ["eu"]}))).await,
+        Some(json!([
+            key_range("/pay/_meta/config/eu-", "/pay/_meta/config/eu."),
+            key_range("/pay/_sessions/", "/pay/_sessions0"),
+            key_range("/pay/config/eu-", "/pay/config/eu."),
+            key_range("app/", "app0"),
+        ]))
+    );
+    let admin = token(&issuer, json!({"roles": ["admin"]}));
+    assert_eq!(readable(admin).await, None);
+    let nobody = log_in(&member, "nobody").await;
+    assert_eq!(readable(nobody).await, Some(json!([])));
+    member.stop().await;
+}
+
+fn key_range(key: &str, range_end: &str) -> Value {
+    json!({"key": STANDARD.encode(key), "range_end": STANDARD.encode(range_end)})
 }
 
 #[tokio::test]

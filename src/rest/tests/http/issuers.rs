@@ -10,11 +10,11 @@ use crate::rate_limits::set_rate;
 use crate::service_tokens::external;
 use crate::support::{ISSUER, Issuer, RestMember, secured};
 
-fn provider() -> Issuer {
+pub(crate) fn provider() -> Issuer {
     Issuer::new("pay").with("plain_jwt", json!(true))
 }
 
-fn token(issuer: &Issuer, mut claims: Value) -> String {
+pub(crate) fn token(issuer: &Issuer, mut claims: Value) -> String {
     claims["iss"] = ISSUER.into();
     claims["aud"] = "quorate".into();
     claims["sub"] = "billing".into();
