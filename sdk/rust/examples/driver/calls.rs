@@ -86,6 +86,10 @@ impl Call {
                 control(worker, gate, &mut self.follow_ups).await;
             }
             "observe" => watch_stream(c, "leader", q.election(name).observe(), leader).await?,
+            "observe_group" => {
+                let members = |members: Vec<Holder>| json!({ "values": members.iter().map(value).collect::<Vec<_>>() });
+                watch_stream(c, "members", q.group(name).observe(), members).await?
+            }
             "events" => {
                 watch_stream(
                     c,
