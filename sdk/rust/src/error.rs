@@ -79,10 +79,6 @@ impl Error {
         }
     }
 
-    pub(crate) fn is_unauthenticated(&self) -> bool {
-        matches!(self, Self::Problem(Problem { status: 401, .. }))
-    }
-
     pub(crate) fn invalid(reason: impl ToString) -> Self {
         Self::Invalid(reason.to_string())
     }

@@ -20,12 +20,12 @@ use super::release::{Release, path_of};
 use super::status::Reporter;
 use crate::error::{Error, Result};
 use crate::protocol::context::Context;
+use crate::protocol::decision::{Action, Phase};
 use crate::protocol::endpoint::Endpoint;
 use crate::protocol::hedged_read::HedgedRead;
 use crate::protocol::request::{Request, parse, unexpected};
-use crate::protocol::stream::{Lines, Retries, SILENCE_MAX};
+use crate::protocol::stream::EventReader;
 use crate::protocol::time::{Backoff, CALL_TIME_MIN};
-use crate::protocol::transport::Failure;
 
 #[derive(Default)]
 pub(super) struct Selection {
@@ -231,43 +231,40 @@ impl Subscriber {
     }
 
     async fn watch_releases(self) {
-        let mut retries = Retries::new(Backoff::background());
+        let request = self.request("/events");
+        let mut reader = EventReader::new(request, Phase::Resuming, Backoff::background());
         loop {
-            if let Err(Failure::Final(error)) = self.read_stream(&mut retries).await {
+            if let Err(error) = self.read_stream(&mut reader).await {
                 self.context.report(&self.selection.name, &error);
             }
             self.is_stale.store(true, Ordering::Relaxed);
-            retries.wait(&self.context.transport).await;
+            reader.wait_to_reconnect(&self.context.transport).await;
         }
     }
 
-    /// Reads events from one connection until the client switches endpoints.
-    async fn read_stream(&self, retries: &mut Retries) -> Result<(), Failure> {
-        let transport = self.context.transport.clone();
-        let request = self.request("/events");
-        let left = transport.next_move();
-        let open = Lines::open(&transport, request, SILENCE_MAX, retries);
-        let Some(mut lines) = left.run_until_cancelled(open).await.transpose()? else {
-            return Ok(());
-        };
-        while let Some(event) = left.run_until_cancelled(lines.next(&transport)).await {
-            let event = event?;
+    /// Reads events from one connection. If this returns an error, it should be reported.
+    async fn read_stream(&self, reader: &mut EventReader) -> Result<()> {
+        loop {
+            let event = match reader.next(&self.context.transport).await {
+                Ok(event) => event,
+                Err((Action::Report, error)) => return Err(error),
+                Err(_) => return Ok(()),
+            };
             let mut release = match event.name.as_str() {
                 "message" | "stale" => parse(&event.data)?,
                 "absent" => Release {
                     revision: parse(&event.data["revision"])?,
                     ..Release::default()
                 },
-                "problem" => return Err(unexpected(&event.data["detail"]).into()),
+                "problem" => return Err(unexpected(&event.data["detail"])),
                 _ => continue,
             };
             release.stale = event.name == "stale";
             if !release.stale {
-                retries.backoff.reset();
+                reader.backoff().reset();
             }
             self.replace_newest(Arc::new(release));
         }
-        Ok(())
     }
 
     fn request(&self, suffix: &str) -> Request {

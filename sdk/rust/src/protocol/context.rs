@@ -20,7 +20,7 @@ use super::request::{Request, Response};
 use super::session::{Session, SessionUse};
 use super::stream::{Event, Subscription, Updates};
 use super::time::{DEADLINE, Limit};
-use super::transport::{NO_RESPONSE, Transport};
+use super::transport::Transport;
 use crate::error::{Error, Result};
 
 tokio::task_local! {
@@ -119,7 +119,7 @@ impl Context {
         // Treat hitting the deadline as if the endpoint had timed out. Otherwise, a call whose
         // deadline comes before its first attempt times out would never move away from a paused
         // member.
-        self.transport.time_out(&route, NO_RESPONSE);
+        self.transport.note_deadline(&route);
         Err(self.transport.unavailable(began))
     }
 

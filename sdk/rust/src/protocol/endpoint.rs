@@ -17,6 +17,7 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::task::yield_now;
 
+use super::decision::Kind;
 use super::name::{Address, Name};
 use super::reconnects::Reconnects;
 use super::request::Request;
@@ -47,7 +48,7 @@ impl Connection {
         attempt: http::Request<Full<Bytes>>,
         request: &Request,
     ) -> hyper::Result<http::Response<Incoming>> {
-        if !request.is_repeatable {
+        if request.kind == Kind::Unrepeatable {
             // Let the runtime poll its sockets, so that hyper notices in time if the peer has
             // closed this connection. If the runtime only runs during calls, it won't have seen the
             // close yet.

@@ -9,11 +9,13 @@ use futures::StreamExt;
 use futures::stream::{BoxStream, SelectAll, unfold};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::decision::Action;
 use super::diagnostics::start_span;
 use super::endpoint::Endpoint;
+use super::failure::Retries;
 use super::request::{Request, Response};
 use super::time::Backoff;
-use super::transport::{BACKOFF_MAX, Failure, Transport};
+use super::transport::{BACKOFF_MAX, Transport};
 use crate::error::Result;
 
 /// The longest we wait before trying another endpoint. A healthy member responds sooner than this,
@@ -38,7 +40,7 @@ struct Attempts<'a> {
     endpoint: Arc<Endpoint>,
     request: Request,
     has_begun: bool,
-    backoff: Backoff,
+    retries: Retries,
 }
 
 impl<'a> HedgedRead<'a> {
@@ -88,7 +90,7 @@ impl<'a> HedgedRead<'a> {
             endpoint,
             request,
             has_begun: false,
-            backoff: Backoff::up_to(BACKOFF_MAX),
+            retries: Retries::new(Backoff::up_to(BACKOFF_MAX)),
         };
         let responses = unfold(attempts, |mut attempts| async move {
             let result = attempts.next_response().await;
@@ -101,26 +103,31 @@ impl<'a> HedgedRead<'a> {
 
 impl Attempts<'_> {
     async fn next_response(&mut self) -> Result<Response> {
-        let mut was_unauthenticated = false;
+        self.retries.was_unauthorized = false;
         loop {
             if replace(&mut self.has_begun, true) {
-                tokio::join!(self.backoff.wait(), self.transport.pace(&self.request));
+                tokio::join!(
+                    self.retries.backoff.wait(),
+                    self.transport.pace(&self.request)
+                );
             }
             let route = self.transport.endpoints.route_to(&self.endpoint);
             let result = Box::pin(self.transport.attempt_at(&route, &mut self.request)).await;
-            let is_unauthenticated =
-                matches!(&result, Err(Failure::Final(error)) if error.is_unauthenticated());
-            // A token from a local login is only valid on the member that issued it, but a load
-            // balancer may send the read elsewhere. After a 401, we retry with a normal login.
-            self.request.logs_in_locally = !is_unauthenticated;
-            match result {
+            self.request.logs_in_locally = true;
+            let failure = match result {
                 Ok(response) => return Ok(response),
-                Err(Failure::Transient(retry_after)) => sleep(retry_after).await,
-                Err(Failure::Detour(_)) => {}
-                Err(Failure::Final(_)) if is_unauthenticated && !was_unauthenticated => {}
-                Err(Failure::Final(error)) => return Err(error),
+                Err(failure) => failure,
+            };
+            match self
+                .retries
+                .settle(self.transport, &self.request, &route, &failure)
+            {
+                Action::Retry => sleep(failure.retry_after()).await,
+                // A token from a local login is only valid on the member that issued it, but a load
+                // balancer may send the read elsewhere. After a 401, we retry with a normal login.
+                Action::LogIn => self.request.logs_in_locally = false,
+                Action::Report | Action::Raise | Action::GiveUp => return Err(failure.error),
             }
-            was_unauthenticated = is_unauthenticated;
         }
     }
 }

@@ -3,11 +3,13 @@
 
 pub(crate) mod claim;
 pub(crate) mod context;
+pub(crate) mod decision;
 pub(crate) mod diagnostics;
 pub(crate) mod encoding;
 pub(crate) mod endpoint;
 mod endpoints;
 mod failback;
+mod failure;
 mod gates;
 pub(crate) mod hedged_read;
 mod keepalive;

@@ -14,13 +14,14 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::decision::{Action, Kind};
 use super::diagnostics::State;
 use super::endpoint::Endpoint;
 use super::endpoints::Route;
+use super::failure::Retries;
 use super::listing::Listing;
 use super::session::Session;
 use super::time::Backoff;
-use super::transport::Failure;
 
 const OPEN_ATTEMPTS_MAX: u32 = 3;
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
@@ -69,34 +70,36 @@ impl<'a> Renewal<'a> {
     async fn send_until_confirmed(&self) {
         let session = self.session;
         let mut request = session.request(Method::POST, "/keepalive");
-        request.is_keepalive = true;
-        let mut backoff = Backoff::up_to(BACKOFF_MAX);
-        let mut has_new_token = false;
+        request.kind = Kind::Keepalive;
+        let mut retries = Retries::new(Backoff::up_to(BACKOFF_MAX));
         let began = Instant::now();
         while !self.confirmed.is_cancelled() {
             let (number, route) = self.begin_attempt();
             let result = session.transport.exchange(&route, &request).await;
             self.attempts.lock().open.remove(&number);
-            *session.failure.lock() = result.as_ref().err().map(|failure| match failure {
-                Failure::Final(error) => error.to_string(),
-                Failure::Transient(_) | Failure::Detour(_) => {
-                    session.transport.failure_since(began)
-                }
-            });
             match result {
-                Ok(response) => match response.json() {
-                    Ok(listing) => {
-                        return self.confirm(number, route, response.sent_at, listing).await;
+                Ok(response) => {
+                    *session.failure.lock() = None;
+                    match response.json() {
+                        Ok(listing) => {
+                            return self.confirm(number, route, response.sent_at, listing).await;
+                        }
+                        Err(error) => session.report(&error),
                     }
-                    Err(error) => session.report(&error),
-                },
-                Err(Failure::Transient(_) | Failure::Detour(_)) => {}
-                Err(Failure::Final(error)) if error.is_unauthenticated() && !has_new_token => {
-                    has_new_token = true;
                 }
-                Err(Failure::Final(error)) => session.report(&session.note_end(error)),
+                Err(failure) => {
+                    let action = retries.settle(&session.transport, &request, &route, &failure);
+                    *session.failure.lock() = Some(if action == Action::Retry {
+                        session.transport.failure_since(began)
+                    } else {
+                        failure.reason()
+                    });
+                    if action == Action::Report {
+                        session.report(&session.note_end(failure.error));
+                    }
+                }
             }
-            backoff.wait().await;
+            retries.backoff.wait().await;
         }
     }
 

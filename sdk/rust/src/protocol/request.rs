@@ -14,6 +14,7 @@ use serde_json::Value;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::decision::Kind;
 use super::encoding::{escape, random_id};
 use crate::error::{Error, Result};
 
@@ -140,7 +141,7 @@ pub(crate) struct Request {
     /// Whether the request bypasses the concurrency limit, so that a burst of other requests can't
     /// delay it.
     pub(crate) is_urgent: bool,
-    pub(crate) is_keepalive: bool,
+    pub(crate) kind: Kind,
     pub(crate) pacing: Pacing,
     /// Whether the member should verify the password locally, so that the read doesn't need a
     /// quorum.
@@ -148,9 +149,6 @@ pub(crate) struct Request {
     /// The number of attempts that may have taken effect, meaning that they were sent and weren't
     /// rejected.
     pub(crate) effects: Arc<AtomicI32>,
-    /// Whether it's safe to send the request again. It isn't if a duplicate could overwrite another
-    /// client's write.
-    pub(crate) is_repeatable: bool,
 }
 
 impl Request {
@@ -165,11 +163,10 @@ impl Request {
             attempt_timeout: None,
             measured_from: None,
             is_urgent: false,
-            is_keepalive: false,
+            kind: Kind::Repeatable,
             pacing: Pacing::Call,
             logs_in_locally: false,
             effects: Arc::default(),
-            is_repeatable: true,
         };
         if request.method == Method::POST && request.is_below("/v1/ns/") {
             request.with_idempotency_key()
@@ -189,13 +186,15 @@ impl Request {
     /// key but can't honor it, the request is rejected.
     pub(crate) fn at_most_once(mut self) -> Self {
         let has_key = self.headers.contains_key(IDEMPOTENCY_KEY) && self.is_below("/v1/");
-        self.is_repeatable = self.method.is_safe() || has_key;
+        if !self.method.is_safe() && !has_key {
+            self.kind = Kind::Unrepeatable;
+        }
         self
     }
 
     /// Returns `true` if an attempt may have taken effect and we aren't allowed to retry.
     pub(super) fn is_in_doubt(&self) -> bool {
-        !self.is_repeatable && self.effects.load(Ordering::SeqCst) > 0
+        self.kind == Kind::Unrepeatable && self.effects.load(Ordering::SeqCst) > 0
     }
 
     fn is_below(&self, prefix: &str) -> bool {

@@ -13,13 +13,13 @@ use http::Method;
 use serde::Deserialize;
 use tokio::time::timeout;
 
+use super::decision::{Action, Phase};
 use super::ledger::ClaimState;
 use super::request::parse;
 use super::session::{ENDED, Session};
-use super::stream::{Event, Lines, Retries};
+use super::stream::{Event, EventReader};
 use super::time::Backoff;
-use super::transport::Failure;
-use crate::error::Result;
+use crate::error::{Error, Result};
 
 /// How long a claim must be held before we open the stream.
 const LONG_HOLD: Duration = Duration::from_secs(1);
@@ -39,17 +39,16 @@ impl Session {
     /// Opens the event stream once it's needed, and keeps it open from then on.
     pub(super) async fn watch_events(&self) -> Infallible {
         self.until_stream_is_needed().await;
-        let mut retries = Retries::new(Backoff::up_to(RECONNECT_BACKOFF_MAX));
+        let request = self.request(Method::GET, "/events");
+        let backoff = Backoff::up_to(RECONNECT_BACKOFF_MAX);
+        let mut reader = EventReader::new(request, Phase::Resuming, backoff);
         loop {
-            let left = self.transport.next_move();
-            let ended = left
-                .run_until_cancelled(self.read_events(&mut retries))
-                .await;
+            let Err((action, error)) = self.read_events(&mut reader).await;
             self.is_streaming.store(false, Ordering::Relaxed);
-            if let Some(Err(Failure::Final(error))) = ended {
+            if action == Action::Report {
                 self.report(&self.note_end(error));
             }
-            retries.backoff.wait().await;
+            reader.backoff().wait().await;
             tokio::select! {
                 () = self.until_a_claim_waits() => {}
                 () = self.spread_reconnect() => {}
@@ -92,14 +91,12 @@ impl Session {
         self.transport.endpoints.reconnects.wait().await;
     }
 
-    async fn read_events(&self, retries: &mut Retries) -> Result<Infallible, Failure> {
-        let silence_max = self.lease.lock().silence_max();
-        let request = self.request(Method::GET, "/events");
-        let mut lines = Lines::open(&self.transport, request, silence_max, retries).await?;
+    async fn read_events(&self, reader: &mut EventReader) -> Result<Infallible, (Action, Error)> {
+        reader.silence_max = self.lease.lock().silence_max();
         loop {
-            let event = lines.next(&self.transport).await?;
+            let event = reader.next(&self.transport).await?;
             self.is_streaming.store(true, Ordering::Relaxed);
-            retries.backoff.reset();
+            reader.backoff().reset();
             if let Err(error) = self.handle_event(&event) {
                 self.report(&error);
             }

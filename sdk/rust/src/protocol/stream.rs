@@ -1,25 +1,28 @@
 //! Reads event streams, either over a single connection or as a subscription that survives
 //! reconnects.
 
-use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::BytesMut;
 use futures::stream::BoxStream;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::timeout;
+use tokio_util::codec::{Decoder, LinesCodec};
 
+use super::decision::{Action, Cause, Phase};
 use super::endpoints::Route;
+use super::failure::{Failure, Retries};
 use super::request::Request;
 use super::time::Backoff;
-use super::transport::{Failure, NO_RESPONSE, Transport};
-use crate::error::Result;
+use super::transport::Transport;
+use crate::error::{Error, Result};
 
 /// How long a stream may stay silent before it times out. Members send a heartbeat every 4 seconds.
-pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(15);
+const SILENCE_MAX: Duration = Duration::from_secs(15);
 
 /// A stream of updates that resumes automatically after an interruption.
 ///
@@ -41,181 +44,191 @@ pub struct Event {
     pub data: Value,
 }
 
-/// The state that a stream keeps across reconnects.
-pub(crate) struct Retries {
-    pub(crate) backoff: Backoff,
-    /// The route to try next. This is used when the stream failed to open but the client didn't
-    /// fail over.
-    detour: Option<Arc<Route>>,
-}
-
-impl Retries {
-    pub(crate) fn new(backoff: Backoff) -> Self {
-        Self {
-            backoff,
-            detour: None,
-        }
-    }
-
-    /// Waits until the stream is allowed to reconnect.
-    pub(crate) async fn wait(&mut self, transport: &Transport) {
-        tokio::join!(self.backoff.wait(), transport.endpoints.reconnects.wait());
-    }
+/// Reads a stream's events. The owner decides how long to wait between connections.
+pub(crate) struct EventReader {
+    request: Request,
+    retries: Retries,
+    pub(super) silence_max: Duration,
+    connection: Option<(Arc<Route>, Lines)>,
 }
 
 /// Reads a single streaming response line by line.
-pub(crate) struct Lines {
-    route: Arc<Route>,
+struct Lines {
     body: Incoming,
-    buffer: Vec<u8>,
-    /// How many bytes at the start of the buffer are known not to contain a newline. A line can be
-    /// many megabytes long, so rescanning it for every frame would be slow.
-    searched: usize,
-    silence_max: Duration,
+    buffer: BytesMut,
+    codec: LinesCodec,
 }
 
-impl Lines {
-    pub(crate) async fn open(
-        transport: &Transport,
-        request: Request,
-        silence_max: Duration,
-        retries: &mut Retries,
-    ) -> Result<Self, Failure> {
-        request.validity.clone()?;
-        let request = request.header("accept", "application/x-ndjson");
-        let detour = retries.detour.take();
-        let route = detour
-            .filter(|route| !route.left.is_cancelled())
-            .unwrap_or_else(|| transport.endpoints.current());
-        let open = Box::pin(async {
-            // Open a new connection, so that the stream doesn't take the idle one that keepalives
-            // use.
-            let mut connection = transport
-                .endpoints
-                .dial(&route.endpoint)
-                .await
-                .map_err(|error| transport.fail_to_connect(&route, &request, &error))?;
-            transport.open(&route, &mut connection, &request).await
-        });
-        let response = timeout(silence_max, open)
-            .await
-            .unwrap_or_else(|_| Err(transport.time_out(&route, NO_RESPONSE)));
-        if let Err(Failure::Detour(next)) = &response {
-            retries.detour = Some(next.clone());
-        }
-        Ok(Self {
-            route,
-            body: response?.into_body(),
-            buffer: Vec::new(),
-            searched: 0,
-            silence_max,
-        })
-    }
-
-    /// Returns the next event. A heartbeat is returned as an event with an empty name.
-    pub(crate) async fn next(&mut self, transport: &Transport) -> Result<Event, Failure> {
-        loop {
-            if let Some(offset) = self.buffer[self.searched..]
-                .iter()
-                .position(|byte| *byte == b'\n')
-            {
-                let line = self.buffer.drain(..=take(&mut self.searched) + offset);
-                let event = match line.as_slice().trim_ascii() {
-                    [] => Event::default(),
-                    line => serde_json::from_slice(line)
-                        .map_err(|error| transport.fail(&self.route, error))?,
-                };
-                if event.name == "goaway" {
-                    return Err(transport.fail(
-                        &self.route,
-                        "the member asked the client to reconnect (goaway)",
-                    ));
-                }
-                return Ok(event);
-            }
-            self.searched = self.buffer.len();
-            let frame = timeout(self.silence_max, self.body.frame())
-                .await
-                .map_err(|_| transport.time_out_in_place(&self.route, NO_RESPONSE))?
-                .ok_or(Failure::Transient(Duration::ZERO))?
-                .map_err(|error| transport.fail(&self.route, error))?;
-            self.buffer
-                .extend_from_slice(&frame.into_data().unwrap_or_default());
-        }
-    }
-}
-
-/// An event stream that survives reconnects.
-pub(super) struct Subscription {
-    request: Request,
-    lines: Option<Lines>,
-    has_begun: bool,
-}
-
-impl Subscription {
-    pub(super) fn new(request: Request) -> Self {
+impl EventReader {
+    /// If there's no caller to return a rejection to, `phase` should be [`Phase::Resuming`].
+    pub(crate) fn new(request: Request, phase: Phase, backoff: Backoff) -> Self {
+        let mut retries = Retries::new(backoff);
+        retries.phase = phase;
         Self {
-            request,
-            lines: None,
-            has_begun: false,
+            request: request.header("accept", "application/x-ndjson"),
+            retries,
+            silence_max: SILENCE_MAX,
+            connection: None,
         }
     }
 
-    /// Returns the next event, preceded by any `part` events that belong to it.
-    pub(super) async fn next(&mut self, transport: &Transport) -> Result<Vec<Event>> {
-        let mut retries = Retries::new(Backoff::background());
-        let mut has_new_token = false;
+    /// Returns the next event, connecting first if necessary. A heartbeat is returned as an event
+    /// with an empty name. If the connection ends or can't be opened, returns what to do about it.
+    pub(crate) async fn next(&mut self, transport: &Transport) -> Result<Event, (Action, Error)> {
         loop {
-            let route = self.lines.as_ref().map_or_else(
-                || transport.endpoints.current(),
-                |lines| lines.route.clone(),
-            );
-            match route
-                .left
-                .run_until_cancelled(self.read(transport, &mut retries))
-                .await
-            {
-                Some(Ok(events)) => return Ok(events),
-                Some(Err(Failure::Final(error)))
-                    if error.is_unauthenticated() && !has_new_token =>
-                {
-                    has_new_token = true
+            let (route, lines) = match self.connection.take() {
+                Some((route, lines)) => (route, Some(lines)),
+                None => {
+                    let detour = self.retries.take_detour();
+                    (
+                        detour.unwrap_or_else(|| transport.endpoints.current()),
+                        None,
+                    )
                 }
-                Some(Err(Failure::Final(error))) if !self.has_begun => return Err(error),
-                Some(Err(Failure::Final(error))) => transport
-                    .options
-                    .diagnostics
-                    .report(&self.request.path, &error),
-                Some(Err(Failure::Transient(_) | Failure::Detour(_))) | None => {}
+            };
+            let read = self.read(transport, &route, lines);
+            let failure = match route.left.run_until_cancelled(read).await {
+                Some(Ok(event)) => return Ok(event),
+                Some(Err(failure)) => failure,
+                None => Failure::closed(),
+            };
+            let action = self
+                .retries
+                .settle(transport, &self.request, &route, &failure);
+            self.disconnect();
+            if action != Action::LogIn {
+                return Err((action, failure.error));
             }
-            self.lines = None;
-            retries.wait(transport).await;
+        }
+    }
+
+    pub(crate) fn backoff(&mut self) -> &mut Backoff {
+        &mut self.retries.backoff
+    }
+
+    /// Closes the connection if it's still open, and waits until the stream may reconnect.
+    pub(crate) async fn wait_to_reconnect(&mut self, transport: &Transport) {
+        self.disconnect();
+        tokio::join!(self.backoff().wait(), transport.endpoints.reconnects.wait());
+    }
+
+    fn disconnect(&mut self) {
+        self.connection = None;
+        if self.retries.phase == Phase::Open {
+            self.retries.phase = Phase::Resuming;
         }
     }
 
     async fn read(
         &mut self,
         transport: &Transport,
-        retries: &mut Retries,
-    ) -> Result<Vec<Event>, Failure> {
-        let mut lines = match take(&mut self.lines) {
+        route: &Arc<Route>,
+        lines: Option<Lines>,
+    ) -> Result<Event, Failure> {
+        let mut lines = match lines {
             Some(lines) => lines,
-            None => Lines::open(transport, self.request.clone(), SILENCE_MAX, retries).await?,
+            None => {
+                let open = Box::pin(Lines::open(transport, route, &self.request));
+                timeout(self.silence_max, open)
+                    .await
+                    .map_err(|_| Failure::timeout())??
+            }
         };
-        self.has_begun = true;
+        self.retries.phase = Phase::Open;
+        let event = match lines.next(self.silence_max).await?.trim_ascii() {
+            "" => Event::default(),
+            line => serde_json::from_str(line).map_err(Failure::broken)?,
+        };
+        if event.name == "goaway" {
+            let reason = "the member asked the client to reconnect (goaway)";
+            return Err(Failure::new(Cause::Unavailable, reason));
+        }
+        self.connection = Some((route.clone(), lines));
+        Ok(event)
+    }
+}
+
+impl Lines {
+    async fn open(
+        transport: &Transport,
+        route: &Route,
+        request: &Request,
+    ) -> Result<Self, Failure> {
+        request.validity.clone()?;
+        // Open a new connection, so that the stream doesn't take the idle one that keepalives use.
+        let mut connection = transport.dial(route).await?;
+        let response = transport.open(route, &mut connection, request).await?;
+        Ok(Self {
+            body: response.into_body(),
+            buffer: BytesMut::new(),
+            codec: LinesCodec::new(),
+        })
+    }
+
+    /// Returns the next complete line. We drive the codec ourselves because the timeout applies to
+    /// each frame, and a line can be many megabytes long.
+    async fn next(&mut self, silence_max: Duration) -> Result<String, Failure> {
+        loop {
+            if let Some(line) = self
+                .codec
+                .decode(&mut self.buffer)
+                .map_err(Failure::broken)?
+            {
+                return Ok(line);
+            }
+            let frame = timeout(silence_max, self.body.frame())
+                .await
+                .map_err(|_| Failure::timeout())?
+                .ok_or_else(Failure::closed)?
+                .map_err(Failure::broken)?;
+            self.buffer
+                .extend_from_slice(&frame.into_data().unwrap_or_default());
+        }
+    }
+}
+
+/// An event stream that resumes from its cursor.
+pub(super) struct Subscription(EventReader);
+
+impl Subscription {
+    pub(super) fn new(request: Request) -> Self {
+        Self(EventReader::new(
+            request,
+            Phase::Pending,
+            Backoff::background(),
+        ))
+    }
+
+    /// Returns the next event, preceded by any `part` events that belong to it.
+    pub(super) async fn next(&mut self, transport: &Transport) -> Result<Vec<Event>> {
+        let reader = &mut self.0;
+        reader.backoff().reset();
         let mut events = Vec::new();
         loop {
-            let event = lines.next(transport).await?;
+            let event = match reader.next(transport).await {
+                Ok(event) => event,
+                Err((Action::Raise, error)) => return Err(error),
+                Err((action, error)) => {
+                    if action == Action::Report {
+                        transport
+                            .options
+                            .diagnostics
+                            .report(&reader.request.path, &error);
+                    }
+                    events.clear();
+                    reader.wait_to_reconnect(transport).await;
+                    continue;
+                }
+            };
             match event.name.as_str() {
                 "auth-expired" => {}
-                "" => retries.backoff.reset(),
+                "" => reader.backoff().reset(),
                 "part" => events.push(event),
                 _ => {
                     if let Some(cursor) = &event.id {
-                        self.request = self.request.clone().header("last-event-id", cursor);
+                        reader.request = reader.request.clone().header("last-event-id", cursor);
                     }
                     events.push(event);
-                    self.lines = Some(lines);
                     return Ok(events);
                 }
             }

@@ -14,12 +14,15 @@ use tokio::net::{TcpListener, TcpSocket};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::decision::Phase;
+use super::endpoints::Route;
+use super::failure::{Failure, Retries};
 use super::hedged_read::HedgedRead;
 use super::name::{Resolver, group_by_member};
 use super::options::Options;
 use super::request::{Pacing, Request};
-use super::time::{DEADLINE, Limit};
-use super::transport::{Failure, NO_RESPONSE, Transport};
+use super::time::{Backoff, DEADLINE, Limit};
+use super::transport::Transport;
 
 const GENEROUS: Duration = Duration::from_secs(60);
 const NAME: &str = "quorate.test:2379";
@@ -76,6 +79,19 @@ async fn host_of_request(transport: &Transport, request: Request) -> String {
     String::from_utf8(response.unwrap().body.to_vec()).unwrap()
 }
 
+/// Handles a failed attempt, and returns the detour for its retry.
+fn settle(
+    transport: &Transport,
+    route: &Route,
+    phase: Phase,
+    failure: &Failure,
+) -> Option<Arc<Route>> {
+    let mut retries = Retries::new(Backoff::background());
+    retries.phase = phase;
+    retries.settle(transport, &request(), route, failure);
+    retries.take_detour()
+}
+
 fn addresses(transport: &Transport) -> Vec<SocketAddr> {
     let all = transport.endpoints.in_failover_order();
     all.iter().filter_map(|one| one.address()).collect()
@@ -104,13 +120,19 @@ async fn rerouted_request_that_fails_tries_next_endpoint_without_failover() {
     let endpoints = &transport.endpoints;
     let _keepalives = endpoints.begin_keepalives();
     let current = endpoints.current();
-    transport.time_out_in_place(&current, NO_RESPONSE);
+    let refused = Failure::broken("refused");
+    settle(&transport, &current, Phase::Open, &Failure::timeout());
     assert_eq!(endpoints.for_requests().endpoint.name.host, "127.0.0.1:1");
-    transport.time_out(&current, NO_RESPONSE);
-    transport.fail(&endpoints.for_requests(), "refused");
+    settle(&transport, &current, Phase::Pending, &Failure::timeout());
+    settle(
+        &transport,
+        &endpoints.for_requests(),
+        Phase::Pending,
+        &refused,
+    );
     assert_eq!(endpoints.for_requests().endpoint.name.host, "127.0.0.1:3");
     assert!(!current.left.is_cancelled());
-    transport.fail(&current, "refused");
+    settle(&transport, &current, Phase::Pending, &refused);
     assert_eq!(endpoints.for_requests().endpoint.name.host, "127.0.0.1:2");
 }
 
@@ -128,7 +150,7 @@ async fn handshake_shed_by_server_does_not_trigger_failover() {
         sleep(Duration::from_millis(600)).await;
     };
     let (result, ()) = tokio::join!(transport.exchange(&route, &request), shed);
-    assert!(matches!(result, Err(Failure::Detour(_))));
+    assert!(settle(&transport, &route, Phase::Pending, &result.unwrap_err()).is_some());
     assert!(!route.left.is_cancelled());
     assert!(!transport.endpoints.reconnects.retry_delay().is_zero());
 }
@@ -176,7 +198,8 @@ async fn failure_triggers_new_dns_lookup() {
     let healthy = member("127.0.0.1:0").await;
     let (transport, records) = transport_for_name(&[dead_member()]);
     let route = transport.endpoints.current();
-    assert!(transport.exchange(&route, &request()).await.is_err());
+    let failure = transport.exchange(&route, &request()).await.unwrap_err();
+    settle(&transport, &route, Phase::Pending, &failure);
     *records.lock() = vec![healthy];
     assert_eq!(host_of_request(&transport, request()).await, NAME);
     assert_eq!(addresses(&transport), [healthy]);

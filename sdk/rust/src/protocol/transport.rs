@@ -3,14 +3,13 @@
 //! A write that isn't safe to repeat is only retried as long as we can prove that it hasn't taken
 //! effect.
 
-use std::io::{self, ErrorKind};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use bytes::Bytes;
 use dial::{Credentials, uptime};
 use futures::future::BoxFuture;
-use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
+use http::header::{AUTHORIZATION, HOST};
 use http::{HeaderValue, Method, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -21,36 +20,22 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::decision::{Action, Cause, Kind, Phase, Routing, decide};
 use super::diagnostics::{State, start_span};
-use super::encoding::parse_seconds;
-use super::endpoint::{Connection, Endpoint, SHED, SHORT_REQUESTS_MAX};
+use super::endpoint::{Connection, Endpoint, SHORT_REQUESTS_MAX};
 use super::endpoints::{Endpoints, Route};
 use super::failback;
+use super::failure::{Failure, Retries};
 use super::options::Options;
 use super::request::{Pacing, Request, Response, parse, unexpected};
 use super::time::{Backoff, Limit};
 use crate::error::{Error, Problem, Result, WAIT_TIMEOUT};
 
-pub(super) const NO_RESPONSE: &str = "timed out waiting for a response";
 const LOCAL_LOGIN: &str = "grpc-metadata-quorate-local-login";
 const ATTEMPT_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// We only log the same 429 again if we haven't seen it for this long.
 const THROTTLE_LOG_GAP: Duration = Duration::from_secs(60);
-
-pub(crate) enum Failure {
-    /// The request can be retried after this delay.
-    Transient(Duration),
-    /// The client didn't fail over, but the retry should use this route.
-    Detour(Arc<Route>),
-    Final(Error),
-}
-
-impl From<Error> for Failure {
-    fn from(error: Error) -> Self {
-        Self::Final(error)
-    }
-}
 
 pub(crate) struct Transport {
     pub(crate) options: Options,
@@ -102,25 +87,31 @@ impl Transport {
     }
 
     async fn retry(&self, mut request: Request) -> Result<Response> {
-        let mut backoff = Backoff::up_to(BACKOFF_MAX);
-        let mut has_new_token = false;
-        let mut detour = None;
+        let mut retries = Retries::new(Backoff::up_to(BACKOFF_MAX));
         let began = Instant::now();
         loop {
-            match self.attempt(&mut request, detour.take()).await {
+            let permit = if request.poll.is_zero() && !request.is_urgent {
+                self.short_requests.acquire().await.ok()
+            } else {
+                None
+            };
+            let route = retries
+                .take_detour()
+                .unwrap_or_else(|| self.endpoints.for_requests());
+            let failure = match self.attempt_at(&route, &mut request).await {
                 Ok(response) => return Ok(response),
-                Err(_) if request.is_in_doubt() => return Err(self.unavailable(began)),
-                Err(Failure::Transient(retry_after)) => {
-                    tokio::join!(backoff.wait(), sleep(retry_after), self.pace(&request));
+                Err(failure) => failure,
+            };
+            let action = retries.settle(self, &request, &route, &failure);
+            drop(permit);
+            match action {
+                Action::Retry => {
+                    let retry_after = sleep(failure.retry_after());
+                    tokio::join!(retries.backoff.wait(), retry_after, self.pace(&request));
                 }
-                Err(Failure::Detour(route)) => {
-                    detour = Some(route);
-                    tokio::join!(backoff.wait(), self.pace(&request));
-                }
-                Err(Failure::Final(error)) if error.is_unauthenticated() && !has_new_token => {
-                    has_new_token = true
-                }
-                Err(Failure::Final(error)) => return Err(error),
+                Action::LogIn => {}
+                Action::Report | Action::Raise => return Err(failure.error),
+                Action::GiveUp => return Err(self.unavailable(began)),
             }
         }
     }
@@ -138,23 +129,6 @@ impl Transport {
     /// Waits out the backoff that follows a missed session deadline.
     pub(crate) async fn wait_to_reopen(&self) {
         self.endpoints.reconnects.wait_to_reopen().await;
-    }
-
-    async fn attempt(
-        &self,
-        request: &mut Request,
-        detour: Option<Arc<Route>>,
-    ) -> Result<Response, Failure> {
-        let is_poll = !request.poll.is_zero();
-        let _permit = if is_poll || request.is_urgent {
-            None
-        } else {
-            self.short_requests.acquire().await.ok()
-        };
-        let route = detour
-            .filter(|route| !route.left.is_cancelled())
-            .unwrap_or_else(|| self.endpoints.for_requests());
-        self.attempt_at(&route, request).await
     }
 
     /// Makes a single attempt with a timeout.
@@ -179,11 +153,11 @@ impl Transport {
         tokio::select! {
             biased;
             result = self.exchange(route, request) => return result,
-            () = route.failed.cancelled(), if is_poll => return Err(Failure::Transient(Duration::ZERO)),
+            () = route.failed.cancelled(), if is_poll => return Err(Failure::closed()),
             () = expiry => {}
         }
         request.attempt_timeout = Some((time * 2).min(ATTEMPT_TIMEOUT_MAX));
-        Err(self.time_out(route, NO_RESPONSE))
+        Err(Failure::timeout())
     }
 
     /// Makes a single attempt with no timeout.
@@ -193,12 +167,12 @@ impl Transport {
         request: &Request,
     ) -> Result<Response, Failure> {
         let sent_at = uptime();
-        let mut connection = self.connect(route, request).await?;
+        let mut connection = self.connect(route).await?;
         let (head, body) = self
             .open(route, &mut connection, request)
             .await?
             .into_parts();
-        let body = self.read(route, body).await?;
+        let body = read(body).await?;
         self.note_response(request);
         route.endpoint.keep(connection);
         Ok(Response {
@@ -215,27 +189,15 @@ impl Transport {
         }
     }
 
-    async fn connect(&self, route: &Route, request: &Request) -> Result<Connection, Failure> {
+    async fn connect(&self, route: &Route) -> Result<Connection, Failure> {
         let connection = self.endpoints.connect(&route.endpoint).await;
-        connection.map_err(|error| self.fail_to_connect(route, request, &error))
+        connection.map_err(|error| Failure::of_dial(route, &error))
     }
 
-    pub(super) fn fail_to_connect(
-        &self,
-        route: &Route,
-        request: &Request,
-        error: &io::Error,
-    ) -> Failure {
-        match error.kind() {
-            SHED if request.is_keepalive => self.time_out_in_place(route, error),
-            SHED | ErrorKind::TimedOut if !request.is_keepalive => self.time_out(route, error),
-            // This is how TLS reports a certificate that failed verification.
-            ErrorKind::InvalidData => {
-                self.fail(route, error);
-                Error::Invalid(format!("{}: {error}", route.endpoint.name.url)).into()
-            }
-            _ => self.fail(route, error),
-        }
+    /// Opens a new connection, even if there's an idle one.
+    pub(super) async fn dial(&self, route: &Route) -> Result<Connection, Failure> {
+        let connection = self.endpoints.dial(&route.endpoint).await;
+        connection.map_err(|error| Failure::of_dial(route, &error))
     }
 
     /// Makes a single attempt and, if it succeeds, returns the response without reading its body.
@@ -262,7 +224,7 @@ impl Transport {
             (None, None) => Box::pin(self.renew_token(route, request)).await?,
         };
         let result = self.open_as(&token, route, connection, request).await;
-        if matches!(&result, Err(Failure::Final(error)) if error.is_unauthenticated()) {
+        if matches!(&result, Err(failure) if failure.cause == Cause::Unauthorized) {
             self.token.lock().take_if(|current| *current == token);
         }
         result
@@ -295,83 +257,32 @@ impl Transport {
         if let (Err(_), Some(again)) = (&result, again)
             && !request.is_in_doubt()
         {
-            let dialed = self.endpoints.dial(&route.endpoint).await;
-            *connection = dialed.map_err(|error| self.fail_to_connect(route, request, &error))?;
+            *connection = self.dial(route).await?;
             result = connection.send(again, request).await;
         }
-        let response = result.map_err(|error| self.fail(route, error))?;
+        let response = result.map_err(Failure::broken)?;
         if response.status().is_success() || response.status() == StatusCode::NOT_MODIFIED {
             self.options.diagnostics.set_state(State::Connected);
             return Ok(response);
         }
         let (head, body) = response.into_parts();
-        let failure = self.classify_response(route, request, &head, &self.read(route, body).await?);
-        if matches!(failure, Failure::Final(_)) {
-            request.count_effects(-1);
+        let failure = Failure::of_response(&head, &read(body).await?);
+        let is_from_member = failure.error.code().is_some();
+        if is_from_member {
+            self.note_response(request);
         }
-        Err(failure)
-    }
-
-    async fn read(&self, route: &Route, body: Incoming) -> Result<Bytes, Failure> {
-        let body = body
-            .collect()
-            .await
-            .map_err(|error| self.fail(route, error))?;
-        Ok(body.to_bytes())
-    }
-
-    fn classify_response(
-        &self,
-        route: &Route,
-        request: &Request,
-        head: &http::response::Parts,
-        body: &[u8],
-    ) -> Failure {
-        let status = head.status.as_u16();
-        let is_problem = head
-            .headers
-            .get(CONTENT_TYPE)
-            .is_some_and(|kind| kind.as_bytes().starts_with(b"application/problem+json"));
-        let document: Value = serde_json::from_slice(body).unwrap_or_default();
-        let Some(code) = document["code"].as_str().filter(|_| is_problem) else {
-            let detail = format!("{:.200}", String::from_utf8_lossy(body));
-            let problem = Problem {
-                status,
-                code: None,
-                detail,
-                document,
-            };
-            return match status {
-                408 | 429 | 500.. => self.fail(route, problem),
-                _ => Error::Problem(problem).into(),
-            };
-        };
-        self.note_response(request);
-        let detail = document["detail"].as_str().unwrap_or(code).to_owned();
-        let problem = Problem {
-            status,
-            code: Some(code.to_owned()),
-            detail,
-            document: document.clone(),
-        };
-        let is_unknown = document["outcome"] == "unknown";
-        if document["retryable"] == true || is_unknown {
-            if !request.is_repeatable && !is_unknown {
+        if let Some(problem) = failure.temporary_problem() {
+            if request.kind == Kind::Unrepeatable && problem.document["outcome"] != "unknown" {
                 request.count_effects(-1);
             }
-            self.note_problem(route, &problem);
-            // Move away from a member that returns a 5xx. The retry doesn't need an explicit route,
-            // since it will go wherever new requests go.
-            if head.status.is_server_error() {
-                self.fail(route, problem);
+            self.note_problem(route, problem);
+        } else if failure.cause != Cause::Broken {
+            request.count_effects(-1);
+            if is_from_member {
+                self.options.diagnostics.set_state(State::Connected);
             }
-            return Failure::Transient(parse_seconds(&document["retry_after"]));
         }
-        self.options.diagnostics.set_state(State::Connected);
-        match code {
-            "lock-held" => Error::LockHeld(parse(&document["holder"]).ok()).into(),
-            _ => Error::Problem(problem).into(),
-        }
+        Err(failure)
     }
 
     /// Saves a retryable problem so that a call that times out can cite it.
@@ -406,45 +317,39 @@ impl Transport {
         }
     }
 
-    /// Returns a token that's canceled when the client switches away from the current endpoint.
-    pub(crate) fn next_move(&self) -> CancellationToken {
-        self.endpoints.current().left.clone()
+    /// Handles a call's deadline passing as if its attempt on `route` had timed out.
+    pub(super) fn note_deadline(&self, route: &Route) {
+        let has_session = self.endpoints.has_keepalives();
+        let (_, routing) = decide(
+            Kind::Repeatable,
+            Phase::Pending,
+            Cause::Timeout,
+            has_session,
+        );
+        self.reroute(route, routing, &Failure::timeout());
     }
 
-    /// Handles an attempt that timed out. We only fail over if there are no keepalives monitoring
-    /// the member's health.
-    pub(super) fn time_out(&self, route: &Route, reason: impl ToString) -> Failure {
-        if !self.endpoints.has_keepalives() {
-            return self.fail(route, reason);
+    /// Routes around a failed attempt's endpoint, and returns the detour for its retry if there is
+    /// one. A failure on a detour only advances the detour.
+    pub(super) fn reroute(
+        &self,
+        route: &Route,
+        routing: Routing,
+        failure: &Failure,
+    ) -> Option<Arc<Route>> {
+        if routing != Routing::Stay || matches!(failure.cause, Cause::Timeout | Cause::Shed) {
+            self.endpoints.refresh(&route.endpoint);
         }
-        self.endpoints.refresh(&route.endpoint);
-        self.detour_after(route, &reason.to_string())
-    }
-
-    /// Handles a stream that has gone silent, or a keepalive whose handshake the member dropped to
-    /// shed load. This is like [`Self::time_out`], except that it doesn't start a detour.
-    pub(super) fn time_out_in_place(&self, route: &Route, reason: impl ToString) -> Failure {
-        if !self.endpoints.has_keepalives() {
-            return self.fail(route, reason);
+        if routing == Routing::Stay {
+            return None;
         }
-        self.endpoints.refresh(&route.endpoint);
-        Failure::Transient(Duration::ZERO)
-    }
-
-    /// Moves away from the endpoint of a failed attempt, whether it's the current endpoint or a
-    /// detour.
-    pub(super) fn fail(&self, route: &Route, reason: impl ToString) -> Failure {
-        let reason = reason.to_string();
-        self.endpoints.refresh(&route.endpoint);
-        if self.fail_over(route, self.endpoints.after(&route.endpoint), &reason) {
+        let reason = failure.reason();
+        if routing == Routing::Move
+            && self.fail_over(route, self.endpoints.after(&route.endpoint), &reason)
+        {
             self.options.diagnostics.set_state(State::Suspended);
         }
-        self.detour_after(route, &reason)
-    }
-
-    fn detour_after(&self, route: &Route, reason: &str) -> Failure {
-        let detour = self.endpoints.detour_after(route, reason);
-        detour.map_or(Failure::Transient(Duration::ZERO), Failure::Detour)
+        self.endpoints.detour_after(route, &reason)
     }
 
     /// Switches to the endpoint that answered a hedged read. While keepalives are running, this
@@ -484,7 +389,7 @@ impl Transport {
         // Keepalive attempts have no timeout, so an attempt that's stuck on a frozen member could
         // hold the permit until the session is lost. Instead, each attempt logs in separately,
         // using its own endpoint.
-        let _permit = if request.is_keepalive && self.options.user.is_some() {
+        let _permit = if request.kind == Kind::Keepalive && self.options.user.is_some() {
             None
         } else {
             Some(self.login.acquire().await)
@@ -504,21 +409,26 @@ impl Transport {
     }
 
     async fn log_in(&self, route: &Route, request: Request) -> Result<String, Failure> {
-        let mut connection = self.connect(route, &request).await?;
+        let mut connection = self.connect(route).await?;
         let response = match self.open_as("", route, &mut connection, &request).await {
             // Operators hand out passwords before they enable authentication. Until it's enabled,
             // clients run without a token.
-            Err(Failure::Final(Error::Problem(problem)))
-                if problem.detail.contains("authentication is not enabled") =>
-            {
+            Err(Failure {
+                error: Error::Problem(problem),
+                ..
+            }) if problem.detail.contains("authentication is not enabled") => {
                 return Ok(String::new());
             }
             response => response?,
         };
-        let body = self.read(route, response.into_body()).await?;
+        let body = read(response.into_body()).await?;
         let document: Value = serde_json::from_slice(&body).map_err(unexpected)?;
         Ok(parse(&document["token"])?)
     }
+}
+
+async fn read(body: Incoming) -> Result<Bytes, Failure> {
+    Ok(body.collect().await.map_err(Failure::broken)?.to_bytes())
 }
 
 fn login_request(user: &Credentials) -> Request {

@@ -56,7 +56,7 @@ fn has_unknown_outcome<T>(result: Result<T, Error>) -> bool {
 #[tokio::test]
 async fn closed_idle_connection_does_not_trigger_failover() {
     let q = client_that_gets(LOST.into()).await;
-    let moved = q.context.transport.next_move();
+    let moved = q.context.transport.endpoints.current().left.clone();
     q.request(Method::GET, "me").await.unwrap();
     assert!(!moved.is_cancelled());
 }
