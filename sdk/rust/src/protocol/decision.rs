@@ -85,3 +85,6 @@ pub(super) fn decide(
         Cause::Timeout | Cause::Shed => (retry, Routing::Detour),
     }
 }
+
+#[cfg(test)]
+mod tests;
