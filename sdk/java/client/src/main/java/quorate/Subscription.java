@@ -3,7 +3,7 @@ package quorate;
 /**
  * A stream of changes for a single reader. It connects on the first read and resumes without gaps
  * after a failure. The iterator blocks, and can throw the same exceptions as {@linkplain Quorate
- * any other call}.
+ * any other call}. Once the stream has connected, rejections are reported and retried instead.
  *
  * <pre>{@code
  * try (var leaders = quorate.election("billing").observe()) {
