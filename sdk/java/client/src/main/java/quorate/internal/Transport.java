@@ -176,7 +176,7 @@ final class Transport {
 
   /** Classifies an error response. If it came from a proxy, the problem is empty. */
   private static Result resultOf(int status, Json problem) {
-    if (!problem.has("code") && (status / 100 != 4 || status == 408 || status == 429)) {
+    if (!problem.has("code") && (status >= 500 || status == 408 || status == 429)) {
       return Result.BROKEN;
     }
     if (problem.isTrue("retryable") || problem.has("outcome")) {
