@@ -8,6 +8,7 @@ import {
   href,
   keyIn,
   keyLabel,
+  memo,
   mutate,
   navigate,
   need,
@@ -33,11 +34,19 @@ import {
   tag,
 } from "../components.js";
 import { discardDrafts, hasDrafts } from "../drafts.js";
-import { polledAuth } from "./key-search.js";
 import { showQuotas } from "./quotas.js";
 import { showTokens } from "./tokens.js";
 
 export const title = "Access";
+
+/**
+ * Polls an operation in etcd's auth API.
+ *
+ * @param {string} operation
+ * @param {object} body
+ */
+const polledAuth = (operation, body = {}) =>
+  polled(`v3/auth/${operation}`, { body, intervalMs: 15000 });
 
 /**
  * @param {string} name
@@ -104,19 +113,17 @@ function permissions(role) {
 
 export function show() {
   const me = polled("v1/me", { intervalMs: 10000 }).value;
-  const { tab, q } = page.params;
+  const { tab } = page.params;
   const above = [me && authStatus(me), tabs(tab)];
   if (tab === "tokens") return showTokens(title, above);
   if (tab === "quotas") return showQuotas(title, above);
   const source = polledAuth("user/list");
   /** @type {{ users?: string[] }} */
   const { users = [] } = source.value ?? {};
-  const rows = users
-    .filter(
-      (name) =>
-        !q || matchesFilter(name, ...(polledUser(name).value?.roles ?? [])),
-    )
-    .map((name) => ({ name }));
+  // The list doesn't include roles, and matching on them would take a request for every user.
+  const rows = memo("users", [source.value, page.query], () =>
+    users.filter((name) => matchesFilter(name)).map((name) => ({ name })),
+  );
   const [selected] = page.parts;
   return [
     listing({
@@ -124,7 +131,7 @@ export function show() {
       source,
       rows,
       columns,
-      filter: "Filter by name or role",
+      filter: "Filter users",
       empty: "No users yet.",
       tools: me?.authentication && source.value && button("Add user…", add),
       above,

@@ -1,14 +1,8 @@
 // Finds keys by prefix, within the ranges that the user is allowed to read.
 import { binaryIn, enc, keyIn, polled, polledMe } from "../app.js";
 
-/**
- * Polls an operation in etcd's auth API.
- *
- * @param {string} operation
- * @param {object} body
- */
-export const polledAuth = (operation, body = {}) =>
-  polled(`v3/auth/${operation}`, { body, intervalMs: 15000 });
+// A role can grant any number of ranges, so we only read a few of them at a time.
+const PENDING_READS_MAX = 6;
 
 /**
  * Returns the range of keys that start with `prefix`. The bounds have one character per byte, so
@@ -25,34 +19,12 @@ function rangeOf(prefix) {
 // An upper bound that's greater than every key.
 const NO_END = "\u0100";
 
-/**
- * Returns the ranges that the user's token or roles give them, with the first `key` of each.
- *
- * @returns {{ key: string, start: string, end: string }[]}
- */
-export function readableRanges() {
-  const { keys = [], namespaces = [], roles = [] } = polledMe() ?? {};
-  const prefixes = [...keys, ...namespaces.map((name) => `/${name}/kv/`)];
-  /** @type {Strings[]} */
-  const permissions = roles.flatMap(
-    (role) => polledAuth("role/get", { role }).value?.perm ?? [],
-  );
-  return [
-    ...prefixes.filter(Boolean).map((key) => ({ key, ...rangeOf(key) })),
-    ...permissions
-      .filter(({ permType }) => permType !== "WRITE")
-      .map((permission) => {
-        const [start, end] = [permission.key, permission.range_end].map(
-          (bound = "") => atob(bound),
-        );
-        return {
-          key: keyIn(start),
-          start,
-          end: end === "\0" ? NO_END : end || `${start}\0`,
-        };
-      }),
-  ];
-}
+// Returns the ranges that the user's token or roles let them read, in ascending order.
+export const readableRanges = () =>
+  (polledMe()?.readable ?? []).map(({ key, range_end: end }) => ({
+    start: atob(key),
+    end: atob(end) === "\0" ? NO_END : atob(end),
+  }));
 
 /**
  * Returns the first keys that start with `prefix`, and the sources that they came from. We use the
@@ -67,6 +39,7 @@ export function findKeys(prefix, limit) {
   const read = ({ start, end }) =>
     polled("v3/kv/range", {
       body: { key: btoa(start), range_end: btoa(end), keys_only: true, limit },
+      intervalMs: 15000,
     });
   const whole = read(wanted);
   // The server rejects a range unless the user can read all of it.
@@ -75,13 +48,21 @@ export function findKeys(prefix, limit) {
       start: start > wanted.start ? start : wanted.start,
       end: end < wanted.end ? end : wanted.end,
     }))
-    .filter(({ start, end }) => start < end)
-    .slice(0, limit);
-  const sources = parts.length ? parts.map(read) : [whole];
+    .filter(({ start, end }) => start < end);
+  /** @type {Source[]} */
+  const sources = [];
   /** @type {Strings[]} */
-  const found = sources.flatMap(({ value }) => value?.kvs ?? []);
+  const found = [];
+  let pending = 0;
+  for (const part of parts.length ? parts : [wanted]) {
+    const source = read(part);
+    sources.push(source);
+    found.push(...(source.value?.kvs ?? []));
+    if (!source.value && !source.error) pending++;
+    if (found.length >= limit || pending === PENDING_READS_MAX) break;
+  }
   return {
-    keys: found.map(({ key }) => keyIn(atob(key))).slice(0, limit),
+    keys: found.slice(0, limit).map(({ key }) => keyIn(atob(key))),
     sources,
   };
 }

@@ -137,7 +137,9 @@ function homeFolder() {
  */
 function rowsOf(folder, { value, items, error }) {
   const readable =
-    error?.status === 403 ? readableRanges().map(({ key }) => key) : [];
+    error?.status === 403
+      ? readableRanges().map(({ start }) => keyIn(start))
+      : [];
   return memo("keys", [folder, value, readable.join(), page.query], () => {
     /**
      * @param {string} name
@@ -146,7 +148,7 @@ function rowsOf(folder, { value, items, error }) {
     const decoded = (name, encoding) => (encoding ? keyIn(atob(name)) : name);
     /** @type {KeyRow[]} */
     const rows = [
-      ...[...new Set(readable)]
+      ...readable
         .filter((prefix) => prefix !== folder && prefix.startsWith(folder))
         .map((prefix) => ({ prefix })),
       ...(value?.folders ?? []).map((row) => ({
