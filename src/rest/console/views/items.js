@@ -1,6 +1,6 @@
 // Renders configuration items and the changes to them.
 import { memo } from "../app.js";
-import { h, plural, quiet, tag } from "../components.js";
+import { entries, h, plural, quiet, tag } from "../components.js";
 import { diffLines } from "../diff.js";
 import { canonical, typeOf } from "../json.js";
 import { preview } from "../value-field.js";
@@ -145,12 +145,12 @@ export function difference({ name, was, now }) {
  * Renders a list of changes, with line diffs for multiline values.
  *
  * @param {DiffRow[]} rows
- * @param {(row: DiffRow) => Child} [annotate]
+ * @param {{ annotate?: (row: DiffRow) => Child, shown?: number }} options
  */
-export const changeList = (rows, annotate) =>
-  h(
-    "ul.changes",
-    rows.map((row) =>
+export const changeList = (rows, { annotate, shown } = {}) =>
+  entries(
+    rows,
+    (row) =>
       h(
         "li",
         row.name === SCHEMA
@@ -159,7 +159,7 @@ export const changeList = (rows, annotate) =>
         lineDiffOf(row) ? hunks(lineDiffOf(row)) : difference(row),
         annotate?.(row),
       ),
-    ),
+    { shown, tag: "ul.changes" },
   );
 
 /**

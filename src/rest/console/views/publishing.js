@@ -155,7 +155,8 @@ export function publish(config) {
       "Your changes exist only in this browser tab until you publish them.",
     ),
     reminders,
-    changeList(changes, problems),
+    // Any change may have a problem that blocks publishing, so we can't hide any of them.
+    changeList(changes, { annotate: problems, shown: Infinity }),
     otherErrors.map(violation),
     exposed
       ? exposedSecrets(plan, exposed)
