@@ -160,6 +160,29 @@ export const checks = {
     assert.equal(await details(page).getByLabel("Value").inputValue(), "exact");
   },
 
+  "search finds keys under a token's name prefix, including those of recipes":
+    async (page, space) => {
+      const { name } = space;
+      const { token } = await send("POST", "/v1/tokens", {
+        name,
+        namespace: name,
+        prefix: "eu-",
+      });
+      const session = await space.session("billing-7");
+      for (const region of ["eu", "us"]) {
+        await key(space, `${region}-rates`).put("1.08");
+        await space.claim(`${region}-orders`, session);
+      }
+      await space.open(page, "keys");
+      await paste(page, token);
+      await row(page, "eu-").waitFor();
+      await search(page, `/${name}/`);
+      const found = page.getByRole("listbox").getByRole("option");
+      for (const hasText of ["kv/eu-rates", `${name}/locks/eu-orders/`])
+        await found.filter({ hasText }).waitFor();
+      assert.equal(await found.filter({ hasText: "/us-" }).count(), 0);
+    },
+
   "a new token stays on screen until Done is selected": async (page, space) => {
     await space.open(page, "access");
     await enter(page, "right");

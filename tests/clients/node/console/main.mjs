@@ -34,7 +34,7 @@ import {
   sizeChecks,
   tokenChecks,
 } from "./queues.mjs";
-import { checks as sizes } from "./sizes.mjs";
+import { accessSizeChecks, checks as sizes } from "./sizes.mjs";
 import { checks as tasks } from "./tasks.mjs";
 import { checks as truth } from "./truth.mjs";
 import { checks as typing } from "./typing.mjs";
@@ -108,6 +108,7 @@ try {
     rejectedTokenChecks,
     limitedChecks,
     outageChecks,
+    accessSizeChecks,
   ];
   if (secured.flatMap(chosen).length) await turnOn();
   // The etcd API returns 400 for a wrong password, and also for a request without a user.
@@ -121,6 +122,8 @@ try {
     desktop,
   );
   await run(outageChecks, [...provoked, ...lost]);
+  // Users and tokens belong to the whole cluster, so these would crowd the other checks' lists.
+  await run(accessSizeChecks, [...provoked, refused(400)], desktop);
 } finally {
   await close();
 }
