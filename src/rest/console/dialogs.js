@@ -20,6 +20,17 @@ export const bindInput = (form, name, props) => ({
 });
 
 /**
+ * Renders a labeled input that's bound to `form[name]`.
+ *
+ * @param {Child} label
+ * @param {Form} form
+ * @param {string} name
+ * @param {Props} [props]
+ */
+export const inputField = (label, form, name, props) =>
+  field(label, "input", bindInput(form, name, props));
+
+/**
  * Returns props that bind a checkbox to `form[name]`.
  *
  * @param {Form} form
@@ -127,11 +138,10 @@ function questionForm(confirmation, form) {
       .map((part) => h("p", part)),
     fields?.(form),
     typed &&
-      field(
-        ["Type ", h("b", typed), " to confirm"],
-        "input",
-        bindInput(form, "typed", { autocomplete: "off", autofocus: true }),
-      ),
+      inputField(["Type ", h("b", typed), " to confirm"], form, "typed", {
+        autocomplete: "off",
+        autofocus: true,
+      }),
     problem && h("p.bad", { role: "status" }, problem),
     errorAlert(dialog.error),
     request && !problem && curlExample(...request(form)),

@@ -97,6 +97,16 @@ export const choice = (label, props, kind) =>
 export const link = (href, ...children) => h("a", { href }, children);
 
 /**
+ * Renders one of the links in a row of tabs or chips.
+ *
+ * @param {string} href
+ * @param {boolean} isCurrent
+ * @param {...Child} children
+ */
+export const tabLink = (href, isCurrent, ...children) =>
+  h("a", { href, "aria-current": isCurrent }, children);
+
+/**
  * @param {Child} text
  * @param {Props["onclick"]} onclick
  * @param {Props} [props]

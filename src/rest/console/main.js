@@ -2,7 +2,6 @@
 import {
   actionButton,
   auth,
-  bindInput,
   closeDialog,
   confirm,
   connection,
@@ -13,6 +12,7 @@ import {
   errorText,
   guarded,
   href,
+  inputField,
   isSilent,
   keyLabel,
   knownNamespaces,
@@ -33,7 +33,6 @@ import {
 import { health, polledCluster } from "./attention.js";
 import {
   button,
-  field,
   find,
   formatTime,
   h,
@@ -170,14 +169,10 @@ const chooseNamespace = () =>
     title: "Switch namespace",
     text: "Namespaces are created automatically the first time you write to them.",
     fields: (form) =>
-      field(
-        "Namespace",
-        "input",
-        bindInput(form, "name", {
-          autofocus: true,
-          ...nameProps,
-        }),
-      ),
+      inputField("Namespace", form, "name", {
+        autofocus: true,
+        ...nameProps,
+      }),
     action: "Switch",
     run: async ({ name }) => navigate(href(page.view, [], {}, name)),
   });

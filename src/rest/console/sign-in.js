@@ -3,11 +3,11 @@ import {
   act,
   actionButton,
   auth,
-  bindInput,
   callApi,
   closeDialog,
   errorAlert,
   href,
+  inputField,
   modal,
   navigate,
   openDialog,
@@ -16,7 +16,7 @@ import {
   showToast,
   signIn,
 } from "./app.js";
-import { button, field, h } from "./components.js";
+import { button, h } from "./components.js";
 import { discardDrafts, drafts, hasDrafts } from "./drafts.js";
 
 /** @type {Form} */
@@ -85,20 +85,15 @@ export const signInForm = () =>
       "p",
       "Enter your username and password. To sign in with a service token or access token, leave the username blank.",
     ),
-    field(
-      "Username",
-      "input",
-      bindInput(form, "user", { autocomplete: "username", autofocus: true }),
-    ),
-    field(
-      form.user ? "Password" : "Password or token",
-      "input",
-      bindInput(form, "secret", {
-        type: "password",
-        autocomplete: "current-password",
-        required: true,
-      }),
-    ),
+    inputField("Username", form, "user", {
+      autocomplete: "username",
+      autofocus: true,
+    }),
+    inputField(form.user ? "Password" : "Password or token", form, "secret", {
+      type: "password",
+      autocomplete: "current-password",
+      required: true,
+    }),
     errorAlert(form.error),
     h("footer", actionButton("Sign in", undefined, { class: "primary" })),
   );

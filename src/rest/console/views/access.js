@@ -2,10 +2,10 @@
 // and quotas.
 import {
   auth,
-  bindInput,
   codeBlock,
   confirm,
   href,
+  inputField,
   keyIn,
   keyLabel,
   memo,
@@ -22,7 +22,6 @@ import {
 import {
   button,
   entries,
-  field,
   formatMs,
   h,
   listing,
@@ -31,6 +30,7 @@ import {
   panel,
   quiet,
   risky,
+  tabLink,
   tag,
 } from "../components.js";
 import { discardDrafts, hasDrafts } from "../drafts.js";
@@ -150,17 +150,10 @@ const tabs = (current) =>
   h(
     "nav.tabs",
     { "aria-label": "Access sections" },
-    h("a", { href: href("access"), "aria-current": !current }, "Users"),
+    tabLink(href("access"), !current, "Users"),
     Object.entries({ tokens: "Service tokens", quotas: "Quotas" }).map(
       ([tab, label]) =>
-        h(
-          "a",
-          {
-            href: href("access", [], { tab }),
-            "aria-current": tab === current,
-          },
-          label,
-        ),
+        tabLink(href("access", [], { tab }), tab === current, label),
     ),
   );
 
@@ -347,16 +340,12 @@ const remove = (name) =>
  * @param {boolean} [autofocus]
  */
 const passwordField = (form, autofocus) =>
-  field(
-    "Password",
-    "input",
-    bindInput(form, "password", {
-      type: "password",
-      required: true,
-      autocomplete: "new-password",
-      autofocus,
-    }),
-  );
+  inputField("Password", form, "password", {
+    type: "password",
+    required: true,
+    autocomplete: "new-password",
+    autofocus,
+  });
 
 /** @param {string} name */
 const changePassword = (name) =>
@@ -378,15 +367,11 @@ const add = () =>
     title: "Add user",
     text: "You can choose the user’s roles next.",
     fields: (form) => [
-      field(
-        "Username",
-        "input",
-        bindInput(form, "name", {
-          autofocus: true,
-          required: true,
-          autocomplete: "off",
-        }),
-      ),
+      inputField("Username", form, "name", {
+        autofocus: true,
+        required: true,
+        autocomplete: "off",
+      }),
       passwordField(form),
     ],
     action: "Add user",

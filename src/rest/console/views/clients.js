@@ -4,6 +4,7 @@ import {
   draw,
   errorAlert,
   hrefWith,
+  inputField,
   memo,
   polledList,
 } from "../app.js";
@@ -11,7 +12,6 @@ import {
   ago,
   clientName,
   emptyState,
-  field,
   filtered,
   filterInput,
   formatCount,
@@ -186,13 +186,14 @@ export function canaryPicker(form, { path, set }) {
   const total = isPartial ? set?.clients : source.items.length;
   return h(
     "div.canaries",
-    field(
+    inputField(
       ["Canaries ", quiet("(clients that get the release first)")],
-      "input",
-      bindInput(form, "canaries", {
+      form,
+      "canaries",
+      {
         autocapitalize: "off",
         spellcheck: "false",
-      }),
+      },
     ),
     quiet(
       "Enter names or prefixes, separated by commas. Pod names change with every deployment, so match them with a prefix like ",

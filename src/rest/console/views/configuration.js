@@ -2,12 +2,12 @@
 // the progress of a rollout.
 import {
   apiPath,
-  bindInput,
   confirm,
   guarded,
   guardedForm,
   href,
   ifReady,
+  inputField,
   nameProps,
   navigate,
   onScreen,
@@ -18,7 +18,6 @@ import {
   bar,
   button,
   emptyState,
-  field,
   filtered,
   h,
   listing,
@@ -26,6 +25,7 @@ import {
   panel,
   plural,
   quiet,
+  tabLink,
 } from "../components.js";
 import { drafts } from "../drafts.js";
 import { clients } from "./clients.js";
@@ -192,13 +192,7 @@ function details(app, env, tab, selected) {
       { "aria-label": "Environments" },
       polledConfigs()
         .items.filter((set) => set.app === app)
-        .map((set) =>
-          h(
-            "a",
-            { href: tabHref(set.env, tab), "aria-current": set.env === env },
-            set.env,
-          ),
-        ),
+        .map((set) => tabLink(tabHref(set.env, tab), set.env === env, set.env)),
     ),
   );
   const body = () => {
@@ -214,9 +208,9 @@ function details(app, env, tab, selected) {
         Object.entries(tabs).map(
           ([id, { title }]) =>
             title &&
-            h(
-              "a",
-              { href: tabHref(env, id), "aria-current": id === tab },
+            tabLink(
+              tabHref(env, id),
+              id === tab,
               title,
               id === "values" && h("span.count", count),
             ),
@@ -269,20 +263,15 @@ function create(existing) {
       title: "New configuration",
       text: "Add a first value to get started. The configuration exists only in this browser tab until you publish it.",
       fields: () => [
-        field(
-          "Application",
-          "input",
-          bindInput(form, "app", {
-            ...nameProps,
-            autofocus: true,
-            placeholder: "shop",
-          }),
-        ),
-        field(
-          "Environment",
-          "input",
-          bindInput(form, "env", { ...nameProps, placeholder: "prod" }),
-        ),
+        inputField("Application", form, "app", {
+          ...nameProps,
+          autofocus: true,
+          placeholder: "shop",
+        }),
+        inputField("Environment", form, "env", {
+          ...nameProps,
+          placeholder: "prod",
+        }),
         newItemFields(form, form),
       ],
       problem: ({ app, env }) =>

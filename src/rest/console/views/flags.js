@@ -10,6 +10,7 @@ import {
   guarded,
   href,
   hrefWith,
+  inputField,
   memo,
   need,
   page,
@@ -31,6 +32,7 @@ import {
   plural,
   pretty,
   quiet,
+  tabLink,
   tag,
 } from "../components.js";
 import { keptForm } from "../drafts.js";
@@ -180,12 +182,9 @@ const configLinks = (sets, current) =>
     sets
       .filter((set) => set.flags || set === current)
       .map((set) =>
-        h(
-          "a",
-          {
-            href: hrefWith({}, [set.app, set.env]),
-            "aria-current": set === current,
-          },
+        tabLink(
+          hrefWith({}, [set.app, set.env]),
+          set === current,
           `${set.app}/${set.env}`,
         ),
       ),
@@ -410,14 +409,10 @@ const create = (opened) =>
         title: `New flag in ${config.app}/${config.env}`,
         text: "The flag will be published immediately, and starts out off for everyone.",
         fields: (form) => [
-          field(
-            "Name",
-            "input",
-            bindInput(form, "name", {
-              ...keyProps,
-              placeholder: "new-checkout",
-            }),
-          ),
+          inputField("Name", form, "name", {
+            ...keyProps,
+            placeholder: "new-checkout",
+          }),
           abortFirst(form, config.rollout),
         ],
         problem: ({ name }) =>

@@ -4,7 +4,6 @@ import {
   actionButton,
   apiPath,
   auth,
-  bindInput,
   bytesOf,
   confirm,
   curlExample,
@@ -15,6 +14,7 @@ import {
   hrefWith,
   ifAbsent,
   ifMatch,
+  inputField,
   isBinary,
   keyIn,
   keyLabel,
@@ -32,7 +32,6 @@ import {
   button,
   definitions,
   emptyState,
-  field,
   formatBytes,
   formatDuration,
   h,
@@ -438,11 +437,7 @@ const add = (prefix) =>
     {
       title: "Add key",
       fields: (form) => [
-        field(
-          "Key",
-          "input",
-          bindInput(form, "key", { autofocus: true, required: true }),
-        ),
+        inputField("Key", form, "key", { autofocus: true, required: true }),
         h("span", "Value"),
         valueField({
           label: "Value",

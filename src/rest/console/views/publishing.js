@@ -5,13 +5,13 @@ import {
   actionButton,
   base64Of,
   bindCheckbox,
-  bindInput,
   curlExample,
   draw,
   errorAlert,
   hrefWith,
   ifAbsent,
   ifMatch,
+  inputField,
   memo,
   mutate,
   navigate,
@@ -21,16 +21,7 @@ import {
   showToast,
   violation,
 } from "../app.js";
-import {
-  button,
-  choice,
-  field,
-  find,
-  h,
-  link,
-  plural,
-  quiet,
-} from "../components.js";
+import { button, choice, find, h, link, plural, quiet } from "../components.js";
 import { keptForm } from "../drafts.js";
 import { parseExact } from "../json.js";
 import { canariesOf, canaryPicker } from "./clients.js";
@@ -165,14 +156,10 @@ export function publish(config) {
     h(
       "div",
       { key: "message" },
-      field(
-        ["Message ", quiet("(required)")],
-        "input",
-        bindInput(plan, "message", {
-          required: true,
-          placeholder: "Describe what changed and why",
-        }),
-      ),
+      inputField(["Message ", quiet("(required)")], plan, "message", {
+        required: true,
+        placeholder: "Describe what changed and why",
+      }),
     ),
     h(
       "fieldset",
@@ -312,16 +299,17 @@ const rolloutFields = (plan, config) =>
     "div.plan",
     { key: "plan" },
     canaryPicker(plan, config),
-    field(
+    inputField(
       ["Bake time ", quiet("(how long to monitor each stage)")],
-      "input",
-      bindInput(plan, "bake", { required: true }),
+      plan,
+      "bake",
+      { required: true },
     ),
-    field(
-      "Client failures allowed before rollback",
-      "input",
-      bindInput(plan, "failures", { type: "number", min: 0, required: true }),
-    ),
+    inputField("Client failures allowed before rollback", plan, "failures", {
+      type: "number",
+      min: 0,
+      required: true,
+    }),
     choice(
       "Allow restarts during the bake (for short-lived workers)",
       bindCheckbox(plan, "allowRestarts"),

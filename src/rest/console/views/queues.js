@@ -2,11 +2,11 @@
 import {
   actionButton,
   apiPath,
-  bindInput,
   confirm,
   curlExample,
   enc,
   href,
+  inputField,
   mutate,
   need,
   page,
@@ -22,7 +22,6 @@ import {
   definitions,
   emptyState,
   entries,
-  field,
   formatCount,
   h,
   kindName,
@@ -366,16 +365,12 @@ const actions = {
           title: `Change limit for ${name}`,
           text: "This overrides the limit in your clients’ code until you clear the override. Lowering the limit won’t revoke existing permits.",
           fields: (form) =>
-            field(
-              "Limit",
-              "input",
-              bindInput(form, "limit", {
-                type: "number",
-                min: 0,
-                required: true,
-                autofocus: true,
-              }),
-            ),
+            inputField("Limit", form, "limit", {
+              type: "number",
+              min: 0,
+              required: true,
+              autofocus: true,
+            }),
           action: "Change limit",
           request: (form) => ["PUT", path, { limit: Number(form.limit) }],
           done: `Updated the limit for ${name}.`,

@@ -1,11 +1,10 @@
 // Renders the Quotas tab of the Access view, which shows a namespace's limits, usage, and
 // rejections, and lets an administrator change the limits.
-import { bindInput, confirm, enc, need, page, polled } from "../app.js";
+import { confirm, enc, inputField, need, page, polled } from "../app.js";
 import {
   button,
   capitalised,
   definitions,
-  field,
   formatBytes,
   formatCount,
   h,
@@ -132,11 +131,10 @@ const edit = (ns) =>
       text: "Leave a field blank to remove its limit. Keys, bytes, and sessions are counted across the cluster, and the rest on each member.",
       fields: (form) =>
         QUOTAS.map((name) =>
-          field(
-            labelOf({ name }),
-            "input",
-            bindInput(form, name, { ...props, value: textOf(form, name) }),
-          ),
+          inputField(labelOf({ name }), form, name, {
+            ...props,
+            value: textOf(form, name),
+          }),
         ),
       action: "Save quotas",
       request(form) {

@@ -6,6 +6,7 @@ import {
   closeDialog,
   codeBlock,
   confirm,
+  inputField,
   mutate,
   need,
   openDialog,
@@ -142,15 +143,11 @@ const create = () =>
       title: "Create service token",
       text: "By default, a token can use locks, elections, and all other recipes in its namespace, and can read configurations but not their secrets. If the service is already running, choose the namespace it uses now, since locks aren’t shared between namespaces.",
       fields: (form) => [
-        field(
-          "Service name",
-          "input",
-          bindInput(form, "name", {
-            required: true,
-            autofocus: true,
-            autocomplete: "off",
-          }),
-        ),
+        inputField("Service name", form, "name", {
+          required: true,
+          autofocus: true,
+          autocomplete: "off",
+        }),
         field(
           [
             "Raw key prefixes ",
@@ -159,25 +156,22 @@ const create = () =>
           "textarea",
           bindInput(form, "keys", { rows: 2, spellcheck: "false" }),
         ),
-        field(
-          "Namespace",
-          "input",
-          bindInput(form, "namespace", {
-            value: grantOf(form).namespace ?? "",
-            required: !grantOf(form).keys,
-            placeholder: grantOf(form).keys && "None (keys only)",
-          }),
-        ),
-        field(
+        inputField("Namespace", form, "namespace", {
+          value: grantOf(form).namespace ?? "",
+          required: !grantOf(form).keys,
+          placeholder: grantOf(form).keys && "None (keys only)",
+        }),
+        inputField(
           ["Name prefix ", quiet("(optional, such as shop/staging/)")],
-          "input",
-          bindInput(form, "prefix"),
+          form,
+          "prefix",
         ),
-        field("Scopes", "input", bindInput(form, "scopes", { required: true })),
-        field(
+        inputField("Scopes", form, "scopes", { required: true }),
+        inputField(
           ["Expires in ", quiet("(such as 12h, 30d, or never)")],
-          "input",
-          bindInput(form, "expires_in", { required: true }),
+          form,
+          "expires_in",
+          { required: true },
         ),
         "widen" in form &&
           choice(

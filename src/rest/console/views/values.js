@@ -1,17 +1,16 @@
 // Renders a configuration's Values and Schema tabs, where the user makes their edits.
 import {
-  bindInput,
   confirm,
   guarded,
   hrefWith,
   ifReady,
+  inputField,
   setterOf,
 } from "../app.js";
 import {
   ago,
   button,
   definitions,
-  field,
   filtered,
   filterInput,
   h,
@@ -250,7 +249,7 @@ export function valueEditor(config, name) {
  * @param {boolean} isSecret
  */
 export const newItemFields = (form, item, isSecret = false) => [
-  field("Key", "input", bindInput(form, "key", keyProps)),
+  inputField("Key", form, "key", keyProps),
   h("span", "Value"),
   itemFields({
     label: "Value",
