@@ -167,6 +167,13 @@ impl Builder {
         self
     }
 
+    /// Limits how long each connection attempt can take, including its TLS handshake. By default,
+    /// it's only limited by the timeout of the request that needs the connection.
+    pub fn connect_timeout(mut self, timeout: Duration) -> Self {
+        self.0.connect_timeout = timeout;
+        self
+    }
+
     /// Sets a hook to call after every change in the connection state.
     ///
     /// All hooks run one at a time on tokio's blocking threads, so a slow hook only delays the

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
-use dial::BoxError;
+use dial::{BoxError, Url};
 use etcd_client::{Config, Credentials, Tls, Token};
 
 use crate::exit::Exit;
@@ -38,20 +38,30 @@ pub(crate) fn check_tls_flags(matches: &ArgMatches) -> Result<(), Exit> {
     Ok(())
 }
 
-/// Rejects an `http://` endpoint if any TLS setting is present, as our SDKs do. etcdctl would send
-/// the credentials in cleartext.
-pub(crate) fn reject_clear_text(config: &Config) -> Result<(), Exit> {
-    let plain = config
-        .endpoints
-        .iter()
-        .find(|endpoint| endpoint.starts_with("http://"));
-    match plain {
-        Some(endpoint) if config.tls.is_some() => Err(Exit::bad_args(format!(
-            "TLS is configured, but endpoint {endpoint} is unencrypted; use https://, or remove \
-             TLS settings such as --cacert and QUORATE_CA_FILE"
-        ))),
-        _ => Ok(()),
+/// Checks that the endpoints are valid. etcdctl accepts fewer forms than `quorate`.
+///
+/// Like our SDKs, `quorate` rejects an `http://` endpoint if any TLS setting is present. etcdctl
+/// would send the credentials in cleartext.
+pub(crate) fn check_endpoints(config: &Config, is_etcdctl: bool) -> Result<(), Exit> {
+    if config.endpoints.is_empty() {
+        return Err(Exit::bad_connection("no endpoints specified"));
     }
+    let parse = if is_etcdctl {
+        Url::parse_as_etcd
+    } else {
+        Url::parse
+    };
+    for endpoint in &config.endpoints {
+        let url = parse(endpoint, config.tls.as_ref())
+            .map_err(|error| Exit::bad_connection(error.to_string()))?;
+        if !is_etcdctl && config.tls.is_some() && !url.is_tls && url.socket.is_none() {
+            return Err(Exit::bad_args(format!(
+                "TLS is configured, but endpoint {endpoint} is unencrypted; use https://, or \
+                 remove TLS settings such as --cacert and QUORATE_CA_FILE"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Uses HTTPS for remote endpoints that have no scheme if there are credentials to send, as our
@@ -91,7 +101,7 @@ pub(crate) fn config(global: &Global, command: &Command) -> Result<Config, Exit>
         token,
         allow_local_login: responds_without_leader(command),
         tls: tls(global)?,
-        connect_timeout: global.dial_timeout,
+        connect_timeout: global.dial_timeout.unwrap_or(default.connect_timeout),
         request_timeout: if unhurried {
             UNHURRIED
         } else {

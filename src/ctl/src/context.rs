@@ -1,10 +1,10 @@
 //! Provides everything that a command needs besides its own flags.
 
 use std::sync::OnceLock;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use client::{Builder, Quorate};
-use etcd_client::{Client, Config};
+use etcd_client::{Client, Config, Error};
 
 use crate::cluster::snapshot::SnapshotSink;
 use crate::exit::Exit;
@@ -14,8 +14,9 @@ use crate::show::Printer;
 
 /// The client, output format, and lock settings that a command runs with.
 pub(crate) struct Context {
-    pub(crate) client: Client,
     pub(crate) config: Config,
+    /// The `--dial-timeout` that the user gave. Without one, the SDK adapts to slow members.
+    pub(crate) dial_timeout: Option<Duration>,
     pub(crate) out: Printer,
     /// Whether the binary was invoked as `etcdctl`.
     pub(crate) is_etcdctl: bool,
@@ -25,17 +26,27 @@ pub(crate) struct Context {
     /// When the command started.
     pub(crate) began: Instant,
     pub(crate) snapshot_sink: SnapshotSink,
-    /// The SDK client. Only recipe commands need it, so it's created on first use.
+    /// The two clients are created on first use, since most commands only need one of them.
+    pub(crate) client: OnceLock<Client>,
     pub(crate) sdk: OnceLock<Quorate>,
 }
 
 impl Context {
+    /// Returns the client for the etcd API, creating it if necessary.
+    pub(crate) fn client(&self) -> Result<&Client, Error> {
+        if let Some(client) = self.client.get() {
+            return Ok(client);
+        }
+        let client = Client::new(self.config.clone())?;
+        Ok(self.client.get_or_init(|| client))
+    }
+
     /// Returns the client for recipes, creating it if necessary.
     pub(crate) fn sdk(&self) -> Result<&Quorate, Exit> {
         if let Some(client) = self.sdk.get() {
             return Ok(client);
         }
-        let client = self.sdk_builder().build()?;
+        let client = build(self.sdk_builder())?;
         Ok(self.sdk.get_or_init(|| client))
     }
 
@@ -52,7 +63,7 @@ impl Context {
         if endpoint.starts_with("http://") {
             config.tls = None;
         }
-        Ok(self.sdk_builder_for(&config).build()?)
+        build(self.sdk_builder_for(&config))
     }
 
     /// Returns an SDK builder that's equivalent to the given etcd client configuration.
@@ -69,6 +80,9 @@ impl Context {
         let mut builder = Builder::default()
             .endpoints(endpoints)
             .timeout(config.request_timeout);
+        if let Some(timeout) = self.dial_timeout {
+            builder = builder.connect_timeout(timeout);
+        }
         if let Some(name) = self.namespace.as_ref().and_then(Namespace::chosen) {
             builder = builder.namespace(name);
         }
@@ -83,4 +97,11 @@ impl Context {
         }
         builder
     }
+}
+
+/// Builds an SDK client. An unusable TLS file has the same exit code as it does for the etcd API.
+pub(crate) fn build(builder: Builder) -> Result<Quorate, Exit> {
+    builder
+        .build()
+        .map_err(|error| Exit::bad_connection(error.to_string()))
 }

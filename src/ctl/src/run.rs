@@ -7,7 +7,6 @@ use std::time::Instant;
 
 use clap::CommandFactory;
 use clap::error::ErrorKind;
-use etcd_client::Client;
 
 use crate::access::{auth, quota, role, token, user};
 use crate::cluster::snapshot::SnapshotSink;
@@ -98,6 +97,8 @@ fn parse(name: &str, arguments: Vec<OsString>) -> Result<Ctl, Exit> {
         *endpoint = endpoint.trim().to_owned();
     }
     if name != ETCDCTL {
+        // They also allow a trailing comma.
+        ctl.global.endpoints.retain(|endpoint| !endpoint.is_empty());
         connect::default_to_https(&mut ctl.global, &matches);
     }
     Ok(ctl)
@@ -191,20 +192,18 @@ fn execute(name: &str, ctl: Ctl, snapshot_sink: SnapshotSink) -> Result<(), Exit
         let out = Printer::new(&global.write_out, global.hex)?;
         let config = connect::config(&global, &command)?;
         let config = connect::with_token_file(config, claim_flags.token_file.as_deref())?;
-        if name != ETCDCTL {
-            connect::reject_clear_text(&config)?;
-        }
-        let client = Client::new(config.clone()).map_err(Exit::from)?;
+        connect::check_endpoints(&config, name == ETCDCTL)?;
         let done = dispatch(
             Context {
-                client,
                 config: config.clone(),
+                dial_timeout: global.dial_timeout,
                 out,
                 namespace,
                 claim_flags,
                 began: Instant::now(),
                 is_etcdctl: name == ETCDCTL,
                 snapshot_sink,
+                client: Default::default(),
                 sdk: Default::default(),
             },
             command,

@@ -4,14 +4,13 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use http::Uri;
 use tls::{Client, Connector, Policy, ServerName, Trust};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::ConfigError;
-use crate::url::{Scheme, Url};
+use crate::url::Url;
 
 /// A client's TLS settings. All files are in PEM format.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,7 +35,6 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Pipe for T {}
 #[derive(Clone, Debug)]
 pub struct Dial {
     url: Url,
-    origin: Uri,
     /// The TLS connector, or `None` for plaintext.
     tls: Option<Connector>,
     server_name: Option<String>,
@@ -57,19 +55,13 @@ impl Dial {
         settings: Option<&Tls>,
         protocols: &'static [&'static str],
     ) -> Result<Self, ConfigError> {
-        let default = if settings.is_some() {
-            Scheme::Https
-        } else {
-            Scheme::Http
-        };
-        let url = Url::parse(endpoint, default)?;
+        let url = Url::parse(endpoint, settings)?;
         let settings = settings.cloned().unwrap_or_default();
         let tls = url
             .is_tls
             .then(|| connector(&settings, protocols))
             .transpose()?;
         Ok(Self {
-            origin: url.origin()?,
             url,
             tls,
             server_name: settings.server_name,
@@ -83,10 +75,10 @@ impl Dial {
         Self { timeout, ..self }
     }
 
-    /// Returns the scheme and authority to use in requests.
+    /// Returns the parsed endpoint.
     #[must_use]
-    pub const fn origin(&self) -> &Uri {
-        &self.origin
+    pub const fn url(&self) -> &Url {
+        &self.url
     }
 
     /// Connects to the endpoint, giving up after the timeout.
@@ -109,7 +101,7 @@ impl Dial {
     }
 
     async fn connect_in_time(self) -> io::Result<Box<dyn Pipe>> {
-        let stream: Box<dyn Pipe> = match &self.url.path {
+        let stream: Box<dyn Pipe> = match &self.url.socket {
             #[cfg(unix)]
             Some(path) => Box::new(tokio::net::UnixStream::connect(path).await?),
             #[cfg(not(unix))]

@@ -14,4 +14,4 @@ pub use credentials::{BoxError, Credentials, Token};
 pub use dial::{Dial, Pipe, Tls};
 pub use error::ConfigError;
 pub use machine::{host_name, sleep_until_uptime, timeout_at_uptime, uptime};
-pub use url::{for_credentials, reject_credentials};
+pub use url::{Url, for_credentials, reject_credentials};

@@ -1,4 +1,4 @@
-//! Parses endpoints, which can be written as `HOST:PORT`, an HTTP or HTTPS URL, `unix://PATH`, or
+//! Parses endpoints, which can be written as `[http[s]://]HOST[:PORT][/PREFIX]`, `unix://PATH`, or
 //! `unixs://PATH`.
 
 use std::net::IpAddr;
@@ -6,73 +6,99 @@ use std::path::PathBuf;
 
 use http::Uri;
 
-use crate::ConfigError;
+use crate::{ConfigError, Tls};
 
+/// A parsed endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Url {
-    pub(crate) host: String,
-    pub(crate) port: u16,
-    pub(crate) is_tls: bool,
+pub struct Url {
+    /// The host and port as they were written, which is what belongs in a `Host` header.
+    pub authority: String,
+    /// The hostname or IP address, without brackets.
+    pub host: String,
+    /// The port, which defaults to 443 with TLS and to 80 without it.
+    pub port: u16,
+    /// Whether connections use TLS.
+    pub is_tls: bool,
+    /// The path to put in front of every request's path. It's empty or starts with a slash.
+    pub prefix: String,
     /// The path of a Unix socket to use instead of the host and port.
-    pub(crate) path: Option<PathBuf>,
+    pub socket: Option<PathBuf>,
 }
 
 impl Url {
-    /// Parses an endpoint, using the `default` scheme if it doesn't specify one.
-    pub(crate) fn parse(text: &str, default: Scheme) -> Result<Self, ConfigError> {
+    /// Parses an endpoint. If there are `tls` settings, the scheme defaults to `https`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the endpoint is malformed or contains credentials.
+    pub fn parse(text: &str, tls: Option<&Tls>) -> Result<Self, ConfigError> {
         reject_credentials(text)?;
-        let wrong = || {
-            ConfigError(format!(
-                "invalid endpoint {text:?}: expected HOST:PORT or http[s]://HOST:PORT"
-            ))
-        };
-        let (is_tls, rest) = match text.split_once("://") {
-            Some(("http", rest)) => (false, rest),
-            Some(("https", rest)) => (true, rest),
+        let (is_tls, location, socket) = match text.split_once("://") {
+            Some(("http", rest)) => (false, rest, None),
+            Some(("https", rest)) => (true, rest, None),
             Some((scheme @ ("unix" | "unixs"), path)) if !path.is_empty() => {
-                let host = "localhost".to_owned();
-                return Ok(Self {
-                    host,
-                    port: 0,
-                    is_tls: scheme == "unixs",
-                    path: Some(path.into()),
-                });
+                (scheme == "unixs", "localhost", Some(path.into()))
             }
-            Some(_) => return Err(wrong()),
-            None => (default == Scheme::Https, text),
+            Some(_) => return Err(invalid(text)),
+            None => (tls.is_some(), text, None),
         };
-        let authority = rest.strip_suffix('/').unwrap_or(rest);
-        let uri: Uri = format!("http://{authority}").parse().map_err(|_| wrong())?;
-        let host = uri.host().ok_or_else(wrong)?;
-        let port = match uri.port_u16() {
+        let uri = format!("http://{location}").parse::<Uri>();
+        let uri = uri.map_err(|_| invalid(text))?;
+        let authority = uri.authority().filter(|found| !found.host().is_empty());
+        let authority = authority.ok_or_else(|| invalid(text))?;
+        let port = match authority.port_u16() {
             Some(port) => port,
-            None if host != authority || !text.contains("://") => return Err(wrong()),
+            None if authority.host() != authority.as_str() => return Err(invalid(text)),
             None if is_tls => 443,
             None => 80,
         };
-        if uri.path() != "/" || host.is_empty() {
-            return Err(wrong());
-        }
         Ok(Self {
-            host: host.trim_matches(['[', ']']).to_owned(),
+            authority: authority.to_string(),
+            host: authority.host().trim_matches(['[', ']']).to_owned(),
             port,
             is_tls,
-            path: None,
+            prefix: uri.path().trim_end_matches('/').to_owned(),
+            socket,
         })
     }
 
-    /// Returns the scheme and authority to use in requests.
-    pub(crate) fn origin(&self) -> Result<Uri, ConfigError> {
-        let scheme = if self.is_tls { "https" } else { "http" };
-        let host = if self.host.contains(':') {
-            format!("[{}]", self.host)
-        } else {
-            self.host.clone()
-        };
-        format!("{scheme}://{host}:{}", self.port)
-            .parse()
-            .map_err(|_| ConfigError(format!("invalid hostname {host:?}")))
+    /// Parses an endpoint like [`Self::parse`], but only accepts the forms that etcdctl does.
+    ///
+    /// # Errors
+    ///
+    /// Also fails if the endpoint has a path prefix, or has neither a scheme nor a port.
+    pub fn parse_as_etcd(text: &str, tls: Option<&Tls>) -> Result<Self, ConfigError> {
+        let url = Self::parse(text, tls)?;
+        let is_bare_host =
+            !text.contains("://") && url.authority.trim_matches(['[', ']']) == url.host;
+        if is_bare_host || !url.prefix.is_empty() {
+            return Err(invalid(text));
+        }
+        Ok(url)
     }
+
+    /// Returns `HOST:PORT`, with brackets around an IPv6 address.
+    #[must_use]
+    pub fn address(&self) -> String {
+        if self.host.contains(':') {
+            format!("[{}]:{}", self.host, self.port)
+        } else {
+            format!("{}:{}", self.host, self.port)
+        }
+    }
+
+    /// Returns the scheme and authority to use in requests.
+    #[must_use]
+    pub fn origin(&self) -> String {
+        let scheme = if self.is_tls { "https" } else { "http" };
+        format!("{scheme}://{}", self.address())
+    }
+}
+
+fn invalid(text: &str) -> ConfigError {
+    ConfigError(format!(
+        "invalid endpoint {text:?}: expected HOST:PORT or http[s]://HOST:PORT"
+    ))
 }
 
 /// Rejects an endpoint that includes a username or password. Call this before anything that could
@@ -104,18 +130,10 @@ pub fn for_credentials(endpoint: &str) -> String {
 
 /// Judges the endpoint by its text alone, since a hostname can resolve differently later.
 fn is_loopback(endpoint: &str) -> bool {
-    let Ok(uri) = format!("http://{endpoint}").parse::<Uri>() else {
-        return false;
-    };
-    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
-}
-
-/// The scheme to assume when an endpoint doesn't specify one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Scheme {
-    Http,
-    Https,
+    Url::parse(endpoint, None).is_ok_and(|Url { host, .. }| {
+        host.eq_ignore_ascii_case("localhost")
+            || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+    })
 }
 
 #[cfg(test)]
@@ -123,7 +141,7 @@ mod tests {
     use super::*;
 
     fn parse(text: &str) -> Result<(String, u16, bool), ConfigError> {
-        Url::parse(text, Scheme::Http).map(|url| (url.host, url.port, url.is_tls))
+        Url::parse_as_etcd(text, None).map(|url| (url.host, url.port, url.is_tls))
     }
 
     #[test]
@@ -162,6 +180,25 @@ mod tests {
     }
 
     #[test]
+    fn port_and_path_prefix_are_optional() {
+        for (text, origin, authority, prefix) in [
+            ("a", "http://a:80", "a", ""),
+            ("a/quorate", "http://a:80", "a", "/quorate"),
+            ("[::1]/x/y/", "http://[::1]:80", "[::1]", "/x/y"),
+            ("https://a/x", "https://a:443", "a", "/x"),
+            ("http://a:1/", "http://a:1", "a:1", ""),
+            ("unix:///run/a.sock", "http://localhost:80", "localhost", ""),
+        ] {
+            let url = Url::parse(text, None).unwrap();
+            let parts = (&*url.origin(), &*url.authority, &*url.prefix);
+            assert_eq!(parts, (origin, authority, prefix), "{text}");
+        }
+        for wrong in ["", "/x", "a:/x", "a:70000/x", "unix://", "ftp://a", "u:p@a"] {
+            assert!(Url::parse(wrong, None).is_err(), "{wrong:?}");
+        }
+    }
+
+    #[test]
     fn url_parser_accepts_etcd_style_endpoints() {
         assert_eq!(
             parse("127.0.0.1:2379"),
@@ -176,17 +213,12 @@ mod tests {
             Ok(("a.example".to_owned(), 1, true))
         );
         assert_eq!(parse("[::1]:2379"), Ok(("::1".to_owned(), 2379, false)));
-        assert!(Url::parse("a:1", Scheme::Https).unwrap().is_tls);
-        assert_eq!(
-            Url::parse("[::1]:1", Scheme::Https)
-                .unwrap()
-                .origin()
-                .unwrap(),
-            "https://[::1]:1"
-        );
+        let secure = Url::parse_as_etcd("[::1]:1", Some(&Tls::default())).unwrap();
+        assert_eq!(secure.origin(), "https://[::1]:1");
         for wrong in [
             "",
             "a",
+            "[::1]",
             "a:b",
             ":1",
             "ftp://a:1",

@@ -119,18 +119,24 @@ pub(crate) fn random() -> u64 {
 
 fn target(endpoint: &str, config: &Config) -> Result<Target, Error> {
     let dial = config.dial(endpoint, &["h2"])?;
-    let origin = dial.origin().clone();
+    let url = dial.url();
+    if !url.prefix.is_empty() {
+        return Err(Error::Config(format!(
+            "endpoint {endpoint} has a path prefix, but this request uses the etcd API (gRPC), \
+             which doesn't support one; use an endpoint without {}",
+            url.prefix
+        )));
+    }
     // A TLS handshake already proves that the member is running, and with only one endpoint,
     // there's nowhere else to go.
-    let needs_probe = config.endpoints.len() > 1 && origin.scheme_str() != Some("https");
+    let needs_probe = config.endpoints.len() > 1 && !url.is_tls;
     let probe_timeout = needs_probe.then_some(config.connect_timeout);
-    let mut endpoint = Endpoint::from_shared(format!(
-        "http://{}",
-        origin.authority().map_or("", |a| a.as_str())
-    ))
-    .map_err(|error| Error::Config(format!("{endpoint:?}: {error}")))?
-    .origin(origin)
-    .keep_alive_timeout(config.keep_alive_timeout);
+    let uri = |text: String| {
+        http::Uri::try_from(text).map_err(|error| Error::Config(format!("{endpoint:?}: {error}")))
+    };
+    let mut endpoint = Endpoint::from(uri(format!("http://{}", url.address()))?)
+        .origin(uri(url.origin())?)
+        .keep_alive_timeout(config.keep_alive_timeout);
     if let Some(interval) = config.keep_alive_time {
         endpoint = endpoint.http2_keep_alive_interval(interval);
     }

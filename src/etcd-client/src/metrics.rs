@@ -41,12 +41,8 @@ impl Client {
 }
 
 async fn fetch(dial: Dial) -> Result<String, Error> {
-    let origin = dial.origin();
-    let host = origin
-        .authority()
-        .map_or("", |authority| authority.as_str());
     let request = Request::get("/metrics")
-        .header(HOST, host)
+        .header(HOST, dial.url().address())
         .body(Empty::<Bytes>::new())
         .map_err(unavailable)?;
     let stream = dial.connect().await.map_err(unavailable)?;

@@ -69,7 +69,8 @@ impl Endpoints {
         let mut all: Vec<_> = options
             .each_endpoint()
             .filter(|text| !text.is_empty())
-            .map(|text| Name::parse(&options.secured(text), options.tls.as_ref()))
+            .map(|text| options.secured(text))
+            .map(|text| Name::parse(&text, options.tls.as_ref(), options.connect_timeout))
             .map(|name| name.map(Arc::new).map(Endpoint::new))
             .collect::<Result<_>>()?;
         if !options.endpoints_in_order {

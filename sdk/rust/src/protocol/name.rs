@@ -4,10 +4,11 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use dial::{Dial, Tls};
 use futures::future::BoxFuture;
-use http::{HeaderValue, Uri};
+use http::HeaderValue;
 use rand::seq::SliceRandom;
 
 use crate::error::{Error, Result};
@@ -28,6 +29,7 @@ pub(super) struct Name {
     /// match the hostname.
     pub(super) tls: Option<Tls>,
     pub(super) dial: Dial,
+    connect_timeout: Duration,
 }
 
 pub(super) struct Address {
@@ -36,45 +38,34 @@ pub(super) struct Address {
 }
 
 impl Name {
-    pub(super) fn parse(text: &str, tls: Option<&Tls>) -> Result<Self> {
-        dial::reject_credentials(text).map_err(Error::invalid)?;
-        let default = if tls.is_some() { "https" } else { "http" };
-        let (scheme, rest) = text.split_once("://").unwrap_or((default, text));
-        if scheme == "http" && tls.is_some() {
+    pub(super) fn parse(text: &str, tls: Option<&Tls>, connect_timeout: Duration) -> Result<Self> {
+        let dial = Dial::to(text, tls, PROTOCOLS).map_err(Error::invalid)?;
+        let url = dial.url().clone();
+        let is_socket = url.socket.is_some();
+        if tls.is_some() && !url.is_tls && !is_socket {
             return Err(Error::Invalid(format!(
                 "endpoint {text} is unencrypted, but TLS is configured; use https:// or remove \
                  the TLS settings"
             )));
         }
-        let wrong = || {
-            Error::Invalid(format!(
-                "invalid endpoint {text:?}: expected a URL such as http://host:2379"
-            ))
-        };
-        let is_socket = matches!(scheme, "unix" | "unixs");
-        let location = if is_socket { "localhost" } else { rest };
-        let uri: Uri = format!("http://{location}").parse().map_err(|_| wrong())?;
-        let authority = uri.authority().ok_or_else(wrong)?;
-        let default_port = if scheme == "https" { 443 } else { 80 };
-        let port = authority.port_u16().unwrap_or(default_port);
-        let url = match (scheme, authority.port()) {
-            _ if is_socket => text.to_owned(),
-            ("http" | "https", None) => format!("{scheme}://{authority}:{port}"),
-            _ => format!("{scheme}://{authority}"),
-        };
-        let host = authority.host();
-        let is_name = !is_socket && !host.starts_with('[') && host.parse::<IpAddr>().is_err();
+        let is_name =
+            !is_socket && !url.authority.starts_with('[') && url.host.parse::<IpAddr>().is_err();
         Ok(Self {
-            dial: Dial::to(&url, tls, PROTOCOLS).map_err(Error::invalid)?,
-            url,
-            host: authority.as_str().parse().map_err(|_| wrong())?,
-            prefix: uri.path().trim_end_matches('/').to_owned(),
-            query: is_name.then(|| format!("{host}:{port}")),
-            tls: matches!(scheme, "https" | "unixs").then(|| {
+            dial: dial.with_timeout(connect_timeout),
+            url: if is_socket {
+                text.to_owned()
+            } else {
+                url.origin()
+            },
+            host: url.authority.parse().map_err(Error::invalid)?,
+            query: is_name.then(|| url.address()),
+            prefix: url.prefix,
+            tls: url.is_tls.then(|| {
                 let mut tls = tls.cloned().unwrap_or_default();
-                tls.server_name.get_or_insert_with(|| host.to_owned());
+                tls.server_name.get_or_insert(url.host);
                 tls
             }),
+            connect_timeout,
         })
     }
 
@@ -83,7 +74,10 @@ impl Name {
             return dial.clone();
         }
         match Dial::to(&address.socket.to_string(), self.tls.as_ref(), PROTOCOLS) {
-            Ok(dial) => address.dial.get_or_init(|| dial).clone(),
+            Ok(dial) => {
+                let dial = dial.with_timeout(self.connect_timeout);
+                address.dial.get_or_init(|| dial).clone()
+            }
             // A TLS file has become unreadable, but the name's own connector loaded the file
             // earlier and still has the contents.
             Err(_) => self.dial.clone(),

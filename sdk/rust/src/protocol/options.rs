@@ -21,6 +21,7 @@ pub(crate) struct Options {
     pub(crate) name: String,
     pub(crate) ttl: Duration,
     pub(crate) timeout: Duration,
+    pub(crate) connect_timeout: Duration,
     pub(crate) diagnostics: Diagnostics,
 }
 
@@ -47,6 +48,7 @@ impl Options {
             name: host_name(),
             ttl: Duration::from_secs(30),
             timeout: Duration::from_secs(30),
+            connect_timeout: Duration::MAX,
             diagnostics: Diagnostics::default(),
         }
     }

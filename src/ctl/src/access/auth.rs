@@ -5,13 +5,12 @@ use std::collections::HashMap;
 
 use client::Method;
 use etcd_client::Error;
-use etcd_client::pb::MemberListRequest;
 use serde_json::Value;
 
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::printable;
-use crate::recipes::rest::{Document, call, get_from, plain};
+use crate::recipes::rest::{Document, call, get_from, plain, serving_members};
 use crate::stdout::write;
 
 const CHECK_PATH: &str = "cluster/auth-check";
@@ -24,12 +23,12 @@ const WOULD_BREAK: &str = "enabling authentication now would break the sessions 
 pub(crate) async fn status(context: &Context) -> Result<(), Exit> {
     context
         .out
-        .show_message(&context.client.auth_status().await?)
+        .show_message(&context.client()?.auth_status().await?)
 }
 
 /// Enables authentication, unless that would break a session. etcdctl doesn't check.
 pub(crate) async fn enable_checked(context: &Context) -> Result<(), Exit> {
-    if context.is_etcdctl || context.client.auth_status().await?.enabled {
+    if context.is_etcdctl || context.client()?.auth_status().await?.enabled {
         return switch_on(context).await;
     }
     let json = sessions_at_risk(context).await.map_err(|exit| {
@@ -97,7 +96,7 @@ fn unvetted_tokens(tokens: &Value) -> String {
 /// Sends the request that enables authentication. If the only thing missing is the `root` role, we
 /// add it first.
 async fn switch_on(context: &Context) -> Result<(), Exit> {
-    let client = &context.client;
+    let client = context.client()?;
     if let Err(error) = client.auth_enable().await {
         let is_role =
             |error: &Error| error.to_string() == "etcdserver: root user does not have root role";
@@ -117,7 +116,7 @@ async fn switch_on(context: &Context) -> Result<(), Exit> {
 }
 
 pub(crate) async fn disable(context: &Context) -> Result<(), Exit> {
-    context.client.auth_disable().await?;
+    context.client()?.auth_disable().await?;
     write(b"Authentication Disabled\n")
 }
 
@@ -135,9 +134,7 @@ async fn sessions_at_risk(context: &Context) -> Result<Value, Exit> {
     let mut json = call(context, Method::GET, CHECK_PATH, None).await?;
     // A client's OIDC token is only known to the members that the client talks to.
     if sessions(&json).any(is_unchecked) {
-        let request = MemberListRequest { linearizable: true };
-        let members = context.client.member_list(request).await?.members;
-        for member in members.iter().filter(|member| !member.is_learner) {
+        for member in &serving_members(context).await? {
             match get_from(context, member, CHECK_PATH).await {
                 Ok(other) => json["sessions"] = merge(&json, &other),
                 Err(exit) => eprintln!(

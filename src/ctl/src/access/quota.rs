@@ -4,14 +4,14 @@
 use std::iter::once;
 
 use client::Method;
-use etcd_client::pb::{Member, MemberListRequest};
+use etcd_client::pb::Member;
 use futures::future::join_all;
 use serde_json::{Value, json};
 
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::{Quota, QuotaLimit, QuotaSet};
-use crate::recipes::rest::{Document, call, get_from, plain, summary};
+use crate::recipes::rest::{Document, call, get_from, plain, serving_members, summary};
 use crate::show::Table;
 
 pub(crate) async fn run(context: &Context, task: &Quota) -> Result<(), Exit> {
@@ -79,24 +79,24 @@ async fn with_all_members(context: &Context, mut namespace: Value) -> Result<Val
     let (Some(responder), Some(limits)) = (take("member"), take("limits")) else {
         return Ok(namespace);
     };
-    let request = MemberListRequest { linearizable: true };
-    let mut members = context.client.member_list(request).await?.members;
-    // Learners don't serve clients.
-    members.retain(|member| !member.is_learner);
-    members.sort_by(|one, other| one.name.cmp(&other.name));
+    // Reuse the response we already have. Behind a load balancer or tunnel, this may be the only
+    // member we can reach.
+    let mut others = serving_members(context).await?;
+    others.retain(|member| responder != member.name);
     let name = plain(&namespace["name"]);
-    let report = async |member: &Member| {
-        // Reuse the response we already have. Behind a load balancer or tunnel, this may be the
-        // only member we can reach.
-        if responder == member.name {
-            return json!({"name": member.name, "limits": limits});
-        }
-        match get_from(context, member, &format!("namespaces/{name}")).await {
-            Ok(usage) => json!({"name": member.name, "limits": usage["limits"]}),
-            Err(exit) => json!({"name": member.name, "error": exit.text}),
-        }
+    let report = async |member: &Member| match get_from(
+        context,
+        member,
+        &format!("namespaces/{name}"),
+    )
+    .await
+    {
+        Ok(usage) => json!({"name": member.name, "limits": usage["limits"]}),
+        Err(exit) => json!({"name": member.name, "error": exit.text}),
     };
-    let reports = join_all(members.iter().map(report)).await;
+    let mut reports = join_all(others.iter().map(report)).await;
+    reports.push(json!({"name": responder, "limits": limits}));
+    reports.sort_by_key(|report| plain(&report["name"]));
     namespace["members"] = reports.into();
     Ok(namespace)
 }

@@ -16,7 +16,7 @@ use crate::keys::get::{Range, bounds};
 use crate::show::{Confirmation, RoleShown, range};
 
 pub(crate) async fn run(context: &Context, task: &Role) -> Result<(), Exit> {
-    let client = &context.client;
+    let client = context.client()?;
     let confirmation = match task {
         Role::List => return context.out.show_message(&client.role_list().await?),
         Role::Get(words) => {
@@ -67,7 +67,7 @@ async fn grant(context: &Context, flags: &Permission) -> Result<Confirmation, Ex
         name: role.to_owned(),
         perm: Some(perm),
     };
-    let response = context.client.role_grant_permission(request).await?;
+    let response = context.client()?.role_grant_permission(request).await?;
     Ok(Confirmation::new(
         format!("Role {role} updated"),
         response.header,
@@ -93,7 +93,7 @@ async fn revoke(context: &Context, flags: &Permission) -> Result<Confirmation, E
         key: start,
         range_end,
     };
-    let response = context.client.role_revoke_permission(request).await?;
+    let response = context.client()?.role_revoke_permission(request).await?;
     Ok(Confirmation::new(
         [
             b"Permission of ",

@@ -13,7 +13,7 @@ use crate::show::{Confirmation, RoleShown, UserShown};
 use crate::stdout::write;
 
 pub(crate) async fn run(context: &Context, task: &User) -> Result<(), Exit> {
-    let client = &context.client;
+    let client = context.client()?;
     let confirmation = match task {
         User::List => return context.out.show_message(&client.user_list().await?),
         User::Get(flags) => return get(context, flags).await,
@@ -93,7 +93,7 @@ async fn add(context: &Context, flags: &UserAdd) -> Result<Confirmation, Exit> {
         options,
         ..AuthUserAddRequest::default()
     };
-    let response = context.client.user_add(request).await?;
+    let response = context.client()?.user_add(request).await?;
     Ok(Confirmation::new(
         format!("User {name} created"),
         response.header,
@@ -153,7 +153,7 @@ fn non_empty(password: &str) -> Result<String, Exit> {
 
 async fn get(context: &Context, flags: &UserGet) -> Result<(), Exit> {
     let name = only(&flags.words, "user", "get")?;
-    let response = context.client.user_get(name).await?;
+    let response = context.client()?.user_get(name).await?;
     if !flags.detail {
         return context.out.show(&UserShown {
             name,
@@ -163,7 +163,7 @@ async fn get(context: &Context, flags: &UserGet) -> Result<(), Exit> {
     write(format!("User: {name}\n").as_bytes())?;
     for role in &response.roles {
         write(b"\n")?;
-        let response = context.client.role_get(role).await?;
+        let response = context.client()?.role_get(role).await?;
         context.out.show(&RoleShown {
             name: role,
             response: &response,

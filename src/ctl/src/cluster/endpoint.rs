@@ -26,10 +26,10 @@ pub(crate) async fn run(context: &Context, flags: &Endpoint) -> Result<(), Exit>
 /// Returns the endpoints given in the flags, or those of every member if `of_cluster` is set.
 pub(crate) async fn endpoints(context: &Context, of_cluster: bool) -> Result<Vec<String>, Exit> {
     if !of_cluster {
-        return Ok(context.client.endpoints().to_vec());
+        return Ok(context.config.endpoints.clone());
     }
     let members = context
-        .client
+        .client()?
         .member_list(MemberListRequest { linearizable: true })
         .await
         .map_err(|error| {
@@ -50,7 +50,7 @@ async fn health(context: &Context, endpoints: &[String]) -> Result<(), Exit> {
     let is_anonymous = context.config.user.is_none() && context.config.token.is_none();
     let mut request = Vec::new();
     for endpoint in endpoints {
-        let client = context.client.only(endpoint)?;
+        let client = context.client()?.only(endpoint)?;
         let sdk = is_anonymous.then(|| context.sdk_at(endpoint));
         let endpoint = endpoint.clone();
         request.push(tokio::spawn(async move {
@@ -163,7 +163,7 @@ async fn query_each<T>(
     let mut found = Vec::new();
     let mut failed = None;
     for endpoint in endpoints {
-        match request(context.client.only(endpoint)?).await {
+        match request(context.client()?.only(endpoint)?).await {
             Ok(response) => found.push((endpoint.clone(), response)),
             Err(error) => {
                 eprintln!(

@@ -20,12 +20,14 @@ const ALL: AlarmRequest = AlarmRequest {
 };
 
 pub(crate) async fn alarms(context: &Context) -> Result<(), Exit> {
-    context.out.show_message(&context.client.alarm(ALL).await?)
+    context
+        .out
+        .show_message(&context.client()?.alarm(ALL).await?)
 }
 
 /// Disarms all alarms, one at a time.
 pub(crate) async fn disarm(context: &Context) -> Result<(), Exit> {
-    let all = context.client.alarm(ALL).await?;
+    let all = context.client()?.alarm(ALL).await?;
     let mut cleared = AlarmResponse {
         header: all.header,
         alarms: Vec::new(),
@@ -37,7 +39,7 @@ pub(crate) async fn disarm(context: &Context) -> Result<(), Exit> {
             member_id: alarm.member_id,
             alarm: alarm.alarm,
         };
-        let response = context.client.alarm(request).await?;
+        let response = context.client()?.alarm(request).await?;
         cleared.header = response.header;
         cleared.alarms.extend(response.alarms);
     }
@@ -47,7 +49,7 @@ pub(crate) async fn disarm(context: &Context) -> Result<(), Exit> {
 pub(crate) async fn defrag(context: &Context, flags: &Defrag) -> Result<(), Exit> {
     let mut failed = false;
     for endpoint in endpoints(context, flags.cluster).await? {
-        let member = context.client.only(&endpoint)?;
+        let member = context.client()?.only(&endpoint)?;
         match spinner::during(&format!("Defragmenting {endpoint}"), member.defragment()).await {
             Ok(_) => write(format!("Finished defragmenting etcd member[{endpoint}]\n").as_bytes())?,
             Err(error) => {
@@ -73,9 +75,9 @@ pub(crate) async fn move_leader(context: &Context, words: &Positional) -> Result
         return Err(Exit::bad_args("move-leader command needs 1 argument"));
     };
     let target = unsigned(target, 16).map_err(Exit::bad_args)?;
-    let endpoints = context.client.endpoints();
+    let endpoints = &context.config.endpoints;
     for endpoint in endpoints {
-        let client = context.client.only(endpoint)?;
+        let client = context.client()?.only(endpoint)?;
         let status = client.status().await?;
         let own = status.header.map_or(0, |header| header.member_id);
         if own == status.leader {
@@ -104,7 +106,7 @@ pub(crate) async fn downgrade(context: &Context, task: &Downgrade) -> Result<(),
         (_, _) => return Err(Exit::bad_args("too many arguments")),
     };
     let response = context
-        .client
+        .client()?
         .downgrade(DowngradeRequest {
             action: action.into(),
             version,

@@ -14,7 +14,7 @@ use crate::show::{Confirmation, Format};
 use crate::stdout::write;
 
 pub(crate) async fn run(context: &Context, task: &Member) -> Result<(), Exit> {
-    let client = &context.client;
+    let client = context.client()?;
     let confirmation = match task {
         Member::List(flags) => return list(context, flags).await,
         Member::Add(flags) => return add(context, flags).await,
@@ -72,7 +72,7 @@ async fn list(context: &Context, flags: &MemberList) -> Result<(), Exit> {
     };
     context.out.show_message(
         &context
-            .client
+            .client()?
             .member_list(MemberListRequest { linearizable })
             .await?,
     )
@@ -89,7 +89,7 @@ async fn add(context: &Context, flags: &MemberAdd) -> Result<(), Exit> {
         peer_ur_ls: peer_ur_ls.clone(),
         is_learner: flags.learner,
     };
-    let response = context.client.member_add(request).await?;
+    let response = context.client()?.member_add(request).await?;
     let added = response.member.clone().unwrap_or_default();
     let confirmation = changed(
         "added to",

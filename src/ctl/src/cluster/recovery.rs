@@ -4,7 +4,7 @@ use client::{Method, Quorate};
 use serde_json::json;
 
 use crate::confirmation::ask_to_continue;
-use crate::context::Context;
+use crate::context::{Context, build};
 use crate::exit::Exit;
 use crate::recipes::rest::{Document, send_with_key, with_key};
 
@@ -53,5 +53,5 @@ fn client(context: &Context) -> Result<Quorate, Exit> {
         .iter()
         .map(|_| config.request_timeout)
         .sum();
-    Ok(context.sdk_builder().timeout(timeout).build()?)
+    build(context.sdk_builder().timeout(timeout))
 }

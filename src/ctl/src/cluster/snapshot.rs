@@ -54,8 +54,8 @@ pub(crate) async fn save(
         return Err(Exit::bad_args("snapshot save expects one argument"));
     };
     // We only require exactly one endpoint when we're running as etcdctl.
-    if context.is_etcdctl && context.client.endpoints().len() != 1 {
-        let endpoints = context.client.endpoints().join(" ");
+    if context.is_etcdctl && context.config.endpoints.len() != 1 {
+        let endpoints = context.config.endpoints.join(" ");
         return Err(Exit::bad_args(format!(
             "snapshot must be requested to one selected node, not multiple [{endpoints}]"
         )));
@@ -85,9 +85,9 @@ pub(crate) async fn save(
 
 async fn request(context: &Context, is_serializable: bool) -> Result<Parts, etcd_client::Error> {
     let snapshot = if is_serializable {
-        context.client.serializable_snapshot().await?
+        context.client()?.serializable_snapshot().await?
     } else {
-        context.client.snapshot().await?
+        context.client()?.snapshot().await?
     };
     let download = Download {
         snapshot,

@@ -4,7 +4,7 @@
 use client::{Method, Quorate};
 use serde_json::Value;
 
-use crate::context::Context;
+use crate::context::{Context, build};
 use crate::exit::Exit;
 use crate::recipes::rest::{Document, send, summary};
 use crate::show::Table;
@@ -28,18 +28,20 @@ pub(crate) async fn run(context: &Context) -> Result<(), Exit> {
 /// Connects in a way that works without a leader, since `status` is needed most during an outage.
 ///
 /// The SDK's login waits for a leader, so we log in with the etcd client, which can fall back to a
-/// local login. The SDK then sends the resulting token to the same member.
+/// local login. The SDK then sends the resulting token to the same member. Behind a path prefix,
+/// the etcd client is unavailable, so the SDK has to log in.
 async fn connect(context: &Context) -> Result<Quorate, Exit> {
     let mut config = context.config.clone();
-    if let Some(user) = config.user.take() {
-        let login = context.client.log_in(&user).await?;
+    if let Ok(client) = context.client()
+        && let Some(user) = config.user.take()
+    {
+        let login = client.log_in(&user).await?;
         config.endpoints = vec![login.endpoint];
         config.token = login.token.map(Into::into);
     }
     // A partitioned member gives a different verdict, so we try the endpoints in the order the user
     // gave them.
-    let builder = context.sdk_builder_for(&config).endpoints_in_order(true);
-    Ok(builder.build()?)
+    build(context.sdk_builder_for(&config).endpoints_in_order(true))
 }
 
 fn lines(cluster: &Value) -> String {

@@ -97,7 +97,8 @@ pub(crate) struct ClaimFlags {
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
-    /// Comma-separated members to connect to, each a URL or HOST:PORT
+    /// Comma-separated members to connect to, each a URL or HOST:PORT. Only commands that use the
+    /// REST API support a URL with a path prefix
     #[arg(
         long,
         global = true,
@@ -134,15 +135,14 @@ pub(crate) struct Global {
         default_value_t = true
     )]
     pub(crate) insecure_discovery: bool,
-    /// Timeout for each connection attempt
+    /// Timeout for each connection attempt [default: 2s for the etcd API, otherwise adaptive]
     #[arg(
         long,
         global = true,
         env = "ETCDCTL_DIAL_TIMEOUT",
-        default_value = "2s",
         value_parser = go_duration
     )]
-    pub(crate) dial_timeout: Duration,
+    pub(crate) dial_timeout: Option<Duration>,
     /// Timeout for short-running commands
     #[arg(
         long,
@@ -152,8 +152,8 @@ pub(crate) struct Global {
         value_parser = go_duration
     )]
     pub(crate) command_timeout: Duration,
-    /// How long a connection can be idle before a keepalive ping is sent. Values under 10s are
-    /// rounded up to 10s, and 0 disables pings
+    /// How long an etcd API connection can be idle before a keepalive ping is sent. Values under
+    /// 10s are rounded up to 10s, and 0 disables pings
     #[arg(
         long,
         global = true,
@@ -171,7 +171,7 @@ pub(crate) struct Global {
         value_parser = go_duration
     )]
     pub(crate) keepalive_timeout: Duration,
-    /// Maximum request size, such as 4MiB. A value of 0 means 2MiB
+    /// Maximum size of an etcd API request, such as 4MiB. A value of 0 means 2MiB
     #[arg(
         long,
         global = true,
@@ -181,7 +181,7 @@ pub(crate) struct Global {
         default_value_t = 0
     )]
     pub(crate) max_request_bytes: usize,
-    /// Maximum response size, such as 4MiB, or 0 for no limit
+    /// Maximum size of an etcd API response, such as 4MiB, or 0 for no limit
     #[arg(
         long,
         global = true,

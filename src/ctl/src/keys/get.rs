@@ -34,7 +34,7 @@ pub(crate) async fn get(context: &Context, flags: &Get) -> Result<(), Exit> {
         value_only: flags.print_value_only,
         ..context.out.style
     };
-    Printer { format, style }.show_message(&context.client.range(request).await?)
+    Printer { format, style }.show_message(&context.client()?.range(request).await?)
 }
 
 /// Builds a range request from the flags. Transactions use this too.

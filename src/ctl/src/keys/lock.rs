@@ -140,7 +140,7 @@ async fn join(
 /// Opens a session. If no member responds, keeps retrying until `--wait` runs out.
 async fn open_session(context: &Context, ttl_secs: i64) -> Result<Session, Error> {
     loop {
-        match Session::new(&context.client, ttl_secs).await {
+        match Session::new(context.client()?, ttl_secs).await {
             Err(Error::TimedOut { .. })
                 if remaining_wait(context).is_some_and(|wait| !wait.is_zero()) => {}
             result => return result,
@@ -195,7 +195,7 @@ async fn hold(
 ) -> Result<(), Exit> {
     let holding = async {
         wait(context, claim, interrupts).await?;
-        let own = context.client.range(get(claim.key().clone())).await?;
+        let own = context.client()?.range(get(claim.key().clone())).await?;
         if own.kvs.is_empty() {
             return Err(Exit::failed(missing));
         }
@@ -268,7 +268,7 @@ async fn run(
 
 /// Asks the cluster whether the claim that we acquired still exists.
 async fn is_held(context: &Context, claim: &Claim) -> Result<bool, Exit> {
-    let own = context.client.range(get(claim.key().clone())).await?;
+    let own = context.client()?.range(get(claim.key().clone())).await?;
     let created = own.kvs.first().map(|kv| kv.create_revision);
     Ok(created == Some(claim.revision()))
 }
@@ -385,7 +385,7 @@ async fn observe(context: &Context, prefix: &[u8]) -> Result<(), Exit> {
         }
         let mut request = watch_prefix([prefix, b"/"].concat());
         request.start_revision = revision + 1;
-        let mut watcher = context.client.watch(request).await?;
+        let mut watcher = context.client()?.watch(request).await?;
         let own = shown.as_ref().map(|kv| kv.key.clone());
         // If there's no leader, any new claim matters. Otherwise, only changes to the leader's key
         // do.
@@ -416,7 +416,7 @@ async fn leader(context: &Context, prefix: &[u8]) -> Result<(RangeResponse, i64)
         sort_target: SortTarget::Create.into(),
         ..get_prefix([prefix, b"/"].concat())
     };
-    let response = context.client.range(oldest).await;
+    let response = context.client()?.range(oldest).await;
     let response =
         response.map_err(|error| rejected(context, "read", "elections:read", prefix, error))?;
     let revision = response.header.map_or(0, |header| header.revision);

@@ -35,11 +35,9 @@ struct Mirror<'a> {
 
 pub(crate) async fn run(context: &Context, flags: &MakeMirror) -> Result<(), Exit> {
     let mut destination = connect::destination(&context.config, flags)?;
-    if !context.is_etcdctl {
-        connect::reject_clear_text(&destination)?;
-        if destination.user.is_some() {
-            connect::use_https(&mut destination.endpoints);
-        }
+    connect::check_endpoints(&destination, context.is_etcdctl)?;
+    if !context.is_etcdctl && destination.user.is_some() {
+        connect::use_https(&mut destination.endpoints);
     }
     let destination = Client::new(destination)?;
     if flags.no_dest_prefix && !flags.dest_prefix.is_empty() {
@@ -48,7 +46,7 @@ pub(crate) async fn run(context: &Context, flags: &MakeMirror) -> Result<(), Exi
         ));
     }
     let mut mirror = Mirror {
-        source: &context.client,
+        source: context.client()?,
         destination,
         flags,
         written: 0,

@@ -27,7 +27,7 @@ pub(crate) async fn put(context: &Context, flags: &Put) -> Result<(), Exit> {
     }
     context
         .out
-        .show_message(&context.client.put(request).await?)
+        .show_message(&context.client()?.put(request).await?)
 }
 
 /// Builds a put request from the flags, leaving the value empty if none was given. Transactions use
@@ -73,7 +73,7 @@ pub(crate) async fn del(context: &Context, flags: &Del) -> Result<(), Exit> {
         }
         in_parts::delete(&context.config, (request.key, request.range_end)).await?
     } else {
-        context.client.delete(request).await?
+        context.client()?.delete(request).await?
     };
     context.out.show_message(&response)
 }
@@ -127,6 +127,6 @@ pub(crate) async fn compaction(context: &Context, flags: &Compaction) -> Result<
         revision,
         physical: flags.physical,
     };
-    spinner::during("Compacting", context.client.compact(request)).await?;
+    spinner::during("Compacting", context.client()?.compact(request)).await?;
     write(format!("compacted revision {revision}\n").as_bytes())
 }

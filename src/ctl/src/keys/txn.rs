@@ -67,7 +67,7 @@ pub(crate) async fn txn(context: &Context, flags: &Txn) -> Result<(), Exit> {
     }
     context.out.show_message(
         &context
-            .client
+            .client()?
             .txn(request::txn(compares, success, failure))
             .await?,
     )

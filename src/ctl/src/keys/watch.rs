@@ -57,7 +57,7 @@ pub(crate) async fn watch(context: &Context, flags: &Watch) -> Result<(), Exit> 
     }
     let request = request(flags, &range)?;
     let error = watch_changes(
-        &context.client,
+        context.client()?,
         context.out,
         &flags.exec,
         request,
@@ -129,7 +129,7 @@ async fn interactive(context: &Context, environment: &[OsString]) -> Result<(), 
                     }
                 };
                 let request = request(&flags, environment)?;
-                let client = context.client.clone();
+                let client = context.client()?.clone();
                 let out = context.out;
                 let progress = Arc::clone(&progress);
                 tokio::spawn(async move {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use client::{Error, Quorate, Wait};
 use tokio::sync::watch;
 
-use crate::context::Context;
+use crate::context::{Context, build};
 use crate::exit::Exit;
 use crate::flags::{Arrival, Barrier};
 use crate::interrupts::Interrupts;
@@ -22,7 +22,7 @@ pub(crate) async fn barrier(context: &Context, task: &Barrier) -> Result<(), Exi
     // We need signal handlers because a container's PID 1 ignores any signal that it doesn't
     // handle.
     let mut interrupts = Interrupts::watch()?;
-    let quorate = live::client(context, None, None)?.build()?;
+    let quorate = build(live::client(context, None, None)?)?;
     tokio::select! {
         result = Box::pin(run(context, &quorate, task)) => result,
         signal = interrupts.next() => ended_by(signal),

@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use client::Method;
+use client::{Method, RawRequest};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::context::Context;
+use crate::context::{Context, build};
 use crate::exit::Exit;
 use crate::printable;
 use crate::recipes::rest::{escaped, explain_empty, list_item, plain};
@@ -43,9 +43,11 @@ pub(crate) async fn run(
         .unwrap_or_default();
     let path = format!("{kind}s/{}/history{query}", escaped(name));
     let endpoints = &context.config.endpoints;
-    let reads = endpoints
-        .iter()
-        .map(|endpoint| read(context, endpoint, &path));
+    let mut reads = Vec::new();
+    for endpoint in endpoints {
+        let member = build(context.sdk_builder().endpoints([endpoint]))?;
+        reads.push(read(member.request(Method::GET, &path)));
+    }
     let mut histories = Vec::new();
     let mut failures = Vec::new();
     for (endpoint, result) in endpoints.iter().zip(join_all(reads).await) {
@@ -68,9 +70,8 @@ pub(crate) async fn run(
     context.out.show(&history)
 }
 
-async fn read(context: &Context, endpoint: &str, path: &str) -> Result<History, client::Error> {
-    let member = context.sdk_builder().endpoints([endpoint]).build()?;
-    member.request(Method::GET, path).await?.json()
+async fn read(request: RawRequest) -> Result<History, client::Error> {
+    request.await?.json()
 }
 
 fn merge(histories: Vec<History>) -> History {

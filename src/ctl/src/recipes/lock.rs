@@ -16,7 +16,7 @@ use rustix::process::Signal;
 use tokio::time::{sleep, timeout};
 
 use crate::child_process::{ChildProcess, Expiry, Leftovers};
-use crate::context::Context;
+use crate::context::{Context, build};
 use crate::exit::{Exit, held_by};
 use crate::interrupts::Interrupts;
 use crate::namespace::{Namespace, namespace_flag};
@@ -95,7 +95,7 @@ pub(super) async fn connect(context: &Context, ttl_secs: i64) -> Result<Quorate,
     if let Some(name) = &context.claim_flags.client {
         builder = builder.name(name);
     }
-    let client = builder.build()?;
+    let client = build(builder)?;
     if context.claim_flags.wait.is_none() {
         check_connection(&client).await?;
     }

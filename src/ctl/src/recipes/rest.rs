@@ -4,7 +4,7 @@ use std::slice::from_ref;
 use std::time::Duration;
 
 use client::{Method, RawRequest};
-use etcd_client::pb::Member;
+use etcd_client::pb::{Member, MemberListRequest};
 use percent_encoding::{NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde_json::{Map, Value};
 
@@ -242,6 +242,19 @@ pub(crate) async fn explain_empty(context: &Context) {
             namespace.name()
         );
     }
+}
+
+/// Returns the members that serve clients. We need the etcd API to find them, so behind a path
+/// prefix, this prints a warning and returns none.
+pub(crate) async fn serving_members(context: &Context) -> Result<Vec<Member>, Exit> {
+    let Ok(client) = context.client() else {
+        eprintln!("warning: only one member was asked, because an endpoint has a path prefix");
+        return Ok(Vec::new());
+    };
+    let request = MemberListRequest { linearizable: true };
+    let mut members = client.member_list(request).await?.members;
+    members.retain(|member| !member.is_learner);
+    Ok(members)
 }
 
 /// Sends a GET request for `path` to a specific member, using its advertised client URL.

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use client::Method;
-use etcd_client::{Client, Config};
+use etcd_client::Config;
 use serde_json::{Value, json};
 use testkit_member::Member;
 use tokio::time::sleep;
@@ -24,16 +24,16 @@ use crate::run::dispatch;
 use crate::show::{Printer, Show};
 
 fn context(config: &Config, namespace: Option<Namespace>) -> Context {
-    let client = Client::new(config.clone()).unwrap();
     Context {
-        client,
         config: config.clone(),
+        dial_timeout: None,
         out: Printer::new("simple", false).unwrap(),
         namespace,
         claim_flags: ClaimFlags::default(),
         began: std::time::Instant::now(),
         is_etcdctl: false,
         snapshot_sink: |_| unreachable!("these tests save no snapshot"),
+        client: Default::default(),
         sdk: Default::default(),
     }
 }

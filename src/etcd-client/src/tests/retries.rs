@@ -157,7 +157,8 @@ async fn invalid_config_is_rejected_immediately() {
         rejection(Config::at::<String>([])),
         "no endpoints specified"
     );
-    assert!(rejection(Config::at(["nowhere"])).contains("invalid endpoint \"nowhere\""));
+    assert!(rejection(Config::at(["n1:port"])).contains("invalid endpoint \"n1:port\""));
+    assert!(rejection(Config::at(["n1:1/quorate"])).contains("has a path prefix"));
 }
 
 #[tokio::test]

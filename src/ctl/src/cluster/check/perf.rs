@@ -37,7 +37,7 @@ const LOADS: [(u32, u32); 4] = [(150, 50), (1000, 200), (8000, 500), (15_000, 10
 
 pub(crate) async fn perf(context: &Context, flags: &Workload) -> Result<(), Exit> {
     let (rate, clients) = load_of_size(&flags.load, LOADS)?;
-    let client = &context.client;
+    let client = context.client()?;
     reject_used(client, &flags.prefix).await?;
     let mut results = start(client, rate, clients, &flags.prefix);
     let mut durations = Vec::new();

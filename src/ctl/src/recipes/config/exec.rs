@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::{join, select};
 
 use crate::child_process::{ChildProcess, Leftovers};
-use crate::context::Context;
+use crate::context::{Context, build};
 use crate::exit::Exit;
 use crate::flags::Exec;
 use crate::interrupts::Interrupts;
@@ -55,7 +55,7 @@ pub(crate) async fn run(context: &Context, flags: &Exec) -> Result<(), Exit> {
         return program.wait().await;
     }
     let token_file = flags.token_file.as_deref();
-    let quorate = live::client(context, flags.client.as_deref(), token_file)?.build()?;
+    let quorate = build(live::client(context, flags.client.as_deref(), token_file)?)?;
     let result = watch_config(&quorate, flags).await;
     quorate.close().await;
     result

@@ -14,7 +14,7 @@ use tokio::select;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep};
 
-use crate::context::Context;
+use crate::context::{Context, build};
 use crate::exit::Exit;
 use crate::flags::Follow;
 use crate::interrupts::Interrupts;
@@ -29,17 +29,16 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) async fn run(context: &Context, flags: &Follow) -> Result<(), Exit> {
     let rejected = Arc::new(Notify::new());
     let hook = rejected.clone();
-    let quorate = live::client(
+    let builder = live::client(
         context,
         flags.client.as_deref(),
         flags.token_file.as_deref(),
-    )?
-    .on_error(move |error| {
+    )?;
+    let quorate = build(builder.on_error(move |error| {
         if is_unauthenticated(error) {
             hook.notify_one();
         }
-    })
-    .build()?;
+    }))?;
     let time = context.config.request_timeout;
     let locked_out = Box::pin(permanent_failure(&quorate, &flags.set, &rejected, time));
     if flags.exec.is_empty() && flags.to.is_none() {

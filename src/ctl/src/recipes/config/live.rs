@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tracing_subscriber::filter::LevelFilter;
 
 use crate::connect::with_token_file;
-use crate::context::Context;
+use crate::context::{Context, build};
 use crate::exit::Exit;
 use crate::printable;
 use crate::recipes::rest::plain;
@@ -51,7 +51,7 @@ pub(crate) fn client(
 /// Reads the live release once, without taking part in rollouts.
 pub(crate) async fn read(context: &Context, set: &str, reveals: bool) -> Result<Release, Exit> {
     let (sender, received) = watch::channel(None);
-    let quorate = client(context, None, None)?.build()?;
+    let quorate = build(client(context, None, None)?)?;
     let _settings = quorate
         .config::<Unbound>(set)
         .secrets(reveals)
