@@ -1,7 +1,14 @@
 //! Renders tables in etcdctl's style, with ASCII borders, right-aligned cells, and centered
 //! uppercase headers. Control characters in cells are escaped.
 
+use std::iter::repeat;
+
+use comfy_table::presets::ASCII_FULL_CONDENSED;
+use comfy_table::{CellAlignment, LineStyle};
+
 use crate::printable;
+
+const BORDER: LineStyle = LineStyle::new('+', '-', '+', '+');
 
 #[derive(Debug)]
 pub(crate) struct Table {
@@ -22,44 +29,30 @@ impl Table {
         if self.head.is_empty() {
             return String::new();
         }
-        let rows: Vec<Vec<String>> = self
-            .rows
-            .iter()
-            .map(|row| row.iter().map(|cell| printable::line(cell)).collect())
-            .collect();
-        let widths: Vec<usize> = (0..self.head.len())
-            .map(|column| {
-                let cells = rows
-                    .iter()
-                    .filter_map(|row| row.get(column))
-                    .map(|cell| cell.chars().count());
-                cells.chain([self.head[column].len()]).max().unwrap_or(0)
-            })
-            .collect();
-        let border: String = widths
-            .iter()
-            .map(|width| format!("+{}", "-".repeat(width + 2)))
-            .collect();
-        let border = format!("{border}+\n");
-        let head: String = self
-            .head
-            .iter()
-            .zip(&widths)
-            .map(|(name, width)| centred(&name.to_uppercase().replace('_', " "), *width))
-            .collect();
-        let mut out = format!("{border}{head}|\n{border}");
-        for row in &rows {
-            let line: String = row
-                .iter()
-                .zip(&widths)
-                .map(|(cell, width)| format!("| {cell:>width$} "))
-                .collect();
-            out.push_str(&format!("{line}|\n"));
+        let mut table = comfy_table::Table::new();
+        table.load_style(ASCII_FULL_CONDENSED.header_separator(BORDER));
+        if self.rows.is_empty() {
+            table.style_mut().bottom_border = LineStyle::none();
         }
-        if !self.rows.is_empty() {
-            out.push_str(&border);
+        for row in &self.rows {
+            table.add_row(row.iter().map(|cell| printable::line(cell)));
         }
-        out
+        // We center the headers ourselves, because etcdctl puts an odd space on the right.
+        let widths = table
+            .column_max_content_widths()
+            .into_iter()
+            .chain(repeat(0));
+        table.set_header(self.head.iter().zip(widths).map(|(name, width)| {
+            format!(
+                "{:^1$}",
+                name.to_uppercase().replace('_', " "),
+                width.into()
+            )
+        }));
+        for column in table.column_iter_mut() {
+            column.set_cell_alignment(CellAlignment::Right);
+        }
+        format!("{table}\n")
     }
 }
 
@@ -67,10 +60,4 @@ impl Table {
 #[must_use]
 pub fn table(head: Vec<&'static str>, rows: Vec<Vec<String>>) -> String {
     Table { head, rows }.render()
-}
-
-fn centred(text: &str, width: usize) -> String {
-    let gap = width - text.len();
-    let left = gap / 2;
-    format!("| {}{text}{} ", " ".repeat(left), " ".repeat(gap - left))
 }
