@@ -92,9 +92,11 @@ const LAYERS: &[(&str, &[&str])] = &[
             "server",
         ],
     ),
+    ("rest-model", &["configuration", "model", "recipes"]),
     (
         "rest",
         &[
+            "rest-model",
             "admission",
             "configuration",
             "jwt",

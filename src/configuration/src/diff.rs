@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use recipes::config::{Content, Item};
-use serde::Serialize;
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
@@ -14,24 +14,26 @@ use crate::secret::is_sealed;
 /// A change to one configuration item, expressed as a JSON Patch operation.
 // This isn't an enum because an enum would become a union in OpenAPI, and many client generators
 // don't support unions.
-#[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct PatchOperation {
     /// Whether the item was added, replaced, or removed.
-    op: PatchKind,
+    pub op: PatchKind,
     /// The item's key, as a JSON Pointer.
     #[schema(examples("/pool.size"))]
-    path: String,
+    pub path: String,
     /// The previous value, or `null` if it's a secret. Omitted for `add`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    old: Option<Value>,
+    #[serde(default, deserialize_with = "present")]
+    pub old: Option<Value>,
     /// The new value, or `null` if it's a secret. JSON is returned as is, text as a string, and
     /// binary data as base64. Omitted for `remove`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    value: Option<Value>,
+    #[serde(default, deserialize_with = "present")]
+    pub value: Option<Value>,
 }
 
 /// The type of JSON Patch operation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum PatchKind {
     /// The item was added.
@@ -43,7 +45,7 @@ pub enum PatchKind {
 }
 
 /// A change to a configuration's JSON Schema.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SchemaChange {
     /// The previous schema, as a string. Omitted if there wasn't one.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -53,6 +55,11 @@ pub struct SchemaChange {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(examples(r#"{"required":["pool.size"]}"#))]
     pub new: Option<String>,
+}
+
+/// Reads `null` as a value, so that a secret can be told apart from an absent item.
+fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Value>, D::Error> {
+    Value::deserialize(deserializer).map(Some)
 }
 
 /// Returns the change to the schema, or `None` if the schema's text is the same on both sides.

@@ -1,6 +1,6 @@
 //! Handles namespaces for locks, elections, and sessions.
 //!
-//! We use the same keys as the REST API (see `src/rest/src/request/resource.rs`), so a lock
+//! We use the same keys as the REST API (see `recipes::Resource`), so a lock
 //! acquired with the CLI excludes REST clients and vice versa.
 
 use clap::Arg;

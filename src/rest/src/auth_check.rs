@@ -12,8 +12,7 @@ use model::{Identity, LeaseId};
 use node::Handle;
 use recipes::names::SessionId;
 use recipes::session::is_session_record;
-use serde::Serialize;
-use utoipa::ToSchema;
+use rest_model::{AuthCheck, SessionAtRisk};
 
 use crate::operation::Target;
 use crate::problem::Problem;
@@ -32,33 +31,6 @@ pub(crate) fn table() -> Vec<Route> {
         check =>
             callers: Admins, effect: Read, holds: Nothing, scope: None, audit: Read;
     }
-}
-
-/// The sessions that would be at risk if you enabled authentication now.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct AuthCheck {
-    /// Sessions and etcd leases whose keepalives would start failing, plus any that this member
-    /// couldn't check.
-    sessions: Vec<SessionAtRisk>,
-}
-
-/// A session or etcd lease that could be lost, along with its locks.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct SessionAtRisk {
-    /// The session or lease ID, in hexadecimal.
-    #[schema(examples("694d805f7877a227"))]
-    id: String,
-    /// The subject of the access token that opened the session. Omitted if it was opened without
-    /// one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(examples("quorate#billing"))]
-    owner: Option<String>,
-    /// A key attached to the session that the session's client wouldn't be allowed to write. If
-    /// `owner` is set but `key` isn't, this member doesn't recognize the access token, either
-    /// because the token is no longer valid or because only other members have seen it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(examples("services/billing-1"))]
-    key: Option<String>,
 }
 
 /// Check sessions before enabling authentication. Returns the sessions in any namespace that were

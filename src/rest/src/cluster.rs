@@ -10,19 +10,21 @@ use axum::response::Response;
 use node::{
     CertificateValidity, ClusterStep, DiskSpace, MemberHealth, TRAFFIC_STEP, WaitingMember,
 };
+use rest_model::{
+    AlarmDocument, ApiDuration, ClusterDocument, DiskDocument, MemberDocument, Role, StoreDocument,
+    Timestamp, WaitingDocument,
+};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::operation::Target;
 use crate::problem::Problem;
 use crate::request::caller::Caller;
-use crate::request::duration::ApiDuration;
 use crate::request::query::Query;
 use crate::request::reply::reply;
-use crate::request::timestamp::Timestamp;
 use crate::routes::{Route, routes};
 use crate::state::Rest;
-use health::{HealthDocument, Observations, STUCK};
+use health::{Observations, STUCK};
 
 pub(crate) fn table() -> Vec<Route> {
     routes! {
@@ -40,246 +42,32 @@ pub(crate) fn table() -> Vec<Route> {
     }
 }
 
-/// The cluster's health, members, and alarms.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Cluster, example = json!({
-    "id": "28d0874b71795e31",
-    "served_by": "8e9e05c52164694d",
-    "term": 3,
-    "cluster_version": 1,
-    "leader_since": "2026-12-22T03:00:00.120Z",
-    "health": {
-        "status": "healthy",
-        "headline": "Healthy",
-        "summary": "The cluster is accepting writes, but it will go down if its only voting \
-             member fails.",
-        "findings": []
-    },
-    "store": {
-        "live_bytes": 120_000_000,
-        "live_limit_bytes": 2_147_483_648_u64,
-        "history_bytes": 250_000_000,
-        "history_limit_bytes": 4_294_967_296_u64
-    },
-    "alarms": [],
-    "waiting": [],
-    "members": [{
-        "id": "8e9e05c52164694d",
-        "name": "a",
-        "role": "leader",
-        "votes": true,
-        "reachable": true,
-        "max_cluster_version": 1,
-        "peer_urls": ["http://10.0.0.1:2380"],
-        "client_urls": ["http://10.0.0.1:2379"],
-        "started_at": "2026-12-20T10:00:00.000Z",
-        "version": "0.1.0",
-        "clock_offset_ms": 0,
-        "behind": 0,
-        "store_bytes": 412_000_000,
-        "disk": {"free_bytes": 30_236_569_763_u64, "total_bytes": 68_719_476_736_u64}
-    }]
-}))]
-pub(crate) struct ClusterDocument {
-    /// The cluster ID, in hexadecimal as printed by `etcdctl member add`.
-    id: String,
-    /// The ID of the member that served this request.
-    served_by: String,
-    /// The current Raft term.
-    term: u64,
-    /// The cluster version, which identifies the data format in use. It rises to the highest version
-    /// that every member has supported for an hour, and a release that doesn't support it can't
-    /// join. It's 0 until all the members of a new cluster have started.
-    cluster_version: u32,
-    /// When the current leader took over.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    leader_since: Option<Timestamp>,
-    /// The cluster's health, based in part on a test write.
-    health: HealthDocument,
-    /// Storage usage and limits.
-    store: StoreDocument,
-    /// The cluster's members, sorted by ID.
-    members: Vec<MemberDocument>,
-    /// The active alarms.
-    alarms: Vec<AlarmDocument>,
-    /// Members waiting to join the cluster. Only the leader reports these.
-    waiting: Vec<WaitingDocument>,
-}
-
-/// Storage usage and limits. Once either limit is reached, the cluster rejects writes that add
-/// data.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = StoreUsage)]
-pub(crate) struct StoreDocument {
-    /// The total size of current keys and values, in bytes.
-    live_bytes: u64,
-    /// The limit on `live_bytes`. Omitted if there's no storage quota.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    live_limit_bytes: Option<u64>,
-    /// The total size of old revisions that haven't been compacted yet, in bytes.
-    history_bytes: u64,
-    /// The limit on `history_bytes`. Omitted if there's no storage quota.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    history_limit_bytes: Option<u64>,
-}
-
-/// A server in the cluster.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Member)]
-pub(crate) struct MemberDocument {
-    /// The member ID, in hexadecimal as printed by `etcdctl member list`.
-    id: String,
-    /// The member name. Empty until the member has started for the first time.
-    name: String,
-    /// The member's role in the cluster.
-    role: Role,
-    /// Whether the member is currently a voting member.
-    votes: bool,
-    /// Whether the member is reachable both from the member that served this request and from the
-    /// leader, if there is one.
-    reachable: bool,
-    /// The highest cluster version that the member supports, or 0 if it hasn't started yet.
-    max_cluster_version: u32,
-    /// The URLs that other members use to reach this member.
-    peer_urls: Vec<String>,
-    /// The URLs that clients use to reach this member.
-    client_urls: Vec<String>,
-    /// When the member became unreachable. Omitted unless a leader has recorded it as unreachable.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    unreachable_since: Option<Timestamp>,
-    /// The round-trip time to this member from the one that served the request. Omitted for the
-    /// serving member itself.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    round_trip: Option<ApiDuration>,
-    /// When the member's process started. If the member didn't respond in time, this field and the
-    /// other details that it reports about itself (such as `version`, `behind`, and `disk`) are
-    /// omitted.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    started_at: Option<Timestamp>,
-    /// The Quorate version that the member is running.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(examples("0.1.0"))]
-    version: Option<String>,
-    /// The member's `--leader-priority` setting. Omitted if it's 0.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(examples(1))]
-    leader_priority: Option<u32>,
-    /// How far the member's clock is ahead of the median of the voting members' clocks, in
-    /// milliseconds. Negative if it's behind.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    clock_offset_ms: Option<i64>,
-    /// A human-readable description of what the member is stuck on. Omitted unless the member is
-    /// stalled.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(examples("a log sync has been blocked for 3s"))]
-    stall: Option<String>,
-    /// The time of the latest verified backup in the member's backup target. Omitted if the member
-    /// doesn't take backups.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    last_backup_at: Option<Timestamp>,
-    /// A human-readable explanation of why the member's last scheduled backup failed. Omitted if it
-    /// didn't fail.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(examples("failed to create /backups: Permission denied"))]
-    backup_error: Option<String>,
-    /// The earliest expiration time among the member's loaded certificates. Omitted if the member
-    /// doesn't use TLS.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    certificate_expires_at: Option<Timestamp>,
-    /// The number of committed log entries that the member has yet to apply.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    behind: Option<u64>,
-    /// The size of the member's store, in bytes.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    store_bytes: Option<u64>,
-    /// The member's disk space. If the member uses several disks, this is the one with the lowest
-    /// percentage free.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    disk: Option<DiskDocument>,
+/// A member, along with the facts about it that only appear in health findings.
+struct Member {
+    shown: MemberDocument,
     /// Where the member stores its backups. This is empty if it has no target, and `None` if we
     /// have no report from the member. We report a finding if members have different targets.
-    #[serde(skip)]
     backup_target: Option<String>,
     /// The directory in the backup target that holds an earlier cluster's backups. Reported as a
     /// finding.
-    #[serde(skip)]
     unrestored_backups: Option<String>,
     /// The member's certificates. Any that are about to expire are reported as findings.
-    #[serde(skip)]
     certificates: Vec<CertificateValidity>,
     /// Whether the member failed to reload its TLS files. Reported as a finding.
-    #[serde(skip)]
     has_unusable_tls_files: bool,
     /// Whether the member can't decrypt a secret in a live release. Reported as a finding.
-    #[serde(skip)]
     has_unreadable_secrets: bool,
     /// Describes the member's disk and any peer links that are close to their timing limits. Each
     /// is reported as a finding.
-    #[serde(skip)]
     slow_parts: Vec<String>,
     /// The issuers whose tokens the member can't verify. Each is reported as a finding.
-    #[serde(skip)]
     issuers_without_keys: Vec<String>,
     /// Whether the member's `--jwt-issuers` file is invalid. Reported as a finding.
-    #[serde(skip)]
     is_issuers_file_invalid: bool,
     /// Whether the member accepts remote clients without authentication. Reported as a finding.
-    #[serde(skip)]
     lacks_authentication: bool,
     /// Whether another machine could pose as one of the member's peers. Reported as a finding.
-    #[serde(skip)]
     lacks_peer_security: bool,
-}
-
-/// A disk's capacity and free space.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Disk)]
-pub(crate) struct DiskDocument {
-    /// The free space, in bytes.
-    free_bytes: u64,
-    /// The total capacity, in bytes.
-    total_bytes: u64,
-}
-
-/// A member's role in the cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-#[schema(as = MemberRole)]
-pub(crate) enum Role {
-    /// The current leader.
-    Leader,
-    /// A voting member other than the leader.
-    Voter,
-    /// A non-voting member that serves requests and takes over if a voting member fails.
-    Spare,
-    /// A read replica, which serves all types of requests but never votes.
-    Replica,
-    /// A member that only replicates the log.
-    Learner,
-}
-
-/// A member that's waiting to join the cluster.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = WaitingMember)]
-pub(crate) struct WaitingDocument {
-    /// The member name.
-    name: String,
-    /// The URLs that other members use to reach this member.
-    peer_urls: Vec<String>,
-    /// Why the member hasn't been admitted yet, and what to do about it.
-    reason: String,
-}
-
-/// An active alarm.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = MemberAlarm)]
-pub(crate) struct AlarmDocument {
-    /// The alarm type. `NOSPACE` and `CORRUPT` cause the cluster to reject writes, while
-    /// `DISKPRESSURE` and `DIVERGED` affect only one member.
-    #[schema(examples("NOSPACE"))]
-    alarm: String,
-    /// The ID of the affected member.
-    member: String,
 }
 
 /// Client traffic across all members, as a time series with fixed intervals.
@@ -357,7 +145,7 @@ pub(crate) async fn show(
             .as_ref()
             .map_or_else(Vec::new, |report| report.certificates.clone());
         let expiry_ms = certificates.iter().map(|each| each.not_after_ms).min();
-        MemberDocument {
+        let shown = MemberDocument {
             id: format!("{:x}", member.id.get()),
             role: match member.votes {
                 _ if leader == Some(member.id) => Role::Leader,
@@ -365,7 +153,8 @@ pub(crate) async fn show(
                 false if member.is_learner() => Role::Learner,
                 false if member.is_replica() => Role::Replica,
                 false => Role::Spare,
-            },
+            }
+            .into(),
             votes: member.votes,
             reachable,
             max_cluster_version: member.info.max_cluster_version.get(),
@@ -393,13 +182,19 @@ pub(crate) async fn show(
             backup_error: report
                 .as_ref()
                 .and_then(|report| report.backup_error.clone()),
+            certificate_expires_at: expiry_ms.and_then(Timestamp::from_ms),
+            behind: report.as_ref().map(|_| behind),
+            store_bytes: report.as_ref().map(|report| report.store_bytes),
+            disk: report.as_ref().and_then(|report| report.disk).map(disk),
+        };
+        Member {
+            shown,
             backup_target: report
                 .as_ref()
                 .map(|report| report.backup_target().to_owned()),
             unrestored_backups: report
                 .as_ref()
                 .and_then(|report| report.unrestored_backups.clone()),
-            certificate_expires_at: expiry_ms.and_then(Timestamp::from_ms),
             certificates,
             lacks_authentication: !rest.handle().auth().is_enabled()
                 && report
@@ -425,9 +220,6 @@ pub(crate) async fn show(
             is_issuers_file_invalid: report
                 .as_ref()
                 .is_some_and(|report| report.is_issuers_file_invalid),
-            behind: report.as_ref().map(|_| behind),
-            store_bytes: report.as_ref().map(|report| report.store_bytes),
-            disk: report.and_then(|report| report.disk).map(disk),
         }
     });
     let waiting = rest.handle().cluster().waiting_members().into_iter();
@@ -481,7 +273,7 @@ pub(crate) async fn show(
         leader_since: survey.leader_since_ms.and_then(Timestamp::from_ms),
         health: observations.health(),
         store,
-        members,
+        members: members.into_iter().map(|member| member.shown).collect(),
         alarms: alarms.collect(),
         waiting: waiting.collect(),
     };

@@ -9,6 +9,7 @@ use coordination::ReadAt;
 use model::{KeyRange, RangeRequest, Revision};
 use recipes::counter::{CounterOutcome, Increment, SetCounter};
 use recipes::{Recipe, Resource, ResourceKind};
+use rest_model::Named;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -23,7 +24,6 @@ use crate::request::caller::Caller;
 use crate::request::conditions::{Tags, conflict};
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
 use crate::request::reply::reply;
-use crate::request::resource::Named;
 use crate::routes::{Route, routes};
 use crate::state::Rest;
 

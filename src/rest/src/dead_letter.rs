@@ -7,9 +7,10 @@ use model::ClusterVersion;
 use recipes::Resource;
 use recipes::dead_letter::{RetryLetter, RetryOutcome};
 use recipes::queue::{DEAD_SUFFIX, QueueKeys};
+use rest_model::SentMessage;
 
 use crate::problem::{Kind, Problem};
-use crate::queue::{SentMessage, queue_full};
+use crate::queue::queue_full;
 use crate::request::call::Call;
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
 use crate::request::path::MessagePath;

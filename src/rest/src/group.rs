@@ -11,6 +11,7 @@ use recipes::group::{Join, JoinOutcome};
 use recipes::names::SessionId;
 use recipes::session::Session;
 use recipes::{Resource, ResourceKind};
+use rest_model::{Encoding, Lifetime, Named};
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -28,11 +29,10 @@ use crate::request::call::Call;
 use crate::request::idempotency::IdempotencyKey;
 use crate::request::path::MemberPath;
 use crate::request::reply::reply;
-use crate::request::resource::Named;
-use crate::request::value::{Encoding, InputEncoding, RequestedEncoding};
+use crate::request::value::{InputEncoding, RequestedEncoding};
 use crate::request::wait;
 use crate::routes::{Route, routes};
-use crate::session::lifetime::Lifetime;
+use crate::session::lifetime::timing_of_key;
 use crate::session::new_session::bodies;
 use crate::session::participation::{Participation, WithNewSession, WithOpenSession};
 use crate::state::Rest;
@@ -343,7 +343,7 @@ async fn add_member(request: Participation<MemberRequest>) -> Result<Response, P
     let membership = Membership {
         group: group.name.clone(),
         member: GroupMember::from(&kv),
-        lifetime: Lifetime::from_key(&rest, &kv),
+        lifetime: timing_of_key(&rest, &kv),
         resource: group.url(),
         revision: revision.get(),
     };

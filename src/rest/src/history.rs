@@ -6,15 +6,14 @@ use axum::response::Response;
 use coordination::history::{self, Cause};
 use model::LeaseEnd;
 use recipes::Resource;
-use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
+use rest_model::{CompleteSince, EndCause, History, Hold, Named, Timestamp};
+use serde::Deserialize;
+use utoipa::IntoParams;
 
 use crate::problem::Problem;
 use crate::request::caller::Caller;
 use crate::request::query::Query;
 use crate::request::reply::reply;
-use crate::request::resource::Named;
-use crate::request::timestamp::Timestamp;
 use crate::state::Rest;
 
 /// Query parameters for a lock or election history.
@@ -25,88 +24,6 @@ pub(crate) struct HistoryParams {
     /// identifies the holder or leader at that moment, unless the entry ended before then.
     #[param(value_type = Option<String>, format = DateTime)]
     at: Option<Timestamp>,
-}
-
-/// The recent holders of a lock or leaders of an election. Each cluster member keeps its own
-/// history in memory.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct History {
-    /// The name, namespace, and path of the lock or election.
-    #[serde(flatten)]
-    named: Named,
-    /// The current holder or leader, plus the last 50 entries in each category listed in
-    /// `complete_since`. Sorted by fencing token, highest first.
-    holds: Vec<Hold>,
-    /// How far back the history in `holds` is complete.
-    complete_since: CompleteSince,
-}
-
-/// A cutoff time for each category of history entry. The response includes every entry in that
-/// category that ended after the cutoff.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct CompleteSince {
-    /// The cutoff for entries whose `cause` is `expired`, `abandoned`, or `broken`.
-    abnormal: Option<Timestamp>,
-    /// The cutoff for entries that ended normally and lasted at least one second.
-    long: Option<Timestamp>,
-    /// The cutoff for entries that ended normally and lasted less than one second.
-    short: Option<Timestamp>,
-}
-
-/// A period during which one client held a lock or was the leader of an election.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Hold {
-    /// The holder's fencing token. Use it to put entries in order, since clocks can differ between
-    /// cluster members.
-    token: i64,
-    /// The ID of the claim or candidacy.
-    #[schema(examples("694d805f7877a227.3f1c9a7e5b1d4c58"))]
-    id: String,
-    /// The holder's session ID, or its lease ID if it's an etcd client.
-    session: String,
-    /// The session name. Omitted if the session is unnamed or you don't have permission to read it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(examples("billing-7"))]
-    name: Option<String>,
-    /// Who opened the session: a username, or `ISSUER#SUBJECT` for an access token. Omitted if
-    /// authentication is disabled or you don't have permission to read the session.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(examples("quorate#billing"))]
-    owner: Option<String>,
-    /// When the client acquired the lock or became the leader. Omitted if this cluster member
-    /// didn't observe it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    since: Option<Timestamp>,
-    /// When the client stopped being the holder or leader. Omitted if it still is.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    until: Option<Timestamp>,
-    /// Why the client stopped being the holder or leader. Omitted if it still is.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    cause: Option<EndCause>,
-    /// The user who forced the release. Omitted if the request was anonymous.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(examples("anna"))]
-    by: Option<String>,
-    /// The reason given for forcing the release.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(examples("billing database maintenance"))]
-    reason: Option<String>,
-}
-
-/// Why a client stopped holding a lock or leading an election.
-#[derive(Clone, Copy, Debug, Serialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum EndCause {
-    /// A client forced a release, or another user deleted the holder's key or closed its session.
-    Broken,
-    /// The session expired because no keepalive arrived within its TTL.
-    Expired,
-    /// The client gave up on its session because no keepalive succeeded before the client deadline.
-    Abandoned,
-    /// The holder released the lock or resigned.
-    Released,
-    /// The holder closed its session.
-    Closed,
 }
 
 /// Get a lock's history. Lists the recent holders and how each one released or lost the lock.
@@ -186,7 +103,7 @@ async fn show(
         .map_err(Problem::from_read_error)?;
     let document = History {
         named: Named::new(resource),
-        holds: found.holds.iter().map(Hold::from).collect(),
+        holds: found.holds.iter().map(describe).collect(),
         complete_since: CompleteSince {
             abnormal: Timestamp::from_ms(found.complete_since.abnormal_ms),
             long: Timestamp::from_ms(found.complete_since.long_ms),
@@ -201,33 +118,29 @@ async fn show(
     ))
 }
 
-impl From<&history::Hold> for Hold {
-    fn from(hold: &history::Hold) -> Self {
-        let end = hold.end.as_ref();
-        let details = end.and_then(|end| end.cause.as_break());
-        Self {
-            token: hold.token.get(),
-            id: hold.id.to_string(),
-            session: hold.id.session().to_string(),
-            name: hold.name.as_deref().map(str::to_owned),
-            owner: hold.owner.as_deref().map(str::to_owned),
-            since: hold.since_ms.and_then(Timestamp::from_ms),
-            until: end.and_then(|end| Timestamp::from_ms(end.at_ms)),
-            cause: end.map(|end| EndCause::from(&end.cause)),
-            by: details.and_then(|details| details.by.clone()),
-            reason: details.and_then(|details| details.reason.clone()),
-        }
+fn describe(hold: &history::Hold) -> Hold {
+    let end = hold.end.as_ref();
+    let details = end.and_then(|end| end.cause.as_break());
+    Hold {
+        token: hold.token.get(),
+        id: hold.id.to_string(),
+        session: hold.id.session().to_string(),
+        name: hold.name.as_deref().map(str::to_owned),
+        owner: hold.owner.as_deref().map(str::to_owned),
+        since: hold.since_ms.and_then(Timestamp::from_ms),
+        until: end.and_then(|end| Timestamp::from_ms(end.at_ms)),
+        cause: end.map(|end| end_cause(&end.cause).into()),
+        by: details.and_then(|details| details.by.clone()),
+        reason: details.and_then(|details| details.reason.clone()),
     }
 }
 
-impl From<&Cause> for EndCause {
-    fn from(cause: &Cause) -> Self {
-        match cause {
-            Cause::Released => Self::Released,
-            Cause::WithSession(LeaseEnd::Closed) => Self::Closed,
-            Cause::WithSession(LeaseEnd::Abandoned) => Self::Abandoned,
-            Cause::WithSession(LeaseEnd::Expired) => Self::Expired,
-            Cause::Broken(_) => Self::Broken,
-        }
+fn end_cause(cause: &Cause) -> EndCause {
+    match cause {
+        Cause::Released => EndCause::Released,
+        Cause::WithSession(LeaseEnd::Closed) => EndCause::Closed,
+        Cause::WithSession(LeaseEnd::Abandoned) => EndCause::Abandoned,
+        Cause::WithSession(LeaseEnd::Expired) => EndCause::Expired,
+        Cause::Broken(_) => EndCause::Broken,
     }
 }

@@ -9,6 +9,7 @@ use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use model::{Grant, Identity, PermissionKind};
+use rest_model::{MeDocument, RangeDocument, Timestamp};
 use serde::Serialize;
 use server::{Credentials, TokenGrant};
 use utoipa::ToSchema;
@@ -18,7 +19,6 @@ use crate::problem::Problem;
 use crate::request::caller::Caller;
 use crate::request::query::Query;
 use crate::request::reply::reply;
-use crate::request::timestamp::Timestamp;
 use crate::routes::{Route, routes};
 use crate::state::Rest;
 
@@ -31,56 +31,6 @@ pub(crate) fn table() -> Vec<Route> {
             callers: Users, effect: Write, holds: Nothing, scope: None, audit: Change,
             retry: Harmless;
     }
-}
-
-/// The caller's identity, which is either a cluster user or the subject of an access token.
-#[derive(Debug, Default, Serialize, ToSchema)]
-#[schema(as = Me, example = json!({"authentication": true, "user": "ann", "roles": ["ops"]}))]
-pub(crate) struct MeDocument {
-    /// Whether authentication is enabled. While it's disabled, every client has full access,
-    /// although an access token still determines the caller's subject and namespace.
-    authentication: bool,
-    /// The username, if the caller is a cluster user.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    user: Option<String>,
-    /// The roles granted to the user.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    roles: Option<Vec<String>>,
-    /// The access token's issuer and subject.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    subject: Option<String>,
-    /// The scopes granted to the access token.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    scopes: Option<Vec<String>>,
-    /// The service token's default namespace, used for requests that don't specify one. OIDC tokens
-    /// have no default, so requests that use them must always specify a namespace.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    namespace: Option<String>,
-    /// The namespaces in which the access token was granted permissions, sorted by name. A cluster
-    /// administrator can also use namespaces that aren't listed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    namespaces: Option<Vec<String>>,
-    /// The raw key prefixes that the access token covers, if any.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    keys: Vec<String>,
-    /// The key ranges that the caller can read, in ascending order and without overlaps. They
-    /// reflect a user's roles, or an access token's scopes and prefixes. Omitted if the caller has
-    /// full access.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    readable: Option<Vec<RangeDocument>>,
-    /// When the access token expires. Omitted if it never expires.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    expires_at: Option<Timestamp>,
-}
-
-/// A range of keys, in the form that `/v3/kv/range` accepts.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = KeyRange, example = json!({"key": "YXBwLw==", "range_end": "YXBwMA=="}))]
-pub(crate) struct RangeDocument {
-    /// The first key in the range, in base64.
-    key: String,
-    /// The first key after the range, in base64. A single zero byte means that there's no end.
-    range_end: String,
 }
 
 /// The result of signing out.

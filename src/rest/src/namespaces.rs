@@ -4,12 +4,10 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
-use model::{KeyRange, Quota, SetQuota};
+use model::{KeyRange, SetQuota};
 use recipes::names::Namespace;
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use rest_model::{LimitDocument, Listing, NamespaceDocument, QuotaDocument, UsageDocument};
 
-use crate::lists::Listing;
 use crate::operation::Target;
 use crate::problem::Problem;
 use crate::request::body::Json;
@@ -41,166 +39,27 @@ pub(crate) fn table() -> Vec<Route> {
 /// The name that identifies this list in page tokens.
 const LIST: Bytes = Bytes::from_static(b"namespaces");
 
-/// A namespace's quotas. Any field that's omitted is unlimited.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[schema(
-    as = Quota,
-    example = json!({
-        "keys": 100_000,
-        "bytes": 100_000_000,
-        "sessions": 1000,
-        "writes_per_second": 500
-    })
-)]
-pub(crate) struct QuotaDocument {
-    /// The maximum number of keys of any kind.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    keys: Option<u64>,
-    /// The maximum total size of current keys and values, in bytes.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    bytes: Option<u64>,
-    /// The maximum number of open sessions.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    sessions: Option<u64>,
-    /// The maximum number of concurrent event streams on each member.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    streams: Option<u64>,
-    /// The maximum number of concurrent blocking requests on each member. These are requests that
-    /// may wait for other clients, such as acquiring a lock, running in an election, or long
-    /// polling.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    waiters: Option<u64>,
-    /// The maximum number of write requests per second on each member.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    writes_per_second: Option<u64>,
-    /// The maximum number of write requests per second from a single user or access token subject
-    /// on each member.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    writes_per_second_per_subject: Option<u64>,
-}
-
-/// A namespace's current usage.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Usage)]
-pub(crate) struct UsageDocument {
-    /// The number of keys in the namespace.
-    keys: u64,
-    /// The total size of current keys and values, in bytes.
-    bytes: u64,
-    /// The number of open sessions.
-    sessions: u64,
-}
-
-/// The status of one quota, as seen by the member that served the request.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = QuotaLimit)]
-pub(crate) struct LimitDocument {
-    /// The quota's name, which matches a field in `quota`.
-    name: &'static str,
-    /// How much of the quota is in use. This is cluster-wide for `keys`, `bytes`, and `sessions`,
-    /// and specific to this member for the other quotas. Rates cover the last full second. Omitted
-    /// for `writes_per_second_per_subject`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    used: Option<u64>,
-    /// The number of requests that this member has rejected for exceeding the quota since it
-    /// started. Omitted for `keys`, `bytes`, and `sessions`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    refused: Option<u64>,
-}
-
-/// A namespace, with its quotas and usage.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct NamespaceDocument {
-    /// The namespace name.
-    #[schema(examples("payments"))]
-    name: String,
-    /// The namespace's quotas. Omitted if none are set.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    quota: Option<QuotaDocument>,
-    /// The namespace's current usage. Only tracked if the namespace has a quota, even one that sets
-    /// no limits.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    usage: Option<UsageDocument>,
-    /// The status of each quota on the member that served the request. Omitted if no quotas are
-    /// set.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    limits: Vec<LimitDocument>,
-    /// The name of the member that served the request. Only included when `limits` is present.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(examples("n1"))]
-    member: Option<String>,
-}
-
-impl From<Quota> for QuotaDocument {
-    fn from(quota: Quota) -> Self {
-        let Quota {
-            keys,
-            bytes,
-            sessions,
-            streams,
-            waiters,
-            writes_per_second,
-            writes_per_second_per_subject,
-        } = quota;
-        Self {
-            keys,
-            bytes,
-            sessions,
-            streams,
-            waiters,
-            writes_per_second,
-            writes_per_second_per_subject,
-        }
-    }
-}
-
-impl From<QuotaDocument> for Quota {
-    fn from(document: QuotaDocument) -> Self {
-        let QuotaDocument {
-            keys,
-            bytes,
-            sessions,
-            streams,
-            waiters,
-            writes_per_second,
-            writes_per_second_per_subject,
-        } = document;
-        Self {
-            keys,
-            bytes,
-            sessions,
-            streams,
-            waiters,
-            writes_per_second,
-            writes_per_second_per_subject,
-        }
-    }
-}
-
-impl NamespaceDocument {
-    /// Describes a namespace as this member sees it.
-    fn new(rest: &Rest, namespace: &Namespace) -> Self {
-        let account = rest.handle().namespaces().quota_account(namespace.as_str());
-        let usage = account.map(|account| account.usage);
-        let reports = rest.quota_usage.report(rest.handle(), namespace.as_str());
-        let member = (!reports.is_empty()).then(|| rest.handle().config().name.clone());
-        let limits = reports.into_iter().map(|report| LimitDocument {
-            name: report.name,
-            used: report.used,
-            refused: report.refused,
-        });
-        Self {
-            limits: limits.collect(),
-            member,
-            name: namespace.as_str().to_owned(),
-            quota: account.map(|account| account.quota.into()),
-            usage: usage.map(|usage| UsageDocument {
-                keys: usage.keys,
-                bytes: usage.bytes,
-                sessions: usage.sessions,
-            }),
-        }
+/// Describes a namespace as this member sees it.
+fn describe(rest: &Rest, namespace: &Namespace) -> NamespaceDocument {
+    let account = rest.handle().namespaces().quota_account(namespace.as_str());
+    let usage = account.map(|account| account.usage);
+    let reports = rest.quota_usage.report(rest.handle(), namespace.as_str());
+    let member = (!reports.is_empty()).then(|| rest.handle().config().name.clone());
+    let limits = reports.into_iter().map(|report| LimitDocument {
+        name: report.name.into(),
+        used: report.used,
+        refused: report.refused,
+    });
+    NamespaceDocument {
+        limits: limits.collect(),
+        member,
+        name: namespace.as_str().to_owned(),
+        quota: account.map(|account| account.quota.into()),
+        usage: usage.map(|usage| UsageDocument {
+            keys: usage.keys,
+            bytes: usage.bytes,
+            sessions: usage.sessions,
+        }),
     }
 }
 
@@ -254,7 +113,7 @@ pub(crate) async fn list(
         .iter()
         .filter_map(|name| Namespace::parse(name).ok());
     let items: Vec<_> = namespaces
-        .map(|namespace| NamespaceDocument::new(&rest, &namespace))
+        .map(|namespace| describe(&rest, &namespace))
         .collect();
     Ok(reply(
         StatusCode::OK,
@@ -299,7 +158,7 @@ pub(crate) async fn show(
         StatusCode::OK,
         rest.handle().revision(),
         [],
-        &NamespaceDocument::new(&rest, &namespace),
+        &describe(&rest, &namespace),
     ))
 }
 
@@ -346,7 +205,7 @@ pub(crate) async fn set_quota(
         StatusCode::OK,
         revision,
         [],
-        &NamespaceDocument::new(&rest, &namespace),
+        &describe(&rest, &namespace),
     ))
 }
 

@@ -19,8 +19,8 @@ use recipes::queue::{
     TakeOutcome, Verdict,
 };
 use recipes::{Resource, ResourceKind};
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use rest_model::{ApiDuration, Delivery, Named, QueueState, SentMessage};
+use serde::Deserialize;
 use server::{Encoded, read_range};
 use utoipa::{IntoParams, ToSchema};
 
@@ -31,16 +31,14 @@ use crate::problem::{Kind, Problem};
 use crate::request::body::{self, Json};
 use crate::request::call::Call;
 use crate::request::caller::Caller;
-use crate::request::duration::ApiDuration;
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
 use crate::request::path::DeliveryPath;
 use crate::request::query::Query;
 use crate::request::reply::reply;
-use crate::request::resource::Named;
-use crate::request::value::{Encoding, RequestedEncoding};
+use crate::request::value::RequestedEncoding;
 use crate::request::wait;
 use crate::routes::{Route, routes};
-use crate::session::lifetime::Lifetime;
+use crate::session::lifetime::timing_of_key;
 use crate::session::new_session::open_session;
 use crate::session::settings::SessionRequest;
 use crate::state::Rest;
@@ -92,38 +90,6 @@ pub(crate) struct QueueRequest {
     pub(crate) max_attempts: Option<u32>,
 }
 
-/// A queue's settings and message counts.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct QueueState {
-    /// The queue's name, namespace, and path.
-    #[serde(flatten)]
-    pub(crate) named: Named,
-    /// The total number of messages, including those that are in flight or delayed.
-    pub(crate) messages: i64,
-    /// The number of messages that consumers have taken but not yet acknowledged or returned.
-    pub(crate) in_flight: usize,
-    /// The number of messages waiting for a delay to pass.
-    pub(crate) delayed: usize,
-    /// How many times a message can be delivered. Omitted if there's no limit.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) max_attempts: Option<u64>,
-    /// The name of the dead-letter queue, which receives messages that run out of attempts.
-    #[schema(examples("jobs.dead"))]
-    pub(crate) dead_letters: String,
-    /// The store revision of this response.
-    pub(crate) revision: i64,
-}
-
-/// The result of sending a message.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct SentMessage {
-    /// The message ID.
-    #[schema(examples("0000000000001842"))]
-    pub(crate) message: String,
-    /// The store revision of this response.
-    pub(crate) revision: i64,
-}
-
 /// A request to take a message from a queue. Specify either `ttl` or `session`.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -145,40 +111,6 @@ pub(crate) struct TakeRequest {
     pub(crate) max_attempts: Option<u32>,
 }
 
-/// A message that has been delivered to a consumer.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Delivery {
-    /// The delivery ID. Use it in `…/claims/{claim}` to acknowledge or return the message.
-    #[schema(examples("0000000000001842.1845"))]
-    pub(crate) claim: String,
-    /// The message ID.
-    #[schema(examples("0000000000001842"))]
-    pub(crate) message: String,
-    /// The message body.
-    #[schema(value_type = String)]
-    pub(crate) value: Value,
-    /// How `value` is encoded.
-    pub(crate) encoding: Encoding,
-    /// How many times the message has been delivered, including this time. Deliveries returned as
-    /// `unhandled` don't count.
-    #[schema(examples(1))]
-    pub(crate) attempt: u64,
-    /// The fencing token, which increases each time the message is delivered. Send it with every
-    /// write you make while processing the message, and have the receiving system reject any token
-    /// lower than the highest it has seen.
-    #[schema(examples(1845))]
-    pub(crate) token: i64,
-    /// The ID of the session that owns the delivery. Send keepalives for this session to get more
-    /// time to process the message.
-    #[schema(examples("694d805f7877a227"))]
-    pub(crate) session: String,
-    /// The session's TTL and keepalive timing.
-    #[serde(flatten)]
-    pub(crate) lifetime: Lifetime,
-    /// The store revision of this response.
-    pub(crate) revision: i64,
-}
-
 /// A request to return a message to its queue. All fields are optional.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -197,7 +129,9 @@ pub(crate) struct NackRequest {
 
 /// Converts the request field named `field` to a lease TTL in seconds.
 fn seconds(field: &str, span: ApiDuration) -> Result<i64, Problem> {
-    let span = span.within(field, Duration::from_secs(1), LEASE_MAX)?;
+    let span = span
+        .within(field, Duration::from_secs(1), LEASE_MAX)
+        .map_err(Problem::invalid)?;
     let seconds = span.as_secs() + u64::from(span.subsec_nanos() > 0);
     Ok(i64::try_from(seconds).expect("the longest is a week"))
 }
@@ -296,41 +230,39 @@ async fn state(rest: &Rest, caller: &Identity, queue: &Resource) -> Result<Respo
         .await
         .map_err(Problem::from_read_error)?;
     let revision = rest.handle().revision();
-    let state = QueueState::read(rest.coordinator.at(caller, revision), queue)
+    let state = read_state(rest.coordinator.at(caller, revision), queue)
         .await
         .map_err(Problem::from_read_error)?;
     Ok(reply(StatusCode::OK, revision, [], &state))
 }
 
-impl QueueState {
-    async fn read(at: ReadAt<'_>, queue: &Resource) -> Result<Self, node::Error> {
-        let parts = QueueKeys::new(queue);
-        let meta = RangeRequest {
-            serializable: true,
-            ..RangeRequest::new(KeyRange::prefix(queue.meta())).at(at.revision)
-        };
-        let meta = read_range(at.coordinator.handle(), at.caller, meta, Encoded::Once)
-            .await?
-            .kvs;
-        let holds = meta.iter().filter(|kv| kv.key.starts_with(&parts.holds));
-        let (delayed, in_flight): (Vec<_>, Vec<_>) =
-            holds.partition(|kv| recipes::queue::is_delay(&kv.value));
-        let setting = meta.iter().find(|kv| kv.key == parts.attempts_max);
-        Ok(Self {
-            named: Named::new(queue),
-            messages: at.count(parts.messages).await?,
-            in_flight: in_flight.len(),
-            delayed: delayed.len(),
-            max_attempts: setting.and_then(|kv| std::str::from_utf8(&kv.value).ok()?.parse().ok()),
-            dead_letters: queue.name.clone() + DEAD_SUFFIX,
-            revision: at.revision.get(),
-        })
-    }
+async fn read_state(at: ReadAt<'_>, queue: &Resource) -> Result<QueueState, node::Error> {
+    let parts = QueueKeys::new(queue);
+    let meta = RangeRequest {
+        serializable: true,
+        ..RangeRequest::new(KeyRange::prefix(queue.meta())).at(at.revision)
+    };
+    let meta = read_range(at.coordinator.handle(), at.caller, meta, Encoded::Once)
+        .await?
+        .kvs;
+    let holds = meta.iter().filter(|kv| kv.key.starts_with(&parts.holds));
+    let (delayed, in_flight): (Vec<_>, Vec<_>) =
+        holds.partition(|kv| recipes::queue::is_delay(&kv.value));
+    let setting = meta.iter().find(|kv| kv.key == parts.attempts_max);
+    Ok(QueueState {
+        named: Named::new(queue),
+        messages: at.count(parts.messages).await?,
+        in_flight: in_flight.len(),
+        delayed: delayed.len(),
+        max_attempts: setting.and_then(|kv| std::str::from_utf8(&kv.value).ok()?.parse().ok()),
+        dead_letters: queue.name.clone() + DEAD_SUFFIX,
+        revision: at.revision.get(),
+    })
 }
 
 impl Item for QueueState {
     async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
-        Self::read(at, &resource).await.map(Some)
+        read_state(at, &resource).await.map(Some)
     }
 }
 
@@ -510,7 +442,7 @@ pub(crate) async fn take(
                 attempt,
                 token: hold.create_revision.get(),
                 session: SessionId::from_lease(hold.lease).to_string(),
-                lifetime: Lifetime::from_key(&rest, &hold),
+                lifetime: timing_of_key(&rest, &hold),
                 revision: revision.get(),
             };
             let location = format!(
@@ -553,7 +485,8 @@ async fn delivery_session(
         }
         (Some(id), None) => open_session(rest, namespace, SessionId::parse(&id)?).await?,
         (None, Some(ttl)) => {
-            ttl.within("ttl", Duration::from_secs(1), LEASE_MAX)?;
+            ttl.within("ttl", Duration::from_secs(1), LEASE_MAX)
+                .map_err(Problem::invalid)?;
             SessionRequest {
                 ttl: Some(ttl),
                 ..SessionRequest::default()

@@ -13,7 +13,8 @@ use percent_encoding::percent_decode_str;
 use recipes::names::escape;
 use recipes::schedule::{ScheduleSpec, SetSchedule};
 use recipes::{Resource, ResourceKind};
-use serde::{Deserialize, Serialize};
+use rest_model::{Named, Schedule, Timestamp};
+use serde::Deserialize;
 use utoipa::ToSchema;
 
 use crate::lists::{Item, list_of};
@@ -24,8 +25,6 @@ use crate::request::body::Json;
 use crate::request::call::Call;
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
 use crate::request::reply::reply;
-use crate::request::resource::Named;
-use crate::request::timestamp::Timestamp;
 use crate::routes::{Route, routes};
 use crate::state::Rest;
 
@@ -71,47 +70,23 @@ pub(crate) struct ScheduleRequest {
     pub(crate) paused: Option<bool>,
 }
 
-/// A schedule, which sends a message to a queue at the times given by a cron expression.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Schedule {
-    /// The schedule's name, namespace, and path.
-    #[serde(flatten)]
-    pub(crate) named: Named,
-    /// When the schedule runs, as a crontab(5) expression.
-    pub(crate) cron: String,
-    /// The time zone in which `cron` is evaluated.
-    pub(crate) time_zone: String,
-    /// Whether the schedule is paused.
-    pub(crate) paused: bool,
-    /// The queue that receives the schedule's messages.
-    pub(crate) queue: String,
-    /// When the next run is due, or `null` if the schedule is paused.
-    pub(crate) next_at: Option<Timestamp>,
-    /// When the most recent message was due, or `null` if none has been sent yet.
-    pub(crate) last_at: Option<Timestamp>,
-    /// The number of runs skipped because the previous run's message was still outstanding or the
-    /// cluster was down. At most 10,000 runs are counted per outage. A run also counts as skipped
-    /// if its message failed and was replaced by the next run's message.
-    pub(crate) skipped: u64,
-    /// The store revision of this response.
-    pub(crate) revision: i64,
-}
-
-impl Schedule {
-    fn new(schedule: &Resource, known: recipes::schedule::Schedule, revision: Revision) -> Self {
-        Self {
-            named: Named::new(schedule),
-            cron: known.cron,
-            time_zone: known.time_zone,
-            paused: known.paused,
-            queue: percent_decode_str(&known.queue)
-                .decode_utf8_lossy()
-                .into_owned(),
-            next_at: known.next_at_ms.and_then(Timestamp::from_ms),
-            last_at: known.last_at_ms.and_then(Timestamp::from_ms),
-            skipped: known.skipped,
-            revision: revision.get(),
-        }
+fn describe(
+    schedule: &Resource,
+    known: recipes::schedule::Schedule,
+    revision: Revision,
+) -> Schedule {
+    Schedule {
+        named: Named::new(schedule),
+        cron: known.cron,
+        time_zone: known.time_zone,
+        paused: known.paused,
+        queue: percent_decode_str(&known.queue)
+            .decode_utf8_lossy()
+            .into_owned(),
+        next_at: known.next_at_ms.and_then(Timestamp::from_ms),
+        last_at: known.last_at_ms.and_then(Timestamp::from_ms),
+        skipped: known.skipped,
+        revision: revision.get(),
     }
 }
 
@@ -120,7 +95,7 @@ impl Item for Schedule {
         let known = at.key(resource.etcd_name().into()).await?;
         Ok(known
             .and_then(|kv| recipes::schedule::Schedule::read(&kv.value))
-            .map(|known| Self::new(&resource, known, at.revision)))
+            .map(|known| describe(&resource, known, at.revision)))
     }
 }
 
@@ -241,7 +216,7 @@ pub(crate) async fn set(
         status,
         revision,
         [],
-        &Schedule::new(&schedule, known, revision),
+        &describe(&schedule, known, revision),
     ))
 }
 
@@ -295,7 +270,7 @@ async fn find(rest: &Rest, caller: &Identity, schedule: &Resource) -> Result<Sch
             )
             .seen_at(read.revision)
         })?;
-    Ok(Schedule::new(schedule, known, read.revision))
+    Ok(describe(schedule, known, read.revision))
 }
 
 /// Delete a schedule. Also deletes the schedule's outstanding message, if there is one.

@@ -10,8 +10,7 @@ use axum::http::header::CACHE_CONTROL;
 use axum::http::request::Parts;
 use axum::response::Response;
 use model::{ServiceToken, ServiceTokenId};
-use serde::Serialize;
-use utoipa::ToSchema;
+use rest_model::{ServiceTokenDocument, ServiceTokens, Timestamp};
 
 use crate::middleware::audit::CreatedToken;
 use crate::operation::Target;
@@ -22,7 +21,6 @@ use crate::request::caller::Caller;
 use crate::request::path::Params;
 use crate::request::query::Query;
 use crate::request::reply::{no_content, reply};
-use crate::request::timestamp::Timestamp;
 use crate::routes::{Route, routes};
 use crate::state::Rest;
 use crate::tokens::request::ServiceTokenRequest;
@@ -39,62 +37,6 @@ pub(crate) fn table() -> Vec<Route> {
             callers: Admins, effect: Write, holds: Nothing, scope: None, audit: Change,
             retry: Harmless;
     }
-}
-
-/// An access token that the cluster issued to a service.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = ServiceToken)]
-pub(crate) struct ServiceTokenDocument {
-    /// The token ID, which is the first 16 hexadecimal digits of the token's SHA-256 hash.
-    #[schema(examples("6f1c0a9be2d47c35"))]
-    id: String,
-    /// The name of the service that the token was issued to.
-    #[schema(examples("billing"))]
-    name: String,
-    /// The namespace that the scopes apply to. Omitted if the token covers only `keys` or applies
-    /// to the whole cluster.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(examples("payments"))]
-    namespace: Option<String>,
-    /// The name prefix that the token is restricted to. Omitted if the token can access any name.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(examples("shop/staging/"))]
-    prefix: Option<String>,
-    /// The raw key prefixes that the token covers, if any.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(examples("services/"))]
-    keys: Vec<String>,
-    /// The scopes granted to the token.
-    #[schema(examples("config:read"))]
-    scopes: Vec<String>,
-    /// The user or subject that created the token. Omitted if it was created anonymously.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(examples("root"))]
-    created_by: Option<String>,
-    /// When the token was created.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    created_at: Option<Timestamp>,
-    /// When the token expires. Omitted if it never expires.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    expires_at: Option<Timestamp>,
-    /// Whether the token has expired.
-    #[schema(examples(false))]
-    expired: bool,
-    /// Whether the token is due for rotation, meaning that it has 14 days or less left and its
-    /// original lifetime was at least 15 days.
-    #[schema(examples(false))]
-    needs_rotation: bool,
-    /// The secret token value. This is only returned when the token is created.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(examples("eyJhbGciOi…"))]
-    token: Option<String>,
-}
-
-/// A list of all service tokens.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct ServiceTokens {
-    /// The service tokens, sorted by name and then from oldest to newest.
-    items: Vec<ServiceTokenDocument>,
 }
 
 /// The token ID from the path `/v1/tokens/{id}`.
@@ -141,7 +83,7 @@ pub(crate) async fn create(
         .create_service_token(caller.identity(), new)
         .await
         .map_err(Problem::from_write_error)?;
-    let mut document = ServiceTokenDocument::new(&rest, &record);
+    let mut document = describe(&rest, &record);
     let audited = CreatedToken(serde_json::json!(document));
     document.token = Some(token);
     let headers = [(CACHE_CONTROL, "no-store".to_owned())];
@@ -178,7 +120,7 @@ pub(crate) async fn list(
     records.sort_by_key(|&record| (&record.name, record.created_at_ms));
     let items = records
         .into_iter()
-        .map(|record| ServiceTokenDocument::new(&rest, record))
+        .map(|record| describe(&rest, record))
         .collect();
     Ok(reply(
         StatusCode::OK,
@@ -223,23 +165,21 @@ pub(crate) async fn revoke(
     }
 }
 
-impl ServiceTokenDocument {
-    fn new(rest: &Rest, record: &ServiceToken) -> Self {
-        let permissions = record.permissions.unmarked();
-        Self {
-            id: record.id().to_string(),
-            name: record.name.clone(),
-            namespace: permissions.namespace,
-            prefix: permissions.prefix,
-            keys: permissions.keys.unwrap_or_default(),
-            scopes: permissions.scopes.unwrap_or_default(),
-            created_by: record.created_by.clone(),
-            created_at: Timestamp::from_ms(record.created_at_ms),
-            expires_at: record.expires_at_ms.and_then(Timestamp::from_ms),
-            expired: record.has_expired(rest.handle().wall_clock_ms()),
-            needs_rotation: record.needs_rotation(rest.handle().wall_clock_ms()),
-            token: None,
-        }
+fn describe(rest: &Rest, record: &ServiceToken) -> ServiceTokenDocument {
+    let permissions = record.permissions.unmarked();
+    ServiceTokenDocument {
+        id: record.id().to_string(),
+        name: record.name.clone(),
+        namespace: permissions.namespace,
+        prefix: permissions.prefix,
+        keys: permissions.keys.unwrap_or_default(),
+        scopes: permissions.scopes.unwrap_or_default(),
+        created_by: record.created_by.clone(),
+        created_at: Timestamp::from_ms(record.created_at_ms),
+        expires_at: record.expires_at_ms.and_then(Timestamp::from_ms),
+        expired: record.has_expired(rest.handle().wall_clock_ms()),
+        needs_rotation: record.needs_rotation(rest.handle().wall_clock_ms()),
+        token: None,
     }
 }
 

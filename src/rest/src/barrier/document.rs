@@ -5,11 +5,11 @@ use coordination::barrier::PartyNames;
 use model::Revision;
 use recipes::Resource;
 use recipes::barrier::{Barrier, BarrierKeys};
+use rest_model::Named;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::lists::Item;
-use crate::request::resource::Named;
 
 /// A barrier and its progress.
 #[derive(Debug, Serialize, ToSchema)]

@@ -16,6 +16,7 @@ use model::{Identity, Revision};
 use recipes::barrier::{AbortBarrier, Arrive, PARTIES_MAX};
 use recipes::session::OpenSession;
 use recipes::{Resource, ResourceKind};
+use rest_model::ApiDuration;
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
@@ -28,7 +29,6 @@ use crate::problem::{Kind, Problem};
 use crate::request::body::Json;
 use crate::request::call::Call;
 use crate::request::caller::Caller;
-use crate::request::duration::ApiDuration;
 use crate::request::path::PartyPath;
 use crate::request::query::{Positive, Query};
 use crate::request::reply::reply;
@@ -348,7 +348,9 @@ async fn wait_for_round(
 /// Creates the lease that enforces `ttl`, rounding up to whole seconds.
 fn lease(rest: &Rest, ttl: Option<ApiDuration>) -> Result<Option<OpenSession>, Problem> {
     let Some(ttl) = ttl else { return Ok(None) };
-    let ttl = ttl.within("ttl", Duration::from_secs(1), TTL_MAX)?;
+    let ttl = ttl
+        .within("ttl", Duration::from_secs(1), TTL_MAX)
+        .map_err(Problem::invalid)?;
     let seconds = ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0);
     let lease = rest.handle().leases().new_lease(seconds.cast_signed());
     lease.map(Some).map_err(Problem::from_write_error)

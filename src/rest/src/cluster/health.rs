@@ -4,10 +4,9 @@
 
 use model::{Alarm, AlarmKind, ServiceToken, Succession};
 use node::{CLOCK_OFFSET_MS_MAX, CertificateValidity, STORE_FAILED};
-use serde::Serialize;
-use utoipa::ToSchema;
+use rest_model::{Finding, HealthDocument, HealthStatus, Role, StoreDocument};
 
-use super::{MemberDocument, Role, StoreDocument};
+use super::Member;
 
 /// The stall reason to show when the leader can see that a member isn't making progress, but the
 /// member itself doesn't report a stall.
@@ -27,52 +26,9 @@ const DAY_MS: u64 = 24 * 3600 * 1000;
 /// How long before a certificate expires we start warning about it.
 const CERTIFICATE_WARNING_MS: u64 = 14 * DAY_MS;
 
-/// The cluster's overall health, along with any problems that need attention.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Health)]
-pub(crate) struct HealthDocument {
-    /// The overall health status.
-    status: Status,
-    /// A one- or two-word label for display, such as `Healthy` or `No quorum`.
-    headline: String,
-    /// A human-readable explanation of the status and what it means for clients.
-    summary: String,
-    /// Problems that need an operator's attention, with critical ones first. Empty if the cluster
-    /// is healthy.
-    findings: Vec<Finding>,
-}
-
-/// The overall health status. `healthy` means that no problems were found, `degraded` means that
-/// writes succeed but something needs attention (see `findings`), and `unavailable` means that
-/// writes through this member are failing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-#[schema(as = HealthStatus)]
-enum Status {
-    Healthy,
-    Degraded,
-    Unavailable,
-}
-
-/// A problem that needs an operator's attention.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = HealthFinding, example = json!({
-    "critical": true,
-    "summary": "n2 is unreachable",
-    "advice": "Check that the process is running and that its host and network are up"
-}))]
-struct Finding {
-    /// `true` if a member or the whole cluster has failed, or `false` if this is only a warning.
-    critical: bool,
-    /// A human-readable description of the problem.
-    summary: String,
-    /// A human-readable suggestion for fixing the problem.
-    advice: String,
-}
-
 /// The inputs to the health assessment.
 pub(super) struct Observations<'a> {
-    pub(super) members: &'a [MemberDocument],
+    pub(super) members: &'a [Member],
     pub(super) alarms: &'a [Alarm],
     pub(super) store: &'a StoreDocument,
     /// The recovery that created this cluster, if any.
@@ -111,15 +67,15 @@ impl Observations<'_> {
         findings.extend(self.recovery.and_then(recovery_finding));
         findings.sort_by_key(|finding| !finding.critical);
         let (status, headline, summary) = match (self.outage(), findings.first()) {
-            (Some((headline, summary)), _) => (Status::Unavailable, headline, summary),
+            (Some((headline, summary)), _) => (HealthStatus::Unavailable, headline, summary),
             (None, Some(worst)) => {
                 let summary = format!("{}. {}", worst.summary, self.fault_tolerance());
-                (Status::Degraded, "Degraded", summary)
+                (HealthStatus::Degraded, "Degraded", summary)
             }
-            (None, None) => (Status::Healthy, "Healthy", self.fault_tolerance()),
+            (None, None) => (HealthStatus::Healthy, "Healthy", self.fault_tolerance()),
         };
         HealthDocument {
-            status,
+            status: status.into(),
             headline: headline.to_owned(),
             summary,
             findings,
@@ -130,7 +86,7 @@ impl Observations<'_> {
     fn outage(&self) -> Option<(&'static str, String)> {
         let has_alarm = |kind| self.alarms.iter().any(|alarm| alarm.kind == kind);
         let voters = self.voters().count();
-        let reachable = self.voters().filter(|voter| voter.reachable).count();
+        let reachable = self.voters().filter(|voter| voter.shown.reachable).count();
         let quorum = self.quorum();
         if !self.commits && reachable < quorum {
             let verb = if reachable == 1 { "is" } else { "are" };
@@ -144,7 +100,7 @@ impl Observations<'_> {
         let is_stalled = self
             .members
             .iter()
-            .any(|member| member.id == self.observer && member.stall.is_some());
+            .any(|member| member.shown.id == self.observer && member.shown.stall.is_some());
         // A stalled member can't persist a vote, so it would never learn about a new leader.
         let (headline, summary) = if is_stalled && !self.commits {
             (
@@ -155,7 +111,7 @@ impl Observations<'_> {
         } else if self
             .members
             .iter()
-            .all(|member| member.role != Role::Leader)
+            .all(|member| member.shown.role != Role::Leader)
         {
             (
                 "No leader",
@@ -189,7 +145,7 @@ impl Observations<'_> {
     fn fault_tolerance(&self) -> String {
         let working = self
             .voters()
-            .filter(|voter| voter.reachable && voter.stall.is_none());
+            .filter(|voter| voter.shown.reachable && voter.shown.stall.is_none());
         match working.count().saturating_sub(self.quorum()) {
             0 if self.quorum() == 1 => {
                 "The cluster is accepting writes, but it will go down if its only voting member \
@@ -206,8 +162,8 @@ impl Observations<'_> {
         }
     }
 
-    fn voters(&self) -> impl Iterator<Item = &MemberDocument> {
-        self.members.iter().filter(|member| member.votes)
+    fn voters(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter().filter(|member| member.shown.votes)
     }
 
     fn quorum(&self) -> usize {
@@ -215,7 +171,7 @@ impl Observations<'_> {
     }
 
     fn security_findings(&self) -> impl Iterator<Item = Finding> {
-        let finding = |is_open: fn(&MemberDocument) -> bool, summary: &str, advice: &str| {
+        let finding = |is_open: fn(&Member) -> bool, summary: &str, advice: &str| {
             let open = self.members.iter().filter(|member| is_open(member));
             let mut names: Vec<_> = open.map(name_of).collect();
             names.sort_unstable();
@@ -261,8 +217,9 @@ impl Observations<'_> {
     /// Flags any member that could become the leader but is missing a backup target that another
     /// member has.
     fn backup_finding(&self) -> Option<Finding> {
-        let can_lead =
-            |member: &MemberDocument| !matches!(member.role, Role::Replica | Role::Learner);
+        let can_lead = |member: &Member| {
+            member.shown.role != Role::Replica && member.shown.role != Role::Learner
+        };
         let is_bucket = |target: &str| target.starts_with("s3://");
         let targets = self
             .members
@@ -313,7 +270,7 @@ impl Observations<'_> {
 
     fn alarm_finding(&self, alarm: Alarm) -> Finding {
         let id = format!("{:x}", alarm.member.get());
-        let summary = match self.members.iter().find(|member| member.id == id) {
+        let summary = match self.members.iter().find(|member| member.shown.id == id) {
             Some(member) => format!("{} alarm raised on {}", alarm.kind, name_of(member)),
             None => format!("{} alarm raised", alarm.kind),
         };
@@ -337,25 +294,7 @@ impl Observations<'_> {
     }
 }
 
-impl Finding {
-    fn critical(summary: String, advice: &str) -> Self {
-        Self {
-            critical: true,
-            summary,
-            advice: advice.to_owned(),
-        }
-    }
-
-    fn warning(summary: String, advice: &str) -> Self {
-        Self {
-            critical: false,
-            summary,
-            advice: advice.to_owned(),
-        }
-    }
-}
-
-fn stall_finding(member: &MemberDocument, stall: &str) -> Finding {
+fn stall_finding(member: &Member, stall: &str) -> Finding {
     let (state, advice) = match stall {
         STORE_FAILED => (
             "has failed",
@@ -372,12 +311,12 @@ fn stall_finding(member: &MemberDocument, stall: &str) -> Finding {
     Finding::critical(format!("{} {state}: {stall}", name_of(member)), advice)
 }
 
-fn member_findings(member: &MemberDocument) -> Vec<Finding> {
+fn member_findings(member: &Member) -> Vec<Finding> {
     let name = name_of(member);
     let mut findings = Vec::new();
-    if let Some(stall) = &member.stall {
+    if let Some(stall) = &member.shown.stall {
         findings.push(stall_finding(member, stall));
-    } else if !member.reachable {
+    } else if !member.shown.reachable {
         findings.push(Finding::critical(
             format!("{name} is unreachable"),
             "Check that the process is running and that its host and network are up. If they \
@@ -388,7 +327,7 @@ fn member_findings(member: &MemberDocument) -> Vec<Finding> {
              docs/operations/recovery.md#two-histories",
         ));
     }
-    if let Some(behind) = member.behind.filter(|behind| *behind > BEHIND_MAX) {
+    if let Some(behind) = member.shown.behind.filter(|behind| *behind > BEHIND_MAX) {
         findings.push(Finding::warning(
             format!("{name} is {behind} log entries behind"),
             "Check its disk if it doesn't catch up",
@@ -401,7 +340,7 @@ fn member_findings(member: &MemberDocument) -> Vec<Finding> {
              at least five times that latency",
         )
     }));
-    if let Some(disk) = &member.disk
+    if let Some(disk) = &member.shown.disk
         && disk.free_bytes < disk.total_bytes / 100 * DISK_FREE_PERCENT_MIN
     {
         findings.push(Finding::warning(
@@ -409,7 +348,7 @@ fn member_findings(member: &MemberDocument) -> Vec<Finding> {
             "Free up space on its disk",
         ));
     }
-    if let Some(error) = &member.backup_error {
+    if let Some(error) = &member.shown.backup_error {
         findings.push(Finding::warning(
             format!("The last backup on {name} failed"),
             &format!(
@@ -417,7 +356,7 @@ fn member_findings(member: &MemberDocument) -> Vec<Finding> {
             ),
         ));
     }
-    let offset_ms = member.clock_offset_ms.unwrap_or(0).unsigned_abs();
+    let offset_ms = member.shown.clock_offset_ms.unwrap_or(0).unsigned_abs();
     if offset_ms > CLOCK_OFFSET_MS_MAX {
         findings.push(Finding::warning(
             format!("{name}'s clock is off by {}s", offset_ms / 1000),
@@ -425,7 +364,7 @@ fn member_findings(member: &MemberDocument) -> Vec<Finding> {
         ));
     }
     // Writes never depend on a replica, so failures on other members should rank higher.
-    if member.role == Role::Replica {
+    if member.shown.role == Role::Replica {
         for finding in &mut findings {
             finding.critical = false;
         }
@@ -437,7 +376,7 @@ fn member_findings(member: &MemberDocument) -> Vec<Finding> {
 ///
 /// The error text stays in the log, because it may quote the issuers file and any tenant can read
 /// the findings.
-fn issuer_findings(member: &MemberDocument) -> impl Iterator<Item = Finding> {
+fn issuer_findings(member: &Member) -> impl Iterator<Item = Finding> {
     let name = name_of(member);
     let file = member.is_issuers_file_invalid.then(|| {
         Finding::warning(
@@ -461,7 +400,7 @@ fn issuer_findings(member: &MemberDocument) -> impl Iterator<Item = Finding> {
     file.into_iter().chain(keys)
 }
 
-fn tls_files_finding(member: &MemberDocument) -> Option<Finding> {
+fn tls_files_finding(member: &Member) -> Option<Finding> {
     let name = name_of(member);
     member.has_unusable_tls_files.then(|| {
         Finding::warning(
@@ -472,7 +411,7 @@ fn tls_files_finding(member: &MemberDocument) -> Option<Finding> {
 }
 
 fn certificate_finding(
-    member: &MemberDocument,
+    member: &Member,
     certificate: &CertificateValidity,
     now_ms: u64,
 ) -> Option<Finding> {
@@ -505,7 +444,7 @@ fn expiry_text(left_ms: u64) -> String {
     }
 }
 
-fn unrestored_finding(member: &MemberDocument) -> Option<Finding> {
+fn unrestored_finding(member: &Member) -> Option<Finding> {
     let dir = member.unrestored_backups.as_ref()?;
     Some(Finding::warning(
         format!(
@@ -560,38 +499,40 @@ fn store_findings(store: &StoreDocument) -> impl Iterator<Item = Finding> {
         })
 }
 
-fn name_of(member: &MemberDocument) -> &str {
-    if member.name.is_empty() {
-        &member.id
+fn name_of(member: &Member) -> &str {
+    if member.shown.name.is_empty() {
+        &member.shown.id
     } else {
-        &member.name
+        &member.shown.name
     }
 }
 
 #[cfg(test)]
 mod tests {
     use model::{AlarmCause, MemberId};
+    use rest_model::MemberDocument;
 
     use super::*;
 
     const NOW_MS: u64 = 1000 * DAY_MS;
 
     struct Cluster {
-        members: [MemberDocument; 3],
+        members: [Member; 3],
         alarm: Option<AlarmKind>,
         store: StoreDocument,
         commits: bool,
     }
 
-    fn member(number: u64) -> MemberDocument {
-        MemberDocument {
+    fn member(number: u64) -> Member {
+        let shown = MemberDocument {
             id: number.to_string(),
             name: format!("n{number}"),
             role: if number == 1 {
                 Role::Leader
             } else {
                 Role::Voter
-            },
+            }
+            .into(),
             votes: true,
             reachable: true,
             max_cluster_version: 1,
@@ -606,15 +547,18 @@ mod tests {
             stall: None,
             last_backup_at: None,
             backup_error: None,
-            backup_target: None,
-            unrestored_backups: None,
             certificate_expires_at: None,
-            certificates: Vec::new(),
-            has_unusable_tls_files: false,
-            has_unreadable_secrets: false,
             behind: Some(0),
             store_bytes: None,
             disk: None,
+        };
+        Member {
+            shown,
+            backup_target: None,
+            unrestored_backups: None,
+            certificates: Vec::new(),
+            has_unusable_tls_files: false,
+            has_unreadable_secrets: false,
             slow_parts: Vec::new(),
             issuers_without_keys: Vec::new(),
             is_issuers_file_invalid: false,
@@ -661,7 +605,7 @@ mod tests {
             let health = health(change);
             assert_eq!(
                 (health.status, &*health.headline),
-                (Status::Unavailable, headline)
+                (HealthStatus::Unavailable.into(), headline)
             );
         };
         check("Writes failing", |cluster| cluster.commits = false);
@@ -671,16 +615,18 @@ mod tests {
         check("Corrupt data", |cluster| {
             cluster.alarm = Some(AlarmKind::Corrupt)
         });
-        check("No leader", |cluster| cluster.members[0].role = Role::Voter);
+        check("No leader", |cluster| {
+            cluster.members[0].shown.role = Role::Voter.into()
+        });
         check("Member stalled", |cluster| {
             cluster.commits = false;
-            cluster.members[0].role = Role::Voter;
-            cluster.members[0].stall = Some("a sync".to_owned());
+            cluster.members[0].shown.role = Role::Voter.into();
+            cluster.members[0].shown.stall = Some("a sync".to_owned());
         });
         check("No quorum", |cluster| {
             cluster.commits = false;
-            cluster.members[1].reachable = false;
-            cluster.members[2].reachable = false;
+            cluster.members[1].shown.reachable = false;
+            cluster.members[2].shown.reachable = false;
         });
     }
 
@@ -697,7 +643,7 @@ mod tests {
             (["", "", "s3://a"], Role::Replica, Some("n1, n2")),
         ] {
             let health = health(|cluster| {
-                cluster.members[2].role = third;
+                cluster.members[2].shown.role = third;
                 for (member, target) in cluster.members.iter_mut().zip(targets) {
                     member.backup_target = Some(target.to_owned());
                 }
@@ -730,10 +676,10 @@ mod tests {
 
     #[test]
     fn any_finding_marks_cluster_degraded() {
-        assert_eq!(health(|_| {}).status, Status::Healthy);
+        assert_eq!(health(|_| {}).status, HealthStatus::Healthy);
         let check = |summary: &str, change: fn(&mut Cluster)| {
             let health = health(change);
-            assert_eq!(health.status, Status::Degraded);
+            assert_eq!(health.status, HealthStatus::Degraded);
             assert!(health.summary.starts_with(summary), "{health:?}");
         };
         check("n2 failed to reload its TLS files", |cluster| {
@@ -744,16 +690,16 @@ mod tests {
             |cluster| cluster.members[1].has_unreadable_secrets = true,
         );
         check("n2 is unreachable", |cluster| {
-            cluster.members[1].reachable = false
+            cluster.members[1].shown.reachable = false
         });
         check(
             "n2 is stalled: a sync. The cluster is accepting writes, but",
-            |cluster| cluster.members[1].stall = Some("a sync".to_owned()),
+            |cluster| cluster.members[1].shown.stall = Some("a sync".to_owned()),
         );
         check("n3 is unreachable", |cluster| {
-            cluster.members[1].role = Role::Replica;
-            cluster.members[1].reachable = false;
-            cluster.members[2].reachable = false;
+            cluster.members[1].shown.role = Role::Replica.into();
+            cluster.members[1].shown.reachable = false;
+            cluster.members[2].shown.reachable = false;
         });
         check("n2 reports that syncs take 300 ms", |cluster| {
             cluster.members[1].slow_parts = vec!["syncs take 300 ms".to_owned()]
@@ -762,7 +708,7 @@ mod tests {
             cluster.alarm = Some(AlarmKind::Diverged)
         });
         check("n1's clock is off by 5s", |cluster| {
-            cluster.members[0].clock_offset_ms = Some(-5000)
+            cluster.members[0].shown.clock_offset_ms = Some(-5000)
         });
         check(
             "Remote clients can connect without authentication to n1, n3.",

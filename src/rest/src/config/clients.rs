@@ -7,27 +7,26 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
-use configuration::report::{ClientFailure, Report, Status};
+use configuration::report::{Report, Status};
 use configuration::set::ConfigSet;
 use coordination::config::{clients, secrets};
 use coordination::{bytes_of, config};
 use model::{ClusterVersion, RangeRequest, Revision};
 use recipes::config::{AckOutcome, part};
 use recipes::names::{SessionId, escape_in_path};
+use rest_model::{ClientDocument, Listing, Timestamp};
 use serde::{Deserialize, Serialize};
 use server::{Encoded, TokenGrant, read_range};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::config::item::permit_secrets;
 use crate::config::set::{ClientPath, SetParams, SetPath, set_url};
-use crate::lists::Listing;
 use crate::problem::{Kind, Problem};
 use crate::request::body::Json;
 use crate::request::caller::Caller;
 use crate::request::page::{Page, PageParams, PageSize, PageToken};
 use crate::request::query::{Positive, Query};
 use crate::request::reply::reply;
-use crate::request::timestamp::Timestamp;
 use crate::session::new_session::open_session;
 use crate::state::Rest;
 
@@ -53,42 +52,6 @@ pub(crate) struct AckRequest {
     /// Whether the client runs a periodic health check during rollouts. If so, each stage waits an
     /// extra 11 seconds after its bake time so that the client can report any last-minute failure.
     pub(crate) has_health_check: Option<bool>,
-}
-
-/// A configuration client and its latest report.
-#[derive(Clone, Debug, Serialize, ToSchema)]
-pub(crate) struct ClientDocument {
-    /// The client name.
-    pub(crate) name: String,
-    /// The client's API path.
-    pub(crate) resource: String,
-    /// The client's session ID.
-    pub(crate) session: String,
-    /// The version of the release that the client last reported on.
-    pub(crate) version: u64,
-    /// The status that the client reported for the release.
-    pub(crate) status: Status,
-    /// The error message that the client reported, if the release failed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) error: Option<String>,
-    /// The last release that the client failed to apply. Cleared once the client applies that
-    /// release or a newer one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) last_failure: Option<ClientFailure>,
-    /// When the client first sent this report in its current session, according to the clock of the
-    /// member that stored the report.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) since: Option<Timestamp>,
-    /// The version of the release that the client should be running. Only included when you list
-    /// clients, and only if the client isn't running that release.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) expected: Option<u64>,
-    /// Whether rollouts ignore this client because its access token lacks the `config:report`
-    /// scope. Such a client isn't in the client list.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) uncounted: bool,
-    /// The store revision at which the report was recorded.
-    pub(crate) mod_revision: i64,
 }
 
 /// A configuration's connected clients, meaning those with an open session.
@@ -199,7 +162,7 @@ pub(crate) async fn acknowledge(
             } else {
                 StatusCode::OK
             };
-            let mut document = ClientDocument::new(&set, client, report, session, recorded_at);
+            let mut document = describe(&set, client, report, session, recorded_at);
             document.uncounted = uncounted;
             Ok(reply(status, revision, [], &document))
         }
@@ -255,27 +218,25 @@ async fn without_secrets(
     Ok(error)
 }
 
-impl ClientDocument {
-    fn new(
-        set: &ConfigSet,
-        name: String,
-        report: Report,
-        session: SessionId,
-        mod_revision: Revision,
-    ) -> Self {
-        Self {
-            resource: format!("{}/clients/{}", set_url(set), escape_in_path(&name)),
-            name,
-            session: session.to_string(),
-            version: report.version,
-            status: report.status,
-            error: report.error,
-            last_failure: report.last_failure,
-            since: Timestamp::from_ms(report.at_ms),
-            expected: None,
-            uncounted: false,
-            mod_revision: mod_revision.get(),
-        }
+fn describe(
+    set: &ConfigSet,
+    name: String,
+    report: Report,
+    session: SessionId,
+    mod_revision: Revision,
+) -> ClientDocument {
+    ClientDocument {
+        resource: format!("{}/clients/{}", set_url(set), escape_in_path(&name)),
+        name,
+        session: session.to_string(),
+        version: report.version,
+        status: report.status.into(),
+        error: report.error,
+        last_failure: report.last_failure,
+        since: Timestamp::from_ms(report.at_ms),
+        expected: None,
+        uncounted: false,
+        mod_revision: mod_revision.get(),
     }
 }
 
@@ -360,7 +321,7 @@ pub(crate) async fn list(
             *of_release.entry(report.status).or_default() += 1;
             let session = SessionId::from_lease(kv.lease);
             let expected = pointers.missing_release(&name, &report);
-            let mut client = ClientDocument::new(&set, name, report, session, kv.mod_revision);
+            let mut client = describe(&set, name, report, session, kv.mod_revision);
             client.expected = expected;
             behind += usize::from(client.expected.is_some());
             let is_new = page

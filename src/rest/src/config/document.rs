@@ -10,41 +10,12 @@ use configuration::selection::Selection;
 use coordination::config;
 use coordination::config::{HeldRelease, Lookup};
 use model::{Identity, Revision};
-use serde::Serialize;
-use utoipa::ToSchema;
+use rest_model::{ConfigDocument, Plain};
 
-use crate::config::item::{
-    self, ItemDocument, Plain, View, permit_secrets, revealed, with_metadata,
-};
+use crate::config::item::{self, View, permit_secrets, revealed, with_metadata};
 use crate::config::set::set_url;
 use crate::problem::Problem;
 use crate::state::Rest;
-
-/// A configuration as delivered to a client.
-#[derive(Clone, Debug, Serialize, ToSchema)]
-pub(crate) struct ConfigDocument {
-    /// The application name.
-    pub(crate) app: String,
-    /// The environment name.
-    pub(crate) env: String,
-    /// The namespace that the configuration belongs to.
-    pub(crate) namespace: String,
-    /// The configuration's API path.
-    pub(crate) resource: String,
-    /// The release's version number. This can go down if a rollout is aborted or rolled back.
-    pub(crate) version: u64,
-    /// The configuration's values, as plain JSON.
-    #[serde(flatten)]
-    pub(crate) plain: Plain,
-    /// The configuration's items and their metadata. Only included with `view=full`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) items: Option<BTreeMap<String, ItemDocument>>,
-    /// Whether the release is still being rolled out and isn't live yet.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) in_rollout: bool,
-    /// A store revision at which this was the client's current configuration.
-    pub(crate) revision: i64,
-}
 
 /// Returns the JSON for `release`, which was loaded using the lookup in `found`. The JSON is either
 /// a [`ConfigDocument`] or just the values. If `reveals` is set, secrets are included in plaintext.
@@ -83,7 +54,7 @@ pub(crate) fn document_start(
     reveals: bool,
     release: &HeldRelease,
 ) -> Result<String, Error> {
-    let document = ConfigDocument::new(rest, selection, view, reveals, release)?;
+    let document = build(rest, selection, view, reveals, release)?;
     let (json, ending) = match view {
         View::Values => (serde_json::to_string(&document.plain.values), String::new()),
         View::Document | View::Full => (
@@ -107,42 +78,40 @@ pub(crate) fn document_ending(revision: Revision, is_rolling_out: bool) -> Strin
     format!(r#"{rollout}"revision":{}}}"#, revision.get())
 }
 
-impl ConfigDocument {
-    /// Builds a document with placeholders in the fields that make up its ending.
-    fn new(
-        rest: &Rest,
-        selection: &Selection,
-        view: View,
-        reveals: bool,
-        release: &HeldRelease,
-    ) -> Result<Self, Error> {
-        let set = &selection.set;
-        let vault = &rest.config_settings.vault;
-        let mut plain = Plain::default();
-        let mut items = (view == View::Full).then(BTreeMap::new);
-        for (key, item) in release.items()? {
-            let item = if reveals {
-                revealed(vault, set, key, item)?
-            } else if view == View::Full {
-                with_metadata(vault, set, key, item)
-            } else {
-                item::document(item)
-            };
-            plain.add(key, &item);
-            if let Some(items) = &mut items {
-                items.insert(key.clone(), item);
-            }
+/// Builds a document with placeholders in the fields that make up its ending.
+fn build(
+    rest: &Rest,
+    selection: &Selection,
+    view: View,
+    reveals: bool,
+    release: &HeldRelease,
+) -> Result<ConfigDocument, Error> {
+    let set = &selection.set;
+    let vault = &rest.config_settings.vault;
+    let mut plain = Plain::default();
+    let mut items = (view == View::Full).then(BTreeMap::new);
+    for (key, item) in release.items()? {
+        let item = if reveals {
+            revealed(vault, set, key, item)?
+        } else if view == View::Full {
+            with_metadata(vault, set, key, item)
+        } else {
+            item::document(item)
+        };
+        plain.add(key, &item);
+        if let Some(items) = &mut items {
+            items.insert(key.clone(), item);
         }
-        Ok(Self {
-            app: set.app.clone(),
-            env: set.env.clone(),
-            namespace: set.namespace.as_str().to_owned(),
-            resource: set_url(set),
-            version: release.id.version.unwrap_or_default(),
-            plain,
-            items,
-            in_rollout: false,
-            revision: Revision::ZERO.get(),
-        })
     }
+    Ok(ConfigDocument {
+        app: set.app.clone(),
+        env: set.env.clone(),
+        namespace: set.namespace.as_str().to_owned(),
+        resource: set_url(set),
+        version: release.id.version.unwrap_or_default(),
+        plain,
+        items,
+        in_rollout: false,
+        revision: Revision::ZERO.get(),
+    })
 }

@@ -12,9 +12,10 @@ use coordination::config::{Lookup, ReleaseId};
 use model::{Identity, KeyRange, RangeRequest, Revision};
 use node::Consistency;
 use recipes::config::part;
+use rest_model::ConfigDocument;
 use server::ResponsePermit;
 
-use crate::config::document::{ConfigDocument, document_json};
+use crate::config::document::document_json;
 use crate::config::freshness::{ConsistencyParams, marked, require_current};
 use crate::config::item::{SecretsParams, View, ViewParams};
 use crate::config::selection::SelectionParams;

@@ -2,8 +2,8 @@
 
 use configuration::flags::InvalidFlag;
 use coordination::config::Error;
+use rest_model::Violation;
 
-use crate::problem::documents::Violation;
 use crate::problem::{Kind, Problem, ProblemExtensions};
 
 impl From<Error> for Problem {

@@ -9,14 +9,13 @@ use configuration::secret::{Vault, is_sealed};
 use configuration::set::ConfigSet;
 use model::{Identity, KeyRange, PermissionKind, Rejection};
 use recipes::config::{Item, part};
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
-use utoipa::{IntoParams, ToSchema};
+use rest_model::{Encoding, ItemDocument, Plain};
+use serde::Deserialize;
+use utoipa::IntoParams;
 
 use crate::problem::Problem;
 use crate::problem::documents::RequiredScope;
 use crate::request::query;
-use crate::request::value::Encoding;
 use crate::state::Rest;
 
 /// The level of detail in a response.
@@ -32,41 +31,6 @@ pub(crate) enum View {
     Values,
     /// A document that also includes each item's metadata.
     Full,
-}
-
-/// A configuration item and its metadata.
-#[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
-pub(crate) struct ItemDocument {
-    /// The item's value. Omitted if the item is a hidden secret.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<serde_json::Value>, examples("50"))]
-    pub(crate) value: Option<Value>,
-    /// How `value` is encoded in this response.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) encoding: Option<Encoding>,
-    /// The media type that the item was published with.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(examples("text/plain"))]
-    pub(crate) content_type: Option<String>,
-    /// Whether the item is a secret. Secrets are encrypted at rest.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) secret: bool,
-    /// The type of a hidden secret that isn't a string or a file: `boolean`, `number`, `array`, or
-    /// `object`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(examples("number"))]
-    pub(crate) secret_type: Option<&'static str>,
-}
-
-/// A configuration's values, as plain JSON.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
-pub(crate) struct Plain {
-    /// An object that maps item keys to values.
-    #[schema(value_type = serde_json::Map<String, Value>)]
-    pub(crate) values: Map<String, Value>,
-    /// The keys of any secrets whose values were left out of this response.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) secrets: Vec<String>,
 }
 
 /// The query parameter that controls how much detail a response includes.
@@ -122,22 +86,13 @@ impl SecretsParams {
     }
 }
 
-impl Plain {
-    /// Converts `items` to plain JSON, hiding all secrets.
-    pub(crate) fn new(items: &Items) -> Self {
-        let mut plain = Self::default();
-        items
-            .iter()
-            .for_each(|(key, item)| plain.add(key, &document(item)));
-        plain
-    }
-
-    pub(crate) fn add(&mut self, key: &str, shown: &ItemDocument) {
-        match &shown.value {
-            Some(value) => _ = self.values.insert(key.to_owned(), value.clone()),
-            None => self.secrets.push(key.to_owned()),
-        }
-    }
+/// Converts `items` to plain JSON, hiding all secrets.
+pub(crate) fn plain_values(items: &Items) -> Plain {
+    let mut plain = Plain::default();
+    items
+        .iter()
+        .for_each(|(key, item)| plain.add(key, &document(item)));
+    plain
 }
 
 /// Checks that the caller may read `set`'s secrets.
@@ -214,10 +169,10 @@ pub(crate) fn with_metadata(
         && let Ok(opened) = vault.open(set, key, item)
     {
         document.secret_type = match opened.value.first() {
-            Some(b't' | b'f') => Some("boolean"),
-            Some(b'-' | b'0'..=b'9') => Some("number"),
-            Some(b'[') => Some("array"),
-            Some(b'{') => Some("object"),
+            Some(b't' | b'f') => Some("boolean".into()),
+            Some(b'-' | b'0'..=b'9') => Some("number".into()),
+            Some(b'[') => Some("array".into()),
+            Some(b'{') => Some("object".into()),
             _ => None,
         };
     }
@@ -252,6 +207,9 @@ mod tests {
             ("user".to_owned(), plain_item(&json!("ann"))),
         ]);
         let expected = json!({"values": {"user": "ann"}, "secrets": ["password"]});
-        assert_eq!(serde_json::to_value(Plain::new(&items)).unwrap(), expected);
+        assert_eq!(
+            serde_json::to_value(plain_values(&items)).unwrap(),
+            expected
+        );
     }
 }

@@ -10,63 +10,19 @@ use coordination::config::sets::next_set;
 use coordination::config::{release, sets};
 use model::{Identity, KeyRange, Revision};
 use recipes::config::all_sets;
-use serde::Serialize;
+use rest_model::{ListedConfig, Listing, ReleaseSummary};
 use tokio::task::yield_now;
-use utoipa::ToSchema;
 
-use crate::config::releases::ReleaseSummary;
-use crate::config::releases::rollout::RolloutDocument;
+use crate::config::releases::release_summary;
+use crate::config::releases::rollout::describe_rollout;
 use crate::config::set::set_url;
-use crate::lists::Listing;
 use crate::problem::Problem;
 use crate::request::caller::Caller;
 use crate::request::page::{Page, PageParams, PageSize, PageToken};
 use crate::request::path::NamespacePath;
 use crate::request::query::Query;
 use crate::request::reply::reply;
-use crate::request::timestamp::Timestamp;
 use crate::state::Rest;
-
-/// A summary of a configuration, as it appears in a list.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct ListedConfig {
-    /// The application name.
-    pub(crate) app: String,
-    /// The environment name.
-    pub(crate) env: String,
-    /// The namespace that the configuration belongs to.
-    pub(crate) namespace: String,
-    /// The configuration's API path.
-    pub(crate) resource: String,
-    /// The version of the live release. Omitted if no release has gone live yet.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) version: Option<u64>,
-    /// When the live release was published.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) released_at: Option<Timestamp>,
-    /// The live release. Omitted if no release has gone live yet.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) live: Option<ReleaseSummary>,
-    /// The most recently published release, whether or not it's live.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) newest: Option<ReleaseSummary>,
-    /// The number of connected clients, meaning those that have sent a report and still have an
-    /// open session.
-    pub(crate) clients: i64,
-    /// The number of connected clients whose latest report says that they failed to apply the live
-    /// release or rejected it.
-    #[schema(required = false)]
-    pub(crate) failed_clients: usize,
-    /// The number of feature flags in the live release.
-    pub(crate) flags: usize,
-    /// The number of secrets that can't be decrypted with the first key in this member's key file.
-    /// Covers the live release and any active rollout. Make sure this is 0 before you remove an old
-    /// key.
-    pub(crate) old_key_secrets: usize,
-    /// The most recent rollout, if there has been one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) rollout: Option<RolloutDocument>,
-}
 
 /// List configurations. Returns the configurations in a namespace, each with its live release and
 /// most recent rollout.
@@ -119,7 +75,7 @@ pub(crate) async fn list(
         };
         from = after;
         if let Some(set) = set {
-            items.push(size.count(ListedConfig::read(&rest, &caller, set, revision).await?));
+            items.push(size.count(read_entry(&rest, &caller, set, revision).await?));
         }
         if size.is_full() {
             break;
@@ -147,34 +103,32 @@ pub(crate) async fn list(
     ))
 }
 
-impl ListedConfig {
-    async fn read(
-        rest: &Rest,
-        caller: &Identity,
-        set: ConfigSet,
-        at: Revision,
-    ) -> Result<Self, Problem> {
-        let vault = &rest.config_settings.vault;
-        let summary = sets::summary(rest.coordinator.at(caller, at), &set, vault).await?;
-        let live = summarize(rest, caller, &set, summary.live).await?;
-        let newest = summarize(rest, caller, &set, summary.newest).await?;
-        let rollout = summary.rollout.as_ref().map(RolloutDocument::from);
-        Ok(Self {
-            resource: set_url(&set),
-            namespace: set.namespace.as_str().to_owned(),
-            app: set.app,
-            env: set.env,
-            version: summary.live,
-            released_at: live.as_ref().and_then(|live| live.released_at),
-            live,
-            newest,
-            clients: summary.clients,
-            failed_clients: summary.failed_clients,
-            flags: summary.counts.flags,
-            old_key_secrets: summary.counts.old_key_secrets,
-            rollout,
-        })
-    }
+async fn read_entry(
+    rest: &Rest,
+    caller: &Identity,
+    set: ConfigSet,
+    at: Revision,
+) -> Result<ListedConfig, Problem> {
+    let vault = &rest.config_settings.vault;
+    let summary = sets::summary(rest.coordinator.at(caller, at), &set, vault).await?;
+    let live = summarize(rest, caller, &set, summary.live).await?;
+    let newest = summarize(rest, caller, &set, summary.newest).await?;
+    let rollout = summary.rollout.as_ref().map(describe_rollout);
+    Ok(ListedConfig {
+        resource: set_url(&set),
+        namespace: set.namespace.as_str().to_owned(),
+        app: set.app,
+        env: set.env,
+        version: summary.live,
+        released_at: live.as_ref().and_then(|live| live.released_at),
+        live,
+        newest,
+        clients: summary.clients,
+        failed_clients: summary.failed_clients,
+        flags: summary.counts.flags,
+        old_key_secrets: summary.counts.old_key_secrets,
+        rollout,
+    })
 }
 
 /// Summarizes the release with the given version, or returns `None` if there's no version.
@@ -187,7 +141,7 @@ async fn summarize(
     let Some(version) = version else {
         return Ok(None);
     };
-    Ok(Some(ReleaseSummary::new(
+    Ok(Some(release_summary(
         version,
         &release::metadata(&rest.coordinator, caller, set, version).await?,
     )))

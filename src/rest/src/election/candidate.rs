@@ -4,15 +4,14 @@ use coordination::lock::{self, Claim};
 use coordination::{Coordinator, ReadAt, election};
 use model::{Identity, KeyValue};
 use recipes::Resource;
+use rest_model::{ApiDuration, Encoding, Lifetime, Timestamp};
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
 use crate::lock::holder::{id_of, name_of_session, owner_of_session, session_of};
-use crate::request::duration::ApiDuration;
-use crate::request::timestamp::Timestamp;
-use crate::request::value::{Encoding, RequestedEncoding};
-use crate::session::lifetime::{Lifetime, expires_in};
+use crate::request::value::RequestedEncoding;
+use crate::session::lifetime::{expires_in, timing_of_lease};
 use crate::state::Rest;
 
 /// The maximum length of a value's media type, in bytes.
@@ -201,7 +200,7 @@ impl Candidacy {
             position: (!leads).then(|| claim.ahead()),
             leader,
             session: claim.id.session().to_string(),
-            lifetime: Lifetime::from_lease(rest, caller, claim.id.lease()),
+            lifetime: timing_of_lease(rest, caller, claim.id.lease()),
             etcd_key: String::from_utf8_lossy(&claim.key).into_owned(),
             resource: election.url(),
             revision: claim.revision.get(),

@@ -25,6 +25,7 @@ use model::{Identity, KeyRange, KeyValue, Revision};
 use recipes::Resource;
 use recipes::election::{Proclaim, ProclaimOutcome, ValueMetadata};
 use recipes::lock::{Suffix, Unlock, UnlockOutcome};
+use rest_model::{ApiDuration, Named};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -40,11 +41,9 @@ use crate::lock::claim::{
 use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller::Caller;
 use crate::request::conditions::Tags;
-use crate::request::duration::ApiDuration;
 use crate::request::page::PageSize;
 use crate::request::path::ClaimPath;
 use crate::request::reply::reply;
-use crate::request::resource::Named;
 use crate::request::value::InputEncoding;
 use crate::request::wait::NEEDS_KEEPALIVES;
 use crate::request::{body, wait};

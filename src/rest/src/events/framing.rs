@@ -35,6 +35,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use model::{EffectivePermissions, Identity, KeyRange, PermissionKind, Rejection};
 use node::{Handle, PermissionWatch};
+use rest_model::ApiDuration;
 use serde::Serialize;
 use server::{Draining, end_of};
 use tokio::sync::watch as latest;
@@ -43,7 +44,6 @@ use utoipa::ToSchema;
 
 use crate::problem::{Kind, Problem};
 use crate::request::conditions::accepts;
-use crate::request::duration::ApiDuration;
 
 pub(crate) const EVENT_STREAM: &str = "text/event-stream";
 

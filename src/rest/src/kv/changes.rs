@@ -6,12 +6,13 @@
 use coordination::bytes_of;
 use model::{Event, EventKind, Identity};
 use node::WatchEvents;
+use rest_model::Encoding;
 use serde::Serialize;
 use server::ResponsePermit;
 use utoipa::ToSchema;
 
 use crate::events::framing::Frame;
-use crate::request::value::{Encoding, KeyDocument, RequestedEncoding, show_key};
+use crate::request::value::{KeyDocument, RequestedEncoding, show_key};
 use crate::state::Rest;
 
 /// The maximum number of changes in one event.

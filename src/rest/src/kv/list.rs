@@ -11,6 +11,7 @@ use coordination::bytes_of;
 use model::{Identity, KeyRange};
 use node::{Entry, FolderRequest, keys_bytes};
 use recipes::is_managed;
+use rest_model::Encoding;
 use serde::{Deserialize, Serialize};
 use server::{Encoded, read_with_memory};
 use utoipa::{IntoParams, ToSchema};
@@ -24,7 +25,7 @@ use crate::request::page::{Page, PageParams, PageToken};
 use crate::request::query::{Binary, Query};
 use crate::request::range::after;
 use crate::request::reply::reply;
-use crate::request::value::{Encoding, EncodingParams, KeyDocument, RequestedEncoding, show_key};
+use crate::request::value::{EncodingParams, KeyDocument, RequestedEncoding, show_key};
 use crate::state::Rest;
 
 /// The maximum length of a delimiter, in bytes.

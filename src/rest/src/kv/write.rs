@@ -14,6 +14,7 @@ use model::{
 };
 use recipes::PutExpiringOutcome;
 use recipes::names::SessionId;
+use rest_model::{ApiDuration, Encoding, Lifetime};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -23,12 +24,10 @@ use crate::request::body;
 use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::conditions::{Tags, conflict, expectations};
-use crate::request::duration::ApiDuration;
 use crate::request::path::KeyPath;
 use crate::request::query::Query;
 use crate::request::reply::{no_content, reply};
-use crate::request::value::{Encoding, show_key};
-use crate::session::lifetime::Lifetime;
+use crate::request::value::show_key;
 use crate::session::settings::ttl_seconds;
 use crate::state::Rest;
 

@@ -16,10 +16,11 @@ use node::{Entry, FolderRequest};
 use percent_encoding::percent_decode_str;
 use recipes::names::{Namespace, escape};
 use recipes::{Resource, ResourceKind};
+use rest_model::Listing;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use tokio::task::coop::consume_budget;
-use utoipa::{IntoParams, ToSchema};
+use utoipa::IntoParams;
 
 use crate::problem::Problem;
 use crate::request::page::{Page, PageParams, PageSize, PageToken};
@@ -35,19 +36,6 @@ const IDENTITY: [&str; 6] = [
     "etcd_prefix",
     "etcd_key",
 ];
-
-/// One page of results.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Listing<T> {
-    /// The results on this page.
-    pub(crate) items: Vec<T>,
-    /// Pass this value as `page_token` to get the next page. Omitted on the last page.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) next_page_token: Option<String>,
-    /// The store revision at which the list was read. It's the same for every page.
-    #[schema(examples(18423))]
-    pub(crate) revision: i64,
-}
 
 /// A resource's entry in a list. Entries don't contain lists of their own.
 pub(crate) trait Item: Serialize + Send + Sized {
@@ -78,7 +66,7 @@ macro_rules! list_of {
             use $crate::lists::PrefixParams;
             use $crate::request::page::PageParams;
             use $crate::request::query::Query;
-            use $crate::lists::Listing;
+            use rest_model::Listing;
 
             /// List {kinds}. Returns the {kinds} in the namespace, sorted by name.
             #[utoipa::path(

@@ -15,13 +15,14 @@ use percent_encoding::percent_decode_str;
 use recipes::ResourceKind;
 use recipes::config::all_sets;
 use recipes::names::{Namespace, PLAIN_KEYS, escape_in_path, namespace_url};
-use serde::{Deserialize, Serialize};
+use rest_model::{FoundResource, Listing};
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tokio::task::coop::consume_budget;
-use utoipa::{IntoParams, ToSchema};
+use utoipa::IntoParams;
 
 use crate::config::set::set_url;
-use crate::lists::{Listing, resource_of, start_of};
+use crate::lists::{resource_of, start_of};
 use crate::operation::Target;
 use crate::problem::Problem;
 use crate::request::caller::Caller;
@@ -35,22 +36,6 @@ use crate::state::Rest;
 
 /// The maximum number of names to scan in one request.
 const NAMES_MAX: usize = 100_000;
-
-/// A resource in a namespace, such as a lock, queue, or configuration.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct FoundResource {
-    /// The kind of resource, as it appears in URL paths (for example, `locks`).
-    kind: &'static str,
-    /// The resource name. This is `app/env` for a configuration, the full key for a key, and the
-    /// session ID for an unnamed session.
-    name: String,
-    /// The resource's URL path.
-    resource: String,
-    /// The same fields that the list endpoint for this kind of resource returns. Empty for
-    /// configurations and keys.
-    #[schema(value_type = serde_json::Map<String, Value>)]
-    state: Map<String, Value>,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
@@ -406,7 +391,7 @@ impl Search<'_> {
 
     fn add(&mut self, kind: Kind, name: String, resource: String, state: Map<String, Value>) {
         self.items.push(self.size.count(FoundResource {
-            kind: kind.word(),
+            kind: kind.word().into(),
             name,
             resource,
             state,

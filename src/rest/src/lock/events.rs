@@ -7,6 +7,7 @@ use axum::response::Response;
 use coordination::Keys;
 use model::{KeyValue, Revision};
 use recipes::Resource;
+use rest_model::Holder;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -15,10 +16,9 @@ use crate::events::resource_stream::ResourceEvents;
 use crate::events::resume::CursorParams;
 use crate::events::subscription::Subscription;
 use crate::events::wait_queue_front::WaitQueueFront;
-use crate::lock::holder::Waiter;
+use crate::lock::holder::{Waiter, read_holder};
 use crate::lock::queue_of;
 use crate::problem::Problem;
-use crate::problem::documents::Holder;
 use crate::request::caller::Caller;
 use crate::state::Rest;
 
@@ -139,7 +139,7 @@ impl LockEvents {
         let Some(kv) = wait_queue.first() else {
             return Frame::event("free", &LockFree { revision });
         };
-        let holder = Holder::new(&rest.coordinator, &self.caller, &self.lock, kv).await;
+        let holder = read_holder(&rest.coordinator, &self.caller, &self.lock, kv).await;
         Frame::event("held", &LockHeld { holder, revision })
     }
 

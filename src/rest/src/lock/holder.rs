@@ -8,14 +8,12 @@ use model::{Identity, KeyRange, KeyValue, LeaseId};
 use recipes::lock::{ClaimId, ClaimRecord};
 use recipes::names::{Namespace, SessionId};
 use recipes::{Resource, ResourceKind};
+use rest_model::{Holder, Mode, Timestamp};
 use serde::Serialize;
 use serde_json::Value;
 use tokio::task::coop::consume_budget;
 use utoipa::ToSchema;
 
-use crate::problem::documents::{Holder, Mode};
-use crate::request::duration::ApiDuration;
-use crate::request::timestamp::Timestamp;
 use crate::request::value::RequestedEncoding;
 use crate::state::Rest;
 
@@ -51,64 +49,57 @@ pub(crate) struct Waiter {
     pub(crate) permits: Option<u32>,
 }
 
-impl Holder {
-    /// Describes the holder whose claim is `kv`, reading its session's name from the local store.
-    pub(crate) async fn new(
-        coordinator: &Coordinator,
-        caller: &Identity,
-        resource: &Resource,
-        kv: &KeyValue,
-    ) -> Self {
-        let session = session_of(kv);
-        let at = coordinator.latest(caller);
-        let name = name_of_session(at, &resource.namespace, &session).await;
-        // A candidate's key doesn't store a claim record. It stores the value that the candidate
-        // chose.
-        let (record, shown) = match resource.kind {
-            ResourceKind::Elections => {
-                let shown = RequestedEncoding::Auto.show(&kv.value);
-                (ClaimRecord::default(), Some((shown.value, shown.encoding)))
-            }
-            _ => (ClaimRecord::read(&kv.value), None),
-        };
-        let (value, encoding) = shown.unzip();
-        let mode = mode_of(resource.kind, kv);
-        let permits = permits_of(resource.kind, &record);
-        // A handover doesn't write anything, so the record only has a timestamp if the claim was
-        // granted immediately. For locks with a single holder, the member remembers when the claim
-        // reached the head of the queue, so we prefer that time.
-        let whole = resource.prefix();
-        let wait_queue = match resource.kind {
-            ResourceKind::RwLocks => &whole[..],
-            _ => wait_queue_of(&kv.key),
-        };
-        let is_alone = permits.is_none() && mode != Some(Mode::Shared);
-        let first_since =
-            lock::first_since(coordinator, wait_queue, kv.create_revision).filter(|_| is_alone);
-        Self {
-            id: id_of(kv),
-            session,
-            name,
-            owner: owner_of_session(at, &resource.namespace, kv.lease, &kv.key),
-            token: kv.create_revision.get(),
-            since: first_since.or(record.held_at).and_then(Timestamp::from_ms),
-            expires_in: None,
-            mode,
-            permits,
-            value,
-            encoding,
-            restored: coordinator
-                .handle()
-                .leases()
-                .is_superseded(kv.lease)
-                .then_some(true),
-            meta: record.meta.filter(is_valid_meta),
+/// Describes the holder whose claim is `kv`, reading its session's name from the local store.
+pub(crate) async fn read_holder(
+    coordinator: &Coordinator,
+    caller: &Identity,
+    resource: &Resource,
+    kv: &KeyValue,
+) -> Holder {
+    let session = session_of(kv);
+    let at = coordinator.latest(caller);
+    let name = name_of_session(at, &resource.namespace, &session).await;
+    // A candidate's key doesn't store a claim record. It stores the value that the candidate
+    // chose.
+    let (record, shown) = match resource.kind {
+        ResourceKind::Elections => {
+            let shown = RequestedEncoding::Auto.show(&kv.value);
+            (ClaimRecord::default(), Some((shown.value, shown.encoding)))
         }
-    }
-
-    /// Adds the session's remaining TTL.
-    pub(crate) fn with_lifetime(self, expires_in: Option<ApiDuration>) -> Self {
-        Self { expires_in, ..self }
+        _ => (ClaimRecord::read(&kv.value), None),
+    };
+    let (value, encoding) = shown.unzip();
+    let mode = mode_of(resource.kind, kv);
+    let permits = permits_of(resource.kind, &record);
+    // A handover doesn't write anything, so the record only has a timestamp if the claim was
+    // granted immediately. For locks with a single holder, the member remembers when the claim
+    // reached the head of the queue, so we prefer that time.
+    let whole = resource.prefix();
+    let wait_queue = match resource.kind {
+        ResourceKind::RwLocks => &whole[..],
+        _ => wait_queue_of(&kv.key),
+    };
+    let is_alone = permits.is_none() && mode != Some(Mode::Shared);
+    let first_since =
+        lock::first_since(coordinator, wait_queue, kv.create_revision).filter(|_| is_alone);
+    Holder {
+        id: id_of(kv),
+        session,
+        name,
+        owner: owner_of_session(at, &resource.namespace, kv.lease, &kv.key),
+        token: kv.create_revision.get(),
+        since: first_since.or(record.held_at).and_then(Timestamp::from_ms),
+        expires_in: None,
+        mode,
+        permits,
+        value,
+        encoding,
+        restored: coordinator
+            .handle()
+            .leases()
+            .is_superseded(kv.lease)
+            .then_some(true),
+        meta: record.meta.filter(is_valid_meta),
     }
 }
 

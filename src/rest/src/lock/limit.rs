@@ -7,6 +7,7 @@ use axum::response::Response;
 use model::{ClusterVersion, Identity, Revision};
 use recipes::Resource;
 use recipes::lock::{ChangeLimit, LimitChange, LimitOutcome, SetLimit};
+use rest_model::Named;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -16,7 +17,6 @@ use crate::request::body::Json;
 use crate::request::call::Call;
 use crate::request::conditions::Tags;
 use crate::request::reply::reply;
-use crate::request::resource::Named;
 use crate::state::Rest;
 
 /// A request to set a semaphore's limit. It must have exactly one of the two fields.

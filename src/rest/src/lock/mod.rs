@@ -18,42 +18,20 @@ use bytes::{Buf, Bytes};
 use coordination::ReadAt;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, Revision, SortOrder, SortTarget};
 use recipes::Resource;
+use rest_model::{Lock, LockStatus, Named};
 use serde::Serialize;
 use server::{Encoded, read_range};
 use utoipa::ToSchema;
 
 use crate::lists::{Item, list_of};
-use crate::lock::holder::Waiter;
+use crate::lock::holder::{Waiter, read_holder};
 use crate::problem::Problem;
-use crate::problem::documents::Holder;
 use crate::request::caller::Caller;
 use crate::request::page::{Page, PageParams, PageSize, PageToken};
 use crate::request::query::Query;
 use crate::request::reply::reply;
-use crate::request::resource::Named;
 use crate::session::lifetime::expires_in;
 use crate::state::Rest;
-
-/// A summary of a lock, without its wait queue.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = LockSummary)]
-pub(crate) struct Lock {
-    /// The lock's name, namespace, and path.
-    #[serde(flatten)]
-    pub(crate) named: Named,
-    /// Whether the lock is free or held.
-    pub(crate) state: LockStatus,
-    /// The current holder, or `null` if the lock is free.
-    pub(crate) holder: Option<Holder>,
-    /// The total number of claims waiting in line.
-    #[schema(examples(1))]
-    pub(crate) waiting: i64,
-    /// The name that etcd clients use for this lock, as in `etcdctl lock <etcd_prefix>`.
-    #[schema(examples("/default/locks/nightly"))]
-    pub(crate) etcd_prefix: String,
-    /// The store revision of this response.
-    pub(crate) revision: i64,
-}
 
 /// A lock, including the claims waiting for it.
 #[derive(Debug, Serialize, ToSchema)]
@@ -66,16 +44,6 @@ pub(crate) struct LockState {
     /// Pass this value as `page_token` to get the next page of `queue`. Omitted on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) next_page_token: Option<String>,
-}
-
-/// Whether a lock is free or held.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum LockStatus {
-    /// No one holds the lock.
-    Free,
-    /// A client holds the lock.
-    Held,
 }
 
 list_of!(list, "/locks", "listLocks", "locks", Locks, Lock);
@@ -119,7 +87,7 @@ pub(crate) async fn show(
         Some(kv) => expires_in(&rest.coordinator, kv).await,
         None => None,
     };
-    let mut lock = Lock::new(
+    let mut lock = summarize(
         rest.coordinator.at(&caller, revision),
         &resource,
         holder.as_ref(),
@@ -158,30 +126,28 @@ pub(crate) async fn queue_of(
     queue
 }
 
-impl Lock {
-    /// Summarizes a lock, given the `first` claim in its queue and the total number of `claims`.
-    async fn new(
-        at: ReadAt<'_>,
-        resource: &Resource,
-        first: Option<&KeyValue>,
-        claims: i64,
-    ) -> Self {
-        let holder = match first {
-            Some(kv) => Some(Holder::new(at.coordinator, at.caller, resource, kv).await),
-            None => None,
-        };
-        Self {
-            named: Named::new(resource),
-            state: if holder.is_some() {
-                LockStatus::Held
-            } else {
-                LockStatus::Free
-            },
-            holder,
-            waiting: (claims - 1).max(0),
-            etcd_prefix: resource.etcd_name(),
-            revision: at.revision.get(),
-        }
+/// Summarizes a lock, given the `first` claim in its queue and the total number of `claims`.
+async fn summarize(
+    at: ReadAt<'_>,
+    resource: &Resource,
+    first: Option<&KeyValue>,
+    claims: i64,
+) -> Lock {
+    let holder = match first {
+        Some(kv) => Some(read_holder(at.coordinator, at.caller, resource, kv).await),
+        None => None,
+    };
+    Lock {
+        named: Named::new(resource),
+        state: if holder.is_some() {
+            LockStatus::Held.into()
+        } else {
+            LockStatus::Free.into()
+        },
+        holder,
+        waiting: (claims - 1).max(0),
+        etcd_prefix: resource.etcd_name(),
+        revision: at.revision.get(),
     }
 }
 
@@ -194,7 +160,7 @@ impl Item for Lock {
             return Ok(None);
         };
         Ok(Some(
-            Self::new(at, &resource, Some(first), wait_queue.count).await,
+            summarize(at, &resource, Some(first), wait_queue.count).await,
         ))
     }
 }

@@ -8,19 +8,18 @@ use coordination::lock::{self, ClaimCounts};
 use model::{Identity, Revision};
 use recipes::lock::{ClaimTarget, LimitSources, SemaphoreLimit};
 use recipes::{Resource, ResourceKind};
+use rest_model::{Holder, Mode, Named};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::lists::{Item, list_of};
 use crate::lock::Claims;
-use crate::lock::holder::Waiter;
-use crate::problem::documents::{Holder, Mode};
+use crate::lock::holder::{Waiter, read_holder};
 use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
 use crate::request::page::{PageParams, PageSize};
 use crate::request::query::Query;
 use crate::request::reply::reply;
-use crate::request::resource::Named;
 use crate::state::Rest;
 
 /// The hint we give when a semaphore doesn't have a limit.
@@ -186,7 +185,7 @@ async fn show(
     while let Some(kv) = claims.kvs.get(used).filter(|_| !size.is_full()) {
         used += 1;
         if kv.create_revision <= last_holder {
-            holders.push(size.count(Holder::new(&rest.coordinator, caller, resource, kv).await));
+            holders.push(size.count(read_holder(&rest.coordinator, caller, resource, kv).await));
         } else {
             queue.push(size.count(Waiter::read(rest, caller, resource, kv).await));
         }

@@ -1,8 +1,8 @@
 //! Converts errors from the `configuration` crate to problems.
 
 use configuration::{Error, SchemaError};
+use rest_model::Violation;
 
-use crate::problem::documents::Violation;
 use crate::problem::{Kind, Problem, ProblemExtensions};
 
 impl From<Error> for Problem {

@@ -10,7 +10,6 @@
 pub(crate) mod documents;
 mod from_configuration;
 pub(crate) mod from_error;
-pub(crate) mod kind;
 pub(crate) mod pages;
 
 use std::convert::Infallible;
@@ -19,13 +18,13 @@ use std::time::Duration;
 use axum::response::{IntoResponse, Response};
 use model::{Rejection, Revision};
 use recipes::names::InvalidName;
+pub(crate) use rest_model::Kind;
+use rest_model::{ApiDuration, Holder, Violation};
 use serde::Serialize;
 use server::{Allowance, RateExceeded};
 use utoipa::ToSchema;
 
-use crate::problem::documents::{Holder, RequiredScope, Violation};
-pub(crate) use crate::problem::kind::Kind;
-use crate::request::duration::ApiDuration;
+use crate::problem::documents::RequiredScope;
 
 pub(crate) const CONTENT_TYPE: &str = "application/problem+json";
 

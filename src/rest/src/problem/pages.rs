@@ -4,10 +4,10 @@ use axum::extract::{RawPathParams, State};
 use axum::http::header::VARY;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use rest_model::Listing;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::lists::Listing;
 use crate::problem::{Kind, Problem};
 use crate::request::conditions::accepts;
 use crate::request::reply::reply;

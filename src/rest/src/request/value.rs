@@ -10,13 +10,12 @@ use bytes::Bytes;
 use configuration::item::is_too_deep;
 use model::{KeyValue, RangeResponse, find_inexact_number};
 use recipes::{is_managed, json_memory};
+use rest_model::{ApiDuration, Encoding};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::problem::Problem;
-pub(crate) use crate::problem::documents::Encoding;
-use crate::request::duration::ApiDuration;
 
 /// The maximum memory for one page's parsed JSON, in bytes.
 const PARSED_BYTES_MAX: usize = 64 * 1024 * 1024;

@@ -7,13 +7,13 @@ use axum::extract::Request;
 use recipes::names::SessionId;
 use recipes::session::NoSession;
 use recipes::session::Session;
+use rest_model::ApiDuration;
 use serde::Deserialize;
 use server::Account;
 use utoipa::IntoParams;
 
 use crate::problem::{Kind, Problem};
 use crate::request::body::{JSON_BYTES_MAX, read};
-use crate::request::duration::ApiDuration;
 use crate::request::query;
 
 /// The longest a request can wait. Proxies rarely allow more than a minute, so clients behind a
@@ -35,6 +35,7 @@ pub(crate) fn in_body(wait: Option<ApiDuration>) -> Result<Duration, Problem> {
 fn validate(wait: Option<ApiDuration>) -> Result<Duration, Problem> {
     wait.map_or(Ok(Duration::ZERO), |span| {
         span.within("wait", Duration::ZERO, WAIT_MAX)
+            .map_err(Problem::invalid)
     })
 }
 

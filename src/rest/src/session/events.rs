@@ -13,7 +13,7 @@ use crate::problem::Problem;
 use crate::request::call::Call;
 use crate::request::path::SessionPath;
 use crate::session::claims::{ListedClaim, SessionClaim};
-use crate::session::{Session, SessionState, not_found};
+use crate::session::{SessionState, describe_session, not_found};
 use crate::state::Rest;
 
 /// Sent when the session loses a claim or candidacy.
@@ -120,7 +120,7 @@ pub(crate) async fn subscribe(
     };
     let ttl = Some(snapshot.lease.ttl);
     let state = SessionState {
-        session: Session::new(
+        session: describe_session(
             &rest,
             &namespace,
             id,

@@ -10,11 +10,11 @@ use coordination::session::SessionRecord;
 use model::{Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Revision};
 use node::keys_bytes;
 use recipes::names::{Namespace, SessionId};
+use rest_model::{Listing, Session};
 use serde::Deserialize;
 use server::{Encoded, read_with_memory};
 use utoipa::IntoParams;
 
-use crate::lists::Listing;
 use crate::problem::Problem;
 use crate::request::caller::Caller;
 use crate::request::page::{Page, PageParams, PageToken};
@@ -22,7 +22,7 @@ use crate::request::path::NamespacePath;
 use crate::request::query::Query;
 use crate::request::range::after;
 use crate::request::reply::reply;
-use crate::session::Session;
+use crate::session::describe_session;
 use crate::session::lifetime::{lifetimes, remaining};
 use crate::state::Rest;
 
@@ -175,7 +175,7 @@ async fn show_some(
         let record = record
             .filter(|kv| kv.lease == id.lease())
             .map(|kv| SessionRecord::from_kv(&kv));
-        let session = Session::new(
+        let session = describe_session(
             rest,
             namespace,
             id,
@@ -233,7 +233,7 @@ pub(crate) fn session_of(
     let id = SessionId::parse(id)
         .ok()
         .filter(|id| id.lease() == kv.lease)?;
-    Some(Session::new(
+    Some(describe_session(
         rest,
         namespace,
         id,

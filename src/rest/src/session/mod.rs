@@ -16,8 +16,6 @@ pub(crate) mod participation;
 pub(crate) mod routes;
 pub(crate) mod settings;
 
-use std::collections::BTreeMap;
-
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
@@ -26,6 +24,7 @@ use coordination::session::{self, SessionRecord, find_record};
 use model::{Rejection, Revision};
 use node::Error;
 use recipes::names::{Namespace, SessionId, namespace_url};
+use rest_model::{ApiDuration, Lifetime, Session};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -34,46 +33,14 @@ use crate::problem::{Kind, Problem};
 use crate::request::body::Json;
 use crate::request::call::Call;
 use crate::request::caller::Caller;
-use crate::request::duration::ApiDuration;
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
 use crate::request::path::{NamespacePath, SessionPath};
 use crate::request::query::Query;
 use crate::request::reply::{nothing_deleted, reply};
 use crate::session::claims::{ListedClaim, SessionClaim, SessionDelivery};
-use crate::session::lifetime::{Lifetime, expires_in};
+use crate::session::lifetime::expires_in;
 use crate::session::settings::{SessionRequest, lifetime_seconds, ttl_seconds};
 use crate::state::Rest;
-
-/// A session, which owns a client's locks and other claims and expires unless it's renewed.
-#[derive(Clone, Debug, Serialize, ToSchema)]
-pub(crate) struct Session {
-    /// The session ID.
-    #[schema(examples("694d805f7877a227"))]
-    pub(crate) id: String,
-    /// The session name, if it has one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) name: Option<String>,
-    /// Who opened the session: a username, or `ISSUER#SUBJECT` for an access token. For example,
-    /// the service token `billing` appears as `quorate#billing`. Omitted if the client was
-    /// anonymous or the user has been deleted.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(examples("quorate#billing"))]
-    pub(crate) owner: Option<String>,
-    /// The key-value labels attached to the session.
-    pub(crate) labels: BTreeMap<String, String>,
-    /// The session's TTL and keepalive timing.
-    #[serde(flatten)]
-    pub(crate) lifetime: Lifetime,
-    /// The ID of the underlying etcd lease, in decimal.
-    #[schema(examples("7587862094720508455"))]
-    pub(crate) lease_id: String,
-    /// How long until the session expires unless it's renewed, in whole seconds. Lists include this
-    /// field only when you filter by `ids`. Omitted if the cluster leader is unreachable.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) expires_in: Option<ApiDuration>,
-    /// The store revision of this response.
-    pub(crate) revision: i64,
-}
 
 /// A session, including its claims.
 #[derive(Debug, Serialize, ToSchema)]
@@ -126,29 +93,27 @@ pub(crate) struct KeepaliveRequest {
     pub(crate) ttl: Option<ApiDuration>,
 }
 
-impl Session {
-    /// Describes a session. The TTL and owner are missing if it has just expired or been closed.
-    pub(crate) fn new(
-        rest: &Rest,
-        namespace: &Namespace,
-        id: SessionId,
-        record: SessionRecord,
-        ttl_s: Option<i64>,
-        revision: Revision,
-    ) -> Self {
-        Self {
-            id: id.to_string(),
-            name: record.name,
-            owner: rest
-                .handle()
-                .leases()
-                .owner_name(id.lease(), &namespace.keys()),
-            labels: record.labels,
-            lifetime: ttl_s.map(Lifetime::new).unwrap_or_default(),
-            lease_id: id.lease().to_string(),
-            expires_in: None,
-            revision: revision.get(),
-        }
+/// Describes a session. The TTL and owner are missing if it has just expired or been closed.
+pub(crate) fn describe_session(
+    rest: &Rest,
+    namespace: &Namespace,
+    id: SessionId,
+    record: SessionRecord,
+    ttl_s: Option<i64>,
+    revision: Revision,
+) -> Session {
+    Session {
+        id: id.to_string(),
+        name: record.name,
+        owner: rest
+            .handle()
+            .leases()
+            .owner_name(id.lease(), &namespace.keys()),
+        labels: record.labels,
+        lifetime: ttl_s.map(Lifetime::new).unwrap_or_default(),
+        lease_id: id.lease().to_string(),
+        expires_in: None,
+        revision: revision.get(),
     }
 }
 
@@ -189,7 +154,7 @@ pub(crate) async fn create(
         return Err(conflict(id));
     }
     let location = format!("{}/sessions/{id}", namespace_url(&namespace));
-    let session = Session::new(
+    let session = describe_session(
         &rest,
         &namespace,
         id,
@@ -278,7 +243,7 @@ pub(crate) async fn open(
             }
             StatusCode::OK
         };
-        let session = Session::new(
+        let session = describe_session(
             &rest,
             &namespace,
             id,
@@ -340,7 +305,7 @@ pub(crate) async fn show(
     let revision = holdings.revision;
     let session = Session {
         expires_in,
-        ..Session::new(
+        ..describe_session(
             &rest,
             &namespace,
             id,

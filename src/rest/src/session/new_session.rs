@@ -39,8 +39,8 @@ macro_rules! bodies {
         pub(crate) struct $post {
             /// How long the session lasts without a keepalive, from `1ms` to `8760h`. Rounded up to
             /// whole seconds, with a minimum of 1.5 times the cluster's election timeout.
-            #[schema(value_type = crate::request::duration::ApiDuration)]
-            pub(crate) ttl: Option<$crate::request::duration::ApiDuration>,
+            #[schema(value_type = rest_model::ApiDuration)]
+            pub(crate) ttl: Option<rest_model::ApiDuration>,
             /// A human-readable name for the session, up to 256 bytes.
             pub(crate) name: Option<String>,
             /// Up to 64 key-value labels to attach to the session. Each key and value can be up to

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use coordination::session::{SessionRecord, TEXT_BYTES_MAX};
+use rest_model::ApiDuration;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
 use crate::problem::Problem;
-use crate::request::duration::ApiDuration;
 
 /// The default session TTL.
 ///
@@ -72,7 +72,9 @@ pub(crate) fn ttl_seconds(ttl: ApiDuration) -> Result<i64, Problem> {
 /// Validates a lifetime and rounds it up to whole seconds. `name` is the field or parameter that it
 /// came from.
 pub(super) fn lifetime_seconds(name: &str, ttl: ApiDuration) -> Result<i64, Problem> {
-    let ttl = ttl.within(name, Duration::from_millis(1), TTL_MAX)?;
+    let ttl = ttl
+        .within(name, Duration::from_millis(1), TTL_MAX)
+        .map_err(Problem::invalid)?;
     let seconds = ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0);
     Ok(i64::try_from(seconds).expect("the longest TTL is a year"))
 }

@@ -6,25 +6,26 @@ mod request;
 pub(crate) mod rollout;
 mod rollout_detail;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, ETAG};
 use axum::response::{IntoResponse, Response};
-use configuration::diff::{PatchOperation, SchemaChange, diff};
+use configuration::diff::{PatchOperation, diff};
 use configuration::item::size;
 use configuration::set::ConfigSet;
 use coordination::bytes_of;
 use coordination::config::{ReleaseMetadata, release, secrets};
 use model::{KeyRange, KeyValue, RangeRequest, RangeResponse, Revision};
 use recipes::config::{about_key, number, part, version_of_release};
+use rest_model::{ItemDocument, ListedRelease, Plain, ReleaseList, ReleaseSummary, Timestamp};
 use serde::{Deserialize, Serialize};
 use server::{Encoded, read_range};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::config::item::{ItemDocument, Plain, View, ViewParams, with_metadata};
+use crate::config::item::{View, ViewParams, plain_values, with_metadata};
 use crate::config::set::{ReleasePath, SetParams, SetPath};
 use crate::middleware::envelope::REVISION;
 use crate::problem::Problem;
@@ -32,36 +33,7 @@ use crate::request::caller::Caller;
 use crate::request::page::{Page, PageParams, PageSize, PageToken};
 use crate::request::query::{Positive, Query};
 use crate::request::reply::reply;
-use crate::request::timestamp::Timestamp;
 use crate::state::Rest;
-
-/// A newly published release.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct ReleasedDocument {
-    /// The release's metadata.
-    #[serde(flatten)]
-    pub(crate) about: ReleaseSummary,
-    /// The changes from the `base` release, as a JSON Patch.
-    pub(crate) changes: Vec<PatchOperation>,
-    /// How the schema changed. Omitted if it didn't.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) schema_change: Option<SchemaChange>,
-    /// The secrets that a rollback reverted, added, or removed.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(examples("db.password"))]
-    pub(crate) changed_secrets: Vec<String>,
-    /// The versions of earlier releases that still expose a plaintext value for one of the keys in
-    /// `secret`.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(examples(40))]
-    pub(crate) shown_in: Vec<u64>,
-    /// A warning to show to the publisher. Included if this release pushes the configuration's
-    /// stream event past about 64 KiB, the size at which some SSE libraries stop working.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) warning: Option<&'static str>,
-    /// The store revision at which the release was published.
-    pub(crate) revision: i64,
-}
 
 /// A release: an immutable, numbered snapshot of a configuration.
 #[derive(Debug, Serialize, ToSchema)]
@@ -79,59 +51,6 @@ pub(crate) struct ReleaseDocument {
     pub(crate) revision: i64,
 }
 
-/// A release's metadata.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct ReleaseSummary {
-    /// The release's version number, which goes up by one with each release.
-    pub(crate) version: u64,
-    /// The version of the previously live release, which is the baseline for this release's
-    /// changes. Omitted for the first release.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) base: Option<u64>,
-    /// The publisher's description of the release.
-    pub(crate) message: String,
-    /// The user who published the release, if known.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub(crate) author: String,
-    /// When the release was published, according to the clock of the member that published it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) released_at: Option<Timestamp>,
-    /// The version of the release that this one restored. Only included for rollbacks.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) rollback_to: Option<u64>,
-    /// Whether the release has a schema. To fetch it, call `getConfigSchema` with this release's
-    /// `version`.
-    pub(crate) has_schema: bool,
-}
-
-/// A page of releases.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct ReleaseList {
-    /// The releases on this page, newest first.
-    pub(crate) items: Vec<ListedRelease>,
-    /// The keys that are marked as secret and will be encrypted in new releases, including any that
-    /// don't currently have a value.
-    #[schema(value_type = Vec<String>)]
-    pub(crate) secret_keys: BTreeSet<String>,
-    /// Pass this as `page_token` to get the next page. Omitted on the last page.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) next_page_token: Option<String>,
-    /// The store revision at which the list was read. It's the same for every page.
-    pub(crate) revision: i64,
-}
-
-/// A summary of a release, as it appears in a list.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct ListedRelease {
-    /// The release's metadata.
-    #[serde(flatten)]
-    pub(crate) about: ReleaseSummary,
-    /// The number of items in the release.
-    pub(crate) item_count: usize,
-    /// Whether this is the live release.
-    pub(crate) live: bool,
-}
-
 /// The query parameter that selects which release to compare against.
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -142,17 +61,15 @@ pub(crate) struct CompareParams {
     against: Option<Positive>,
 }
 
-impl ReleaseSummary {
-    pub(crate) fn new(version: u64, about: &ReleaseMetadata) -> Self {
-        Self {
-            version,
-            base: about.base,
-            message: about.message.clone(),
-            author: about.author.clone(),
-            released_at: Timestamp::from_ms(about.at_ms).filter(|_| about.at_ms > 0),
-            rollback_to: about.rollback_to,
-            has_schema: about.has_schema,
-        }
+pub(crate) fn release_summary(version: u64, about: &ReleaseMetadata) -> ReleaseSummary {
+    ReleaseSummary {
+        version,
+        base: about.base,
+        message: about.message.clone(),
+        author: about.author.clone(),
+        released_at: Timestamp::from_ms(about.at_ms).filter(|_| about.at_ms > 0),
+        rollback_to: about.rollback_to,
+        has_schema: about.has_schema,
     }
 }
 
@@ -282,7 +199,7 @@ fn listed(record: &KeyValue, live: Option<u64>) -> Option<ListedRelease> {
     let version = version_of_release(&record.key)?;
     let about = ReleaseMetadata::read(&record.value);
     Some(ListedRelease {
-        about: ReleaseSummary::new(version, &about),
+        about: release_summary(version, &about),
         item_count: about.item_count,
         live: live == Some(version),
     })
@@ -323,8 +240,8 @@ pub(crate) async fn show(
             .iter()
             .map(|(key, item)| (key.clone(), with_metadata(vault, &set, key, item)));
         let document = ReleaseDocument {
-            about: ReleaseSummary::new(version, &about),
-            plain: Plain::new(&release.items),
+            about: release_summary(version, &about),
+            plain: plain_values(&release.items),
             items: (view == View::Full).then(|| items.collect()),
             revision: revision.get(),
         };

@@ -4,18 +4,17 @@ use axum::extract::State;
 use axum::http::header::{ETAG, IF_MATCH, IF_NONE_MATCH, LOCATION};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
-use configuration::diff::{PatchOperation, SchemaChange, changed_secrets, diff, schema_change};
+use configuration::diff::{changed_secrets, diff, schema_change};
 use configuration::item::{Items, size};
 use configuration::set::ConfigSet;
 use coordination::config;
 use coordination::config::{PublishRequest, Published, Source, clients, release, secrets};
-use serde::Serialize;
-use utoipa::ToSchema;
+use rest_model::{ReleaseCheck, ReleasedDocument};
 
 use crate::config::item;
+use crate::config::releases::release_summary;
 use crate::config::releases::request::ReleaseRequest;
 use crate::config::releases::rollout_detail::uncounted_note;
-use crate::config::releases::{ReleaseSummary, ReleasedDocument};
 use crate::config::schema;
 use crate::config::set::{SetParams, SetPath, set_url};
 use crate::lock::if_lock::IfLock;
@@ -38,29 +37,6 @@ const SIZE_WARNING: &str = "This release can push the configuration's stream eve
      at which point some SSE libraries silently stop receiving releases. If you use one, \
      increase its buffer size (see docs/config/streaming.md). The Quorate SDKs and browsers \
      aren't affected.";
-
-/// The result of validating a release without publishing it.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct ReleaseCheck {
-    /// Always `true`. If the release is invalid, the request returns an error instead.
-    pub(crate) valid: bool,
-    /// The version of the release used as the baseline for the changes. Omitted if this would be
-    /// the first release.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) base: Option<u64>,
-    /// `true` if there's nothing to publish: the items and schema are identical to those in `base`,
-    /// and no rollout is in progress.
-    pub(crate) unchanged: bool,
-    /// The changes that clients would receive, as a JSON Patch.
-    pub(crate) changes: Vec<PatchOperation>,
-    /// How the schema would change. Omitted if it wouldn't.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) schema_change: Option<SchemaChange>,
-    /// The secrets that a rollback would revert, add, or remove.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(examples("db.password"))]
-    pub(crate) changed_secrets: Vec<String>,
-}
 
 /// Publish a release. Creates a release, which is an immutable, numbered snapshot of a
 /// configuration's items. Use `changes` to update individual items, or `rollback_to` to restore an
@@ -257,7 +233,7 @@ async fn released(
     let etag = (ETAG, format!("\"{version}\""));
     let response = || {
         let document = ReleasedDocument {
-            about: ReleaseSummary::new(version, &about),
+            about: release_summary(version, &about),
             shown_in,
             changes: diff(&base.items, &release.items),
             schema_change: schema_change(&base, &release),
@@ -267,7 +243,8 @@ async fn released(
                 &base.items,
                 &release.items,
             ),
-            warning: (is_large(&release.items) && !is_large(&base.items)).then_some(SIZE_WARNING),
+            warning: (is_large(&release.items) && !is_large(&base.items))
+                .then_some(SIZE_WARNING.into()),
             revision: revision.get(),
         };
         reply(StatusCode::CREATED, revision, [location, etag], &document)

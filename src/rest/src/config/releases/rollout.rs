@@ -12,7 +12,10 @@ use recipes::config::{
     BAKE_MS_MAX, CANARIES_MAX, CANARY_BYTES_MAX, ControlOutcome, Failure, MaxFailures, Plan,
     Rollout, RolloutAction, RolloutState, Stage, StopCause, TIMEOUT_MS_MAX, base_name,
 };
-use serde::{Deserialize, Serialize};
+use rest_model::{
+    ApiDuration, ReportedFailure, RolloutCause, RolloutDocument, RolloutStage, RolloutStatus,
+};
+use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::config::releases::rollout_detail::{detail, uncounted_note};
@@ -20,7 +23,6 @@ use crate::config::set::{SetParams, SetPath};
 use crate::lock::if_lock::IfLock;
 use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller::Caller;
-use crate::request::duration::ApiDuration;
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
 use crate::request::query::{Positive, Query};
 use crate::request::reply::reply;
@@ -69,123 +71,6 @@ enum FailureLimit {
     Count(u32),
     /// A number of clients or a percentage.
     Text(String),
-}
-
-/// The progress and settings of a rollout, which delivers a release to clients in stages.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct RolloutDocument {
-    /// The version of the release being rolled out.
-    pub(crate) version: u64,
-    /// The version of the release that this one is based on, which clients keep running until the
-    /// rollout reaches them. Omitted for the first release.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) base: Option<u64>,
-    /// The rollout's current state.
-    pub(crate) state: RolloutStatus,
-    /// A human-readable explanation of what the rollout is waiting for or why it stopped. Client
-    /// names are only included in `GET` responses.
-    pub(crate) detail: String,
-    /// Why the release was rolled back, if it was.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) cause: Option<RolloutCause>,
-    /// The current stage, or the last stage reached if the rollout is over.
-    pub(crate) stage: RolloutStage,
-    /// Whether the stage is baking. This means that enough clients have applied the release, and
-    /// the stage is waiting for the bake time to end or for the clients' next keepalives after
-    /// that.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) baking: bool,
-    /// The number of connected clients that the current stage delivers the release to. Only
-    /// included while the rollout is in progress.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) selected: Option<u32>,
-    /// The number of connected clients running the release. This stops updating once the rollout is
-    /// over.
-    pub(crate) applied: u32,
-    /// The number of clients that received the release and then reported a failure, stopped while
-    /// applying it, or lost their session. This count never goes down.
-    pub(crate) failed: u32,
-    /// The number of failed clients that lost their session instead of closing it cleanly.
-    pub(crate) lost: u32,
-    /// The names of clients that lost their session. Limited to the first 100 clients that failed
-    /// for any reason. Only included in `GET` responses.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) lost_clients: Vec<String>,
-    /// The clients that reported a failure or stopped while applying the release. Limited to the
-    /// first 100 clients that failed for any reason. Clients stay listed after they disconnect.
-    /// Only included in `GET` responses.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) failures: Vec<ReportedFailure>,
-    /// Up to 100 clients that the stage is waiting for, or was waiting for when it timed out. These
-    /// clients haven't reported a result, have missed a keepalive, or haven't sent one since the
-    /// bake time ended. Only the first 20,000 clients by name are checked, and the list is only
-    /// included in `GET` responses.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) silent_clients: Vec<String>,
-    /// Up to 100 connected clients that rollouts don't count, because their access token lacks the
-    /// `config:report` scope. They receive releases, but their failures go unnoticed. Only included
-    /// in `GET` responses.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) uncounted_clients: Vec<String>,
-    /// The names and prefixes of the canaries, the clients that receive the release first. Empty if
-    /// the rollout has no canary stage.
-    pub(crate) canaries: Vec<String>,
-    /// The bake time: how long clients must run the release before a stage can pass.
-    pub(crate) bake: ApiDuration,
-    /// The stage timeout. The release is rolled back if a stage takes longer than this plus twice
-    /// the bake time.
-    pub(crate) timeout: ApiDuration,
-    /// How many clients can fail without the release being rolled back, as a number or a
-    /// percentage.
-    #[schema(examples("0", "5%"))]
-    pub(crate) max_failures: String,
-    /// Whether the bake timer keeps running when clients restart.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) allow_restarts: bool,
-}
-
-/// A client that reported a failure during a rollout or stopped while applying the release.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct ReportedFailure {
-    /// The client name.
-    pub(crate) name: String,
-    /// The client's error message, truncated to 1024 bytes.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) error: Option<String>,
-}
-
-/// The state of a rollout.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum RolloutStatus {
-    /// The rollout is in progress and advances as clients report their status.
-    Running,
-    /// The rollout succeeded, and the release went live.
-    Completed,
-    /// A stage failed, so the release was rolled back.
-    RolledBack,
-    /// An operator aborted the rollout.
-    Aborted,
-}
-
-/// The stage of a rollout, which determines who receives the release.
-#[derive(Clone, Copy, Debug, Serialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum RolloutStage {
-    /// Only the canaries receive the release.
-    Canary,
-    /// Every client receives the release.
-    All,
-}
-
-/// Why a release was rolled back.
-#[derive(Clone, Copy, Debug, Serialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum RolloutCause {
-    /// More clients failed or lost their session than the rollout allows (see `max_failures`).
-    Failures,
-    /// A stage didn't finish within its time limit, which is `timeout` plus twice `bake`.
-    Timeout,
 }
 
 /// The query parameter that restricts a rollout command to a specific release.
@@ -270,49 +155,47 @@ fn check_canaries(patterns: &[String]) -> Result<(), String> {
 /// and `max_ms`.
 fn millis(duration: ApiDuration, name: &str, min_ms: u32, max_ms: u32) -> Result<u32, Problem> {
     let [min, max] = [min_ms, max_ms].map(|ms| Duration::from_millis(ms.into()));
-    let duration = duration.within(name, min, max)?;
+    let duration = duration.within(name, min, max).map_err(Problem::invalid)?;
     Ok(u32::try_from(duration.as_millis()).unwrap_or(max_ms))
 }
 
-impl From<&Rollout> for RolloutDocument {
-    fn from(rollout: &Rollout) -> Self {
-        let state = match rollout.state {
-            RolloutState::Running => RolloutStatus::Running,
-            RolloutState::Completed => RolloutStatus::Completed,
-            RolloutState::RolledBack => RolloutStatus::RolledBack,
-            RolloutState::Aborted => RolloutStatus::Aborted,
-        };
-        Self {
-            version: rollout.version,
-            base: rollout.base,
-            state,
-            detail: detail(rollout, &[], &[]),
-            stage: match rollout.stage {
-                Stage::Canary => RolloutStage::Canary,
-                Stage::All => RolloutStage::All,
-            },
-            cause: rollout.cause.map(|cause| match cause {
-                StopCause::Failures => RolloutCause::Failures,
-                StopCause::Timeout => RolloutCause::Timeout,
-            }),
-            baking: rollout.tally.bake.is_some(),
-            selected: rollout.state.is_active().then(|| rollout.selected()),
-            applied: rollout.tally.applied,
-            failed: rollout.tally.failed,
-            lost: rollout.tally.lost,
-            lost_clients: Vec::new(),
-            failures: Vec::new(),
-            silent_clients: Vec::new(),
-            uncounted_clients: Vec::new(),
-            canaries: rollout.plan.canaries.clone(),
-            bake: Duration::from_millis(rollout.plan.bake_ms.into()).into(),
-            timeout: Duration::from_millis(rollout.plan.timeout_ms.into()).into(),
-            max_failures: match rollout.plan.max_failures {
-                MaxFailures::Count(count) => count.to_string(),
-                MaxFailures::Percent(percent) => format!("{percent}%"),
-            },
-            allow_restarts: rollout.plan.allow_restarts,
-        }
+pub(crate) fn describe_rollout(rollout: &Rollout) -> RolloutDocument {
+    let state = match rollout.state {
+        RolloutState::Running => RolloutStatus::Running.into(),
+        RolloutState::Completed => RolloutStatus::Completed.into(),
+        RolloutState::RolledBack => RolloutStatus::RolledBack.into(),
+        RolloutState::Aborted => RolloutStatus::Aborted.into(),
+    };
+    RolloutDocument {
+        version: rollout.version,
+        base: rollout.base,
+        state,
+        detail: detail(rollout, &[], &[]),
+        stage: match rollout.stage {
+            Stage::Canary => RolloutStage::Canary.into(),
+            Stage::All => RolloutStage::All.into(),
+        },
+        cause: rollout.cause.map(|cause| match cause {
+            StopCause::Failures => RolloutCause::Failures.into(),
+            StopCause::Timeout => RolloutCause::Timeout.into(),
+        }),
+        baking: rollout.tally.bake.is_some(),
+        selected: rollout.state.is_active().then(|| rollout.selected()),
+        applied: rollout.tally.applied,
+        failed: rollout.tally.failed,
+        lost: rollout.tally.lost,
+        lost_clients: Vec::new(),
+        failures: Vec::new(),
+        silent_clients: Vec::new(),
+        uncounted_clients: Vec::new(),
+        canaries: rollout.plan.canaries.clone(),
+        bake: Duration::from_millis(rollout.plan.bake_ms.into()).into(),
+        timeout: Duration::from_millis(rollout.plan.timeout_ms.into()).into(),
+        max_failures: match rollout.plan.max_failures {
+            MaxFailures::Count(count) => count.to_string(),
+            MaxFailures::Percent(percent) => format!("{percent}%"),
+        },
+        allow_restarts: rollout.plan.allow_restarts,
     }
 }
 
@@ -339,7 +222,7 @@ pub(crate) async fn show(
 ) -> Result<Response, Problem> {
     let (revision, rollout) = rollout::read(&rest.coordinator, &caller, &set).await?;
     let rollout = rollout.ok_or_else(no_rollout)?;
-    let mut document = RolloutDocument::from(&rollout);
+    let mut document = describe_rollout(&rollout);
     let at = rest.coordinator.at(&caller, revision);
     document.silent_clients = rollout::silent_clients(at, &set, &rollout).await?;
     let failed = rollout::failed_clients(&rest.coordinator, &caller, &set, &rollout).await?;
@@ -431,7 +314,7 @@ async fn control(
             StatusCode::OK,
             revision,
             [],
-            &RolloutDocument::from(&rollout),
+            &describe_rollout(&rollout),
         )),
         ControlOutcome::NoRollout => Err(no_rollout()),
         ControlOutcome::Another(rollout) => {

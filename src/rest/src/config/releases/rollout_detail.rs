@@ -6,8 +6,7 @@
 use std::time::Duration;
 
 use recipes::config::{MaxFailures, Rollout, RolloutState, Stage, StopCause};
-
-use crate::request::duration::ApiDuration;
+use rest_model::ApiDuration;
 
 /// The maximum number of clients to name in an explanation.
 const NAMES_MAX: usize = 5;

@@ -4,13 +4,13 @@ use coordination::lock::Claim;
 use model::Identity;
 use recipes::lock::{ClaimRecord, ClaimTarget};
 use recipes::{Resource, ResourceKind};
+use rest_model::{Holder, Lifetime, Mode};
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use crate::lock::holder::is_valid_meta;
-use crate::problem::documents::{Holder, Mode};
-use crate::session::lifetime::{Lifetime, expires_in};
+use crate::lock::holder::{is_valid_meta, read_holder};
+use crate::session::lifetime::{expires_in, timing_of_lease};
 use crate::state::Rest;
 
 /// A client's request for a lock or semaphore. A claim is either held or waiting in line.
@@ -98,7 +98,7 @@ impl ClaimDocument {
             Some(kv) if !claim.is_held() => {
                 let lifetime = expires_in(&rest.coordinator, kv).await;
                 Some(
-                    Holder::new(&rest.coordinator, caller, resource, kv)
+                    read_holder(&rest.coordinator, caller, resource, kv)
                         .await
                         .with_lifetime(lifetime),
                 )
@@ -121,7 +121,7 @@ impl ClaimDocument {
             position: (!claim.is_held()).then(|| claim.ahead()),
             holder,
             session: claim.id.session().to_string(),
-            lifetime: Lifetime::from_lease(rest, caller, claim.id.lease()),
+            lifetime: timing_of_lease(rest, caller, claim.id.lease()),
             mode: mode_of(claim),
             permits: record.permits,
             meta: record.meta.filter(is_valid_meta),

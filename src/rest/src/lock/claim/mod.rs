@@ -26,8 +26,8 @@ use serde::Serialize;
 use crate::lock::by_creation;
 use crate::lock::claim::document::ClaimDocument;
 use crate::lock::claim::request::ClaimRequest;
+use crate::lock::holder::read_holder;
 use crate::lock::shared::NO_LIMIT;
-use crate::problem::documents::Holder;
 use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller::Caller;
 use crate::request::conditions::{Tags, cached_tags, is_cached};
@@ -174,7 +174,7 @@ pub(crate) async fn refusal(
         Some(kv) => {
             let lifetime = expires_in(&rest.coordinator, kv).await;
             Some(
-                Holder::new(&rest.coordinator, caller, resource, kv)
+                read_holder(&rest.coordinator, caller, resource, kv)
                     .await
                     .with_lifetime(lifetime),
             )

@@ -5,11 +5,10 @@ use configuration::item::{DEPTH_MAX, is_too_deep};
 use coordination::session::SessionRequest as OwnerSession;
 use recipes::lock::{ClaimTarget, Suffix};
 use recipes::{Resource, ResourceKind};
+use rest_model::{ApiDuration, Mode};
 use serde_json::{Map, Value};
 
 use crate::problem::Problem;
-use crate::problem::documents::Mode;
-use crate::request::duration::ApiDuration;
 use crate::request::wait;
 use crate::session::new_session::bodies;
 

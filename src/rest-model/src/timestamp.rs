@@ -1,29 +1,30 @@
 //! Parses and formats RFC 3339 timestamps. We write them in UTC with milliseconds, as in
 //! `2026-12-18T03:00:00.000Z`.
 
-use serde::{Deserialize, Deserializer, Serialize, de};
+use std::fmt;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use utoipa::ToSchema;
 
 /// A timestamp in RFC 3339 format.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
-#[serde(into = "String")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ToSchema)]
 #[schema(value_type = String, format = DateTime, examples("2026-12-18T03:00:00Z"))]
 #[schema(as = ApiTimestamp)]
-pub(crate) struct Timestamp(OffsetDateTime);
+pub struct Timestamp(OffsetDateTime);
 
 impl Timestamp {
     /// Converts a Unix time in milliseconds to a timestamp, or returns `None` if it's past the year
     /// 9999.
-    pub(crate) fn from_ms(ms: u64) -> Option<Self> {
+    pub fn from_ms(ms: u64) -> Option<Self> {
         OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000)
             .ok()
             .map(Self)
     }
 
     /// Returns the Unix time in milliseconds, or zero for a time before the epoch.
-    pub(crate) fn as_ms(self) -> u64 {
+    pub fn as_ms(self) -> u64 {
         u64::try_from(self.0.unix_timestamp_nanos() / 1_000_000).unwrap_or(0)
     }
 }
@@ -50,11 +51,17 @@ impl<'de> Deserialize<'de> for Timestamp {
     }
 }
 
-impl From<Timestamp> for String {
-    fn from(time: Timestamp) -> Self {
-        let date = time.0.date();
-        let time = time.0.time();
-        format!(
+impl Serialize for Timestamp {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl fmt::Display for Timestamp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (date, time) = (self.0.date(), self.0.time());
+        write!(
+            f,
             "{date}T{:02}:{:02}:{:02}.{:03}Z",
             time.hour(),
             time.minute(),
@@ -86,7 +93,7 @@ mod tests {
     #[test]
     fn timestamp_formats_as_utc_with_milliseconds() {
         let time = Timestamp::from_ms(1_797_562_800_007).unwrap();
-        assert_eq!(String::from(time), "2026-12-18T03:00:00.007Z");
+        assert_eq!(time.to_string(), "2026-12-18T03:00:00.007Z");
         assert_eq!(Timestamp::from_ms(u64::MAX), None);
     }
 }

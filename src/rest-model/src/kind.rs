@@ -2,19 +2,20 @@
 //!
 //! The names are part of the API and must never change.
 
-use axum::http::StatusCode;
+use http::StatusCode;
 
 /// Declares [`Kind`] from rows of the form `Variant("name", STATUS, "title"): "explanation";`.
 macro_rules! problems {
     ($($kind:ident($slug:literal, $status:ident, $title:literal): $text:literal;)+) => {
+        /// A kind of problem.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub(crate) enum Kind {
-            $($kind,)+
+        pub enum Kind {
+            $(#[doc = $title] $kind,)+
         }
 
         impl Kind {
             /// Every kind, in table order.
-            pub(crate) const ALL: [Self; [$($slug),+].len()] = [$(Self::$kind),+];
+            pub const ALL: [Self; [$($slug),+].len()] = [$(Self::$kind),+];
 
             const fn row(self) -> Row {
                 match self {
@@ -322,36 +323,40 @@ problems! {
 }
 
 impl Kind {
-    pub(crate) fn from_slug(slug: &str) -> Option<Self> {
+    /// Returns the kind with this `code`, or `None` if only a newer release knows it.
+    pub fn from_slug(slug: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.slug() == slug)
     }
 
-    pub(crate) const fn slug(self) -> &'static str {
+    /// Returns the kind's name, which is a problem's `code`.
+    pub const fn slug(self) -> &'static str {
         self.row().slug
     }
 
     /// Returns the kind's identifier, which is the relative URL of its explanation.
-    pub(crate) fn type_uri(self) -> String {
+    pub fn type_uri(self) -> String {
         format!("/problems/{}", self.slug())
     }
 
-    pub(crate) const fn status(self) -> StatusCode {
+    /// Returns the HTTP status of a problem of this kind.
+    pub const fn status(self) -> StatusCode {
         self.row().status
     }
 
-    pub(crate) const fn title(self) -> &'static str {
+    /// Returns a short summary for people to read.
+    pub const fn title(self) -> &'static str {
         self.row().title
     }
 
     /// Explains what the problem means and what to do about it. Any code in the text is in
     /// backticks.
-    pub(crate) const fn text(self) -> &'static str {
+    pub const fn text(self) -> &'static str {
         self.row().text
     }
 
     /// Returns whether the problem is transient, so that the client may retry automatically.
     /// `has_delay` is whether the response includes `retry_after`.
-    pub(crate) fn is_retryable(self, has_delay: bool) -> bool {
+    pub fn is_retryable(self, has_delay: bool) -> bool {
         match self.status() {
             StatusCode::REQUEST_TIMEOUT
             | StatusCode::SERVICE_UNAVAILABLE

@@ -11,8 +11,6 @@ use model::go_duration;
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::problem::{Kind, Problem};
-
 /// The maximum length of a duration's text. This leaves room for more digits than any field's
 /// bounds require.
 const TEXT_BYTES_MAX: usize = 64;
@@ -25,7 +23,7 @@ const PATTERN: &str = concat!(
 
 /// A duration in whole milliseconds, unless it's [exact](ApiDuration::exact).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ApiDuration(Duration);
+pub struct ApiDuration(Duration);
 
 impl utoipa::PartialSchema for ApiDuration {
     fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::Schema> {
@@ -101,14 +99,24 @@ impl From<Duration> for ApiDuration {
     }
 }
 
+impl From<ApiDuration> for Duration {
+    fn from(duration: ApiDuration) -> Self {
+        duration.0
+    }
+}
+
 impl ApiDuration {
     /// Wraps a measured duration, which is shown with microsecond precision.
-    pub(crate) const fn exact(duration: Duration) -> Self {
+    pub const fn exact(duration: Duration) -> Self {
         Self(duration)
     }
 
     /// Parses a duration, rounding down to whole milliseconds.
-    pub(crate) fn parse(text: &str) -> Result<Self, &'static str> {
+    ///
+    /// # Errors
+    ///
+    /// Fails with a description of the accepted formats if `text` is malformed.
+    pub fn parse(text: &str) -> Result<Self, &'static str> {
         if text.len() > TEXT_BYTES_MAX {
             return Err(MALFORMED);
         }
@@ -120,22 +128,20 @@ impl ApiDuration {
         duration.map(Self::from).map_err(|_| MALFORMED)
     }
 
-    /// Returns the duration, or an error if it's outside the bounds for `field`.
-    pub(crate) fn within(
-        self,
-        field: &str,
-        least: Duration,
-        most: Duration,
-    ) -> Result<Duration, Problem> {
+    /// Returns the duration.
+    ///
+    /// # Errors
+    ///
+    /// Fails with a message for the client if the duration is outside the bounds for `field`.
+    pub fn within(self, field: &str, least: Duration, most: Duration) -> Result<Duration, String> {
         if (least..=most).contains(&self.0) {
             return Ok(self.0);
         }
-        let detail = format!(
+        Err(format!(
             "`{field}` must be between {} and {}",
             Self(least),
             Self(most)
-        );
-        Err(Problem::new(Kind::InvalidRequest, detail))
+        ))
     }
 }
 
@@ -258,7 +264,6 @@ mod tests {
         assert!(
             within("61s")
                 .unwrap_err()
-                .detail()
                 .contains("`wait` must be between 0.5s and 60s")
         );
         assert!(within("499ms").is_err());
