@@ -113,7 +113,15 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("client", &["dial"]),
     (
         "ctl",
-        &["client", "dial", "etcd-client", "model", "net", "text"],
+        &[
+            "client",
+            "dial",
+            "etcd-client",
+            "model",
+            "net",
+            "rest-model",
+            "text",
+        ],
     ),
     (
         "quorate",

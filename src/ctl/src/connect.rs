@@ -64,10 +64,15 @@ pub(crate) fn check_endpoints(config: &Config, is_etcdctl: bool) -> Result<(), E
     Ok(())
 }
 
+/// Returns whether the user gave a username or an access token.
+pub(crate) fn has_credentials(global: &Global, matches: &ArgMatches) -> bool {
+    global.user.is_some() || global.auth_jwt_token.is_some() || has_token_file(matches)
+}
+
 /// Uses HTTPS for remote endpoints that have no scheme if there are credentials to send, as our
 /// SDKs do. etcdctl would send the credentials in cleartext.
 pub(crate) fn default_to_https(global: &mut Global, matches: &ArgMatches) {
-    if global.user.is_some() || global.auth_jwt_token.is_some() || has_token_file(matches) {
+    if has_credentials(global, matches) {
         use_https(&mut global.endpoints);
     }
 }

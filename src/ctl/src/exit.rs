@@ -5,8 +5,10 @@ use std::process::ExitStatus;
 
 use client::{Holder, Problem};
 use etcd_client::Error;
-use serde_json::Value;
+use rest_model::{Kind, Violation};
+use serde::Deserialize;
 
+use crate::etcd_message::{self, has_message};
 use crate::printable;
 
 /// The exit code when the command's target doesn't exist.
@@ -22,18 +24,14 @@ const WITH_CHILD_PROCESS: u8 = 125;
 /// The exit code for invalid arguments.
 const BAD_ARGS: u8 = 128;
 
-/// The error for a request that has no credentials when authentication is enabled.
-pub(crate) const ANONYMOUS: &str = "etcdserver: user name is empty";
-
-/// How the REST API's problem detail begins when a request has no credentials.
-const NO_ACCESS_TOKEN: &str = "the request has no access token";
-
 /// An exit code and the error message to print.
 #[derive(Debug, Default)]
 pub(crate) struct Exit {
     pub(crate) code: u8,
     /// The message to print, or `None` if it has already been printed.
     pub(crate) text: Option<String>,
+    /// The kind of problem that a member responded with, if this release knows it.
+    pub(crate) problem: Option<Kind>,
     /// The reason for a timeout, which etcdctl's timeout message doesn't include.
     pub(crate) silence: Option<String>,
     /// Whether a failed connection may have been the cause.
@@ -44,6 +42,12 @@ pub(crate) struct Exit {
     pub(crate) is_ctrl_c: bool,
     /// Whether `code` came from the user's program.
     is_passed_on: bool,
+}
+
+/// The part of a problem that lists validation errors.
+#[derive(Default, Deserialize)]
+struct Violations {
+    errors: Vec<Violation>,
 }
 
 impl Exit {
@@ -100,22 +104,36 @@ impl Exit {
 
     /// Reports that a member rejected a REST request.
     fn rejected(problem: &Problem) -> Self {
-        let errors = problem.document.get("errors");
-        let errors = errors.and_then(Value::as_array).into_iter().flatten();
-        let errors: String = errors.map(violation_line).collect();
-        let hint = if problem.code.as_deref() == Some("rollout-active") {
+        let kind = kind_of(problem);
+        let Violations { errors } = Violations::deserialize(&problem.document).unwrap_or_default();
+        let errors: String = errors.iter().map(violation_line).collect();
+        let hint = if kind == Some(Kind::RolloutActive) {
             "; to see the rollout's progress, run \"config rollout\" with the same --ns. To send \
              its release to all clients, add \"promote\" to that command. To withdraw the \
              release and discard its changes, retry with --abort-rollout"
         } else {
             ""
         };
-        let text = format!("{}{errors}{hint}", for_command_line(&problem.detail));
-        match problem.status {
+        // The detail may quote other clients.
+        let text = format!("{}{errors}{hint}", printable::line(&problem.detail));
+        let exit = match problem.status {
             404 => Self::absent(text),
             409 | 412 => Self::conflict(text),
             _ => Self::failed(text),
+        };
+        Self {
+            problem: kind,
+            ..exit
         }
+    }
+
+    /// Adapts an error for a user who gave no credentials, suggesting flags instead of HTTP headers.
+    pub(crate) fn without_credentials(mut self) -> Self {
+        if self.problem == Some(Kind::Unauthenticated) {
+            let text = "the request has no access token; pass --user NAME or set QUORATE_TOKEN";
+            self.text = Some(text.to_owned());
+        }
+        self
     }
 
     pub(crate) fn bad_args(text: impl Into<String>) -> Self {
@@ -201,7 +219,7 @@ impl From<Error> for Exit {
             // etcdctl logs in while it connects, so a rejected login counts as a connection
             // failure.
             Error::Config(_) | Error::LeaseExpired => Self::bad_connection(text),
-            Error::Status { .. } if text.starts_with("etcdserver: authentication failed") => {
+            Error::Status { .. } if has_message(&error, etcd_message::LOGIN_FAILED) => {
                 Self::bad_connection(text)
             }
             Error::Status {
@@ -231,6 +249,11 @@ impl From<client::Error> for Exit {
     }
 }
 
+/// Returns the kind of `problem`, or `None` if it came from a proxy or only a newer release knows it.
+pub(crate) fn kind_of(problem: &Problem) -> Option<Kind> {
+    problem.code.as_deref().and_then(Kind::from_slug)
+}
+
 /// Describes the lock holder or leader. etcd clients don't have names, so they appear as "another
 /// client".
 pub(crate) fn held_by(holder: Option<&Holder>) -> String {
@@ -248,7 +271,7 @@ pub(crate) fn held_by(holder: Option<&Holder>) -> String {
 pub(crate) fn text_of(error: &Error) -> String {
     match error {
         Error::TimedOut { .. } => "context deadline exceeded".to_owned(),
-        Error::Status { code, message, .. } if !message.starts_with("etcdserver: ") => {
+        Error::Status { code, message, .. } if !has_message(error, etcd_message::ANY) => {
             format!("rpc error: code = {code:?} desc = {message}")
         }
         _ => error.to_string(),
@@ -256,31 +279,8 @@ pub(crate) fn text_of(error: &Error) -> String {
 }
 
 /// Formats one of a problem's `errors` on a new line. An empty pointer means the whole document.
-fn violation_line(violation: &Value) -> String {
-    let [pointer, detail] =
-        ["pointer", "detail"].map(|field| violation[field].as_str().unwrap_or_default());
+fn violation_line(Violation { pointer, detail }: &Violation) -> String {
     let separator = if pointer.is_empty() { "" } else { ": " };
     let text = printable::line(&format!("{pointer}{separator}{detail}"));
     format!("\n  {text}")
-}
-
-/// Adapts a problem detail for the command line, suggesting flags instead of HTTP headers. The
-/// result is always a single line, since the detail may quote other clients.
-fn for_command_line(detail: &str) -> String {
-    if detail.starts_with(NO_ACCESS_TOKEN) {
-        format!("{NO_ACCESS_TOKEN}; pass --user NAME or set QUORATE_TOKEN")
-    } else {
-        printable::line(detail)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{NO_ACCESS_TOKEN, for_command_line};
-
-    #[test]
-    fn error_for_anonymous_caller_suggests_user_flag() {
-        let text = for_command_line(&format!("{NO_ACCESS_TOKEN}; send a header"));
-        assert!(text.contains("--user"), "{text}");
-    }
 }

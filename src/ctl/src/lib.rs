@@ -11,6 +11,7 @@
 //! This crate parses arguments and prints results, and relies on [`client`] to send the requests.
 
 mod argument;
+mod etcd_message;
 mod exit;
 mod flags;
 mod interrupts;

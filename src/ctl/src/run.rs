@@ -96,6 +96,7 @@ fn parse(name: &str, arguments: Vec<OsString>) -> Result<Ctl, Exit> {
     for endpoint in &mut ctl.global.endpoints {
         *endpoint = endpoint.trim().to_owned();
     }
+    ctl.global.has_credentials = connect::has_credentials(&ctl.global, &matches);
     if name != ETCDCTL {
         // They also allow a trailing comma.
         ctl.global.endpoints.retain(|endpoint| !endpoint.is_empty());
@@ -224,7 +225,11 @@ fn execute(name: &str, ctl: Ctl, snapshot_sink: SnapshotSink) -> Result<(), Exit
     }
     // Don't wait for the remaining tasks, because a pending read from stdin would delay our exit.
     runtime.shutdown_background();
-    done
+    if global.has_credentials {
+        done
+    } else {
+        done.map_err(Exit::without_credentials)
+    }
 }
 
 pub(crate) async fn dispatch(context: Context, command: Command) -> Result<(), Exit> {

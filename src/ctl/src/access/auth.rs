@@ -4,13 +4,14 @@
 use std::collections::HashMap;
 
 use client::Method;
-use etcd_client::Error;
-use serde_json::Value;
+use rest_model::{AuthCheck, ServiceTokenDocument, ServiceTokens, SessionAtRisk};
+use serde_json::{Value, json};
 
 use crate::context::Context;
+use crate::etcd_message::{ROLE_EXISTS, ROOT_LACKS_ROLE, has_message};
 use crate::exit::Exit;
 use crate::printable;
-use crate::recipes::rest::{Document, call, get_from, plain, serving_members};
+use crate::recipes::rest::{call, cell, get, get_from, parse, serving_members, show};
 use crate::stdout::write;
 
 const CHECK_PATH: &str = "cluster/auth-check";
@@ -31,15 +32,15 @@ pub(crate) async fn enable_checked(context: &Context) -> Result<(), Exit> {
     if context.is_etcdctl || context.client()?.auth_status().await?.enabled {
         return switch_on(context).await;
     }
-    let json = sessions_at_risk(context).await.map_err(|exit| {
+    let (json, sessions) = sessions_at_risk(context).await.map_err(|exit| {
         Exit::failed(format!(
             "failed to check whether enabling authentication would break any sessions: {}; use \
              --force to skip the check",
             exit.text.unwrap_or_default()
         ))
     })?;
-    if sessions(&json).next().is_some() {
-        context.out.show(&Document { json, lines })?;
+    if !sessions.is_empty() {
+        show(context, json, lines)?;
         return Err(Exit::failed(format!(
             "{WOULD_BREAK}, or use --force to enable authentication anyway"
         )));
@@ -53,10 +54,10 @@ pub(crate) async fn enable(context: &Context) -> Result<(), Exit> {
         return switch_on(context).await;
     }
     // We may not have the credentials to list them afterward.
-    let tokens = call(context, Method::GET, "tokens", None).await;
+    let tokens = get::<ServiceTokens>(context, "tokens").await;
     switch_on(context).await?;
     match tokens {
-        Ok(tokens) => eprint!("{}", unvetted_tokens(&printable::json(&tokens))),
+        Ok(tokens) => eprint!("{}", unvetted_tokens(&tokens.items)),
         Err(exit) => eprintln!(
             "warning: failed to list the existing access tokens, so review them with \"quorate \
              token list\": {}",
@@ -70,19 +71,17 @@ pub(crate) async fn enable(context: &Context) -> Result<(), Exit> {
 ///
 /// Users can only log in while authentication is enabled. Access tokens work either way, so a token
 /// that was created by another token (whose subject is `ISSUER#NAME`) is listed too.
-fn unvetted_tokens(tokens: &Value) -> String {
-    let is_unvetted = |token: &&Value| {
-        let creator = token["created_by"].as_str();
-        token["expired"] != true && creator.is_none_or(|creator| creator.contains('#'))
+fn unvetted_tokens(tokens: &[ServiceTokenDocument]) -> String {
+    let is_unvetted = |token: &&ServiceTokenDocument| {
+        let creator = token.created_by.as_ref();
+        !token.expired && creator.is_none_or(|creator| creator.contains('#'))
     };
-    let line = |token: &Value| {
-        let [id, name, at] = ["id", "name", "created_at"].map(|field| plain(&token[field]));
-        let scopes = token["scopes"].as_array().into_iter().flatten();
-        let scopes = Vec::from_iter(scopes.map(plain)).join(" ");
-        format!("  {id}, {name}, created {at}, {scopes}\n")
+    let line = |token: &ServiceTokenDocument| {
+        let (at, scopes) = (cell(token.created_at), token.scopes.join(" "));
+        let text = format!("  {}, {}, created {at}, {scopes}", token.id, token.name);
+        printable::line(&text) + "\n"
     };
-    let tokens = tokens["items"].as_array().into_iter().flatten();
-    let listed: String = tokens.filter(is_unvetted).map(line).collect();
+    let listed: String = tokens.iter().filter(is_unvetted).map(line).collect();
     if listed.is_empty() {
         return listed;
     }
@@ -98,13 +97,11 @@ fn unvetted_tokens(tokens: &Value) -> String {
 async fn switch_on(context: &Context) -> Result<(), Exit> {
     let client = context.client()?;
     if let Err(error) = client.auth_enable().await {
-        let is_role =
-            |error: &Error| error.to_string() == "etcdserver: root user does not have root role";
-        if !is_role(&error) {
+        if !has_message(&error, ROOT_LACKS_ROLE) {
             return Err(error.into());
         }
         match client.role_add("root").await {
-            Err(error) if error.to_string() != "etcdserver: role name already exists" => {
+            Err(error) if !has_message(&error, ROLE_EXISTS) => {
                 return Err(error.into());
             }
             Ok(_) | Err(_) => {}
@@ -122,21 +119,24 @@ pub(crate) async fn disable(context: &Context) -> Result<(), Exit> {
 
 /// Prints the sessions that enabling authentication would break, and fails if there are any.
 pub(crate) async fn check(context: &Context) -> Result<(), Exit> {
-    let json = sessions_at_risk(context).await?;
-    let is_safe = sessions(&json).next().is_none();
-    context.out.show(&Document { json, lines })?;
-    is_safe
-        .then_some(())
-        .ok_or_else(|| Exit::failed(WOULD_BREAK))
+    let (json, sessions) = sessions_at_risk(context).await?;
+    show(context, json, lines)?;
+    if sessions.is_empty() {
+        Ok(())
+    } else {
+        Err(Exit::failed(WOULD_BREAK))
+    }
 }
 
-async fn sessions_at_risk(context: &Context) -> Result<Value, Exit> {
+/// Returns the document to print and the sessions that it lists.
+async fn sessions_at_risk(context: &Context) -> Result<(Value, Vec<SessionAtRisk>), Exit> {
     let mut json = call(context, Method::GET, CHECK_PATH, None).await?;
+    let AuthCheck { mut sessions } = parse(&json)?;
     // A client's OIDC token is only known to the members that the client talks to.
-    if sessions(&json).any(is_unchecked) {
+    if sessions.iter().any(is_unchecked) {
         for member in &serving_members(context).await? {
             match get_from(context, member, CHECK_PATH).await {
-                Ok(other) => json["sessions"] = merge(&json, &other),
+                Ok(other) => sessions = merge(sessions, other),
                 Err(exit) => eprintln!(
                     "warning: failed to check sessions on member {}: {}",
                     member.name,
@@ -144,52 +144,46 @@ async fn sessions_at_risk(context: &Context) -> Result<Value, Exit> {
                 ),
             }
         }
+        json["sessions"] = json!(sessions);
     }
-    Ok(json)
+    Ok((json, sessions))
 }
 
-fn sessions(check: &Value) -> impl Iterator<Item = &Value> {
-    check["sessions"].as_array().into_iter().flatten()
+const fn is_unchecked(session: &SessionAtRisk) -> bool {
+    session.owner.is_some() && session.key.is_none()
 }
 
-fn is_unchecked(session: &Value) -> bool {
-    session["owner"].is_string() && session["key"].is_null()
-}
-
-/// Returns the sessions in `check`. If `check` has no verdict for a session, we use the verdict
-/// from the `other` member.
-fn merge(check: &Value, other: &Value) -> Value {
-    let verdicts: HashMap<_, _> = sessions(other)
-        .map(|session| (&session["id"], session))
+/// Replaces each of the `sessions` that has no verdict with the verdict from the `other` member.
+fn merge(sessions: Vec<SessionAtRisk>, other: AuthCheck) -> Vec<SessionAtRisk> {
+    let verdicts = other.sessions.into_iter();
+    let mut verdicts: HashMap<_, _> = verdicts
+        .map(|session| (session.id.clone(), session))
         .collect();
-    let merged = sessions(check).filter_map(|session| {
-        if is_unchecked(session) {
-            verdicts.get(&session["id"]).copied()
+    let merged = sessions.into_iter().filter_map(|session| {
+        if is_unchecked(&session) {
+            verdicts.remove(&session.id)
         } else {
             Some(session)
         }
     });
-    merged.cloned().collect()
+    merged.collect()
 }
 
-fn lines(check: &Value) -> String {
-    let line = |session: &Value| {
-        let id = plain(&session["id"]);
-        match (session["owner"].as_str(), session["key"].as_str()) {
-            (Some(owner), Some(key)) => {
-                format!("{id}: the access token for {owner} doesn't cover {key}\n")
-            }
-            (Some(owner), None) => format!(
-                "{id}: the access token for {owner} has expired, has changed, or hasn't been \
-                 used recently\n"
-            ),
-            (None, key) => format!(
-                "{id}: opened without an access token ({})\n",
-                key.unwrap_or("no keys")
-            ),
+fn lines(check: &AuthCheck) -> String {
+    let line = |SessionAtRisk { id, owner, key }: &SessionAtRisk| match (owner, key.as_deref()) {
+        (Some(owner), Some(key)) => {
+            format!("{id}: the access token for {owner} doesn't cover {key}\n")
         }
+        (Some(owner), None) => format!(
+            "{id}: the access token for {owner} has expired, has changed, or hasn't been used \
+             recently\n"
+        ),
+        (None, key) => format!(
+            "{id}: opened without an access token ({})\n",
+            key.unwrap_or("no keys")
+        ),
     };
-    let mut text: String = sessions(check).map(line).collect();
+    let mut text: String = check.sessions.iter().map(line).collect();
     if text.is_empty() {
         text += "All open sessions can still be renewed once authentication is enabled.\n";
     }

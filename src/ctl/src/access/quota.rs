@@ -1,18 +1,36 @@
 //! Implements the `quota` command, which gets, sets, and deletes namespace quotas through the REST
 //! API.
 
+use std::collections::BTreeMap;
 use std::iter::once;
 
 use client::Method;
 use etcd_client::pb::Member;
 use futures::future::join_all;
+use rest_model::{Kind, LimitDocument, NamespaceDocument, UsageDocument};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::{Quota, QuotaLimit, QuotaSet};
-use crate::recipes::rest::{Document, call, get_from, plain, serving_members, summary};
+use crate::printable;
+use crate::recipes::rest::{Document, call, cell, get_from, parse, serving_members};
 use crate::show::Table;
+
+/// A namespace with its quotas keyed by name, so that we keep the ones that only a newer member
+/// knows.
+pub(crate) type Quotas = NamespaceDocument<BTreeMap<String, u64>>;
+
+/// What one member reported about a namespace's usage.
+#[derive(Serialize)]
+struct Report {
+    name: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    limits: Vec<LimitDocument>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+}
 
 pub(crate) async fn run(context: &Context, task: &Quota) -> Result<(), Exit> {
     let namespace = match task {
@@ -26,14 +44,15 @@ pub(crate) async fn run(context: &Context, task: &Quota) -> Result<(), Exit> {
                 .map_err(with_needed_role);
         }
     };
-    let json = with_all_members(context, namespace).await?;
-    context.out.show(&Document { json, lines })
+    context
+        .out
+        .show(&with_all_members(context, namespace).await?)
 }
 
 /// Adds the required role to a "permission denied" error, since etcd's message doesn't mention it.
 fn with_needed_role(mut exit: Exit) -> Exit {
     if let Some(text) = &mut exit.text
-        && text.ends_with("permission denied")
+        && exit.problem == Some(Kind::PermissionDenied)
     {
         text.push_str("; changing a quota requires the root role");
     }
@@ -48,8 +67,8 @@ async fn get(context: &Context, namespace: &str) -> Result<Value, Exit> {
 /// Updates the quotas given in `flags`. We read the current ones first because the API replaces all
 /// of the quotas at once.
 async fn set(context: &Context, flags: &QuotaSet) -> Result<Value, Exit> {
-    let present = get(context, &flags.namespace).await?;
-    let mut quota = present["quota"].as_object().cloned().unwrap_or_default();
+    let present: Quotas = parse(&get(context, &flags.namespace).await?)?;
+    let mut quota = json!(present.quota.unwrap_or_default());
     for (name, given) in [
         ("keys", flags.keys),
         ("bytes", flags.bytes),
@@ -63,80 +82,95 @@ async fn set(context: &Context, flags: &QuotaSet) -> Result<Value, Exit> {
         ),
     ] {
         if let Some(QuotaLimit(limit)) = given {
-            quota.insert(name.to_owned(), json!(limit));
+            quota[name] = json!(limit);
         }
     }
     let path = format!("namespaces/{}/quota", flags.namespace);
-    call(context, Method::PUT, &path, Some(&quota.into())).await
+    call(context, Method::PUT, &path, Some(&quota)).await
 }
 
 /// Collects usage from every member, since each member only counts its own requests.
 ///
 /// This replaces the namespace's `member` and `limits` fields with a `members` list, in which each
 /// entry has a `name` and either `limits` or an `error`.
-async fn with_all_members(context: &Context, mut namespace: Value) -> Result<Value, Exit> {
-    let mut take = |field: &str| namespace.as_object_mut()?.remove(field);
-    let (Some(responder), Some(limits)) = (take("member"), take("limits")) else {
-        return Ok(namespace);
+async fn with_all_members(context: &Context, mut json: Value) -> Result<Document, Exit> {
+    let Quotas {
+        name,
+        quota,
+        usage,
+        limits,
+        member,
+    } = parse(&json)?;
+    let (Some(quotas), Some(responder)) = (quota, member) else {
+        let text = format!("{name} has no quotas\n");
+        return Ok(Document { json, text });
     };
     // Reuse the response we already have. Behind a load balancer or tunnel, this may be the only
     // member we can reach.
     let mut others = serving_members(context).await?;
-    others.retain(|member| responder != member.name);
-    let name = plain(&namespace["name"]);
-    let report = async |member: &Member| match get_from(
-        context,
-        member,
-        &format!("namespaces/{name}"),
-    )
-    .await
-    {
-        Ok(usage) => json!({"name": member.name, "limits": usage["limits"]}),
-        Err(exit) => json!({"name": member.name, "error": exit.text}),
+    others.retain(|member| member.name != responder);
+    let path = format!("namespaces/{name}");
+    let report = async |member: Member| {
+        let (limits, error) = match get_from::<Quotas>(context, &member, &path).await {
+            Ok(namespace) => (namespace.limits, None),
+            Err(exit) => (Vec::new(), exit.text),
+        };
+        Report {
+            name: member.name,
+            limits,
+            error,
+        }
     };
-    let mut reports = join_all(others.iter().map(report)).await;
-    reports.push(json!({"name": responder, "limits": limits}));
-    reports.sort_by_key(|report| plain(&report["name"]));
-    namespace["members"] = reports.into();
-    Ok(namespace)
+    let mut reports = join_all(others.into_iter().map(report)).await;
+    reports.push(Report {
+        name: responder,
+        limits,
+        error: None,
+    });
+    reports.sort_by(|one, other| one.name.cmp(&other.name));
+    if let Some(fields) = json.as_object_mut() {
+        fields.retain(|field, _| field != "member" && field != "limits");
+    }
+    json["members"] = json!(reports);
+    let text = lines(&quotas, usage, &reports);
+    Ok(Document { json, text })
 }
 
-fn lines(namespace: &Value) -> String {
-    let (Some(quotas), Some(members)) = (
-        namespace["quota"].as_object(),
-        namespace["members"].as_array(),
-    ) else {
-        return format!("{} has no quotas\n", plain(&namespace["name"]));
-    };
+fn lines(
+    quotas: &BTreeMap<String, u64>,
+    usage: Option<UsageDocument>,
+    reports: &[Report],
+) -> String {
+    // Quotas that apply to the store have a single usage figure for the whole cluster.
+    let totals = json!(usage);
     let mut rows = Vec::new();
     for (name, limit) in quotas {
-        let row = |cells: [String; 3]| -> Vec<String> {
-            [name.replace('_', "-"), plain(limit)]
-                .into_iter()
-                .chain(cells)
-                .collect()
+        let row = |cells: [String; 3]| {
+            [&[name.replace('_', "-"), limit.to_string()], &cells[..]].concat()
         };
-        match namespace["usage"].get(name) {
-            // Quotas that apply to the store have a single usage figure for the whole cluster.
-            Some(used) => rows.push(row(["all".to_owned(), plain(used), String::new()])),
-            None => rows.extend(members.iter().map(|member| row(usage_at(member, name)))),
+        match totals.get(name) {
+            Some(used) => rows.push(row(["all".to_owned(), used.to_string(), String::new()])),
+            None => rows.extend(reports.iter().map(|report| row(usage_at(report, name)))),
         }
     }
     let table = Table {
         head: vec!["quota", "limit", "member", "used", "refused"],
         rows,
     };
-    let errors = members.iter().filter_map(|member| {
-        let (name, error) = (plain(&member["name"]), plain(member.get("error")?));
-        Some(format!("failed to get usage from member {name}: {error}\n"))
+    let errors = reports.iter().filter_map(|Report { name, error, .. }| {
+        let text = format!(
+            "failed to get usage from member {name}: {}",
+            error.as_ref()?
+        );
+        Some(printable::line(&text) + "\n")
     });
     once(table.render()).chain(errors).collect()
 }
 
 /// Returns a member's name, its usage of `quota`, and its number of rejections.
-fn usage_at(member: &Value, quota: &str) -> [String; 3] {
-    let mut limits = member["limits"].as_array().into_iter().flatten();
-    let limit = limits.find(|limit| limit["name"] == quota);
-    let cell = |field: &str| limit.map_or_else(|| "?".to_owned(), |limit| summary(&limit[field]));
-    [plain(&member["name"]), cell("used"), cell("refused")]
+fn usage_at(report: &Report, quota: &str) -> [String; 3] {
+    match report.limits.iter().find(|limit| limit.name == quota) {
+        Some(limit) => [report.name.clone(), cell(limit.used), cell(limit.refused)],
+        None => [report.name.as_str(), "?", "?"].map(str::to_owned),
+    }
 }

@@ -5,14 +5,15 @@ use std::env;
 
 use client::Method;
 use model::ServiceTokenId;
+use rest_model::{Kind, Listing, MeDocument, ServiceTokenDocument, ServiceTokens};
 use serde_json::{Value, json};
 
 use crate::confirmation::ask_to_continue;
 use crate::context::Context;
-use crate::exit::Exit;
+use crate::exit::{Exit, kind_of};
 use crate::flags::{Token, TokenCreate};
 use crate::printable;
-use crate::recipes::rest::{Document, call, plain, request, send_with_key};
+use crate::recipes::rest::{call, cell, get, parse, request, send_with_key, show, show_each};
 
 const MOVES_A_SERVICE: &str = "Warning: there are open sessions in the \"default\" namespace, \
      but this access token is for a different namespace. If you give the token to a running \
@@ -25,8 +26,8 @@ pub(crate) async fn run(context: &Context, task: &Token) -> Result<(), Exit> {
     match task {
         Token::Create(flags) => create(context, flags).await,
         Token::List => {
-            let json = call(context, Method::GET, "tokens", None).await?["items"].take();
-            context.out.show(&Document { json, lines })
+            let tokens: ServiceTokens<Value> = get(context, "tokens").await?;
+            show_each(context, tokens.items, line)
         }
         Token::Revoke { id } => {
             // We parse the ID here because clap would echo the value in its error, and people do
@@ -46,7 +47,7 @@ async fn create(context: &Context, flags: &TokenCreate) -> Result<(), Exit> {
     let inherited = env::var_os("QUORATE_NAMESPACE").filter(|_| flags.keys.is_none());
     let inherited = inherited.as_ref().map(|name| name.to_string_lossy());
     let namespace = flags.namespace.as_deref().or(inherited.as_deref());
-    let is_open = call(context, Method::GET, "me", None).await?["authentication"] == false;
+    let is_open = !get::<MeDocument>(context, "me").await?.authentication;
     if !flags.yes {
         let mut warning = namespace_change_warning(context, &flags.name, namespace).await?;
         if warning.is_none() && is_open && could_move_a_service(context, namespace).await? {
@@ -70,11 +71,10 @@ async fn create(context: &Context, flags: &TokenCreate) -> Result<(), Exit> {
     let json = send_creation(context, flags, body).await?;
     eprintln!(
         "Created {}Save this access token now. It won't be shown again.",
-        line(&json)
+        line(&parse(&json)?)
     );
-    context.out.show(&Document {
-        json,
-        lines: |created| plain(&created["token"]) + "\n",
+    show(context, json, |created: &ServiceTokenDocument| {
+        cell(created.token.as_ref()) + "\n"
     })
 }
 
@@ -86,7 +86,7 @@ async fn send_creation(
     mut body: Value,
 ) -> Result<Value, Exit> {
     match request(context, Method::POST, "tokens")?.json(&body).await {
-        Err(client::Error::Problem(problem)) if problem.code.as_deref() == Some("token-widens") => {
+        Err(client::Error::Problem(problem)) if kind_of(&problem) == Some(Kind::TokenWidens) => {
             if !flags.yes {
                 confirm(&format!("Warning: {}.", printable::line(&problem.detail)))?;
             }
@@ -113,13 +113,12 @@ async fn namespace_change_warning(
     namespace: Option<&str>,
 ) -> Result<Option<String>, Exit> {
     let wanted = namespace.unwrap_or("default");
-    let tokens = call(context, Method::GET, "tokens", None).await?;
-    let namespaces: Vec<&str> = tokens["items"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter(|token| token["name"] == name && token["expired"] != true)
-        .map(|token| token["namespace"].as_str().unwrap_or("default"))
+    let tokens: ServiceTokens = get(context, "tokens").await?;
+    let namespaces: Vec<&str> = tokens
+        .items
+        .iter()
+        .filter(|token| token.name == name && !token.expired)
+        .map(|token| token.namespace.as_deref().unwrap_or("default"))
         .collect();
     if namespaces.contains(&wanted) {
         return Ok(None);
@@ -142,39 +141,36 @@ async fn could_move_a_service(context: &Context, namespace: Option<&str>) -> Res
     if matches!(namespace, None | Some("default")) {
         return Ok(false);
     }
-    let path = "/v1/ns/default/sessions?limit=1";
-    let sessions = call(context, Method::GET, path, None).await?;
-    Ok(sessions["items"].get(0).is_some())
+    let sessions: Listing<Value> = get(context, "/v1/ns/default/sessions?limit=1").await?;
+    Ok(!sessions.items.is_empty())
 }
 
-fn lines(tokens: &Value) -> String {
-    tokens.as_array().into_iter().flatten().map(line).collect()
-}
-
-fn line(token: &Value) -> String {
-    let [id, name] = ["id", "name"].map(|field| plain(&token[field]));
-    let words =
-        |field: &str| Some(Vec::from_iter(token[field].as_array()?.iter().map(plain)).join(" "));
-    let keys = words("keys").map(|keys| format!(", keys {keys}"));
-    let namespace = match token["namespace"].as_str() {
+fn line(token: &ServiceTokenDocument) -> String {
+    let ServiceTokenDocument { id, name, .. } = token;
+    let keys = (!token.keys.is_empty()).then(|| token.keys.join(" "));
+    let namespace = match &token.namespace {
         Some(namespace) => namespace,
         None if keys.is_some() => "no namespace",
         None => "all namespaces",
     };
-    let verb = if token["expired"] == true {
+    let verb = if token.expired {
         "expired"
-    } else if token["needs_rotation"] == true {
+    } else if token.needs_rotation {
         "expires soon"
     } else {
         "expires"
     };
-    let end = token["expires_at"].as_str().unwrap_or("never");
-    let [scopes, keys] = [words("scopes"), keys].map(Option::unwrap_or_default);
-    let optional = |label: &str, field: &str| {
-        let text = token[field].as_str();
-        text.map_or_else(String::new, |text| format!(", {label} {text}"))
-    };
-    let prefix = optional("prefix", "prefix");
-    let creator = optional("created by", "created_by");
-    format!("{id}, {name}, {namespace}, {verb} {end}, {scopes}{prefix}{keys}{creator}\n")
+    let end = token
+        .expires_at
+        .map_or_else(|| "never".to_owned(), |time| time.to_string());
+    let scopes = token.scopes.join(" ");
+    let details: String = [
+        ("prefix", &token.prefix),
+        ("keys", &keys),
+        ("created by", &token.created_by),
+    ]
+    .into_iter()
+    .filter_map(|(label, text)| Some(format!(", {label} {}", text.as_ref()?)))
+    .collect();
+    format!("{id}, {name}, {namespace}, {verb} {end}, {scopes}{details}\n")
 }

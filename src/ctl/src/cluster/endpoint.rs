@@ -9,7 +9,8 @@ use etcd_client::request::get;
 use etcd_client::{Client, Code, Error};
 
 use crate::context::Context;
-use crate::exit::{ANONYMOUS, Exit, text_of};
+use crate::etcd_message::{ANONYMOUS, has_message};
+use crate::exit::{Exit, text_of};
 use crate::flags::{Endpoint, EndpointTask};
 use crate::show::{Format, Hashes, Health, Healths, Statuses};
 use crate::spinner;
@@ -104,8 +105,8 @@ async fn ill(client: &Client, sdk: Option<Result<Quorate, Exit>>) -> Option<Stri
     };
     let is_denied = |error: &Error| error.code() == Some(Code::PermissionDenied);
     match client.range(get("health")).await {
-        Err(Error::Status { message, .. }) if message == ANONYMOUS => {
-            return Some(http_error.unwrap_or(message));
+        Err(error) if has_message(&error, ANONYMOUS) => {
+            return Some(http_error.unwrap_or_else(|| error.to_string()));
         }
         Err(error) if !is_denied(&error) => return Some(text_of(&error)),
         Ok(_) | Err(_) => {}

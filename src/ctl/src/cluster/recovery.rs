@@ -17,7 +17,7 @@ pub(crate) async fn confirm(context: &Context, former: u64) -> Result<(), Exit> 
     send_with_key(client(context)?.request(Method::PUT, &path)).await?;
     context.out.show(&Document {
         json: json!({ "confirmed": true }),
-        lines: |_| "recovery confirmed\n".to_owned(),
+        text: "recovery confirmed\n".to_owned(),
     })
 }
 
@@ -35,10 +35,9 @@ pub(crate) async fn raise_revision(context: &Context, is_confirmed: bool) -> Res
         .ok_or_else(|| Exit::failed("the server's response has no valid Revision header"))?;
     context.out.show(&Document {
         json: json!({ "revision": revision }),
-        lines: |json| {
-            let revision = &json["revision"];
-            format!("raised the revision to {revision}\nNext, run: quorate compaction {revision}\n")
-        },
+        text: format!(
+            "raised the revision to {revision}\nNext, run: quorate compaction {revision}\n"
+        ),
     })
 }
 

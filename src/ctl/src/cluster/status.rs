@@ -2,27 +2,32 @@
 //! members.
 
 use client::{Method, Quorate};
-use serde_json::Value;
+use rest_model::{ClusterDocument, HealthStatus, MemberDocument};
 
 use crate::context::{Context, build};
 use crate::exit::Exit;
-use crate::recipes::rest::{Document, send, summary};
+use crate::recipes::rest::{cell, parse, send, show};
 use crate::show::Table;
 
-/// The fields to show for each member.
-const COLUMNS: [&str; 6] = ["name", "id", "role", "reachable", "version", "behind"];
-
-/// An extra column that's only shown if at least one member has a value for it.
-const PRIORITY: &str = "leader_priority";
+/// The fields to show for each member. The last is only shown if a member has a value for it.
+const COLUMNS: [&str; 7] = [
+    "name",
+    "id",
+    "role",
+    "reachable",
+    "version",
+    "behind",
+    "leader_priority",
+];
 
 pub(crate) async fn run(context: &Context) -> Result<(), Exit> {
     let json = send(connect(context).await?.request(Method::GET, "cluster")).await?;
-    let status = summary(&json["health"]["status"]);
-    context.out.show(&Document { json, lines })?;
-    match status.as_str() {
-        "healthy" | "degraded" => Ok(()),
-        _ => Err(Exit::failed(format!("cluster is {status}"))),
+    let status = parse::<ClusterDocument>(&json)?.health.status;
+    show(context, json, lines)?;
+    if status == HealthStatus::Healthy || status == HealthStatus::Degraded {
+        return Ok(());
     }
+    Err(Exit::failed(format!("cluster is {status}")))
 }
 
 /// Connects in a way that works without a leader, since `status` is needed most during an outage.
@@ -44,41 +49,42 @@ async fn connect(context: &Context) -> Result<Quorate, Exit> {
     build(context.sdk_builder_for(&config).endpoints_in_order(true))
 }
 
-fn lines(cluster: &Value) -> String {
-    let health = &cluster["health"];
-    let mut lines = vec![format!(
-        "{}: {}",
-        summary(&health["headline"]),
-        summary(&health["summary"])
-    )];
-    for finding in health["findings"].as_array().into_iter().flatten() {
-        lines.push(format!(
-            "- {}. {}.",
-            summary(&finding["summary"]),
-            summary(&finding["advice"])
-        ));
+fn lines(
+    ClusterDocument {
+        health, members, ..
+    }: &ClusterDocument,
+) -> String {
+    let mut lines = vec![format!("{}: {}", health.headline, health.summary)];
+    for finding in &health.findings {
+        lines.push(format!("- {}. {}.", finding.summary, finding.advice));
     }
-    let members = cluster["members"].as_array().into_iter().flatten();
-    let backups = members
-        .clone()
-        .filter_map(|member| member["last_backup_at"].as_str());
+    let backups = members.iter().filter_map(|member| member.last_backup_at);
     lines.extend(backups.max().map(|time| format!("Last backup: {time}")));
-    let expiries = members
-        .clone()
-        .filter_map(|member| member["certificate_expires_at"].as_str());
-    lines.extend(
-        expiries
-            .min()
-            .map(|time| format!("Certificates valid until: {time}")),
-    );
+    let expiry = members
+        .iter()
+        .filter_map(|member| member.certificate_expires_at)
+        .min();
+    lines.extend(expiry.map(|time| format!("Certificates valid until: {time}")));
     let mut head = COLUMNS.to_vec();
-    if members.clone().any(|member| member[PRIORITY].is_number()) {
-        head.push(PRIORITY);
-    }
-    let row = |member: &Value| head.iter().map(|column| summary(&member[column])).collect();
-    let mut rows: Vec<Vec<_>> = members.map(row).collect();
+    head.pop_if(|_| {
+        members
+            .iter()
+            .all(|member| member.leader_priority.is_none())
+    });
+    let row = |member: &MemberDocument| {
+        let cells = [
+            member.name.clone(),
+            member.id.clone(),
+            member.role.to_string(),
+            member.reachable.to_string(),
+            cell(member.version.as_ref()),
+            cell(member.behind),
+            cell(member.leader_priority),
+        ];
+        cells[..head.len()].to_vec()
+    };
+    let mut rows: Vec<_> = members.iter().map(row).collect();
     rows.sort();
-    let table = Table { head, rows };
-    lines.push(table.render());
+    lines.push(Table { head, rows }.render());
     lines.join("\n")
 }

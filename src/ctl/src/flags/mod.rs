@@ -191,6 +191,9 @@ pub(crate) struct Global {
         default_value_t = 0
     )]
     pub(crate) max_recv_bytes: usize,
+    /// Whether there's a username or an access token, which may come from a subcommand's flag.
+    #[arg(skip)]
+    pub(crate) has_credentials: bool,
     /// Output format: fields, json, protobuf, simple, or table
     #[arg(
         short = 'w',

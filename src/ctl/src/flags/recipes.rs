@@ -583,8 +583,8 @@ pub(crate) struct Take {
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) max_attempts: Option<u32>,
     /// How long to wait for a message, up to 10m
-    #[arg(long, default_value = "0s", value_parser = rest_duration)]
-    pub(crate) wait: String,
+    #[arg(long, default_value = "0s", value_parser = go_duration)]
+    pub(crate) wait: Duration,
 }
 
 #[derive(Debug, Subcommand)]

@@ -13,6 +13,7 @@ use etcd_client::{Client, Config, Error};
 use indicatif::ProgressBar;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::etcd_message::{TOO_LARGE, TOO_MANY_REQUESTS, has_message};
 use crate::exit::Exit;
 use crate::keys::get::Range;
 use crate::spinner;
@@ -38,11 +39,6 @@ const STALL_NOTICE_DELAY: Duration = Duration::from_secs(2);
 /// The progress bar's usual message. `STALLED` replaces it when we aren't making progress.
 const PROGRESSING: &str = "keys deleted";
 const STALLED: &str = "keys deleted; retrying because the cluster is busy or unavailable";
-
-/// The API's error message for all size limits. Likewise, `TOO_MANY_REQUESTS` is its message for
-/// all rate and load limits.
-const TOO_LARGE: &str = "etcdserver: request is too large";
-const TOO_MANY_REQUESTS: &str = "etcdserver: too many requests";
 
 struct Deletion {
     client: Client,
@@ -97,7 +93,7 @@ impl Deletion {
                         self.part_keys = (2 * self.part_keys).min(PART_KEYS_MAX);
                     }
                 }
-                Err(error) if has_text(&error, TOO_LARGE) && self.part_keys > 1 => {
+                Err(error) if has_message(&error, TOO_LARGE) && self.part_keys > 1 => {
                     self.part_keys /= 2;
                 }
                 Err(error) if is_temporary(&error) && last_success.elapsed() < timeout => {
@@ -181,11 +177,7 @@ fn keys_of((key, range_end): Range) -> RangeRequest {
 }
 
 fn is_temporary(error: &Error) -> bool {
-    error.may_have_happened() || has_text(error, TOO_MANY_REQUESTS)
-}
-
-fn has_text(error: &Error, text: &str) -> bool {
-    matches!(error, Error::Status { message, .. } if message == text)
+    error.may_have_happened() || has_message(error, TOO_MANY_REQUESTS)
 }
 
 /// Converts `error` to an `Exit` that also says how many keys have been deleted so far.

@@ -7,13 +7,14 @@ use std::collections::BTreeMap;
 
 use client::{Method, RawRequest};
 use futures::future::join_all;
-use serde::{Deserialize, Serialize};
+use rest_model::{CompleteSince, History, Hold, Timestamp};
+use serde::Serialize;
 use serde_json::{Map, Value};
 
 use crate::context::{Context, build};
 use crate::exit::Exit;
 use crate::printable;
-use crate::recipes::rest::{escaped, explain_empty, list_item, plain};
+use crate::recipes::rest::{escaped, explain_empty, list_item, parse};
 use crate::show::{Show, Style, Table};
 
 const COLUMNS: [&str; 9] = [
@@ -21,14 +22,16 @@ const COLUMNS: [&str; 9] = [
 ];
 
 /// The fields that describe one hold. A member omits any that it doesn't know.
-type Hold = Map<String, Value>;
+type Fields = Map<String, Value>;
 
-#[derive(Debug, Deserialize, Serialize)]
-struct History {
+/// The combined history from all of the members that responded.
+#[derive(Serialize)]
+struct Merged {
+    #[serde(rename = "holds")]
+    json: Vec<Value>,
+    #[serde(skip)]
     holds: Vec<Hold>,
-    /// How far back the history is complete, as a timestamp for each class of holds. The timestamps
-    /// all use the same format, so comparing them as strings orders them chronologically.
-    complete_since: BTreeMap<String, String>,
+    complete_since: CompleteSince,
 }
 
 /// Prints the history of a lock or election. `kind` is either `lock` or `election`.
@@ -63,45 +66,54 @@ pub(crate) async fn run(
     if let Some((_, error)) = fatal {
         return Err(error.into());
     }
-    let history = merge(histories);
+    let history = merge(histories)?;
     if history.holds.is_empty() {
         explain_empty(context).await;
     }
     context.out.show(&history)
 }
 
-async fn read(request: RawRequest) -> Result<History, client::Error> {
+async fn read(request: RawRequest) -> Result<History<Fields>, client::Error> {
     request.await?.json()
 }
 
-fn merge(histories: Vec<History>) -> History {
-    let mut by_token = BTreeMap::<_, Hold>::new();
-    let mut complete_since = BTreeMap::<_, String>::new();
-    for history in histories {
-        for hold in history.holds {
-            let token = hold.get("token").and_then(Value::as_i64);
-            by_token.entry(token).or_default().extend(hold);
-        }
-        for (class, time) in history.complete_since {
-            if complete_since.get(&class).is_none_or(|known| time < *known) {
-                complete_since.insert(class, time);
-            }
-        }
+fn merge(histories: Vec<History<Fields>>) -> Result<Merged, Exit> {
+    let earliest = |class: fn(&CompleteSince) -> Option<Timestamp>| {
+        histories
+            .iter()
+            .filter_map(|history| class(&history.complete_since))
+            .min()
+    };
+    let complete_since = CompleteSince {
+        abnormal: earliest(|since| since.abnormal),
+        long: earliest(|since| since.long),
+        short: earliest(|since| since.short),
+    };
+    let mut by_token = BTreeMap::<_, Fields>::new();
+    for fields in histories.into_iter().flat_map(|history| history.holds) {
+        let hold: Hold = parse(&fields.clone().into())?;
+        by_token.entry(hold.token).or_default().extend(fields);
     }
-    History {
-        holds: by_token.into_values().rev().collect(),
+    let json: Vec<_> = by_token.into_values().rev().map(Value::from).collect();
+    Ok(Merged {
+        holds: json.iter().map(parse).collect::<Result<_, _>>()?,
+        json,
         complete_since,
-    }
+    })
 }
 
-impl Show for History {
+impl Show for Merged {
     fn simple(&self, _: Style) -> Vec<u8> {
         let mut text: String = self.holds.iter().map(line).collect();
         if text.is_empty() {
             text += "no history found\n";
         }
-        let all = self.complete_since.values().max();
-        if let Some((all, abnormal)) = all.zip(self.complete_since.get("abnormal")) {
+        let CompleteSince {
+            abnormal,
+            long,
+            short,
+        } = self.complete_since;
+        if let Some((all, abnormal)) = abnormal.max(long).max(short).zip(abnormal) {
             text += &format!("history is complete since {all}");
             if abnormal != all {
                 text += &format!(" (since {abnormal} for expired, abandoned, or broken claims)");
@@ -116,11 +128,7 @@ impl Show for History {
     }
 
     fn table(&self) -> Option<Table> {
-        let row = |hold: &Hold| {
-            COLUMNS
-                .map(|name| field(hold, name).unwrap_or_default())
-                .to_vec()
-        };
+        let row = |hold| cells(hold).map(Option::unwrap_or_default).to_vec();
         Some(Table {
             head: COLUMNS.to_vec(),
             rows: self.holds.iter().map(row).collect(),
@@ -131,16 +139,27 @@ impl Show for History {
 fn line(hold: &Hold) -> String {
     let mut parts: Vec<_> = COLUMNS
         .into_iter()
-        .filter_map(|name| Some(format!("{name} {}", list_item(hold.get(name)?))))
+        .zip(cells(hold))
+        .filter_map(|(name, cell)| Some(format!("{name} {}", list_item(&cell?))))
         .collect();
-    if !hold.contains_key("until") {
+    if hold.until.is_none() {
         parts.push("current holder".to_owned());
     }
     printable::line(&parts.join(", ")) + "\n"
 }
 
-fn field(hold: &Hold, name: &str) -> Option<String> {
-    hold.get(name).map(plain)
+fn cells(hold: &Hold) -> [Option<String>; COLUMNS.len()] {
+    [
+        Some(hold.token.to_string()),
+        hold.name.clone(),
+        hold.owner.clone(),
+        Some(hold.session.clone()),
+        hold.since.map(|time| time.to_string()),
+        hold.until.map(|time| time.to_string()),
+        hold.cause.as_ref().map(ToString::to_string),
+        hold.by.clone(),
+        hold.reason.clone(),
+    ]
 }
 
 #[cfg(test)]
@@ -151,30 +170,50 @@ mod tests {
 
     #[test]
     fn holder_name_cannot_spoof_owner_in_output() {
-        let hold = json!({"name": "b, owner root"});
+        let hold = json!({"token": 1, "id": "f.a", "session": "f", "name": "b, owner root"});
         let quoted = r#"name "b, owner root""#;
-        assert!(line(hold.as_object().unwrap()).starts_with(quoted));
-        assert_eq!(crate::recipes::rest::summary(&hold), quoted);
+        assert_eq!(
+            line(&parse(&hold).unwrap()),
+            format!("token 1, {quoted}, session f, current holder\n")
+        );
+        assert_eq!(
+            crate::recipes::rest::summary(&json!({"name": "b, owner root"})),
+            quoted
+        );
     }
 
     #[test]
     fn merging_histories_from_several_members_fills_gaps() {
-        let restarted = json!({
-            "holds": [{"token": 10, "since": "05"}, {"token": 9, "until": "05", "cause": "expired"}],
-            "complete_since": {"abnormal": "04", "short": "04"},
-        });
-        let older = json!({
-            "holds": [{"token": 9, "since": "03"}, {"token": 8, "until": "03", "reason": "a\nb"}],
-            "complete_since": {"abnormal": "01", "short": "02"},
-        });
-        let histories = serde_json::from_value(json!([restarted, older])).unwrap();
-        let text = merge(histories).simple(Style::default());
+        let at = |second: u8| format!("2026-12-18T03:00:0{second}.000Z");
+        let history = |mut holds: [Value; 2], abnormal, short| {
+            for hold in &mut holds {
+                (hold["id"], hold["session"]) = (json!("f.a"), json!("f"));
+            }
+            let since = json!({"abnormal": at(abnormal), "short": at(short)});
+            let json = json!({"name": "a", "namespace": "default", "resource": "/v1/locks/a",
+                "holds": holds, "complete_since": since});
+            parse(&json).unwrap()
+        };
+        let restarted = [
+            json!({"token": 10, "since": at(5), "zone": "east"}),
+            json!({"token": 9, "until": at(5), "cause": "expired"}),
+        ];
+        let older = [
+            json!({"token": 9, "since": at(3)}),
+            json!({"token": 8, "until": at(3), "cause": "evicted", "reason": "a\nb"}),
+        ];
+        let merged = merge(vec![history(restarted, 4, 4), history(older, 1, 2)]).unwrap();
+        let [one, two, three, five] = [1, 2, 3, 5].map(at);
         assert_eq!(
-            String::from_utf8(text).unwrap(),
-            "token 10, since 05, current holder\n\
-             token 9, since 03, until 05, cause expired\n\
-             token 8, until 03, reason a\\nb\n\
-             history is complete since 02 (since 01 for expired, abandoned, or broken claims)\n"
+            String::from_utf8(merged.simple(Style::default())).unwrap(),
+            format!(
+                "token 10, session f, since {five}, current holder\n\
+                 token 9, session f, since {three}, until {five}, cause expired\n\
+                 token 8, session f, until {three}, cause evicted, reason a\\nb\n\
+                 history is complete since {two} (since {one} for expired, abandoned, or broken \
+                 claims)\n"
+            )
         );
+        assert_eq!(merged.json[0]["zone"], "east");
     }
 }

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use client::{Acquire, Error, Held, Method, Quorate};
 use etcd_client::pb::{KeyValue, RangeResponse};
 use rustix::process::Signal;
+use serde::Deserialize;
 use tokio::time::{sleep, timeout};
 
 use crate::child_process::{ChildProcess, Expiry, Leftovers};
@@ -21,7 +22,7 @@ use crate::exit::{Exit, held_by};
 use crate::interrupts::Interrupts;
 use crate::namespace::{Namespace, namespace_flag};
 use crate::recipes::probe::Probe;
-use crate::recipes::rest::{escaped, send};
+use crate::recipes::rest::{escaped, parse, send};
 use crate::watchdog_link::Program;
 
 /// How long cleanup may delay our exit after a claim is lost. When the client's deadline passes,
@@ -154,13 +155,19 @@ pub(super) struct Claims<'a> {
     pub(super) path: String,
 }
 
+/// The field that a claim and a candidacy both have once they're granted.
+#[derive(Deserialize)]
+struct Fenced {
+    token: Option<u64>,
+}
+
 impl Claims<'_> {
     /// Asks the cluster whether `held` still has its fencing token.
     async fn is_held(&self, held: &Held) -> Result<bool, Exit> {
         let id = held.key().rsplit('/').next().unwrap_or_default();
         let path = format!("{}/{id}", self.path);
         match send(self.client.request(Method::GET, &path)).await {
-            Ok(claim) => Ok(claim["token"] == held.token()),
+            Ok(claim) => Ok(parse::<Fenced>(&claim)?.token == Some(held.token())),
             Err(exit) if exit.is_absent() => Ok(false),
             Err(exit) => Err(exit),
         }

@@ -11,6 +11,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use client::{Method, RawRequest};
 use dial::{sleep_until_uptime, timeout_at_uptime, uptime};
+use rest_model::{ApiDuration, Delivery, Encoding, QueueState, SentMessage};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::net::unix::pipe;
@@ -23,7 +24,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::{Queue, Take};
 use crate::recipes::rest::{
-    Document, Exact, call, escaped, list, plain, request, seconds, send, send_with_key,
+    Document, call, escaped, list, parse, plain, request, send, send_with_key, show, show_each,
 };
 use crate::watchdog_link::Program;
 
@@ -31,13 +32,7 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(context: &Context, task: &Queue) -> Result<(), Exit> {
     match task {
-        Queue::List => {
-            let json = list(context, "queues").await?;
-            context.out.show(&Document {
-                json,
-                lines: queues,
-            })
-        }
+        Queue::List => show_each(context, list(context, "queues").await?, line),
         Queue::Send {
             queue,
             message,
@@ -68,9 +63,8 @@ pub(crate) async fn run(context: &Context, task: &Queue) -> Result<(), Exit> {
 
 /// Sends a request that adds a message to a queue, and prints the message's ID.
 async fn show_sent(context: &Context, request: RawRequest) -> Result<(), Exit> {
-    context.out.show(&Document {
-        json: send(request).await?,
-        lines: |sent| plain(&sent["message"]) + "\n",
+    show(context, send(request).await?, |sent: &SentMessage| {
+        format!("{}\n", sent.message)
     })
 }
 
@@ -89,33 +83,25 @@ fn content(word: Option<&OsStr>) -> Result<Vec<u8>, Exit> {
 
 async fn take(context: &Context, flags: &Take) -> Result<(), Exit> {
     let path = format!("queues/{}/claims", escaped(&flags.queue));
-    let body = json!({ "ttl": flags.ttl, "wait": flags.wait, "max_attempts": flags.max_attempts });
+    let wait = ApiDuration::from(flags.wait);
+    let body = json!({ "ttl": flags.ttl, "wait": wait, "max_attempts": flags.max_attempts });
     let request = request(context, Method::POST, &path)?.json(&body);
-    let delivery = send(request.long_poll(seconds(&body["wait"]))).await?;
-    if delivery["claim"].is_null() {
+    let json = send(request.long_poll(flags.wait)).await?;
+    let Some(delivery) = parse::<Option<Delivery>>(&json)? else {
         return Err(Exit::too_late(format!(
             "no messages available in queue {}",
             flags.queue
         )));
-    }
-    let Some((program, arguments)) = flags.exec.split_first() else {
-        let lines = |delivery: &Value| {
-            format!(
-                "{}\n{}\n",
-                plain(&delivery["claim"]),
-                plain(&delivery["value"])
-            )
-        };
-        return context.out.show(&Exact(Document {
-            json: delivery,
-            lines,
-        }));
     };
-    let claim = plain(&delivery["claim"]);
+    let claim = &delivery.claim;
+    let Some((program, arguments)) = flags.exec.split_first() else {
+        let text = format!("{claim}\n{}\n", plain(&delivery.value));
+        return context.out.show(&Document { json, text });
+    };
     // The delivery may have been delayed on its way here, so the only way to get a safe deadline is
     // to send a keepalive first.
     let (renewals, sent) = watch::channel(renew(context, &delivery, uptime()).await?);
-    let ttl = seconds(&delivery["ttl"]);
+    let ttl = delivery.lifetime.ttl.map_or(Duration::ZERO, Duration::from);
     let remaining = move || (*sent.borrow() + ttl).saturating_sub(uptime());
     let expiry = Expiry {
         ttl,
@@ -133,11 +119,11 @@ async fn take(context: &Context, flags: &Take) -> Result<(), Exit> {
         Err(failed) => (Err(failed), true),
     };
     match worked {
-        Ok(()) => done(context, &flags.queue, &claim).await,
+        Ok(()) => done(context, &flags.queue, claim).await,
         Err(lost) if lost.is_loss => Err(lost),
         Err(failed) => {
             let body = json!({ "unhandled": unhandled });
-            nack(context, &flags.queue, &claim, body).await?;
+            nack(context, &flags.queue, claim, body).await?;
             Err(failed)
         }
     }
@@ -146,13 +132,13 @@ async fn take(context: &Context, flags: &Take) -> Result<(), Exit> {
 /// Starts the child process and returns it along with a pipe to its stdin.
 async fn start(
     program: Program,
-    delivery: &Value,
+    delivery: &Delivery,
     expiry: Expiry,
 ) -> Result<(ChildProcess, pipe::Sender), Exit> {
     let program = program
-        .env("QUEUE_MESSAGE", plain(&delivery["message"]))
-        .env("QUEUE_ATTEMPT", plain(&delivery["attempt"]))
-        .env("QUEUE_TOKEN", plain(&delivery["token"]));
+        .env("QUEUE_MESSAGE", delivery.message.clone())
+        .env("QUEUE_ATTEMPT", delivery.attempt.to_string())
+        .env("QUEUE_TOKEN", delivery.token.to_string());
     let (sender, receiver) = pipe::pipe().map_err(|error| Exit::io(&error))?;
     let receiver = receiver
         .into_blocking_fd()
@@ -166,13 +152,13 @@ async fn start(
 async fn work(
     running: &mut ChildProcess,
     mut input: pipe::Sender,
-    delivery: &Value,
+    delivery: &Delivery,
 ) -> Result<(), Exit> {
-    let text = delivery["value"].as_str().unwrap_or_default();
-    let message = if delivery["encoding"] == "base64" {
+    let text = plain(&delivery.value);
+    let message = if delivery.encoding == Encoding::Base64 {
         STANDARD.decode(text).unwrap_or_default()
     } else {
-        text.into()
+        text.into_bytes()
     };
     let written = async move {
         // The child may exit without reading stdin, so we ignore write errors.
@@ -184,10 +170,10 @@ async fn work(
 /// Keeps renewing the delivery until it's lost, and then returns the reason.
 ///
 /// Each time a keepalive is acknowledged, `renewals` is set to the uptime at which we sent it.
-async fn keep(context: &Context, delivery: &Value, renewals: &watch::Sender<Duration>) -> Exit {
+async fn keep(context: &Context, delivery: &Delivery, renewals: &watch::Sender<Duration>) -> Exit {
     loop {
         let sent = *renewals.borrow();
-        sleep_until_uptime(sent + millis(&delivery["keepalive_interval_ms"])).await;
+        sleep_until_uptime(sent + millis(delivery.lifetime.keepalive_interval_ms)).await;
         match renew(context, delivery, sent).await {
             Ok(newer) => _ = renewals.send_replace(newer),
             Err(lost) => return lost,
@@ -197,8 +183,8 @@ async fn keep(context: &Context, delivery: &Value, renewals: &watch::Sender<Dura
 
 /// Sends a keepalive, retrying until the client-side deadline. The deadline is measured from
 /// `since`, which is an uptime. Returns the uptime at which we sent the successful attempt.
-async fn renew(context: &Context, delivery: &Value, since: Duration) -> Result<Duration, Exit> {
-    let path = format!("sessions/{}/keepalive", plain(&delivery["session"]));
+async fn renew(context: &Context, delivery: &Delivery, since: Duration) -> Result<Duration, Exit> {
+    let path = format!("sessions/{}/keepalive", delivery.session);
     let attempts = async {
         loop {
             let sent = uptime();
@@ -209,18 +195,21 @@ async fn renew(context: &Context, delivery: &Value, since: Duration) -> Result<D
             }
         }
     };
-    timeout_at_uptime(since + millis(&delivery["client_deadline_ms"]), attempts)
-        .await
-        .ok_or_else(|| {
-            Exit::failed(
-                "failed to renew the claim because no member is reachable; \
+    timeout_at_uptime(
+        since + millis(delivery.lifetime.client_deadline_ms),
+        attempts,
+    )
+    .await
+    .ok_or_else(|| {
+        Exit::failed(
+            "failed to renew the claim because no member is reachable; \
              the message may be delivered again",
-            )
-        })?
+        )
+    })?
 }
 
-fn millis(field: &Value) -> Duration {
-    Duration::from_millis(field.as_u64().unwrap_or(0))
+fn millis(field: Option<u64>) -> Duration {
+    Duration::from_millis(field.unwrap_or(0))
 }
 
 async fn done(context: &Context, queue: &str, claim: &str) -> Result<(), Exit> {
@@ -235,20 +224,11 @@ async fn nack(context: &Context, queue: &str, claim: &str, body: Value) -> Resul
     Ok(())
 }
 
-/// Formats one line per queue, with its name and message counts.
-fn queues(list: &Value) -> String {
-    let line = |queue: &Value| {
-        let [messages, in_flight, delayed] =
-            ["messages", "in_flight", "delayed"].map(|count| &queue[count]);
-        let plural = if messages.as_u64() == Some(1) {
-            ""
-        } else {
-            "s"
-        };
-        format!(
-            "{}, {messages} message{plural}, {in_flight} in flight, {delayed} delayed\n",
-            plain(&queue["name"])
-        )
-    };
-    list.as_array().into_iter().flatten().map(line).collect()
+/// Formats a queue's name and message counts.
+fn line(queue: &QueueState) -> String {
+    let plural = if queue.messages == 1 { "" } else { "s" };
+    format!(
+        "{}, {} message{plural}, {} in flight, {} delayed\n",
+        queue.named.name, queue.messages, queue.in_flight, queue.delayed
+    )
 }

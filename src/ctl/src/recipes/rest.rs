@@ -1,11 +1,12 @@
 //! Sends requests to the REST API and prints the responses. Paths are relative to the namespace.
 
 use std::slice::from_ref;
-use std::time::Duration;
 
 use client::{Method, RawRequest};
 use etcd_client::pb::{Member, MemberListRequest};
 use percent_encoding::{NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
+use rest_model::{Listing, MeDocument};
+use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use crate::context::Context;
@@ -20,42 +21,18 @@ const COLUMNS: &str = "kind name owner state id ttl messages in_flight delayed c
     queue next_at version status expected error released_at author live labels message namespace \
     scopes prefix keys created_by expires_at";
 
-/// A JSON response from the REST API, paired with a function that formats it for people.
+/// A JSON response from the REST API, along with its text for people.
 ///
-/// Control characters in strings are escaped before the formatter sees them, so another client
-/// can't forge lines of output.
+/// Prefer [`show`], which escapes the text. Use this directly for line diffs and for values that
+/// scripts capture. Those are only escaped when they're going to [a terminal](printable::data).
 pub(crate) struct Document {
     pub(crate) json: Value,
-    pub(crate) lines: fn(&Value) -> String,
-}
-
-/// A document whose formatter receives unescaped strings. Use this for line diffs and for values
-/// that scripts capture.
-///
-/// The output is only escaped when it's going to [a terminal](printable::data).
-pub(crate) struct Exact(pub(crate) Document);
-
-impl Show for Exact {
-    fn simple(&self, _: Style) -> Vec<u8> {
-        (self.0.lines)(&self.0.json).into_bytes()
-    }
-
-    fn fields(&self) -> Option<String> {
-        self.0.fields()
-    }
-
-    fn json(&self, style: Style) -> Option<String> {
-        self.0.json(style)
-    }
-
-    fn table(&self) -> Option<Table> {
-        self.0.table()
-    }
+    pub(crate) text: String,
 }
 
 impl Show for Document {
     fn simple(&self, _: Style) -> Vec<u8> {
-        (self.lines)(&printable::json(&self.json)).into_bytes()
+        self.text.clone().into_bytes()
     }
 
     fn fields(&self) -> Option<String> {
@@ -108,12 +85,46 @@ impl Show for Document {
     }
 }
 
+/// Prints `json`, using `lines` for the simple format.
+///
+/// Control characters in strings are escaped before `lines` sees them, so another client can't
+/// forge lines of output.
+pub(crate) fn show<T: DeserializeOwned>(
+    context: &Context,
+    json: Value,
+    lines: impl FnOnce(&T) -> String,
+) -> Result<(), Exit> {
+    let text = lines(&parse(&printable::json(&json))?);
+    context.out.show(&Document { json, text })
+}
+
+/// Prints a list like [`show`], using `line` for each item.
+pub(crate) fn show_each<T: DeserializeOwned>(
+    context: &Context,
+    items: Vec<Value>,
+    line: fn(&T) -> String,
+) -> Result<(), Exit> {
+    show(context, items.into(), |items: &Vec<T>| {
+        items.iter().map(line).collect()
+    })
+}
+
+/// Reads a response as the document `T`.
+pub(crate) fn parse<T: DeserializeOwned>(json: &Value) -> Result<T, Exit> {
+    T::deserialize(json).map_err(|error| {
+        Exit::failed(printable::line(&format!(
+            "unexpected response from the member: {error}"
+        )))
+    })
+}
+
 /// Formats a value on a single line, omitting any object fields that are empty.
 pub(crate) fn summary(value: &Value) -> String {
     let is_empty = |value: &Value| value.is_null() || value.as_object().is_some_and(Map::is_empty);
     let field = |(name, value): (&String, &Value)| match value {
         Value::Object(_) => format!("{name} ({})", summary(value)),
-        value => format!("{name} {}", list_item(value)),
+        Value::String(text) => format!("{name} {}", list_item(text)),
+        value => format!("{name} {value}"),
     };
     match value {
         Value::Null => String::new(),
@@ -134,14 +145,19 @@ pub(crate) fn plain(value: &Value) -> String {
         .map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// Formats a value like [`plain`], for use as one of several fields on a line.
+/// Formats an optional field, or returns nothing if it's missing.
+pub(crate) fn cell(field: Option<impl ToString>) -> String {
+    field.map(|field| field.to_string()).unwrap_or_default()
+}
+
+/// Formats `text` as one of several fields on a line.
 ///
-/// Strings that could be misread as extra fields, such as the name `b, owner root`, keep their
-/// quotes.
-pub(crate) fn list_item(value: &Value) -> String {
-    match value.as_str() {
-        Some(text) if !text.contains([',', '"', '(', ')']) => text.to_owned(),
-        _ => value.to_string(),
+/// Text that could be misread as extra fields, such as the name `b, owner root`, is quoted.
+pub(crate) fn list_item(text: &str) -> String {
+    if text.contains([',', '"', '(', ')']) {
+        Value::from(text).to_string()
+    } else {
+        text.to_owned()
     }
 }
 
@@ -150,12 +166,9 @@ pub(crate) fn escaped(name: &str) -> PercentEncode<'_> {
     utf8_percent_encode(name, NON_ALPHANUMERIC)
 }
 
-/// Parses a duration from a response, such as "6.666s". Returns zero if the duration is missing.
-pub(crate) fn seconds(duration: &Value) -> Duration {
-    let seconds = duration
-        .as_str()
-        .and_then(|text| text.strip_suffix('s')?.parse().ok());
-    Duration::try_from_secs_f64(seconds.unwrap_or(0.0)).unwrap_or_default()
+/// Fetches the document at `path`, which is relative to the namespace.
+pub(crate) async fn get<T: DeserializeOwned>(context: &Context, path: &str) -> Result<T, Exit> {
+    parse(&call(context, Method::GET, path, None).await?)
 }
 
 /// Sends a request to `path`, which is relative to the namespace, and returns the response body.
@@ -196,7 +209,10 @@ pub(crate) async fn send(request: RawRequest) -> Result<Value, Exit> {
 }
 
 /// Fetches every page of a list and returns the items. `path` may already include a query string.
-pub(crate) async fn list(context: &Context, path: &str) -> Result<Value, Exit> {
+pub(crate) async fn list<T: DeserializeOwned>(
+    context: &Context,
+    path: &str,
+) -> Result<Vec<T>, Exit> {
     let mut all = Vec::new();
     let first = format!(
         "{path}{}limit=1000",
@@ -204,12 +220,10 @@ pub(crate) async fn list(context: &Context, path: &str) -> Result<Value, Exit> {
     );
     let mut path = first.clone();
     loop {
-        let mut page = call(context, Method::GET, &path, None).await?;
-        if let Value::Array(items) = page["items"].take() {
-            all.extend(items);
-        }
-        let Some(token) = page["next_page_token"].as_str() else {
-            return Ok(all.into());
+        let page: Listing<T> = get(context, &path).await?;
+        all.extend(page.items);
+        let Some(token) = page.next_page_token else {
+            return Ok(all);
         };
         path = format!("{first}&page_token={token}");
     }
@@ -218,12 +232,12 @@ pub(crate) async fn list(context: &Context, path: &str) -> Result<Value, Exit> {
 /// Returns the namespace that the member actually uses for our requests, which may come from the
 /// access token.
 pub(crate) async fn effective_namespace(context: &Context) -> Result<Namespace, Exit> {
-    let me;
+    let me: MeDocument;
     let mut name = context.namespace.as_ref().and_then(Namespace::chosen);
     if name.is_none() && context.config.token.is_some() {
-        me = call(context, Method::GET, "me", None).await?;
-        name = me["namespace"].as_str();
-        if name.is_none() && me["subject"].is_string() {
+        me = get(context, "me").await?;
+        name = me.namespace.as_deref();
+        if name.is_none() && me.subject.is_some() {
             return Err(Exit::failed(
                 "OIDC tokens have no default namespace; pass --ns or set QUORATE_NAMESPACE",
             ));
@@ -258,11 +272,11 @@ pub(crate) async fn serving_members(context: &Context) -> Result<Vec<Member>, Ex
 }
 
 /// Sends a GET request for `path` to a specific member, using its advertised client URL.
-pub(crate) async fn get_from(
+pub(crate) async fn get_from<T: DeserializeOwned>(
     context: &Context,
     member: &Member,
     path: &str,
-) -> Result<Value, Exit> {
+) -> Result<T, Exit> {
     let is_https = |url: &String| url.starts_with("https://");
     // If the user is connecting over TLS, we must never send their credentials to another member in
     // plaintext.
@@ -275,6 +289,7 @@ pub(crate) async fn get_from(
     };
     send(context.sdk_at(url)?.request(Method::GET, path))
         .await
+        .and_then(|json| parse(&json))
         .map_err(|exit| Exit::failed(format!("{url}: {}", exit.text.unwrap_or_default())))
 }
 

@@ -2,17 +2,18 @@
 //! times.
 
 use client::Method;
+use rest_model::Schedule as ScheduleDocument;
 use serde_json::{Value, json};
 
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Schedule;
-use crate::recipes::rest::{Document, call, escaped, list, plain, request, send_with_key};
+use crate::recipes::rest::{call, escaped, list, request, send_with_key, show, show_each};
 
 pub(crate) async fn run(context: &Context, task: &Schedule) -> Result<(), Exit> {
     let path = |name: &str| format!("schedules/{}", escaped(name));
     let json = match task {
-        Schedule::List => list(context, "schedules").await?,
+        Schedule::List => return show_each(context, list(context, "schedules").await?, line),
         Schedule::Get { name } => call(context, Method::GET, &path(name), None).await?,
         Schedule::Set {
             name,
@@ -33,7 +34,7 @@ pub(crate) async fn run(context: &Context, task: &Schedule) -> Result<(), Exit> 
             return Ok(());
         }
     };
-    context.out.show(&Document { json, lines })
+    show(context, json, line)
 }
 
 async fn pause(context: &Context, path: &str, paused: bool) -> Result<Value, Exit> {
@@ -41,16 +42,12 @@ async fn pause(context: &Context, path: &str, paused: bool) -> Result<Value, Exi
     send_with_key(request(context, Method::PUT, path)?.json(&body)).await
 }
 
-/// Formats a single schedule or a list of them, one per line.
-fn lines(schedules: &Value) -> String {
-    let line = |schedule: &Value| {
-        let [name, cron, time_zone, queue] =
-            ["name", "cron", "time_zone", "queue"].map(|field| plain(&schedule[field]));
-        let next = schedule["next_at"].as_str().unwrap_or("paused");
-        format!("{name}, {cron}, {time_zone}, queue {queue}, next {next}\n")
-    };
-    match schedules {
-        Value::Array(list) => list.iter().map(line).collect(),
-        one => line(one),
-    }
+fn line(schedule: &ScheduleDocument) -> String {
+    let next = schedule
+        .next_at
+        .map_or_else(|| "paused".to_owned(), |time| time.to_string());
+    format!(
+        "{}, {}, {}, queue {}, next {next}\n",
+        schedule.named.name, schedule.cron, schedule.time_zone, schedule.queue
+    )
 }

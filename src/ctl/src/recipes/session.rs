@@ -2,19 +2,16 @@
 //! everything it holds.
 
 use client::Method;
-use serde_json::Value;
+use rest_model::Session as SessionDocument;
 
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Session;
-use crate::recipes::rest::{Document, list, list_item, request, send_with_key};
+use crate::recipes::rest::{cell, list, list_item, request, send_with_key, show_each};
 
 pub(crate) async fn run(context: &Context, task: &Session) -> Result<(), Exit> {
     match task {
-        Session::List => {
-            let json = list(context, "sessions").await?;
-            context.out.show(&Document { json, lines })
-        }
+        Session::List => show_each(context, list(context, "sessions").await?, line),
         Session::End { ids } => {
             for id in ids {
                 send_with_key(request(context, Method::DELETE, &format!("sessions/{id}"))?).await?;
@@ -24,14 +21,10 @@ pub(crate) async fn run(context: &Context, task: &Session) -> Result<(), Exit> {
     }
 }
 
-/// Formats one line per session, with its ID, TTL, name, and owner (if it has one).
-fn lines(sessions: &Value) -> String {
-    let sessions = sessions.as_array().into_iter().flatten();
-    let line = |session: &Value| {
-        let text = |field| session.get(field).map(list_item).unwrap_or_default();
-        let mut fields = vec![text("id"), text("ttl"), text("name")];
-        fields.extend(session.get("owner").map(list_item));
-        fields.join(", ") + "\n"
-    };
-    sessions.map(line).collect()
+/// Formats a session's ID, TTL, name, and owner (if it has one).
+fn line(session: &SessionDocument) -> String {
+    let name = cell(session.name.as_deref().map(list_item));
+    let mut fields = vec![session.id.clone(), cell(session.lifetime.ttl), name];
+    fields.extend(session.owner.as_deref().map(list_item));
+    fields.join(", ") + "\n"
 }

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use client::Method;
 use etcd_client::Config;
+use rest_model::{ClientDocument, FoundResource, ItemDocument, ListedRelease, PatchOperation};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use testkit_member::Member;
 use tokio::time::sleep;
@@ -16,10 +18,10 @@ use crate::flags::{ClaimFlags, Ctl, commands};
 use crate::namespace::Namespace;
 use crate::recipes::config::diff::changes;
 use crate::recipes::config::rollout;
-use crate::recipes::config::typed_value::value_of;
-use crate::recipes::config::{clients, releases, script};
-use crate::recipes::resource::{Resources, lines};
-use crate::recipes::rest::{Document, call};
+use crate::recipes::config::typed_value;
+use crate::recipes::config::{client_line, releases, script};
+use crate::recipes::resource;
+use crate::recipes::rest::{Document, call, parse};
 use crate::run::dispatch;
 use crate::show::{Printer, Show};
 
@@ -65,6 +67,27 @@ async fn send_request(config: &Config, method: Method, path: &str, body: Value) 
     )
     .await
     .unwrap()
+}
+
+/// Reads a document from the `fields` that matter to a test and the `others` that it requires.
+fn document<T: DeserializeOwned>(fields: &Value, mut others: Value) -> T {
+    let fields = fields.as_object().unwrap().clone();
+    others.as_object_mut().unwrap().extend(fields);
+    parse(&others).unwrap()
+}
+
+fn resources(list: &Value) -> Vec<FoundResource> {
+    let found = |fields| document(fields, json!({"resource": "/v1/x"}));
+    list.as_array().unwrap().iter().map(found).collect()
+}
+
+fn lines(list: &Value) -> String {
+    resources(list).iter().map(resource::line).collect()
+}
+
+fn value_of(text: &str, item: Option<&Value>) -> Result<Value, String> {
+    let item = item.map(|item| parse::<ItemDocument>(item).unwrap());
+    typed_value::value_of(text, item.as_ref())
 }
 
 async fn newest(config: &Config) -> Value {
@@ -243,8 +266,9 @@ async fn roll_out(config: &Config, session: &str) {
 
 #[test]
 fn resource_table_splits_holder_details_into_separate_columns() {
-    let table = |json| Resources(Document { json, lines }).table().unwrap();
-    let holder = json!({"id": "1f.a", "session": "1f", "name": "web", "token": 7, "since": "noon"});
+    let table = |json| resource::table(&resources(&json));
+    let noon = "2026-12-22T12:00:00.000Z";
+    let holder = json!({"id": "1f.a", "session": "1f", "name": "web", "token": 7, "since": noon});
     let state = json!({"state": "held", "holder": holder, "waiting": 2});
     let lock = json!({"kind": "locks", "name": "job", "state": state});
     let locks = table(json!([lock]));
@@ -252,9 +276,9 @@ fn resource_table_splits_holder_details_into_separate_columns() {
         locks.head,
         ["kind", "name", "holder", "token", "since", "waiting"]
     );
-    assert_eq!(locks.rows, [["locks", "job", "web", "7", "noon", "2"]]);
+    assert_eq!(locks.rows, [["locks", "job", "web", "7", noon, "2"]]);
 
-    let leader = json!({"session": "2f", "value": "east", "token": 9});
+    let leader = json!({"id": "2f.a", "session": "2f", "value": "east", "token": 9});
     let mixed = table(json!([
         {"kind": "elections", "name": "db", "state": {"leader": leader, "waiting": 0}},
         {"kind": "counters", "name": "hits", "state": {"value": 3}},
@@ -298,7 +322,10 @@ fn barrier_list_shows_latest_round_in_which_a_party_arrived() {
 
 #[test]
 fn documents_render_in_all_human_readable_formats() {
-    let show = |json: Value| Document { json, lines };
+    let show = |json: Value| Document {
+        json,
+        text: String::new(),
+    };
     let listed = show(
         json!([{"kind": "locks", "name": "a", "state": {"holder": {"name": "b"}}}, {"kind": "barriers"}]),
     );
@@ -399,22 +426,25 @@ fn set_command_never_rounds_a_number() {
 
 #[test]
 fn change_list_shows_old_values_and_notes_type_changes() {
-    let document = json!({"changes": [
-        {"path": "/db~1port", "old": "5432", "value": 6432},
-        {"path": "/a~0b", "old": 1, "value": 2},
-        {"path": "/new", "value": [1]},
-        {"path": "/gone", "old": true},
-        {"path": "/password", "old": null, "value": null},
-    ]});
+    let patch: Vec<PatchOperation> = parse(&json!([
+        {"op": "replace", "path": "/db~1port", "old": "5432", "value": 6432},
+        {"op": "replace", "path": "/a~0b", "old": 1, "value": 2},
+        {"op": "add", "path": "/new", "value": [1]},
+        {"op": "remove", "path": "/gone", "old": true},
+        {"op": "replace", "path": "/password", "old": null, "value": null},
+    ]))
+    .unwrap();
     let lines = "db/port: \"5432\" -> 6432 (type changed from string to number)\na~b: 1 -> 2\n\
         new: none -> [1]\ngone: true -> none\npassword: secret -> secret\n";
-    assert_eq!(changes(&document), lines);
+    assert_eq!(changes(&patch, None), lines);
 }
 
 #[test]
 fn output_describes_config_releases_and_client_failures() {
     let listed = json!([{"version": 2, "message": "back", "author": "ann", "released_at": "2026-12-22T09:30:00.000Z",
         "base": 1, "rollback_to": 1, "live": true}, {"version": 1, "message": "", "live": false}]);
+    let release = |fields| document(fields, json!({"has_schema": false, "item_count": 1}));
+    let listed: Vec<ListedRelease> = listed.as_array().unwrap().iter().map(release).collect();
     assert_eq!(
         releases(&listed),
         "release 2, 2026-12-22T09:30:00.000Z, ann, live, rollback to release 1, back\nrelease 1\n"
@@ -427,13 +457,25 @@ fn output_describes_config_releases_and_client_failures() {
     let lines = "web-1, release 1 applied, should be running release 3, \
         release 2 failed: no memory\n\
         web-2, release 2 failed: no memory\n";
-    assert_eq!(clients(&listed), lines);
+    let others = json!({"resource": "/v1/x", "session": "1f", "mod_revision": 1});
+    let line = |fields| client_line(&document::<ClientDocument>(fields, others.clone()));
+    assert_eq!(
+        listed
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(line)
+            .collect::<String>(),
+        lines
+    );
     let state = json!({"version": 2, "state": "rolled-back", "stage": "all", "applied": 2,
         "failed": 2, "detail": "The reason.", "lost_clients": ["web-3"],
         "failures": [{"name": "web-2", "error": "no memory"}]});
     let lines = "release 2, rolled-back, stage all, 2 applied, 2 failed\nThe reason.\n\
         web-2 failed: no memory\nweb-3 was lost: its session wasn't closed cleanly\n";
-    assert_eq!(rollout::lines(&state), lines);
+    let others =
+        json!({"lost": 1, "canaries": [], "bake": "1s", "timeout": "9s", "max_failures": "0"});
+    assert_eq!(rollout::lines(&document(&state, others)), lines);
 }
 
 #[test]

@@ -643,7 +643,7 @@ mod tests {
             (["", "", "s3://a"], Role::Replica, Some("n1, n2")),
         ] {
             let health = health(|cluster| {
-                cluster.members[2].shown.role = third;
+                cluster.members[2].shown.role = third.into();
                 for (member, target) in cluster.members.iter_mut().zip(targets) {
                     member.backup_target = Some(target.to_owned());
                 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use rest_model::ItemDocument;
 use serde_json::{Value, json};
 
 use crate::context::Context;
@@ -15,11 +16,9 @@ use crate::exit::Exit;
 use crate::flags::Apply;
 use crate::recipes::config::current::{self, Current};
 use crate::recipes::config::formats::{self, Values, is_flag};
+use crate::recipes::config::live::FILE;
 use crate::recipes::config::publish::{Publication, is_named};
 use crate::recipes::config::{secret_mark, secrets};
-
-/// The media type of items stored with `--file`.
-const FILE: &str = "application/octet-stream";
 
 /// The contents of the input files.
 struct Desired {
@@ -36,8 +35,11 @@ pub(crate) async fn run(context: &Context, flags: &Apply) -> Result<(), Exit> {
     // After a failed rollout, a key that's marked secret may still have a plaintext value in the
     // live release. It's fine for the input files to contain that same value.
     let is_live = |key: &str| {
-        let live = current.items.get(key);
-        live.is_some_and(|item| desired.values.get(key) == Some(&item["value"]))
+        let live = current
+            .items
+            .get(key)
+            .map(|item| item.value.as_ref().unwrap_or(&Value::Null));
+        live.is_some() && live == desired.values.get(key)
     };
     let mut secret_keys = current.secret_keys.iter();
     if let Some(key) = secret_keys.find(|key| desired.has(key) && !is_live(key)) {
@@ -53,7 +55,7 @@ pub(crate) async fn run(context: &Context, flags: &Apply) -> Result<(), Exit> {
     // the same request. We leave out an unchanged schema, though, since sending it requires
     // permission to change the schema.
     if let Some(schema) = desired.schema.or(flags.prune.then_some(Value::Null))
-        && schema != current::get(context, &flags.set, "/schema").await?
+        && schema != current::schema(context, &flags.set, "").await?
     {
         match schema {
             Value::Null => body["delete_schema"] = true.into(),
@@ -126,12 +128,12 @@ impl Desired {
 }
 
 /// Returns whether a live item should be deleted when it's missing from the input files.
-fn is_deleted(item: &Value, flags: &Apply) -> bool {
-    if item["secret"] == true {
+fn is_deleted(item: &ItemDocument, flags: &Apply) -> bool {
+    if item.secret {
         false
-    } else if item["content_type"] == FILE {
+    } else if item.content_type.as_deref() == Some(FILE) {
         flags.prune
-    } else if is_flag(&item["value"]) {
+    } else if item.value.as_ref().is_some_and(is_flag) {
         flags.prune || flags.flags.is_some()
     } else {
         flags.prune || !flags.values.is_empty()

@@ -5,6 +5,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use rest_model::{Encoding, ItemDocument};
 use serde_json::{Value, json};
 
 use crate::context::Context;
@@ -26,10 +27,10 @@ pub(super) async fn run(context: &Context, flags: &ConfigCopy) -> Result<(), Exi
     }
     let mut to = Current::read(context, &flags.to).await?;
     let is_kept = |key: &str| flags.keep_secrets && has_secret(&to, key);
-    let needs_revealing = |(key, item): (&String, &Value)| is_secret(item) && !is_kept(key);
+    let needs_revealing = |(key, item): (&String, &ItemDocument)| item.secret && !is_kept(key);
     if from.items.iter().any(needs_revealing) {
         from.reveal(context, &flags.from).await?;
-        if !flags.keep_secrets && to.items.values().any(is_secret) {
+        if !flags.keep_secrets && to.items.values().any(|item| item.secret) {
             // This only lets us skip the secrets that are already the same. Someone who can't read
             // the destination's secrets may still replace them.
             let _ = to.reveal(context, &flags.to).await;
@@ -58,26 +59,26 @@ fn items(flags: &ConfigCopy, from: &Current, to: &Current) -> Result<Value, Exit
             continue;
         }
         let same = to.items.get(key).filter(|old| has_same_content(old, item));
-        if is_secret(item) || from.secret_keys.contains(key) {
+        if item.secret || from.secret_keys.contains(key) {
             secrets.push(key.as_str());
             // Encrypting the value again would make every copy look like a change.
-            if same.is_some_and(is_secret) {
+            if same.is_some_and(|old| old.secret) {
                 continue;
             }
-        } else if to.secret_keys.contains(key) && same.is_none_or(is_secret) {
+        } else if to.secret_keys.contains(key) && same.is_none_or(|old| old.secret) {
             return Err(Exit::conflict(printable::line(&format!(
                 "{key} is a secret in {} but not in {}; make it a secret in both, or pass \
                  --keep-secrets",
                 flags.to, flags.from
             ))));
         }
-        let value = &item["value"];
-        if item["encoding"] == "base64" {
-            body["files"][key] = value.clone();
-        } else if item["content_type"] == FILE {
-            body["files"][key] = STANDARD.encode(plain(value)).into();
+        let value = item.value.clone().unwrap_or_default();
+        if item.encoding == Some(Encoding::Base64) {
+            body["files"][key] = value;
+        } else if item.content_type.as_deref() == Some(FILE) {
+            body["files"][key] = STANDARD.encode(plain(&value)).into();
         } else {
-            body["changes"][key] = value.clone();
+            body["changes"][key] = value;
         }
     }
     name_keys(&format!("keeping the secrets of {}", flags.to), kept);
@@ -106,8 +107,8 @@ async fn add_schema(
     version: u64,
     body: &mut Value,
 ) -> Result<(), Exit> {
-    let schema = current::get(context, &flags.from, &format!("/schema?version={version}")).await?;
-    if schema == current::get(context, &flags.to, "/schema").await? {
+    let schema = current::schema(context, &flags.from, &format!("?version={version}")).await?;
+    if schema == current::schema(context, &flags.to, "").await? {
         return Ok(());
     }
     match schema {
@@ -131,7 +132,9 @@ fn add_deletions<'a>(
         if from.items.contains_key(key) {
             continue;
         }
-        if to.secret_keys.contains(key) || item["content_type"] == FILE && !flags.prune {
+        if to.secret_keys.contains(key)
+            || item.content_type.as_deref() == Some(FILE) && !flags.prune
+        {
             kept.push(key);
             continue;
         }
@@ -144,16 +147,12 @@ fn add_deletions<'a>(
     unconfirmed
 }
 
-fn has_same_content(first: &Value, second: &Value) -> bool {
-    ["value", "encoding", "content_type"]
-        .into_iter()
-        .all(|field| first[field] == second[field])
+fn has_same_content(first: &ItemDocument, second: &ItemDocument) -> bool {
+    first.value == second.value
+        && first.encoding == second.encoding
+        && first.content_type == second.content_type
 }
 
 fn has_secret(config: &Current, key: &str) -> bool {
-    config.items.get(key).is_some_and(is_secret)
-}
-
-fn is_secret(item: &Value) -> bool {
-    item["secret"] == true
+    config.items.get(key).is_some_and(|item| item.secret)
 }

@@ -1,24 +1,24 @@
 //! Formats a release's changes as a human-readable diff.
 
+use rest_model::{PatchOperation, SchemaChange};
 use serde_json::Value;
 use similar::TextDiff;
 
 use crate::printable;
-use crate::recipes::rest::plain;
 
 /// Formats one line per change, showing the item, its old and new values as JSON, and their types
 /// if they differ. Multi-line text and the schema are shown as line diffs.
 ///
-/// This formatter must be used with an `Exact` document. It escapes control characters even when
-/// the output is piped, because an escape sequence could hide a change from someone reviewing a CI
-/// log.
-pub(crate) fn changes(document: &Value) -> String {
-    let line = |change: &Value| {
-        let key = plain(&change["path"])
+/// This escapes control characters even when the output is piped, because an escape sequence could
+/// hide a change from someone reviewing a CI log.
+pub(crate) fn changes(changes: &[PatchOperation], schema: Option<&SchemaChange>) -> String {
+    let line = |change: &PatchOperation| {
+        let key = change
+            .path
             .replacen('/', "", 1)
             .replace("~1", "/")
             .replace("~0", "~");
-        let [old, new] = ["old", "value"].map(|side| change.get(side));
+        let (old, new) = (change.old.as_ref(), change.value.as_ref());
         if let [Some(old), Some(new)] = [old, new].map(|side| side.map_or(Some(""), Value::as_str))
             && (old.contains('\n') || new.contains('\n'))
         {
@@ -30,13 +30,11 @@ pub(crate) fn changes(document: &Value) -> String {
         };
         printable::line(&format!("{key}: {} -> {}{types}", shown(old), shown(new))) + "\n"
     };
-    let schema = document.get("schema_change").map(|change| {
-        let [old, new] =
-            ["old", "new"].map(|side| indented(change[side].as_str().unwrap_or_default()));
+    let schema = schema.map(|SchemaChange { old, new }| {
+        let [old, new] = [old, new].map(|side| indented(side.as_deref().unwrap_or_default()));
         line_diff("(schema)", &old, &new)
     });
-    let changes = document["changes"].as_array().into_iter().flatten();
-    changes.map(line).chain(schema).collect()
+    changes.iter().map(line).chain(schema).collect()
 }
 
 fn line_diff(title: &str, old: &str, new: &str) -> String {

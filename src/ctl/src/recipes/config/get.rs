@@ -8,7 +8,7 @@ use crate::flags::{ConfigFormat, ConfigGet};
 use crate::recipes::config::export::{self, Secrets};
 use crate::recipes::config::formats::Values;
 use crate::recipes::config::{listing, live};
-use crate::recipes::rest::{Document, Exact, plain};
+use crate::recipes::rest::{Document, plain};
 use crate::show::Format;
 use crate::{printable, stdout};
 
@@ -40,10 +40,10 @@ fn show_item(context: &Context, set: &str, release: &Release, key: &str) -> Resu
     if live::is_binary(release, key) {
         live::name_keys(live::BASE64_NOTICE, [key]);
     }
-    context.out.show(&Exact(Document {
+    context.out.show(&Document {
         json: value.clone(),
-        lines: |value| plain(value) + "\n",
-    }))
+        text: plain(value) + "\n",
+    })
 }
 
 fn show_export(release: &Release, format: ConfigFormat) -> Result<(), Exit> {

@@ -18,10 +18,9 @@ pub(super) fn show(out: Printer, release: &Release) -> Result<(), Exit> {
     if out.format == Format::Json {
         return stdout::write(printable::lines(&json_line(release)).as_bytes());
     }
-    out.show(&Document {
-        json: release.values.clone().into(),
-        lines: live::items,
-    })?;
+    let json = release.values.clone().into();
+    let text = live::items(&printable::json(&json));
+    out.show(&Document { json, text })?;
     if has_secrets(release) {
         stdout::write(secret_mark::add_comment("").as_bytes())?;
     }

@@ -24,6 +24,7 @@ pub(crate) mod set;
 pub(crate) mod typed_value;
 mod variables;
 
+use rest_model::{ClientDocument, ListedRelease, RolloutDocument, RolloutStatus};
 use serde_json::{Value, json};
 
 use crate::context::Context;
@@ -31,7 +32,7 @@ use crate::exit::Exit;
 use crate::flags::Config;
 use crate::recipes::config::publish::Publication;
 use crate::recipes::config::rollout::reason;
-use crate::recipes::rest::{Document, effective_namespace, list, plain};
+use crate::recipes::rest::{cell, effective_namespace, list, show, show_each};
 
 pub(crate) async fn run(context: &Context, task: &Config) -> Result<(), Exit> {
     match task {
@@ -41,18 +42,12 @@ pub(crate) async fn run(context: &Context, task: &Config) -> Result<(), Exit> {
         Config::Set(flags) => set::run(context, flags).await,
         Config::Copy(flags) => copy::run(context, flags).await,
         Config::Releases { set } => {
-            let json = list(context, &format!("configs/{set}/releases")).await?;
-            context.out.show(&Document {
-                json,
-                lines: releases,
-            })
+            let listed: Vec<Value> = list(context, &format!("configs/{set}/releases")).await?;
+            show(context, listed.into(), |listed: &Vec<_>| releases(listed))
         }
         Config::Clients { set } => {
-            let json = list(context, &format!("configs/{set}/clients")).await?;
-            context.out.show(&Document {
-                json,
-                lines: clients,
-            })
+            let clients = list(context, &format!("configs/{set}/clients")).await?;
+            show_each(context, clients, client_line)
         }
         Config::Rollback {
             set,
@@ -62,7 +57,7 @@ pub(crate) async fn run(context: &Context, task: &Config) -> Result<(), Exit> {
             release,
         } => {
             let version = match version {
-                Some(version) => json!(version),
+                Some(version) => *version,
                 None => live_before(context, set).await?,
             };
             let secrets = keep_secrets
@@ -88,28 +83,32 @@ pub(crate) async fn run(context: &Context, task: &Config) -> Result<(), Exit> {
 ///
 /// Also fails if the release from the latest rollout never went live. The operator probably means
 /// to revert that release, but we'd end up reverting the last good release instead.
-async fn live_before(context: &Context, set: &str) -> Result<Value, Exit> {
-    let releases = list(context, &format!("configs/{set}/releases")).await?;
-    let is_live = |release: &&Value| release["live"] == true;
-    let live = releases.as_array().into_iter().flatten().find(is_live);
-    let rollout = current::get(context, set, "/rollout").await?;
-    if rollout["version"].as_u64() > live.and_then(|live| live["version"].as_u64()) {
-        let version = &rollout["version"];
+async fn live_before(context: &Context, set: &str) -> Result<u64, Exit> {
+    let releases: Vec<ListedRelease> = list(context, &format!("configs/{set}/releases")).await?;
+    let live = releases
+        .iter()
+        .find(|release| release.live)
+        .map(|live| &live.about);
+    if let Some(RolloutDocument { version, state, .. }) =
+        current::get(context, set, "/rollout").await?
+        && live.is_none_or(|live| version > live.version)
+    {
         let namespace = effective_namespace(context).await?;
         let namespace = namespace.name();
-        let state = match rollout["state"].as_str() {
-            Some("running") => format!(
+        let state = if state == RolloutStatus::Running {
+            format!(
                 "is still rolling out; to withdraw it, run \"quorate config rollout {set} abort \
                  --ns {namespace}\""
-            ),
-            _ => "has already been withdrawn".to_owned(),
+            )
+        } else {
+            "has already been withdrawn".to_owned()
         };
         return Err(Exit::conflict(format!(
             "release {version} {state}; to roll back the live release as well, specify a VERSION \
              from \"quorate config releases {set} --ns {namespace}\""
         )));
     }
-    if let Some(target) = live.and_then(|live| live.get("rollback_to")) {
+    if let Some(target) = live.and_then(|live| live.rollback_to) {
         let namespace = effective_namespace(context).await?;
         return Err(Exit::conflict(format!(
             "the live release is already a rollback to release {target}; to go back further, \
@@ -117,73 +116,57 @@ async fn live_before(context: &Context, set: &str) -> Result<Value, Exit> {
             namespace.name()
         )));
     }
-    let before = live.and_then(|live| live.get("base")).cloned();
+    let before = live.and_then(|live| live.base);
     before.ok_or_else(|| Exit::absent(format!("{set} has no earlier release to roll back to")))
 }
 
 /// Formats one line per release, with its version, time, author, any `live` or `never live` label,
 /// and message. The releases must be sorted newest first.
-pub(crate) fn releases(releases: &Value) -> String {
+pub(crate) fn releases(releases: &[ListedRelease]) -> String {
     // Each release records which release was live when it was published. Any releases between those
     // two never went live.
     let mut next_live = None;
-    let line = |release: &Value| {
-        let text = |field: &str| release[field].as_str().unwrap_or_default().to_owned();
-        let live = if release["live"] == true {
-            Some("live".to_owned())
+    let line = |ListedRelease { about, live, .. }: &ListedRelease| {
+        let label = if *live {
+            Some("live")
         } else {
-            (release["version"].as_u64() > next_live).then(|| "never live".to_owned())
+            (Some(about.version) > next_live).then_some("never live")
         };
-        next_live = release["base"].as_u64();
-        let copied = release
-            .get("rollback_to")
-            .map(|version| format!("rollback to release {version}"));
-        let parts = [
-            format!("release {}", release["version"]),
-            text("released_at"),
-            text("author"),
+        next_live = about.base;
+        let mut parts = vec![
+            format!("release {}", about.version),
+            cell(about.released_at),
+            about.author.clone(),
+            cell(label),
+            cell(
+                about
+                    .rollback_to
+                    .map(|version| format!("rollback to release {version}")),
+            ),
+            about.message.clone(),
         ];
-        let parts = parts
-            .into_iter()
-            .chain(live)
-            .chain(copied)
-            .chain([text("message")]);
-        parts
-            .filter(|part| !part.is_empty())
-            .collect::<Vec<_>>()
-            .join(", ")
-            + "\n"
+        parts.retain(|part| !part.is_empty());
+        parts.join(", ") + "\n"
     };
-    releases
-        .as_array()
-        .into_iter()
-        .flatten()
-        .map(line)
-        .collect()
+    releases.iter().map(line).collect()
 }
 
-/// Formats one line per client, showing the client's name, its current release, the result of
-/// applying that release, the release it should be running, and its last failure.
-pub(crate) fn clients(clients: &Value) -> String {
-    let line = |client: &Value| {
-        let version = &client["version"];
-        let failure = &client["last_failure"];
-        let mut line = format!(
-            "{}, release {version} {}{}",
-            plain(&client["name"]),
-            plain(&client["status"]),
-            reason(client)
-        );
-        if let Some(expected) = client
-            .get("expected")
-            .filter(|expected| *expected != version)
-        {
-            line += &format!(", should be running release {expected}");
-        }
-        if failure.is_object() && failure["version"] != *version {
-            line += &format!(", release {} failed{}", failure["version"], reason(failure));
-        }
-        line + "\n"
-    };
-    clients.as_array().into_iter().flatten().map(line).collect()
+/// Formats a client's name, its current release, the result of applying that release, the release
+/// it should be running, and its last failure.
+pub(crate) fn client_line(client: &ClientDocument) -> String {
+    let (version, error) = (client.version, reason(client.error.as_deref()));
+    let mut line = format!(
+        "{}, release {version} {}{error}",
+        client.name, client.status
+    );
+    if let Some(expected) = client.expected.filter(|expected| *expected != version) {
+        line += &format!(", should be running release {expected}");
+    }
+    if let Some(failure) = &client.last_failure
+        && failure.version != version
+    {
+        let error = reason(failure.error.as_deref());
+        line += &format!(", release {} failed{error}", failure.version);
+    }
+    line + "\n"
 }

@@ -2,6 +2,7 @@
 //! wouldn't change anything.
 
 use client::Method;
+use rest_model::{PatchKind, PatchOperation, ReleaseCheck, ReleasedDocument};
 use serde_json::{Value, json};
 
 use crate::confirmation::ask_to_continue;
@@ -11,7 +12,7 @@ use crate::flags::Release;
 use crate::printable;
 use crate::recipes::config::diff::changes;
 use crate::recipes::config::rollout;
-use crate::recipes::rest::{Document, Exact, effective_namespace, plain, request};
+use crate::recipes::rest::{Document, cell, effective_namespace, parse, request};
 
 pub(crate) struct Publication<'a> {
     context: &'a Context,
@@ -77,41 +78,53 @@ impl<'a> Publication<'a> {
 
     /// Publishes the release, unless this is a dry run, and prints the changes.
     pub(crate) async fn run(&self) -> Result<(), Exit> {
-        let planned = self.check().await?;
-        if planned["unchanged"] == true {
-            return self.show_unchanged(&planned);
+        let mut json = self.check().await?;
+        let mut planned: ReleaseCheck = parse(&json)?;
+        let namespace = effective_namespace(self.context).await?;
+        let namespace = namespace.name();
+        if planned.unchanged {
+            return self.context.out.show(&Document {
+                json: json!({ "version": planned.base, "namespace": namespace, "changes": [] }),
+                text: format!("no changes since {}\n", title(planned.base, namespace)),
+            });
         }
-        if planned["base"].is_null() && planned["changes"] == json!([]) {
+        if planned.base.is_none() && planned.changes.is_empty() {
             return Err(Exit::absent(format!(
                 "the first release of {} must contain at least one item",
                 self.set
             )));
         }
         self.confirm()?;
-        if self.flags.dry_run {
-            warn_of_plaintext(&planned);
-            eprintln!("dry run: nothing was published");
-            return self.context.out.show(&Exact(Document {
-                json: planned,
-                lines: changes,
-            }));
+        if !self.flags.dry_run {
+            return self.publish(namespace).await;
         }
-        let mut released = self.release().await?;
-        released["namespace"] = planned["namespace"].clone();
-        warn_of_plaintext(&released);
-        if let Some(warning) = released["warning"].as_str() {
+        eprintln!("dry run: nothing was published");
+        self.hide_exposed(&mut json, &mut planned.changes);
+        json["namespace"] = namespace.into();
+        let text = changes(&planned.changes, planned.schema_change.as_ref());
+        self.context.out.show(&Document { json, text })
+    }
+
+    async fn publish(&self, namespace: &str) -> Result<(), Exit> {
+        let mut json = self.release().await?;
+        let mut released: ReleasedDocument = parse(&json)?;
+        self.hide_exposed(&mut json, &mut released.changes);
+        json["namespace"] = namespace.into();
+        warn_of_plaintext(&released.shown_in);
+        if let Some(warning) = &released.warning {
             eprintln!("warning: {}", printable::line(warning));
         }
-        let version = released["version"].clone();
-        if self.body["rollout"].is_object() && !self.flags.wait {
-            released["rollout"] = rollout::read(self.context, self.set).await?;
+        let version = released.about.version;
+        let mut text = title(Some(version), namespace) + "\n";
+        text += &changes(&released.changes, released.schema_change.as_ref());
+        if plan(self.flags).is_some() && !self.flags.wait {
+            let rollout = rollout::read(self.context, self.set).await?;
+            text += &rollout::lines(&parse(&printable::json(&rollout))?);
+            json["rollout"] = rollout;
         }
-        self.context.out.show(&Exact(Document {
-            json: released,
-            lines,
-        }))?;
+        self.context.out.show(&Document { json, text })?;
         if self.flags.wait {
-            rollout::watch_rollout(self.context, self.set, &version).await?;
+            rollout::watch_rollout(self.context, self.set, version).await?;
         }
         Ok(())
     }
@@ -136,9 +149,7 @@ impl<'a> Publication<'a> {
     async fn check(&self) -> Result<Value, Exit> {
         let path = format!("configs/{}/release-checks", self.set);
         let request = request(self.context, Method::POST, &path)?.json(&self.body);
-        let mut planned = Value::Object(request.await?.json()?);
-        planned["namespace"] = effective_namespace(self.context).await?.name().into();
-        Ok(self.without_exposed(planned))
+        Ok(request.await?.json()?)
     }
 
     async fn release(&self) -> Result<Value, Exit> {
@@ -149,30 +160,19 @@ impl<'a> Publication<'a> {
             Some(0) => request.header("if-none-match", "*"),
             Some(version) => request.header("if-match", &format!("\"{version}\"")),
         };
-        Ok(self.without_exposed(Value::Object(request.await?.json()?)))
+        Ok(request.await?.json()?)
     }
 
     /// Hides the old values of the keys that become secret, if they may be the new values too.
-    fn without_exposed(&self, mut document: Value) -> Value {
+    fn hide_exposed(&self, json: &mut Value, changes: &mut [PatchOperation]) {
         if self.body["allow_exposed"] == true {
-            for change in document["changes"].as_array_mut().into_iter().flatten() {
-                if change["op"] == "replace" && change["value"].is_null() {
-                    change["old"] = Value::Null;
+            for change in &mut *changes {
+                if change.op == PatchKind::Replace && change.value == Some(Value::Null) {
+                    change.old = Some(Value::Null);
                 }
             }
+            json["changes"] = json!(changes);
         }
-        document
-    }
-
-    fn show_unchanged(&self, planned: &Value) -> Result<(), Exit> {
-        self.context.out.show(&Document {
-            json: json!({
-                "version": planned["base"],
-                "namespace": planned["namespace"],
-                "changes": [],
-            }),
-            lines: |live| format!("no changes since {}\n", title(live)),
-        })
     }
 }
 
@@ -192,10 +192,10 @@ fn list_keys(heading: &str, keys: &[&str]) {
 
 /// Names the releases that have a secret's key in plaintext. The member only rejects their values
 /// when the key first becomes secret.
-fn warn_of_plaintext(released: &Value) {
-    if let Some(releases) = released["shown_in"].as_array() {
+fn warn_of_plaintext(releases: &[u64]) {
+    if !releases.is_empty() {
         let plural = if releases.len() == 1 { "" } else { "s" };
-        let versions: Vec<String> = releases.iter().map(Value::to_string).collect();
+        let versions: Vec<String> = releases.iter().map(u64::to_string).collect();
         eprintln!(
             "warning: an earlier value of a secret is still visible in release{plural} {}; don't \
              reuse that value",
@@ -218,17 +218,8 @@ fn plan(flags: &Release) -> Option<Value> {
     })
 }
 
-fn lines(released: &Value) -> String {
-    let rollout = released
-        .get("rollout")
-        .map(|rollout| rollout::lines(&printable::json(rollout)))
-        .unwrap_or_default();
-    format!("{}\n{}{rollout}", title(released), changes(released))
-}
-
 /// Formats a release's title. We include the namespace because a release published to the wrong
 /// namespace succeeds but never reaches any clients.
-fn title(release: &Value) -> String {
-    let namespace = plain(&release["namespace"]);
-    format!("release {} in namespace {namespace}", release["version"])
+fn title(version: Option<u64>, namespace: &str) -> String {
+    format!("release {} in namespace {namespace}", cell(version))
 }

@@ -4,47 +4,49 @@
 //! We re-encrypt a config's secrets by rolling back to its live release. To decide whether a config
 //! is finished, we rely solely on the member's listing.
 
-use client::Method;
-use serde_json::{Value, json};
+use std::collections::HashMap;
 
+use client::Method;
+use rest_model::{ListedConfig, ReleasedDocument, RolloutStatus};
+use serde_json::json;
+
+use crate::access::quota::Quotas;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::namespace::Namespace;
-use crate::recipes::rest::{Document, call, list, plain};
+use crate::printable;
+use crate::recipes::rest::{Document, call, list, parse};
 
 pub(crate) async fn run(context: &Context) -> Result<(), Exit> {
     let only = context.namespace.as_ref().and_then(Namespace::chosen);
     let namespaces = match only {
-        Some(name) => vec![json!({ "name": name })],
-        None => items(context, "namespaces").await?,
+        Some(name) => vec![name.to_owned()],
+        None => {
+            let all: Vec<Quotas> = list(context, "namespaces").await?;
+            all.into_iter().map(|namespace| namespace.name).collect()
+        }
     };
     let mut published = Vec::new();
     let mut remaining = Vec::new();
     for namespace in namespaces {
-        let path = format!("ns/{}/configs", plain(&namespace["name"]));
-        let mut refusals = Vec::new();
-        for set in items(context, &path).await? {
+        let path = format!("ns/{namespace}/configs");
+        let mut refusals = HashMap::new();
+        for set in list(context, &path).await? {
             match reencrypt(context, &path, &set).await {
-                Ok(Some(version)) => {
-                    published.push(json!({"name": name(&set), "version": version}))
-                }
+                Ok(Some(version)) => published.push((name(&set), version)),
                 Ok(None) => {}
-                Err(exit) => refusals.push((name(&set), exit.text.unwrap_or_default())),
+                Err(exit) => _ = refusals.insert(name(&set), exit.text.unwrap_or_default()),
             }
         }
-        for set in items(context, &path).await? {
+        for set in list(context, &path).await? {
             if let Some(obstacle) = obstacle(&set) {
-                let name = name(&set);
-                let rejection = refusals.iter().find(|(rejected, _)| *rejected == name);
-                let reason = rejection.map_or(obstacle, |(_, text)| text.as_str());
-                remaining.push(json!({"name": name, "reason": reason}));
+                let reason = refusals.remove(&name(&set));
+                remaining.push((name(&set), reason.unwrap_or_else(|| obstacle.to_owned())));
             }
         }
     }
-    let is_done = remaining.is_empty();
-    let json = json!({"namespace": only, "published": published, "remaining": remaining});
-    context.out.show(&Document { json, lines })?;
-    if is_done {
+    context.out.show(&report(only, &published, &remaining))?;
+    if remaining.is_empty() {
         return Ok(());
     }
     Err(Exit::failed(
@@ -53,29 +55,23 @@ pub(crate) async fn run(context: &Context) -> Result<(), Exit> {
     ))
 }
 
-async fn items(context: &Context, path: &str) -> Result<Vec<Value>, Exit> {
-    let all = list(context, path).await?;
-    Ok(serde_json::from_value(all).unwrap_or_default())
-}
-
 /// Republishes the live release of `set` if that would re-encrypt any secrets with the first key,
 /// and returns the new version. `set` is an entry from the listing.
-async fn reencrypt(context: &Context, sets: &str, set: &Value) -> Result<Option<Value>, Exit> {
-    let live = &set["version"];
-    if set["old_key_secrets"] == 0 || live.is_null() || is_rolling_out(set) {
+async fn reencrypt(context: &Context, sets: &str, set: &ListedConfig) -> Result<Option<u64>, Exit> {
+    let live = set.version;
+    if set.old_key_secrets == 0 || live.is_none() || is_rolling_out(set) {
         return Ok(None);
     }
-    let path = format!("{sets}/{}/{}", plain(&set["app"]), plain(&set["env"]));
     // Without `base`, we could revert a release that went live after we fetched the listing.
     let body = json!({"rollback_to": live, "base": live, "message": "re-encrypt with a new key"});
-    let releases = format!("{path}/releases");
-    let mut released = call(context, Method::POST, &releases, Some(&body)).await?;
-    Ok(Some(released["version"].take()))
+    let path = format!("{sets}/{}/{}/releases", set.app, set.env);
+    let released = call(context, Method::POST, &path, Some(&body)).await?;
+    Ok(Some(parse::<ReleasedDocument>(&released)?.about.version))
 }
 
 /// Explains why `set` may still depend on an old key, and how to fix that.
-fn obstacle(set: &Value) -> Option<&'static str> {
-    if set["old_key_secrets"] == 0 {
+fn obstacle(set: &ListedConfig) -> Option<&'static str> {
+    if set.old_key_secrets == 0 {
         None
     } else if is_rolling_out(set) {
         Some("a rollout is in progress; wait for it to finish or abort it")
@@ -87,35 +83,44 @@ fn obstacle(set: &Value) -> Option<&'static str> {
     }
 }
 
-fn is_rolling_out(set: &Value) -> bool {
-    set["rollout"]["state"] == "running"
+fn is_rolling_out(set: &ListedConfig) -> bool {
+    let rollout = set.rollout.as_ref();
+    rollout.is_some_and(|rollout| rollout.state == RolloutStatus::Running)
 }
 
-fn name(set: &Value) -> String {
-    let [app, env, namespace] = ["app", "env", "namespace"].map(|field| plain(&set[field]));
-    format!("{app}/{env} in {namespace}")
+fn name(set: &ListedConfig) -> String {
+    format!("{}/{} in {}", set.app, set.env, set.namespace)
 }
 
-fn lines(result: &Value) -> String {
-    let all = |field: &str| result[field].as_array().into_iter().flatten();
-    let published = all("published").map(|set| {
-        let name = plain(&set["name"]);
-        format!("{name}: published release {}\n", set["version"])
-    });
-    let remaining = all("remaining").map(|set| {
-        let name = plain(&set["name"]);
-        format!(
-            "{name} still depends on an old key: {}\n",
-            plain(&set["reason"])
-        )
-    });
-    let verdict = all("remaining").next().is_none().then(|| {
-        let namespace = result["namespace"].as_str();
+/// Lists each config that we `published` with its new version, and each `remaining` config with the
+/// reason.
+fn report(
+    namespace: Option<&str>,
+    published: &[(String, u64)],
+    remaining: &[(String, String)],
+) -> Document {
+    let mut lines = Vec::new();
+    let (mut done, mut left) = (Vec::new(), Vec::new());
+    for (name, version) in published {
+        lines.push(format!("{name}: published release {version}"));
+        done.push(json!({"name": name, "version": version}));
+    }
+    for (name, reason) in remaining {
+        lines.push(format!("{name} still depends on an old key: {reason}"));
+        left.push(json!({"name": name, "reason": reason}));
+    }
+    if remaining.is_empty() {
         let scope = namespace.map_or_else(
             || "any namespace".to_owned(),
             |name| format!("namespace {name}"),
         );
-        format!("No configuration in {scope} depends on an old key\n")
-    });
-    published.chain(remaining).chain(verdict).collect()
+        lines.push(format!("No configuration in {scope} depends on an old key"));
+    }
+    Document {
+        json: json!({"namespace": namespace, "published": done, "remaining": left}),
+        text: lines
+            .iter()
+            .map(|line| printable::line(line) + "\n")
+            .collect(),
+    }
 }

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use client::Method;
+use rest_model::{RolloutDocument, RolloutStatus};
 use serde_json::Value;
 use tokio::time::sleep;
 
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::recipes::rest::{Document, call, plain};
+use crate::recipes::rest::{call, cell, get, parse, show};
 
 const READ_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -19,99 +20,80 @@ pub(crate) async fn run(
     waits: bool,
 ) -> Result<(), Exit> {
     if let Some(action) = action {
-        call(
-            context,
-            Method::POST,
-            &format!("configs/{set}/rollout/{action}"),
-            None,
-        )
-        .await?;
+        let path = format!("configs/{set}/rollout/{action}");
+        call(context, Method::POST, &path, None).await?;
     }
-    let rollout = read(context, set).await?;
+    let json = read(context, set).await?;
     if waits {
-        return watch_rollout(context, set, &rollout["version"]).await;
+        let rollout: RolloutDocument = parse(&json)?;
+        return watch_rollout(context, set, rollout.version).await;
     }
-    show(context, rollout)
-}
-
-fn show(context: &Context, rollout: Value) -> Result<(), Exit> {
-    context.out.show(&Document {
-        json: rollout,
-        lines,
-    })
+    show(context, json, lines)
 }
 
 pub(crate) async fn read(context: &Context, set: &str) -> Result<Value, Exit> {
-    call(
-        context,
-        Method::GET,
-        &format!("configs/{set}/rollout"),
-        None,
-    )
-    .await
+    get(context, &format!("configs/{set}/rollout")).await
 }
 
 /// Prints the rollout now and whenever it changes, until it finishes. Returns an error if the
 /// rollout is rolled back or aborted.
-pub(crate) async fn watch_rollout(
-    context: &Context,
-    set: &str,
-    version: &Value,
-) -> Result<(), Exit> {
+pub(crate) async fn watch_rollout(context: &Context, set: &str, version: u64) -> Result<(), Exit> {
     let mut shown = Value::Null;
     loop {
-        let rollout = read(context, set).await?;
-        if rollout["version"] != *version {
-            let next = &rollout["version"];
+        let json = read(context, set).await?;
+        let RolloutDocument {
+            version: next,
+            state,
+            ..
+        } = parse(&json)?;
+        if next != version {
             return Err(Exit::conflict(format!(
                 "the rollout of release {version} is over, and a rollout of release {next} has \
                  since started"
             )));
         }
-        if rollout != shown {
-            show(context, rollout.clone())?;
+        if json != shown {
+            show(context, json.clone(), lines)?;
         }
-        match plain(&rollout["state"]).as_str() {
-            "running" => sleep(READ_INTERVAL).await,
-            "completed" => return Ok(()),
-            state => {
-                return Err(Exit::failed(format!(
-                    "the rollout of release {version} did not complete (state: {state})"
-                )));
-            }
+        if state == RolloutStatus::Completed {
+            return Ok(());
         }
-        shown = rollout;
+        if state != RolloutStatus::Running {
+            return Err(Exit::failed(format!(
+                "the rollout of release {version} did not complete (state: {state})"
+            )));
+        }
+        sleep(READ_INTERVAL).await;
+        shown = json;
     }
 }
 
 /// Formats a rollout's client counts, followed by the member's explanation and the clients that
-/// failed.
-pub(crate) fn lines(rollout: &Value) -> String {
-    let [version, state, stage, applied, failed, detail] =
-        ["version", "state", "stage", "applied", "failed", "detail"]
-            .map(|field| plain(&rollout[field]));
-    format!(
-        "release {version}, {state}, stage {stage}, {applied} applied, {failed} failed\n\
-         {detail}\n\
-         {}",
-        failed_clients(rollout)
-    )
+/// failed or were lost.
+pub(crate) fn lines(rollout: &RolloutDocument) -> String {
+    let mut text = format!(
+        "release {}, {}, stage {}, {} applied, {} failed\n{}\n",
+        rollout.version,
+        rollout.state,
+        rollout.stage,
+        rollout.applied,
+        rollout.failed,
+        rollout.detail
+    );
+    for client in &rollout.failures {
+        text += &format!(
+            "{} failed{}\n",
+            client.name,
+            reason(client.error.as_deref())
+        );
+    }
+    for name in &rollout.lost_clients {
+        text += &format!("{name} was lost: its session wasn't closed cleanly\n");
+    }
+    text
 }
 
-/// Formats one line for each client that failed or was lost.
-fn failed_clients(rollout: &Value) -> String {
-    let all = |field: &str| rollout[field].as_array().into_iter().flatten();
-    let failed = all("failures")
-        .map(|client| format!("{} failed{}\n", plain(&client["name"]), reason(client)));
-    let lost = all("lost_clients")
-        .map(|name| plain(name) + " was lost: its session wasn't closed cleanly\n");
-    failed.chain(lost).collect()
-}
-
-/// Formats the client's error, if it reported one.
-pub(crate) fn reason(failure: &Value) -> String {
-    failure["error"]
-        .as_str()
-        .map(|error| format!(": {error}"))
-        .unwrap_or_default()
+/// Formats a client's error, if it reported one.
+pub(crate) fn reason(error: Option<&str>) -> String {
+    cell(error.map(|error| format!(": {error}")))
 }

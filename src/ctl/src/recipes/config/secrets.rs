@@ -64,7 +64,7 @@ pub(super) fn keep_types(body: &mut Value, current: &Current) -> Result<(), Exit
             continue;
         };
         // The new value is a secret even if the old one isn't, so errors mustn't quote it.
-        item["secret"] = true.into();
+        item.secret = true;
         let text = body["changes"].get(key).and_then(Value::as_str);
         let text = text.ok_or_else(|| "it's binary data rather than text".to_owned());
         let value = text.and_then(|text| value_of(text, Some(&item)));

@@ -3,6 +3,7 @@
 use std::io::{Read, stdin};
 
 use model::find_inexact_number;
+use rest_model::ItemDocument;
 use serde_json::json;
 
 use crate::context::Context;
@@ -52,7 +53,10 @@ fn changes_from_stdin() -> Result<Values, Exit> {
 }
 
 fn changes(flags: &ConfigSet, current: &Current) -> Result<Values, Exit> {
-    let deleted_secret = json!({ "secret": true });
+    let deleted_secret = ItemDocument {
+        secret: true,
+        ..ItemDocument::default()
+    };
     let mut changes = Values::new();
     for word in &flags.edits {
         let Some((key, text)) = word.split_once('=') else {

@@ -1,6 +1,7 @@
 //! Converts text from the command line or a file to a value of an item's type.
 
 use model::find_inexact_number;
+use rest_model::ItemDocument;
 use serde_json::Value;
 
 use crate::recipes::config::diff::type_of;
@@ -12,7 +13,7 @@ pub(super) const INEXACT_NUMBER: &str = "a number has too many digits to store e
 /// we infer the type. `null` always deletes the key.
 ///
 /// The error describes the type mismatch and never quotes a secret.
-pub(crate) fn value_of(text: &str, item: Option<&Value>) -> Result<Value, String> {
+pub(crate) fn value_of(text: &str, item: Option<&ItemDocument>) -> Result<Value, String> {
     let json: Value = serde_json::from_str(text).unwrap_or_else(|_| text.into());
     if json.is_null() {
         return Ok(json);
@@ -33,10 +34,15 @@ pub(crate) fn value_of(text: &str, item: Option<&Value>) -> Result<Value, String
         return Ok(if json.is_string() { json } else { text.into() });
     }
     let found = match type_of(&json) {
-        Some(found) if item["secret"] == true => format!("a JSON {found}"),
+        Some(found) if item.secret => format!("a JSON {found}"),
         _ => format!("{text:?}"),
     };
-    match type_of(&item["value"]).or(item["secret_type"].as_str()) {
+    match item
+        .value
+        .as_ref()
+        .and_then(type_of)
+        .or(item.secret_type.as_deref())
+    {
         // The member couldn't decrypt the secret, so all we know is that it isn't a string.
         None if json.is_string() => Err("expected a JSON value other than a string".to_owned()),
         Some("boolean") if !json.is_boolean() => {
@@ -51,7 +57,7 @@ pub(crate) fn value_of(text: &str, item: Option<&Value>) -> Result<Value, String
 }
 
 /// Returns whether the item holds a string. For a secret, we infer this from the media type.
-pub(super) fn is_text(item: &Value) -> bool {
-    item["value"].is_string()
-        || item["secret"] == true && item["content_type"] != "application/json"
+pub(super) fn is_text(item: &ItemDocument) -> bool {
+    item.value.as_ref().is_some_and(Value::is_string)
+        || item.secret && item.content_type.as_deref() != Some("application/json")
 }
