@@ -22,6 +22,7 @@ mod dns;
 mod documents;
 mod egress_proxy;
 mod elect;
+mod endpoints;
 mod etcdctl;
 mod fail_closed;
 mod failing_disk;

@@ -45,3 +45,6 @@ pub use resource::*;
 pub use rollout::*;
 pub use session::*;
 pub use timestamp::*;
+
+#[cfg(test)]
+mod tests;

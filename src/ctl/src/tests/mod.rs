@@ -20,8 +20,8 @@ use crate::keys::txn::compare;
 use crate::namespace::Namespace;
 use crate::number::{signed, unsigned};
 use crate::shell_words::{split, unquote};
-use crate::show::Table;
 use crate::show::go_format::{quoted, size};
+use crate::show::{Table, table};
 
 #[test]
 fn line_splitting_matches_shell_and_go() {
@@ -145,6 +145,24 @@ fn tables_right_align_cells_and_center_headers() {
         12345 |\n+----------+-------+\n";
     assert_eq!(table.render(), drawn);
     assert_eq!(table.lines(), "a, 12345\n");
+}
+
+#[test]
+fn tables_align_wide_characters() {
+    let rows = ["東京", "osaka"].map(|name| vec![name.to_owned()]);
+    let drawn = "+-------+\n| NAME  |\n+-------+\n|  東京 |\n| osaka |\n+-------+\n";
+    assert_eq!(table(vec!["name"], rows.into()), drawn);
+}
+
+#[test]
+fn table_without_rows_has_no_bottom_border() {
+    assert_eq!(table(vec!["id"], Vec::new()), "+----+\n| ID |\n+----+\n");
+}
+
+#[test]
+fn table_keeps_a_very_wide_cell_whole() {
+    let drawn = table(vec!["value"], vec![vec!["x".repeat(70_000)]]);
+    assert_eq!(drawn.matches('x').count(), 70_000);
 }
 
 #[test]

@@ -23,7 +23,7 @@ const HOW_TO_AUTHENTICATE: &str = "send `Authorization: Bearer TOKEN`, using eit
      token from `quorate token create` or an access token from POST /v3/auth/authenticate with \
      {\"name\": …, \"password\": …}";
 
-/// Our replacement for etcd's message, which talks about a username. The CLI matches on this text.
+/// Our replacement for etcd's message, which talks about a username.
 const NO_ACCESS_TOKEN: &str = "the request has no access token";
 
 impl Problem {
