@@ -51,6 +51,7 @@ mod history;
 mod ids;
 mod inbox;
 mod keyed_semaphore;
+mod kv;
 mod large_values;
 mod leases;
 mod lifecycle;

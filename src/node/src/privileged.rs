@@ -17,8 +17,8 @@ use crate::error::Error;
 use crate::handle::Handle;
 
 pub use crate::folders::{count as count_keys, read as read_folder};
-pub use crate::handle::KEYS_AT_ONCE;
 pub use crate::inbox::{ApplyEvent, ApplyEventReceiver, ApplyEventSender, apply_events};
+pub use crate::kv::KEYS_AT_ONCE;
 pub use crate::large_values::{LargeValues, SHARED_BYTES_MIN};
 pub use crate::request_size::has_few_keys;
 pub use crate::watched_keys::watched_memory;

@@ -9,7 +9,8 @@ use model::{Identity, KeyRange, KeyValue, RangeRequest, Revision};
 use state::{Page, PageBounds, PageEnd};
 
 use crate::error::Error;
-use crate::handle::{Handle, KEYS_AT_ONCE};
+use crate::handle::Handle;
+use crate::kv::KEYS_AT_ONCE;
 
 /// The maximum number of keys in the first part, as in etcd. It's small so that a client that only
 /// needs a few keys gets them immediately.
