@@ -50,6 +50,7 @@ mod redaction;
 mod request_ids;
 mod request_log;
 mod request_router;
+mod response;
 mod traces;
 mod traffic;
 mod trusted_proxies;

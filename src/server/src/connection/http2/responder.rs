@@ -15,7 +15,8 @@ use http::{HeaderValue, Response};
 use http_body::{Body, Frame};
 
 use crate::connection::response_memory::Sending;
-use crate::request_router::{ResponseBody, Routed};
+use crate::request_router::Routed;
+use crate::response::ResponseBody;
 
 /// A request's task. The variant says which part of the response is sent next.
 pub(super) enum Responder {
