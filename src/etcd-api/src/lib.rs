@@ -28,7 +28,7 @@ pub fn api(context: &ApiContext) -> EtcdApi {
         Router::new()
     };
     EtcdApi {
-        grpc: Box::new(move |request| services.call(request)),
+        grpc: Box::new(move |request| services.call(request.into())),
         gateway,
     }
 }

@@ -79,7 +79,7 @@ impl Handle {
         &self,
         identity: Identity,
         delete: DeleteRequest,
-        memory: ReadMemory,
+        memory: ReadMemory<'_>,
     ) -> Result<DeleteResponse, Error> {
         let mut bytes_max = usize::MAX;
         if delete.prev_kv && delete.range.is_wide() {
@@ -124,7 +124,7 @@ impl Handle {
         &self,
         identity: Identity,
         txn: TxnRequest,
-        memory: ReadMemory,
+        memory: ReadMemory<'_>,
     ) -> Result<TxnResponse, Error> {
         // We check this first because it bounds the search for duplicate keys.
         request_size::admit_steps(&txn, self.limits(), || self.is_root(&identity))?;
@@ -173,7 +173,7 @@ impl Handle {
         &self,
         identity: &Identity,
         txn: TxnRequest,
-        memory: ReadMemory,
+        memory: ReadMemory<'_>,
     ) -> Result<TxnResponse, Error> {
         if !txn.is_serializable() {
             self.confirm_reads().await?;
@@ -206,7 +206,7 @@ impl Handle {
     }
 
     /// Returns the size in bytes above which a transaction's response is rejected.
-    fn txn_bytes_max(&self, identity: &Identity, memory: ReadMemory) -> usize {
+    fn txn_bytes_max(&self, identity: &Identity, memory: ReadMemory<'_>) -> usize {
         let bytes_max = memory.bytes_max(self.memory(), self.tenant(identity));
         bytes_max.min(RESPONSE_BYTES_MAX)
     }
@@ -216,7 +216,7 @@ impl Handle {
     async fn scan_txn<T: Send + 'static>(
         &self,
         identity: &Identity,
-        memory: ReadMemory,
+        memory: ReadMemory<'_>,
         estimate: usize,
         read: impl Fn(&Reader, usize) -> Result<T, ReadError> + Send + Sync + 'static,
     ) -> Result<T, Error> {
@@ -263,7 +263,7 @@ impl Handle {
         &self,
         identity: &Identity,
         txn: &TxnRequest,
-        memory: ReadMemory,
+        memory: ReadMemory<'_>,
     ) -> Result<usize, Error> {
         // Check permissions so that a client can't make the member measure someone else's ranges.
         if !self.is_root(identity) {
@@ -315,7 +315,7 @@ impl Handle {
         &self,
         identity: &Identity,
         range: RangeRequest,
-        memory: ReadMemory,
+        memory: ReadMemory<'_>,
     ) -> Result<RangeResponse, Error> {
         range.check()?;
         if !range.serializable {
@@ -353,7 +353,7 @@ impl Handle {
         &self,
         identity: &Identity,
         range: RangeRequest,
-        memory: ReadMemory,
+        memory: ReadMemory<'_>,
     ) -> Result<RangeResponse, Error> {
         if !range.range.is_wide() {
             return self.context().reader.range(&range).map_err(Error::from);

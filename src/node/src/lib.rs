@@ -120,7 +120,7 @@ pub use metrics::{BackupHealth, IssuerHealth, Metrics};
 pub use peer_checks::clocks::CLOCK_OFFSET_MS_MAX;
 pub use permission_watch::PermissionWatch;
 pub use range_stream::{RangeEnd, RangePart, RangeStream};
-pub use read_memory::{ReadMemory, UNRESERVED_BYTES_MAX, keys_bytes, txn_bytes};
+pub use read_memory::{ReadMemory, Reserve, UNRESERVED_BYTES_MAX, keys_bytes, txn_bytes};
 pub use staleness::{Consistency, Freshness, LeaderTimeout};
 pub use state::{DataSize, LeaseInfo, Outcome, QuotaAccount, RevisionBump};
 pub use sub_handles::{AccessControl, Cluster, Leases, Maintenance, Namespaces};

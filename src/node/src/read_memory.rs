@@ -8,6 +8,7 @@
 //! so waiting reads can't deadlock.
 
 use std::borrow::Cow;
+use std::fmt::Debug;
 use std::pin::Pin;
 
 use admission::{Limit, MemoryAccount, Purpose, Tenant};
@@ -36,33 +37,36 @@ const REREAD_VALUE_BYTES_MIN: usize = 4096;
 /// The factor by which we grow a reservation that turned out to be too small.
 const GROWTH: usize = 4;
 
-/// Waits until the request holds at least the given number of bytes.
-///
-/// If the request already has a smaller reservation, the function must release it before waiting.
-type Reserve = fn(usize) -> Pin<Box<dyn Future<Output = Result<(), Limit>> + Send>>;
+/// The memory account of a request.
+pub trait Reserve: Debug + Sync {
+    /// Waits until the request holds at least `bytes`. If the request already has a smaller
+    /// reservation, this must release it before waiting.
+    fn reserve(&self, bytes: usize)
+    -> Pin<Box<dyn Future<Output = Result<(), Limit>> + Send + '_>>;
+}
 
 /// Describes how a read reserves memory for its response.
 #[derive(Clone, Copy, Debug)]
-pub struct ReadMemory {
+pub struct ReadMemory<'a> {
     copies: usize,
-    reserve: Option<Reserve>,
+    account: Option<&'a dyn Reserve>,
 }
 
-impl ReadMemory {
+impl<'a> ReadMemory<'a> {
     /// Reserves nothing, for callers that read very little or account for the result themselves.
     /// The size limit still applies.
     pub(crate) const UNRESERVED: Self = Self {
         copies: 2,
-        reserve: None,
+        account: None,
     };
 
     /// Sets up accounting for a response that needs `copies` times its own size in memory until it
     /// has been encoded. `copies` must be at least 1.
     #[must_use]
-    pub const fn new(copies: usize, reserve: Reserve) -> Self {
+    pub const fn new(copies: usize, account: &'a dyn Reserve) -> Self {
         Self {
             copies,
-            reserve: Some(reserve),
+            account: Some(account),
         }
     }
 
@@ -90,13 +94,13 @@ impl ReadMemory {
         bytes_max: usize,
         read: impl Fn(usize) -> F,
     ) -> Result<T, Error> {
-        let Some(reserve) = self.reserve else {
+        let Some(account) = self.account else {
             return read(bytes_max).await;
         };
         let mut bytes = estimate.max(UNRESERVED_BYTES_MAX).min(bytes_max);
         loop {
             if bytes > UNRESERVED_BYTES_MAX {
-                reserve(bytes * self.copies).await?;
+                account.reserve(bytes * self.copies).await?;
             }
             match read(bytes).await {
                 Err(error) if error.limit() == Some(Limit::ResponseSize) && bytes < bytes_max => {

@@ -99,7 +99,11 @@ impl Counter {
 }
 
 impl Item for Counter {
-    async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
+    async fn read(
+        at: ReadAt<'_>,
+        _: &Rest,
+        resource: Resource,
+    ) -> Result<Option<Self>, node::Error> {
         let Some(kv) = at.key(resource.etcd_name().into()).await? else {
             return Ok(None);
         };

@@ -201,7 +201,11 @@ impl GroupState {
 }
 
 impl Item for Group {
-    async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
+    async fn read(
+        at: ReadAt<'_>,
+        _: &Rest,
+        resource: Resource,
+    ) -> Result<Option<Self>, node::Error> {
         let size = at.count(resource.prefix()).await?;
         Ok((size > 0).then(|| Self {
             named: Named::new(&resource),

@@ -52,7 +52,7 @@ use configuration::secret::Vault;
 use coordination::config::Settings;
 use server::{ApiContext, RestApi, RestOperation, RestOperations};
 
-use crate::state::{Rest, RestState};
+use crate::state::RestState;
 use crate::suggestion::Suggestions;
 use middleware::stack;
 use middleware::tickets::Tickets;
@@ -88,12 +88,17 @@ static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
 /// The information from [`ROUTES`] that the server needs.
 static OPERATIONS: LazyLock<RestOperations> = LazyLock::new(|| {
     RestOperations::new(ROUTES.iter().flat_map(|Route { operation, .. }| {
-        operation.routes().into_iter().map(|route| RestOperation {
-            method: operation.method.clone(),
-            route,
-            effect: operation.facts.effect,
-            holds: operation.facts.holds,
-        })
+        operation
+            .matched_routes()
+            .into_iter()
+            .map(|route| RestOperation {
+                method: operation.method.clone(),
+                route,
+                is_in_namespace: operation.facts.target.is_in_namespace(),
+                callers: operation.facts.callers,
+                effect: operation.facts.effect,
+                holds: operation.facts.holds,
+            })
     }))
 });
 
@@ -108,10 +113,7 @@ pub fn api(context: &ApiContext) -> RestApi {
 
 /// Builds the router for the API, its description, and its pages, including the responses for
 /// unknown paths.
-///
-/// The router is a `tower::Service` with all of this crate's layers applied, so it can be used
-/// without a listener.
-pub fn router(context: &ApiContext) -> Router {
+fn router(context: &ApiContext) -> Router {
     let options = &context.options;
     let keys = options.config_secret_keys.iter().map(|key| *key.bytes());
     let vault = Vault::new(&keys.collect::<Vec<_>>());
@@ -127,6 +129,7 @@ pub fn router(context: &ApiContext) -> Router {
         })
         .collect();
     let shared = RestState {
+        coordinator: context.coordinator.clone(),
         draining: context.draining.clone(),
         request_ids: RequestIds::new(),
         requests: context.metrics.requests.clone(),
@@ -137,15 +140,13 @@ pub fn router(context: &ApiContext) -> Router {
             schema_program: options.schema_program.clone(),
         },
         tickets: Tickets::new(&options.config_secret_keys),
-        user_rates: context.user_rates.clone(),
         access_tokens: options.access_tokens.clone(),
         quota_usage: context.quota_usage.clone(),
         lists,
-        wake_queues: context.wake_queues.clone(),
     };
-    let rest = Rest {
-        coordinator: context.coordinator.clone(),
-        shared: Arc::new(shared),
-    };
-    stack::router(&rest, &ROUTES, site::files(|| openapi::render(&ROUTES)))
+    stack::router(
+        &Arc::new(shared),
+        &ROUTES,
+        site::files(|| openapi::render(&ROUTES)),
+    )
 }

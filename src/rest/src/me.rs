@@ -1,17 +1,13 @@
 //! Tells callers who they're authenticated as, and lets them sign out.
 
-use std::sync::Arc;
-
-use axum::Extension;
 use axum::extract::State;
-use axum::http::{Extensions, HeaderMap, StatusCode};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use model::{Grant, Identity, PermissionKind};
 use rest_model::{MeDocument, RangeDocument, Timestamp};
 use serde::Serialize;
-use server::{Credentials, TokenGrant};
 use utoipa::ToSchema;
 
 use crate::operation::Target;
@@ -60,12 +56,11 @@ pub(crate) struct SignedOutDocument {
 pub(crate) async fn show(
     State(rest): State<Rest>,
     caller: Caller,
-    token_grant: Option<Extension<Arc<TokenGrant>>>,
     _: Query<()>,
 ) -> Result<Response, Problem> {
     let authentication = rest.handle().auth().is_enabled();
-    let document = match token_grant {
-        Some(Extension(token_grant)) => {
+    let document = match rest.call().token_grant() {
+        Some(token_grant) => {
             let expires_at_ms = caller.grant.as_deref().and_then(Grant::expires_at_ms);
             let namespaces = token_grant.namespaces.iter();
             MeDocument {
@@ -149,7 +144,7 @@ pub(crate) async fn sign_out(
     _: Query<()>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let credentials = Credentials::from_http(&headers, &Extensions::new());
+    let credentials = rest.call().credentials(&headers);
     let revoked = rest
         .handle()
         .auth()

@@ -1,22 +1,14 @@
 //! Defines the facts that each operation declares in its row of a route table.
 //!
-//! Layers and extractors read the operation from an extension that every request carries. As a
+//! The middleware and the extractors get the operation from the route that a request matched. As a
 //! result, the name of a resource never affects how a request is treated.
 
-use std::borrow::Cow;
-use std::sync::Arc;
-
-use axum::http::{Extensions, Method, Uri};
-use bytes::Bytes;
-use model::namespace_of;
-use percent_encoding::percent_decode_str;
+use axum::http::Method;
 use recipes::ResourceKind;
-use recipes::names::{DEFAULT_NAMESPACE, Namespace};
-use serde::{Deserialize, Serialize};
+use recipes::names::DEFAULT_NAMESPACE;
+use serde::Serialize;
 use server::audit::Category;
-use server::{Callers, Effect, Holds, ScopeKind, TokenGrant};
-
-use crate::request::query::{self, Binary};
+use server::{Callers, Effect, Holds, ScopeKind};
 
 /// The path prefix of every operation other than pages.
 pub(crate) const BASE: &str = "/v1";
@@ -96,19 +88,6 @@ pub(crate) struct Operation {
     pub(crate) body_fields: Option<Vec<String>>,
 }
 
-#[derive(Deserialize)]
-struct KeyParams {
-    prefix: Option<Binary>,
-    key: Option<Binary>,
-}
-
-/// The parameters that change one of an operation's facts for a single request.
-#[derive(Default, Deserialize)]
-struct Modifiers {
-    force: Option<bool>,
-    wait: Option<String>,
-}
-
 impl Facts {
     /// Returns whether the operation can modify anything. A session stream can't, even though the
     /// limits treat it as a keepalive.
@@ -162,12 +141,6 @@ impl Target {
 }
 
 impl Operation {
-    /// Returns a request's operation, or `None` if the request is for a file or has an unknown path
-    /// or method.
-    pub(crate) fn from_extensions(extensions: &Extensions) -> Option<&'static Self> {
-        extensions.get::<&'static Self>().copied()
-    }
-
     /// Returns the operation's full routes. The route without a namespace comes first, followed by
     /// the namespaced route if there is one.
     pub(crate) fn routes(&self) -> Vec<String> {
@@ -179,82 +152,21 @@ impl Operation {
         routes
     }
 
+    /// Returns every route that leads to the operation.
+    ///
+    /// The wildcard doesn't match an empty key. We add a route for that case so that the handler can
+    /// reject it with an explanation.
+    pub(crate) fn matched_routes(&self) -> Vec<String> {
+        let mut routes = self.routes();
+        let without_key = self.path.strip_suffix(KEY_SEGMENT);
+        routes.extend(without_key.map(|path| format!("{BASE}{path}")));
+        routes
+    }
+
     /// Returns whether the operation declares a parameter or header called `name`.
     pub(crate) fn takes(&self, name: &str) -> bool {
         self.parameters.iter().any(|known| known == name)
     }
-
-    /// Returns the facts for a particular request. Using `force` requires the `admin` verb, and a
-    /// read without `wait` doesn't hold anything.
-    pub(crate) fn facts_for(&self, uri: &Uri) -> Facts {
-        let modifiers: Modifiers = query::peek(uri).unwrap_or_default();
-        let mut facts = self.facts;
-        if modifiers.force == Some(true) && self.takes("force") {
-            facts.scope_verb = Some("admin");
-        }
-        if facts.effect == Effect::Read && facts.holds == Holds::Waiter && modifiers.wait.is_none()
-        {
-            facts.holds = Holds::Nothing;
-        }
-        facts
-    }
-
-    /// Returns the decoded value of a route segment such as `{name}`, or an empty string if the
-    /// route has no such segment.
-    pub(crate) fn segment<'a>(&self, segment: &str, uri: &'a Uri) -> Cow<'a, str> {
-        let mut segments = self.path.rsplit('/').zip(uri.path().rsplit('/'));
-        let found = segments.find(|(known, _)| *known == segment);
-        percent_decode_str(found.map_or("", |(_, value)| value)).decode_utf8_lossy()
-    }
-
-    /// Returns the key or prefix that a [`Target::Keys`] request names.
-    pub(crate) fn keys(&self, uri: &Uri) -> Option<Bytes> {
-        if let Some(before) = self.path.strip_suffix(KEY_SEGMENT) {
-            let key = uri.path().strip_prefix(BASE)?.strip_prefix(before)?;
-            return Some(Cow::from(percent_decode_str(key)).into_owned().into());
-        }
-        let KeyParams { prefix, key } = query::peek(uri)?;
-        Some(prefix.or(key)?.0)
-    }
-
-    /// Returns the name of the namespace that a request counts against for quotas and metrics, if
-    /// there is one. The name may be invalid.
-    ///
-    /// Every request needs this, so we borrow the name unless it comes from a key.
-    pub(crate) fn namespace_name<'a>(
-        &self,
-        uri: &'a Uri,
-        token_grant: Option<&'a Arc<TokenGrant>>,
-    ) -> Option<Cow<'a, str>> {
-        if self.facts.target == Target::Keys {
-            let keys = self.keys(uri)?;
-            let name = String::from_utf8(namespace_of(&keys)?.0.to_vec());
-            return name.ok().map(Cow::Owned);
-        }
-        if !self.facts.target.is_in_namespace() {
-            return None;
-        }
-        let home = token_grant.map_or(Some(DEFAULT_NAMESPACE), |token_grant| {
-            token_grant.home.as_ref().map(Namespace::as_str)
-        });
-        namespace_segment(uri).or(home.map(Cow::Borrowed))
-    }
-}
-
-/// Returns the namespace to use for paths that don't name one. That's the access token's namespace,
-/// or the default namespace if there's no token. OIDC tokens have no default, so the result is
-/// `None` for them.
-pub(crate) fn home_of(token_grant: Option<&Arc<TokenGrant>>) -> Option<Namespace> {
-    match token_grant {
-        Some(token_grant) => token_grant.home.clone(),
-        None => Some(Namespace::default()),
-    }
-}
-
-/// Returns the `{ns}` of a request under [`BASE_OF_NAMESPACE`], and `home` for any other request.
-/// Returns `None` if the name is invalid.
-pub(crate) fn namespace_in(uri: &Uri, home: Option<Namespace>) -> Option<Namespace> {
-    namespace_segment(uri).map_or(home, |name| Namespace::parse(&name).ok())
 }
 
 /// Inserts `default` into a namespaced URL that omits the namespace, so that OIDC clients can use
@@ -267,12 +179,6 @@ pub(crate) fn with_explicit_namespace(url: &str) -> String {
         Some(rest) => format!("/v1/ns/{DEFAULT_NAMESPACE}/{rest}"),
         None => url.to_owned(),
     }
-}
-
-/// Returns the decoded `{ns}` of a request under [`BASE_OF_NAMESPACE`].
-fn namespace_segment(uri: &Uri) -> Option<Cow<'_, str>> {
-    let name = uri.path().strip_prefix("/v1/ns/")?.split('/').next()?;
-    Some(percent_decode_str(name).decode_utf8_lossy())
 }
 
 #[cfg(test)]

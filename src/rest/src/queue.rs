@@ -21,7 +21,6 @@ use recipes::queue::{
 use recipes::{Resource, ResourceKind};
 use rest_model::{ApiDuration, Delivery, Named, QueueState, SentMessage};
 use serde::Deserialize;
-use server::{Encoded, read_range};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::lists::{Item, list_of};
@@ -230,21 +229,23 @@ async fn state(rest: &Rest, caller: &Identity, queue: &Resource) -> Result<Respo
         .await
         .map_err(Problem::from_read_error)?;
     let revision = rest.handle().revision();
-    let state = read_state(rest.coordinator.at(caller, revision), queue)
+    let state = read_state(rest.coordinator.at(caller, revision), rest, queue)
         .await
         .map_err(Problem::from_read_error)?;
     Ok(reply(StatusCode::OK, revision, [], &state))
 }
 
-async fn read_state(at: ReadAt<'_>, queue: &Resource) -> Result<QueueState, node::Error> {
+async fn read_state(
+    at: ReadAt<'_>,
+    rest: &Rest,
+    queue: &Resource,
+) -> Result<QueueState, node::Error> {
     let parts = QueueKeys::new(queue);
     let meta = RangeRequest {
         serializable: true,
         ..RangeRequest::new(KeyRange::prefix(queue.meta())).at(at.revision)
     };
-    let meta = read_range(at.coordinator.handle(), at.caller, meta, Encoded::Once)
-        .await?
-        .kvs;
+    let meta = rest.call().read_range(meta).await?.kvs;
     let holds = meta.iter().filter(|kv| kv.key.starts_with(&parts.holds));
     let (delayed, in_flight): (Vec<_>, Vec<_>) =
         holds.partition(|kv| recipes::queue::is_delay(&kv.value));
@@ -261,8 +262,12 @@ async fn read_state(at: ReadAt<'_>, queue: &Resource) -> Result<QueueState, node
 }
 
 impl Item for QueueState {
-    async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
-        read_state(at, &resource).await.map(Some)
+    async fn read(
+        at: ReadAt<'_>,
+        rest: &Rest,
+        resource: Resource,
+    ) -> Result<Option<Self>, node::Error> {
+        read_state(at, rest, &resource).await.map(Some)
     }
 }
 
@@ -395,7 +400,7 @@ pub(crate) async fn take(
     Call(caller, queue): Call,
     Idempotent(rest, Json(request)): Idempotent<Json<TakeRequest>>,
 ) -> Result<Response, Problem> {
-    let wait = wait::in_body(request.wait)?;
+    let wait = wait::in_body(&rest, request.wait)?;
     let consumer_attempts_max = checked_attempts(request.max_attempts)?;
     let session = delivery_session(&rest, &queue.namespace, request.session, request.ttl).await?;
     let QueueKeys {

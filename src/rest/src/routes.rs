@@ -9,24 +9,17 @@ use std::collections::BTreeMap;
 use axum::extract::Request;
 use axum::http::Method;
 use axum::response::Response;
-use coordination::ReadAt;
 use futures::future::BoxFuture;
-use recipes::Resource;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use utoipa::openapi::path::{self, PathItem};
 use utoipa::openapi::{OpenApi, RefOr, Schema};
 
 use crate::operation::{Facts, Operation};
-use crate::state::Rest;
+use crate::state::{ReadFields, Rest};
 
 /// A handler together with its extractors. Using one type for all handlers means that axum's
 /// generic services are only compiled once.
 pub(crate) type HandlerFn = fn(Request, Rest) -> BoxFuture<'static, Response>;
-
-/// Reads the fields that a resource shows when its kind is listed. Yields `None` if the list
-/// doesn't include the resource.
-pub(crate) type ReadFields =
-    fn(ReadAt<'_>, Resource) -> BoxFuture<'_, Result<Option<Map<String, Value>>, node::Error>>;
 
 /// An operation and the code that implements it.
 #[derive(Clone, Debug)]

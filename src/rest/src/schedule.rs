@@ -91,7 +91,11 @@ fn describe(
 }
 
 impl Item for Schedule {
-    async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
+    async fn read(
+        at: ReadAt<'_>,
+        _: &Rest,
+        resource: Resource,
+    ) -> Result<Option<Self>, node::Error> {
         let known = at.key(resource.etcd_name().into()).await?;
         Ok(known
             .and_then(|kv| recipes::schedule::Schedule::read(&kv.value))

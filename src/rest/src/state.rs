@@ -1,38 +1,58 @@
 //! Holds the state that all routes share: the member's coordinator, and the data that the API keeps
-//! between requests.
+//! between requests. Handlers get it together with their request's [`Call`].
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use coordination::Coordinator;
 use coordination::config::Settings;
+use coordination::{Coordinator, ReadAt};
+use futures::future::BoxFuture;
 use model::Revision;
 use node::Handle;
-use recipes::ResourceKind;
-use server::{AccessTokens, Draining, QuotaUsage, Requests, RestOperations, UserRates, WakeQueues};
+use recipes::{Resource, ResourceKind};
+use serde_json::{Map, Value};
+use server::{AccessTokens, Call, Draining, QuotaUsage, RequestId, Requests, RestOperations};
 use tokio::time::Instant;
 
 use crate::events::cursor::{Cursor, Epoch};
-use crate::events::framing::Heartbeat;
+use crate::events::framing::{Frame, Heartbeat};
 use crate::middleware::tickets::Tickets;
 use crate::problem::{Kind, Problem};
 use crate::request::request_id::RequestIds;
-use crate::routes::ReadFields;
+use crate::request::resolved::Resolved;
 use crate::suggestion::Suggestions;
 
-/// The state that's passed to every route. It's cheap to clone.
+/// Reads the fields that a resource shows when its kind is listed. Yields `None` if the list
+/// doesn't include the resource.
+pub(crate) type ReadFields =
+    for<'a> fn(
+        ReadAt<'a>,
+        &'a Rest,
+        Resource,
+    ) -> BoxFuture<'a, Result<Option<Map<String, Value>>, node::Error>>;
+
+/// The state that's passed to a request's handler. It's cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Rest {
     /// The member's coordinator. Some routes replace it with one whose writes are conditional on
     /// the request's preconditions.
     pub(crate) coordinator: Coordinator,
-    pub(crate) shared: Arc<RestState>,
+    shared: Arc<RestState>,
+    request: Arc<RequestState>,
+}
+
+#[derive(Debug)]
+struct RequestState {
+    id: RequestId,
+    call: Call,
+    resolved: Option<Resolved>,
 }
 
 /// The part of the state that doesn't depend on the request.
 #[derive(Debug)]
 pub(crate) struct RestState {
+    pub(crate) coordinator: Coordinator,
     pub(crate) draining: Draining,
     pub(crate) request_ids: RequestIds,
     pub(crate) requests: Requests,
@@ -40,11 +60,9 @@ pub(crate) struct RestState {
     pub(crate) suggestions: Suggestions,
     pub(crate) config_settings: Settings,
     pub(crate) tickets: Tickets,
-    pub(crate) user_rates: UserRates,
     pub(crate) access_tokens: AccessTokens,
     pub(crate) quota_usage: QuotaUsage,
     pub(crate) lists: BTreeMap<ResourceKind, ReadFields>,
-    pub(crate) wake_queues: WakeQueues,
 }
 
 impl Deref for Rest {
@@ -55,7 +73,45 @@ impl Deref for Rest {
     }
 }
 
+impl RestState {
+    pub(crate) const fn handle(&self) -> &Handle {
+        self.coordinator.handle()
+    }
+}
+
 impl Rest {
+    pub(crate) fn new(
+        shared: &Arc<RestState>,
+        id: RequestId,
+        call: Call,
+        resolved: Option<Resolved>,
+    ) -> Self {
+        Self {
+            coordinator: shared.coordinator.clone(),
+            shared: Arc::clone(shared),
+            request: Arc::new(RequestState { id, call, resolved }),
+        }
+    }
+
+    pub(crate) fn request_id(&self) -> RequestId {
+        self.request.id
+    }
+
+    pub(crate) fn call(&self) -> &Call {
+        &self.request.call
+    }
+
+    /// Returns the request's operation and parameters, or `None` if the request is for a file or has
+    /// an unknown path or method.
+    pub(crate) fn find_resolved(&self) -> Option<&Resolved> {
+        self.request.resolved.as_ref()
+    }
+
+    /// Works like [`Self::find_resolved`], for use by an operation's handler.
+    pub(crate) fn resolved(&self) -> &Resolved {
+        self.find_resolved().expect("a handler has its operation")
+    }
+
     pub(crate) const fn handle(&self) -> &Handle {
         self.coordinator.handle()
     }
@@ -76,6 +132,17 @@ impl Rest {
     pub(crate) fn heartbeat(&self, expires_at: Option<Instant>) -> Heartbeat {
         let staleness = self.handle().cluster().staleness();
         Heartbeat::new(self.draining.clone(), staleness, expires_at)
+    }
+
+    /// Creates the final frame for a stream that has failed. If the cause persists, the client will
+    /// get a regular HTTP error when it reconnects.
+    pub(crate) fn problem_event(&self, mut problem: Problem) -> Frame {
+        problem.report_limit(self.call().account());
+        let id = self.request_id().to_string();
+        Frame::event(
+            "problem",
+            &problem.into_document(id, self.handle().revision()),
+        )
     }
 
     /// Waits for `response`, unless the member starts shutting down first. In that case we drop

@@ -183,11 +183,11 @@ fn describe(rest: &Rest, record: &ServiceToken) -> ServiceTokenDocument {
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for TokenPath {
+impl FromRequestParts<Rest> for TokenPath {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let id = Params::extract(parts, state).await?.part("id").parse();
+    async fn from_request_parts(_: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
+        let id = Params::of(rest)?.part("id").parse();
         id.map(Self)
             .map_err(|_| Problem::invalid("token ID must be 16 hexadecimal digits"))
     }

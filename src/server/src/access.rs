@@ -1,4 +1,4 @@
-//! Decides which host names and origins (CORS) may be used to reach the server over HTTP.
+//! Decides which host names and origins may be used to reach the server over HTTP.
 //!
 //! # Cross-site requests
 //!
@@ -19,44 +19,15 @@
 //! and it can't send a `POST` without `Origin` (see "`Origin` header" in the Fetch Standard).
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
-use std::future::ready;
 use std::net::IpAddr;
 
-use axum::Router;
-use axum::extract::Request;
-use axum::response::{IntoResponse, Response};
-use futures::future::Either;
-use futures::{FutureExt, TryFutureExt};
-use http::header::{
-    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
-    ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, HOST, ORIGIN, VARY,
-};
-use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
-use node::{Config, Handle};
-use tonic::Status;
-use tower::Service;
+use http::header::{HOST, ORIGIN};
+use http::request::Parts;
+use http::{HeaderMap, HeaderName, Method, Uri};
+use node::Config;
 
-use crate::auth::client_info::Secured;
-use crate::json_errors::refusal;
+use crate::not_admitted::NotAdmitted;
 use crate::paths::is_below;
-use crate::protected_mode::Untrusted;
-
-/// The request headers that CORS allows, covering both the etcd API and the REST API.
-const HEADERS: HeaderValue = HeaderValue::from_static(
-    "accept, content-type, authorization, if-match, if-none-match, if-lock, idempotency-key, \
-     last-event-id, quorate-namespace",
-);
-const METHODS: HeaderValue = HeaderValue::from_static("POST, GET, OPTIONS, PUT, DELETE, PATCH");
-
-/// The response headers that CORS exposes, which are all the headers that the REST API sends.
-const EXPOSED: HeaderValue = HeaderValue::from_static(
-    "etag, location, revision, request-id, retry-after, config-version, config-rollout, \
-     ratelimit, ratelimit-policy, www-authenticate, quorate-stale, quorate-deleted",
-);
-
-/// How long a browser may cache the CORS rules, in seconds.
-const MAX_AGE: HeaderValue = HeaderValue::from_static("600");
 
 /// An allowlist of host names or origins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -92,11 +63,6 @@ impl Names {
     }
 }
 
-/// A request extension that marks a REST request as coming from a page that isn't allowed to send
-/// it. The REST API uses the enclosed reason to render the rejection.
-#[derive(Clone, Copy, Debug)]
-pub struct RejectedPage(pub &'static str);
-
 /// The reason given for rejecting a cross-site request.
 const OTHER_SITE: &str = "cross-origin request blocked; add the origin to --cors to allow it";
 
@@ -121,69 +87,6 @@ pub(crate) struct Access {
     is_on_network: bool,
 }
 
-/// The HTTP routes, guarded by the access rules.
-///
-/// This isn't an axum layer because a layer would clone the route several times per request.
-pub(crate) struct GuardedRouter {
-    pub(crate) router: Router,
-    pub(crate) access: Access,
-    pub(crate) handle: Handle,
-}
-
-impl GuardedRouter {
-    /// Checks the request against the access rules and routes it if it's allowed.
-    pub(crate) fn call(
-        &self,
-        mut request: Request,
-    ) -> impl Future<Output = Result<Response, Infallible>> + use<> {
-        let respond = |response| Either::Left(ready(Ok(response)).boxed());
-        if request.extensions().get::<Untrusted>().is_some()
-            && !is_below(request.uri().path(), "/v1")
-        {
-            let status = Untrusted::status(self.handle.clone());
-            return Either::Left(status.map(|status| Ok(refusal(&status))).boxed());
-        }
-        let access = &self.access;
-        let is_secured = request.extensions().get::<Secured>().is_some();
-        if !is_secured && !access.hosts.accept(host(&request)) {
-            return respond(wrong_host(host(&request)));
-        }
-        let origin = access.origin_for(&request);
-        let is_open = !is_secured && !self.handle.auth().is_enabled();
-        if let Some(origin) = &origin {
-            if request.method() == Method::OPTIONS {
-                let preflight = [(ACCESS_CONTROL_MAX_AGE, MAX_AGE)].into_response();
-                return respond(allow(origin.clone(), preflight));
-            }
-        } else if let Some(reason) = access.refusal(&request, is_open) {
-            if !is_below(request.uri().path(), "/v1") {
-                return respond(refusal(&Status::permission_denied(reason)));
-            }
-            request.extensions_mut().insert(RejectedPage(reason));
-        }
-        let expose = move |mut response: Response| {
-            let Some(origin) = origin else {
-                return response;
-            };
-            response
-                .headers_mut()
-                .insert(ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED);
-            allow(origin, response)
-        };
-        Either::Right(self.router.clone().call(request).map_ok(expose))
-    }
-}
-
-/// Adds the CORS headers for `origin` to a response.
-fn allow(origin: HeaderValue, mut response: Response) -> Response {
-    let headers = response.headers_mut();
-    headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-    headers.insert(ACCESS_CONTROL_ALLOW_METHODS, METHODS);
-    headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, HEADERS);
-    headers.append(VARY, HeaderValue::from_static("origin"));
-    response
-}
-
 impl Access {
     pub(crate) fn new(hosts: Names, origins: Names, config: &Config) -> Self {
         let name = |url: &String| Some(url.parse::<Uri>().ok()?.host()?.to_ascii_lowercase());
@@ -195,42 +98,56 @@ impl Access {
         }
     }
 
-    /// Returns the request's origin if it's explicitly listed. The wildcard `*`, which is etcd's
+    /// Rejects a request with a host name or an origin that isn't allowed.
+    pub(crate) fn check(
+        &self,
+        head: &Parts,
+        is_secured: bool,
+        is_authenticating: bool,
+    ) -> Result<(), NotAdmitted> {
+        if !is_secured && !self.hosts.accept(host(head)) {
+            return Err(NotAdmitted::Host(host(head).to_owned()));
+        }
+        if self.lists_origin(&head.headers) {
+            return Ok(());
+        }
+        let reason = self.refusal(head, !is_secured && !is_authenticating);
+        reason.map_or(Ok(()), |reason| Err(NotAdmitted::Page(reason)))
+    }
+
+    /// Returns whether the request's origin is explicitly listed. The wildcard `*`, which is etcd's
     /// default, doesn't count as listing any origin.
-    fn origin_for(&self, request: &Request) -> Option<HeaderValue> {
+    pub(crate) fn lists_origin(&self, headers: &HeaderMap) -> bool {
         let Names::Only(listed) = &self.origins else {
-            return None;
+            return false;
         };
-        let origin = request.headers().get(ORIGIN)?;
-        origin
-            .to_str()
-            .is_ok_and(|name| listed.contains(name))
-            .then(|| origin.clone())
+        let origin = headers.get(ORIGIN).and_then(|origin| origin.to_str().ok());
+        origin.is_some_and(|origin| listed.contains(origin))
     }
 
     /// Returns the reason why a page may not send this request, if there is one. Only API requests
     /// and requests that can change something are ever rejected.
     ///
     /// `is_open` means that anyone who can reach the member can do anything.
-    fn refusal(&self, request: &Request, is_open: bool) -> Option<&'static str> {
-        let path = request.uri().path();
-        let only_shows = matches!(*request.method(), Method::GET | Method::HEAD);
+    fn refusal(&self, head: &Parts, is_open: bool) -> Option<&'static str> {
+        let path = head.uri.path();
+        let only_shows = matches!(head.method, Method::GET | Method::HEAD);
         if only_shows && !is_below(path, "/v1") && !is_below(path, "/v3") {
             return None;
         }
-        if is_from_other_site(request) {
+        if is_from_other_site(head) {
             return Some(OTHER_SITE);
         }
-        if !is_open || self.is_known_as(host(request)) {
+        if !is_open || self.is_known_as(host(head)) {
             return None;
         }
-        if is_marked_by_browser(request.headers()) {
+        if is_marked_by_browser(&head.headers) {
             return Some(UNKNOWN_NAME);
         }
         let is_etcd_client = !only_shows && !is_below(path, "/v1");
         // An attacker who controls a private name is already inside the network and could connect
         // directly.
-        let is_neighbour = self.is_on_network && is_private(host(request));
+        let is_neighbour = self.is_on_network && is_private(host(head));
         (!is_etcd_client && !is_neighbour).then_some(UNKNOWN_NAME)
     }
 
@@ -250,8 +167,8 @@ impl Access {
     }
 }
 
-fn is_from_other_site(request: &Request) -> bool {
-    let headers = request.headers();
+fn is_from_other_site(head: &Parts) -> bool {
+    let headers = &head.headers;
     match headers.get(SEC_FETCH_SITE) {
         Some(site) => site != "same-origin" && site != "none",
         None => headers.get(ORIGIN).is_some_and(|origin| {
@@ -259,7 +176,7 @@ fn is_from_other_site(request: &Request) -> bool {
                 .to_str()
                 .ok()
                 .and_then(|origin| Some(origin.split_once("://")?.1));
-            site != Some(authority(request))
+            site != Some(authority(head))
         }),
     }
 }
@@ -285,47 +202,39 @@ fn is_private(host: &str) -> bool {
 /// Returns the host and port that the client used, which come from the URI in HTTP/2 and from the
 /// `Host` header in HTTP/1.
 #[must_use]
-pub fn authority(request: &Request) -> &str {
+pub fn authority(head: &Parts) -> &str {
     let in_header = || {
-        request
-            .headers()
+        head.headers
             .get(HOST)
             .and_then(|value| value.to_str().ok())
             .unwrap_or_default()
     };
-    request
-        .uri()
+    head.uri
         .authority()
         .map_or_else(in_header, http::uri::Authority::as_str)
 }
 
 /// Returns the host that the client used, without the port.
-fn host(request: &Request) -> &str {
-    let authority = authority(request);
+fn host(head: &Parts) -> &str {
+    let authority = authority(head);
     match authority.rsplit_once(':') {
         Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host,
         Some(_) | None => authority,
     }
 }
 
-fn wrong_host(host: &str) -> Response {
-    let text =
-        format!("host {host:?} is not allowed; add it to --host-whitelist or connect over TLS\n");
-    (StatusCode::MISDIRECTED_REQUEST, text).into_response()
-}
-
 #[cfg(test)]
 mod tests {
-    use axum::body::Body;
+    use http::Request;
 
     use super::*;
 
-    fn request(uri: &str, headers: &[(&str, &str)]) -> Request {
+    fn request(uri: &str, headers: &[(&str, &str)]) -> Parts {
         let mut request = Request::builder().uri(uri);
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        request.body(Body::empty()).expect("a request")
+        request.body(()).expect("a request").into_parts().0
     }
 
     fn only(name: &str) -> Names {
@@ -407,7 +316,7 @@ mod tests {
             );
         }
         let mut sent = request("/elsewhere", &[("sec-fetch-site", "cross-site")]);
-        *sent.method_mut() = Method::POST;
+        sent.method = Method::POST;
         assert_eq!(any.refusal(&sent, false), Some(OTHER_SITE));
     }
 
@@ -497,17 +406,10 @@ mod tests {
             origins: only("https://a"),
             ..Access::default()
         };
-        let from = |uri: &str, origin: &str| request(uri, &[("origin", origin)]);
-        for uri in ["/v3/kv/range", "/v1/kv/a"] {
-            assert_eq!(any.origin_for(&from(uri, "https://b")), None);
-            assert_eq!(
-                listed
-                    .origin_for(&from(uri, "https://a"))
-                    .expect("on the list"),
-                "https://a"
-            );
-            assert_eq!(listed.origin_for(&from(uri, "https://b")), None);
-            assert_eq!(listed.origin_for(&request(uri, &[])), None);
-        }
+        let from = |origin: &str| request("/v1/kv/a", &[("origin", origin)]).headers;
+        assert!(!any.lists_origin(&from("https://b")));
+        assert!(listed.lists_origin(&from("https://a")));
+        assert!(!listed.lists_origin(&from("https://b")));
+        assert!(!listed.lists_origin(&HeaderMap::new()));
     }
 }

@@ -3,44 +3,38 @@
 //! The server doesn't depend on any API. Instead, the binary passes the APIs from the `etcd-api`
 //! and `rest` crates to [`Server::new`](crate::Server::new).
 
-use std::convert::Infallible;
+use std::sync::Arc;
 
 use axum::Router;
-use coordination::Coordinator;
-use futures::future::BoxFuture;
-use http::{Request, Response};
+use axum::extract::Request;
+use axum::middleware::map_request;
+use futures::future::{BoxFuture, ready};
+use http::Response;
+use http::request::Parts;
 
-use crate::draining::Draining;
+use crate::auth::client_info::ClientInfo;
+use crate::call::{Call, Destination};
+use crate::connection::account::Account;
+use crate::context::ApiContext;
 use crate::frame::CallBody;
-use crate::metrics::ApiMetrics;
-use crate::options::Options;
-use crate::rates::{QuotaUsage, UserRates};
+use crate::not_admitted::NotAdmitted;
 use crate::rest_operations::RestOperations;
-use crate::wake_queue::WakeQueues;
+use crate::wake_queue::Task;
 
 /// A future that resolves to the response to a gRPC call.
-pub type GrpcFuture = BoxFuture<'static, Result<Response<tonic::body::Body>, Infallible>>;
+pub type GrpcFuture = BoxFuture<'static, Result<Response<tonic::body::Body>, NotAdmitted>>;
 
 /// The function that handles every gRPC call.
-pub type GrpcHandler = Box<dyn Fn(Request<CallBody>) -> GrpcFuture + Send + Sync>;
+pub type GrpcHandler = Box<dyn Fn(GrpcRequest) -> GrpcFuture + Send + Sync>;
 
-/// The state that a member's APIs share.
-#[derive(Debug)]
-pub struct ApiContext {
-    /// Provides access to the member and its recipes.
-    pub coordinator: Coordinator,
-    /// The server's options.
-    pub options: Options,
-    /// The shutdown signal, which terminates streams and waiting requests.
-    pub draining: Draining,
-    /// Each user's request rate, across all APIs.
-    pub user_rates: UserRates,
-    /// Each namespace's quota usage, across all APIs.
-    pub quota_usage: QuotaUsage,
-    /// The queues that schedule each tenant's streams.
-    pub wake_queues: WakeQueues,
-    /// The metrics that the APIs record.
-    pub metrics: ApiMetrics,
+/// A gRPC call that hasn't been [admitted](crate::admit) yet.
+pub struct GrpcRequest {
+    /// What the server knows about the request.
+    pub call: Call,
+    /// The request's head, as the client sent it.
+    pub head: Parts,
+    /// The request's messages.
+    pub body: CallBody,
 }
 
 /// The etcd v3 API.
@@ -60,22 +54,18 @@ pub struct RestApi {
     pub operations: &'static RestOperations,
 }
 
-impl ApiContext {
-    /// Creates the shared state for a member's APIs.
-    ///
-    /// This doesn't need a listener or spawn any tasks, so simulations can use it to build a
-    /// router. Requests that bypass the server in this way aren't charged to any connection's
-    /// memory account.
-    #[must_use]
-    pub fn new(coordinator: Coordinator, options: Options, draining: Draining) -> Self {
-        Self {
-            user_rates: UserRates::new(options.requests_per_second_per_user),
-            quota_usage: QuotaUsage::default(),
-            wake_queues: WakeQueues::default(),
-            metrics: ApiMetrics::new(coordinator.handle().traffic()),
-            coordinator: coordinator.with_draining(draining.clone()),
-            options,
-            draining,
-        }
+impl RestApi {
+    /// Returns a router that serves requests from the member's own process, for simulations. Their
+    /// memory isn't limited.
+    pub fn in_process(self, context: ApiContext) -> Router {
+        let client = Arc::new(ClientInfo::in_process(Arc::new(context)));
+        self.router.layer(map_request(move |request: Request| {
+            let (mut head, body) = request.into_parts();
+            let destination = Destination::resolve(&mut head, &client, self.operations);
+            let client = Arc::clone(&client);
+            let call = Call::new(destination, client, Account::unlimited(), Task::default());
+            head.extensions.insert(call);
+            ready(Request::from_parts(head, body))
+        }))
     }
 }

@@ -7,7 +7,6 @@
 
 use std::array;
 use std::fmt;
-use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -17,7 +16,7 @@ use node::Traffic;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
-use tonic::{Code, Response, Status};
+use tonic::Code;
 
 use crate::methods::Method;
 use crate::metrics::encode::{counter_sample, family, histogram_sample, read};
@@ -67,7 +66,7 @@ const fn is_failure(code: Code) -> bool {
 
 /// The counters for a single gRPC method.
 #[derive(Debug)]
-pub struct MethodCalls {
+struct MethodCalls {
     started: AtomicU64,
     received: AtomicU64,
     sent: AtomicU64,
@@ -104,37 +103,27 @@ impl Calls {
         ))
     }
 
-    /// Starts tracking a unary call and counts its request message.
-    pub fn unary(&self, method: Method) -> Call<&MethodCalls> {
-        let call = Call::begin(&*self.0[method as usize]);
-        call.received();
-        call
-    }
-
-    /// Starts tracking a streaming call, whose messages must be counted individually.
-    pub fn stream(&self, method: Method) -> Call<Arc<MethodCalls>> {
-        Call::begin(Arc::clone(&self.0[method as usize]))
-    }
-}
-
-/// A gRPC call in flight. If it's dropped before it finishes, it counts as canceled by the client.
-#[derive(Debug)]
-pub struct Call<M: Deref<Target = MethodCalls>> {
-    method: M,
-    begun: Instant,
-    code: Code,
-}
-
-impl<M: Deref<Target = MethodCalls>> Call<M> {
-    fn begin(method: M) -> Self {
+    /// Starts tracking a call.
+    pub fn begin(&self, method: Method) -> CallRecord {
+        let method = Arc::clone(&self.0[method as usize]);
         add_one(&method.started);
-        Self {
+        CallRecord {
             method,
             begun: Instant::now(),
             code: Code::Cancelled,
         }
     }
+}
 
+/// A gRPC call in flight. If it's dropped before it finishes, it counts as canceled by the client.
+#[derive(Debug)]
+pub struct CallRecord {
+    method: Arc<MethodCalls>,
+    begun: Instant,
+    code: Code,
+}
+
+impl CallRecord {
     /// Counts a message received from the client.
     pub fn received(&self) {
         add_one(&self.method.received);
@@ -151,25 +140,7 @@ impl<M: Deref<Target = MethodCalls>> Call<M> {
     }
 }
 
-impl Call<&MethodCalls> {
-    /// Finishes the call with `result` and returns the response.
-    ///
-    /// # Errors
-    ///
-    /// Returns the error in `result` unchanged.
-    pub fn respond<T>(self, result: Result<T, Status>) -> Result<Response<T>, Status> {
-        match &result {
-            Ok(_) => {
-                self.sent();
-                self.end(Code::Ok);
-            }
-            Err(status) => self.end(status.code()),
-        }
-        result.map(Response::new)
-    }
-}
-
-impl<M: Deref<Target = MethodCalls>> Drop for Call<M> {
+impl Drop for CallRecord {
     fn drop(&mut self) {
         let took = self.begun.elapsed();
         add_one(&self.method.handled[self.code as usize]);
@@ -288,15 +259,11 @@ mod tests {
     #[test]
     fn calls_are_counted_by_status_code() {
         let calls = Calls::new(&Arc::default());
-        calls
-            .unary(Method::Put)
-            .respond(Ok(()))
-            .expect("it was fine");
-        calls
-            .unary(Method::Put)
-            .respond::<()>(Err(Status::not_found("")))
-            .expect_err("it was not");
-        drop(calls.unary(Method::Put));
+        let answered = calls.begin(Method::Put);
+        answered.sent();
+        answered.end(Code::Ok);
+        calls.begin(Method::Put).end(Code::NotFound);
+        drop(calls.begin(Method::Put));
         let page = scrape(&calls);
         let labels = r#"grpc_type="unary",grpc_service="etcdserverpb.KV",grpc_method="Put""#;
         for line in [

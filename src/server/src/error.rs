@@ -8,16 +8,16 @@ use model::Rejection;
 use node::{Error, MembersError, TransferError, Unavailable};
 use tonic::{Code, Status};
 
-use crate::connection::account::report_rejection;
+use crate::limit_rejections::naming;
 use crate::rates::{Allowance, RateExceeded};
 
-/// Converts an error to a gRPC status. If a limit caused the error, this also reports the
-/// rejection.
+/// Converts an error to a gRPC status. If a limit caused the error, the status names it.
 pub fn status(error: impl Into<Error>) -> Status {
     let error = error.into();
+    let status = Status::new(code(&error), error.to_string());
     match error.limit() {
-        Some(limit) => report_rejection(limit).status(code(&error), error.to_string()),
-        None => Status::new(code(&error), error.to_string()),
+        Some(limit) => naming(limit, status),
+        None => status,
     }
 }
 
@@ -126,7 +126,7 @@ const fn code_of_unavailable(unavailable: Unavailable) -> Code {
 }
 
 /// Converts a rejection to etcd's `too many requests` error, with the rate limit headers as
-/// metadata. As a side effect, this also reports the rejection.
+/// metadata.
 impl From<RateExceeded> for Status {
     fn from(exceeded: RateExceeded) -> Self {
         let mut status = status(exceeded.limit);

@@ -22,10 +22,10 @@ use node::{Selection, WatchEvents};
 use parking_lot::Mutex;
 use prost::Message;
 use tonic::codec::{CompressionEncoding, EncodeBody, EncodeBuf, Encoder};
-use tonic::{Code, Extensions, Response, Status};
+use tonic::{Code, Status};
 
 use crate::ResponsePermit;
-use crate::connection::account::{Account, report_dropped_response};
+use crate::connection::account::Account;
 use crate::encoding_limiter::{self, INLINE_BYTES_MAX};
 
 /// The size at which a stream message counts as large, in bytes.
@@ -63,6 +63,7 @@ pub struct LargeMessages(Arc<Channel>);
 
 #[derive(Debug)]
 struct Channel {
+    account: Account,
     /// The tenant's share of the encoding permits.
     share: Mutex<Share>,
     compression: Option<CompressionEncoding>,
@@ -89,7 +90,7 @@ impl std::fmt::Debug for JsonLines {
 struct Protobuf<M>(PhantomData<M>);
 
 impl LargeResponse {
-    /// Marks `response` if it's large.
+    /// Returns the extension for a response with this `message`, or `None` if it's small.
     ///
     /// A large response is charged to the client's memory account from this point on, because it
     /// may have to wait for the encoding limiter.
@@ -98,34 +99,41 @@ impl LargeResponse {
     ///
     /// Returns `Unavailable` if the account is full. Any write that the request made has already
     /// been applied by then.
-    pub fn mark(response: &mut Response<impl Message>) -> Result<(), Status> {
-        let bytes = response.get_ref().encoded_len();
-        if bytes > INLINE_BYTES_MAX {
-            if !Account::current().reserve_next_frame(bytes) {
-                let rejection = report_dropped_response();
-                return Err(rejection.status(Code::Unavailable, rejection.to_string()));
-            }
-            let is_slow_to_encode = bytes >= LONG_ENCODING_BYTES;
-            response.extensions_mut().insert(Self { is_slow_to_encode });
+    pub fn of(account: &Account, message: &impl Message) -> Result<Option<Self>, Status> {
+        let bytes = message.encoded_len();
+        if bytes <= INLINE_BYTES_MAX {
+            return Ok(None);
         }
-        Ok(())
+        if !account.reserve_next_frame(bytes) {
+            let rejection = account.report_dropped_response();
+            return Err(rejection.status(Code::Unavailable, rejection.to_string()));
+        }
+        let is_slow_to_encode = bytes >= LONG_ENCODING_BYTES;
+        Ok(Some(Self { is_slow_to_encode }))
     }
 }
 
 impl LargeMessages {
-    /// Creates a response channel for the request with the given extensions.
+    /// Creates a response channel whose messages are charged to `account`.
     pub fn new(
-        extensions: &Extensions,
+        account: Account,
         compression: Option<CompressionEncoding>,
+        json: Option<JsonLines>,
         share: Share,
     ) -> Self {
         Self(Arc::new(Channel {
+            account,
             share: Mutex::new(share),
             compression,
-            json: extensions.get::<JsonLines>().cloned(),
+            json,
             is_ready: AtomicBool::new(false),
             encoded: Mutex::default(),
         }))
+    }
+
+    /// Returns the account of the stream's request.
+    pub fn account(&self) -> &Account {
+        &self.0.account
     }
 
     /// Switches to the caller's share of the encoding limiter, once the stream has identified the
@@ -180,7 +188,7 @@ impl LargeMessages {
         bytes: usize,
         make: impl FnOnce() -> VecDeque<M> + Send + 'static,
     ) -> Result<usize, Status> {
-        let memory = ResponsePermit::wait(bytes).await;
+        let memory = ResponsePermit::wait(self.0.account.clone(), bytes).await;
         let channel = Arc::clone(&self.0);
         let share = channel.share.lock().clone();
         let encode = move || channel.encode(make());
@@ -315,8 +323,13 @@ mod tests {
     async fn encoding_a_large_message_waits_for_one_of_the_callers_permits() {
         let share = single_permit();
         let _busy = share.acquire(1).await;
-        let plain = LargeMessages::new(&Extensions::new(), None, share.clone());
-        let gzip = LargeMessages::new(&Extensions::new(), Some(CompressionEncoding::Gzip), share);
+        let plain = LargeMessages::new(Account::unlimited(), None, None, share.clone());
+        let gzip = LargeMessages::new(
+            Account::unlimited(),
+            Some(CompressionEncoding::Gzip),
+            None,
+            share,
+        );
         assert!(is_sent(&plain, INLINE_BYTES_MAX).await);
         assert!(!is_sent(&plain, INLINE_BYTES_MAX + 1).await);
         assert!(!is_sent(&gzip, LARGE_COMPRESSED_BYTES).await);

@@ -23,12 +23,12 @@
 //!
 //! # Admission
 //!
-//! The `admission` crate describes all the stages of admission. The router opens a memory account
-//! for each request based on the request head, and sets it as a task-local while polling the
-//! request. That way, code can wait for memory while building a response, or report which limit the
-//! request hit while building an error.
+//! The router resolves each request once, opens its memory account, and builds a [`Call`]. Every API
+//! passes that call through [`admit`] before running a handler. The `admission` crate describes the
+//! limits behind each stage.
 
 mod apis;
+mod context;
 mod options;
 mod paths;
 mod served_apis;
@@ -40,10 +40,13 @@ mod draining;
 mod access;
 pub mod audit;
 mod auth;
+mod call;
+mod cors;
 pub mod frame;
 pub mod large_messages;
 mod limit_rejections;
 mod namespace_header;
+mod not_admitted;
 mod protected_mode;
 mod rates;
 mod redaction;
@@ -70,19 +73,18 @@ mod metrics;
 mod ops;
 mod process;
 
-pub use access::{Names, RejectedPage, authority};
-pub use apis::{ApiContext, EtcdApi, GrpcFuture, GrpcHandler, RestApi};
+pub use access::{Names, authority};
+pub use apis::{EtcdApi, GrpcFuture, GrpcHandler, GrpcRequest, RestApi};
 pub use audit::{Audit, AuditScope, AuditTarget};
 pub use auth::{
-    AccessTokens, ClientCertificate, Credentials, Login, LoginFrom, Logins, PasswordRate,
-    ScopeKind, Secured, TokenGrant, allows_everything, check_permissions,
+    AccessTokens, Credentials, Login, LoginFrom, Logins, PasswordRate, ScopeKind, TokenGrant,
+    allows_everything, check_permissions,
 };
-pub use connection::account::{Account, report_rejection};
-pub use connection::admission::{AddressRate, admit_call};
-pub use connection::request_memory::{
-    ARRIVAL_DEADLINE, JSON_FACTOR, MemoryShare, RequestMemoryExceeded, whole_body,
-};
-pub use connection::response_memory::{Encoded, ResponsePermit, read_range, read_with_memory};
+pub use call::{Api, BodyError, Call, Caller, admit};
+pub use connection::account::Account;
+pub use connection::request_memory::{ARRIVAL_DEADLINE, JSON_FACTOR, MemoryShare};
+pub use connection::response_memory::ResponsePermit;
+pub use context::ApiContext;
 pub use draining::{Draining, end_of};
 pub use encoding_limiter::INLINE_BYTES_MAX;
 pub use limit_rejections::LimitRejection;
@@ -90,21 +92,19 @@ pub use metrics::{
     ApiMetrics, ClientVersions, OTHER_ROUTE, OpenStream, RequestRecord, Requests, RouteMetrics,
 };
 pub use namespace_header::{NAMESPACE, RejectedNamespace, namespace_in_header, namespaced_uri};
+pub use not_admitted::NotAdmitted;
 pub use operation::{Callers, Effect, Holds};
 pub use options::{Options, SecretKey};
 pub use process::raise_open_files;
 pub use prometheus_client::metrics::counter::Counter;
-pub use protected_mode::Untrusted;
-pub use rates::{
-    Allowance, NamespaceQuotas, QuotaReport, QuotaSlot, QuotaUsage, RateExceeded, UserRates,
-};
+pub use protected_mode::UNTRUSTED;
+pub use rates::{Allowance, NamespaceQuotas, QuotaReport, QuotaSlot, QuotaUsage, RateExceeded};
 pub use redaction::redact_path;
 pub use request_ids::{REQUEST_ID, RequestId};
-pub use rest_operations::{NoMemory, ProblemCode, RestOperation, RestOperations};
+pub use rest_operations::{ProblemCode, RestOperation, RestOperations};
 pub use served_apis::ServedApis;
 pub use server::{Port, Server};
 pub use traces::{TraceOptions, Traces};
 pub use traffic::Traffic;
 pub use trusted_proxies::TrustedProxies;
 pub use version::SERVER as ETCD_VERSION;
-pub use wake_queue::WakeQueues;

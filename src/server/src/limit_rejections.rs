@@ -56,6 +56,24 @@ impl LimitRejection {
     }
 }
 
+/// Returns a status that names the limit behind it.
+/// [`Account::reported`](crate::Account::reported) adds the details once the status is on its way to
+/// the client.
+pub(crate) fn naming(limit: Limit, mut status: Status) -> Status {
+    let headers: &mut HeaderMap = status.metadata_mut().as_mut();
+    headers.insert(LIMIT_HEADER, HeaderValue::from_static(limit.info().name));
+    status
+}
+
+/// Returns the limit that [`naming`] put in `headers`, unless it has already been reported.
+pub(crate) fn unreported_limit(headers: &HeaderMap) -> Option<Limit> {
+    let name = headers.get(LIMIT_HEADER)?;
+    let named = Limit::ALL
+        .into_iter()
+        .find(|limit| name == limit.info().name);
+    named.filter(|_| !headers.contains_key(DETAIL_HEADER))
+}
+
 impl LimitRejections {
     pub(crate) fn new(
         config: &node::Config,

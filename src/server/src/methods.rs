@@ -312,8 +312,18 @@ impl Method {
         self.row().holds
     }
 
-    pub(crate) fn has_request_stream(self) -> bool {
+    /// Returns whether the client sends a stream of requests.
+    pub fn has_request_stream(self) -> bool {
         self.row().kind == "bidi_stream"
+    }
+
+    pub(crate) fn only_streams_responses(self) -> bool {
+        self.row().kind == "server_stream"
+    }
+
+    /// Returns whether the method has one request and one response.
+    pub fn is_unary(self) -> bool {
+        self.row().kind == "unary"
     }
 
     /// Returns the method's JSON gateway paths, relative to `/v3/`.
@@ -322,16 +332,16 @@ impl Method {
         self.row().json_paths
     }
 
-    /// Returns whether a learner serves this stream. We follow etcd's rule, which lets backups come
+    /// Returns whether a learner serves the method. We follow etcd's rule, which lets backups come
     /// from any member.
     pub const fn is_allowed_on_learner(self) -> bool {
-        matches!(self, Self::Snapshot)
+        matches!(self, Self::Snapshot | Self::Status)
     }
 
     /// Returns whether the call's latency reflects the member's speed. That isn't the case for
     /// calls that wait on other clients.
     pub(crate) fn is_work(self) -> bool {
-        self.row().kind == "unary" && self.holds() == Holds::Nothing
+        self.is_unary() && self.holds() == Holds::Nothing
     }
 
     /// Returns the labels that identify the method in metrics.

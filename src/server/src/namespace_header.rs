@@ -4,16 +4,15 @@
 //! We fold the header into the path before any other stage runs, so permissions, quotas, tickets,
 //! and the audit log treat both forms identically.
 
-use http::{HeaderMap, HeaderName, Method, Request, Uri};
+use http::{HeaderMap, HeaderName, Uri};
 use recipes::names::Namespace;
 
-use crate::rest_operations::RestOperations;
+use crate::rest_operations::RestOperation;
 
 /// The name of the `Quorate-Namespace` header.
 pub const NAMESPACE: HeaderName = HeaderName::from_static("quorate-namespace");
 
-/// The reason why a `Quorate-Namespace` header is invalid. If a request carries this as an
-/// extension, the REST API renders the rejection.
+/// The reason why a `Quorate-Namespace` header is invalid.
 #[derive(Clone, Debug)]
 pub struct RejectedNamespace(pub String);
 
@@ -51,8 +50,7 @@ pub fn namespace_in_header(headers: &HeaderMap) -> Result<Option<Namespace>, Rej
 /// Fails if the header is invalid, the path names a different namespace, or the new URL is too
 /// long. The caller should reject the request.
 pub fn namespaced_uri(
-    operations: &RestOperations,
-    method: &Method,
+    operation: Option<&RestOperation>,
     uri: &Uri,
     headers: &HeaderMap,
 ) -> Result<Option<Uri>, RejectedNamespace> {
@@ -72,10 +70,10 @@ pub fn namespaced_uri(
              specify only one of them"
         )));
     }
-    let path = format!("/v1/ns/{name}/{below}");
-    if operations.find(method, &path).is_none() {
+    if !operation.is_some_and(|operation| operation.is_in_namespace) {
         return Ok(None);
     }
+    let path = format!("/v1/ns/{name}/{below}");
     let target = match uri.query() {
         Some(query) => format!("{path}?{query}"),
         None => path,
@@ -89,20 +87,4 @@ pub fn namespaced_uri(
     let mut parts = uri.clone().into_parts();
     parts.path_and_query = Some(target.parse().map_err(|_| too_long())?);
     Uri::from_parts(parts).map(Some).map_err(|_| too_long())
-}
-
-/// Moves the namespace from the header into the path, or marks the request as rejected.
-pub(crate) fn rewrite_namespace<B>(operations: &RestOperations, request: &mut Request<B>) {
-    match namespaced_uri(
-        operations,
-        request.method(),
-        request.uri(),
-        request.headers(),
-    ) {
-        Ok(Some(uri)) => *request.uri_mut() = uri,
-        Ok(None) => {}
-        Err(rejected) => {
-            request.extensions_mut().insert(rejected);
-        }
-    }
 }

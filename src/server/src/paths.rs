@@ -11,6 +11,15 @@ pub(crate) fn is_probe(path: &str) -> bool {
         .any(|probe| path.starts_with(probe))
 }
 
+/// Returns whether `path` is one of the routes in `ops`.
+pub(crate) fn is_for_operators(path: &str) -> bool {
+    let check = path
+        .strip_prefix("/livez/")
+        .or(path.strip_prefix("/readyz/"));
+    check.is_some_and(|check| !check.is_empty() && !check.contains('/'))
+        || ["/health", "/livez", "/readyz", "/version", "/metrics"].contains(&path)
+}
+
 /// Returns whether `path` is `folder` or a path inside it.
 pub(crate) fn is_below(path: &str, folder: &str) -> bool {
     path.strip_prefix(folder)

@@ -4,55 +4,21 @@
 //! certificate. Behind a trusted proxy, only the forwarded address counts, since the connection and
 //! its certificate belong to the proxy. Untrusted clients can only run health checks.
 
-use node::{Handle, Protection, Unavailable};
-use tonic::Status;
-use tonic::metadata::MetadataValue;
+use node::Protection;
 
-use crate::error::status;
 use crate::paths::{is_below, is_probe};
 
 /// The path prefix of the gRPC health service.
 const GRPC_HEALTH: &str = "/grpc.health.v1.Health/";
 
-/// A request extension that marks a request as blocked by protected mode. Each API renders its own
-/// rejection.
-#[derive(Clone, Copy, Debug)]
-pub struct Untrusted;
-
-impl Untrusted {
-    /// The explanation that the client receives.
-    pub const REASON: &str = "authentication is disabled, so this member only serves clients that \
-         use loopback, a Unix socket, or a verified certificate; to serve others, enable \
-         authentication (with `quorate auth enable` through a loopback listen URL, or with \
-         --initial-root-password-file), require client certificates with --trusted-ca-file, or, \
-         if you trust everyone on the network, restart the member with \
-         QUORATE_ALLOW_UNAUTHENTICATED=true (or `allow-unauthenticated: true` in its config \
-         file, or --allow-unauthenticated)";
-
-    /// Confirms that authentication really is disabled. A member that's still catching up may not
-    /// know that it has been enabled, and clients don't retry after a 403.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the client should retry instead of being told [`Self::REASON`].
-    pub async fn confirm(handle: &Handle) -> Result<(), Unavailable> {
-        match handle.confirm_reads().await {
-            Ok(()) if !handle.auth().is_enabled() => Ok(()),
-            Ok(()) | Err(_) => Err(Unavailable::NoLeader),
-        }
-    }
-
-    /// Returns the rejection for any API other than REST.
-    pub(crate) async fn status(handle: Handle) -> Status {
-        let Err(unavailable) = Self::confirm(&handle).await else {
-            return Status::permission_denied(Self::REASON);
-        };
-        let mut status = status(unavailable);
-        let value = MetadataValue::from_static("true");
-        status.metadata_mut().insert(proto::NOT_EXECUTED, value);
-        status
-    }
-}
+/// The explanation that an untrusted client receives.
+pub const UNTRUSTED: &str = "authentication is disabled, so this member only serves clients that \
+     use loopback, a Unix socket, or a verified certificate; to serve others, enable \
+     authentication (with `quorate auth enable` through a loopback listen URL, or with \
+     --initial-root-password-file), require client certificates with --trusted-ca-file, or, \
+     if you trust everyone on the network, restart the member with \
+     QUORATE_ALLOW_UNAUTHENTICATED=true (or `allow-unauthenticated: true` in its config \
+     file, or --allow-unauthenticated)";
 
 /// Returns whether `protection` keeps untrusted clients away from `path`.
 pub(crate) fn covers(protection: Protection, path: &str) -> bool {

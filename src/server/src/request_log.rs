@@ -7,7 +7,8 @@
 use std::net::IpAddr;
 use std::time::Instant;
 
-use http::{Method, Request, Response, StatusCode};
+use http::request::Parts;
+use http::{Method, Response, StatusCode};
 use opentelemetry::TraceId;
 use tracing::Level;
 
@@ -34,20 +35,20 @@ pub(crate) struct RequestLog {
 }
 
 impl RequestLog {
-    /// Starts the log line for `request`, or returns `None` if the `debug` level is disabled.
-    pub(crate) fn begin<B>(
-        request: &Request<B>,
+    /// Starts the log line for a request, or returns `None` if the `debug` level is disabled.
+    pub(crate) fn begin(
+        head: &Parts,
         forwarded_for: Option<IpAddr>,
         trace_of_span: Option<TraceId>,
     ) -> Option<Box<Self>> {
         tracing::enabled!(Level::DEBUG).then(|| {
             Box::new(Self {
-                method: request.method().clone(),
-                path: redact_path(request.uri().path())
+                method: head.method.clone(),
+                path: redact_path(head.uri.path())
                     .chars()
                     .take(PATH_CHARS_MAX)
                     .collect(),
-                ids: ClientIds::new(request.headers(), trace_of_span),
+                ids: ClientIds::new(&head.headers, trace_of_span),
                 forwarded_for,
                 begun: Instant::now(),
                 status: None,

@@ -15,15 +15,15 @@ use prometheus_client::metrics::counter::Counter;
 use tonic::Status;
 
 use crate::apis::GrpcFuture;
-use crate::connection::account::{Account, report_dropped_response};
+use crate::connection::account::Account;
 use crate::connection::activity::ActiveRequest;
 use crate::connection::response_memory::Sending;
 use crate::frame::Outbound;
 use crate::limit_rejections::LimitRejection;
-use crate::protected_mode::Untrusted;
+use crate::protected_mode::UNTRUSTED;
 use crate::request_log::RequestLog;
 use crate::traces::RequestSpan;
-use crate::wake_queue::WakeQueue;
+use crate::wake_queue::Task;
 
 pub(crate) struct ResponseFuture {
     pub(crate) response: Pending,
@@ -32,6 +32,7 @@ pub(crate) struct ResponseFuture {
     pub(crate) active_request: Option<ActiveRequest>,
     pub(crate) while_authenticating: Option<Handle>,
     pub(crate) account: Account,
+    pub(crate) task: Task,
 }
 
 pub(crate) enum Pending {
@@ -46,17 +47,14 @@ impl Future for ResponseFuture {
         let Self {
             response, account, ..
         } = &mut *self;
-        let response = account.scope(|| match response {
-            Pending::Grpc { response, sent } => response
-                .as_mut()
-                .poll(cx)
-                .map_ok(|response| Outbound::wrap(response, sent.clone()).map(Content::Left)),
-            Pending::Http(response) => response
-                .as_mut()
-                .poll(cx)
-                .map_ok(|response| response.map(Content::Right)),
-        });
-        let response = ready!(response)?;
+        let response = match response {
+            Pending::Grpc { response, sent } => {
+                let response = ready!(response.as_mut().poll(cx));
+                let response = response.unwrap_or_else(|rejection| rejection.into_grpc(account));
+                Outbound::wrap(response, sent.clone()).map(Content::Left)
+            }
+            Pending::Http(response) => ready!(response.as_mut().poll(cx))?.map(Content::Right),
+        };
         if let Some(mut log) = self.log.take() {
             log.record(&response);
         }
@@ -77,6 +75,7 @@ impl Future for ResponseFuture {
             _active_request: active_request,
             while_authenticating: self.while_authenticating.take(),
             account,
+            task: self.task.clone(),
         });
         Poll::Ready(Ok(begun(response, cx)))
     }
@@ -123,6 +122,7 @@ pub(crate) struct ResponseBody {
     /// fail once that changes, since it would then have every permission.
     while_authenticating: Option<Handle>,
     account: Account,
+    task: Task,
 }
 
 type Content = Either<Outbound<tonic::body::Body>, axum::body::Body>;
@@ -141,17 +141,14 @@ impl ResponseBody {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Sending>, Error>>> {
-        let frame = self
-            .account
-            .scope(|| Pin::new(&mut self.content).poll_frame(cx));
-        let Some(frame) = ready!(frame) else {
+        let Some(frame) = ready!(Pin::new(&mut self.content).poll_frame(cx)) else {
             return Poll::Ready(None);
         };
         if let Some(handle) = &self.while_authenticating
             && !handle.auth().is_enabled()
         {
             self.is_over = true;
-            return Poll::Ready(Some(Err(Untrusted::REASON.into())));
+            return Poll::Ready(Some(Err(UNTRUSTED.into())));
         }
         let counted = frame.map(|frame| {
             frame.map_data(|bytes| {
@@ -162,7 +159,7 @@ impl ResponseBody {
             })
         });
         Poll::Ready(Some(if self.is_over {
-            self.account.scope(|| rejection(&self.content))
+            rejection(&self.account, &self.content)
         } else {
             counted
         }))
@@ -172,15 +169,15 @@ impl ResponseBody {
 impl Drop for ResponseBody {
     fn drop(&mut self) {
         // An HTTP/1 connection's task may serve a different user next.
-        WakeQueue::leave();
+        self.task.leave();
     }
 }
 
 /// Terminates a response because its memory account is full.
 ///
 /// We use `Unavailable` because any write has already been applied, and watches can resume.
-fn rejection(content: &Content) -> Result<Frame<Sending>, Error> {
-    let rejection = report_dropped_response();
+fn rejection(account: &Account, content: &Content) -> Result<Frame<Sending>, Error> {
+    let rejection = account.report_dropped_response();
     match content {
         Content::Left(_) => {
             let mut trailers = rejection.headers();
@@ -258,6 +255,7 @@ mod tests {
                 _active_request: None,
                 while_authenticating: None,
                 account,
+                task: Task::default(),
             };
             begun(Response::new(body), &mut Context::from_waker(Waker::noop()))
         };

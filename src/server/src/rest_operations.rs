@@ -1,12 +1,11 @@
 //! Describes what the server needs to know about a REST operation before admitting a request. Also
-//! defines the markers that the server and the REST API pass to each other on requests and
-//! responses.
+//! defines the problem code that the REST API passes back on a response.
 
 use std::collections::BTreeMap;
 
 use http::{Method, Response};
 
-use crate::operation::{Effect, Holds};
+use crate::operation::{Callers, Effect, Holds};
 
 /// A row in the REST route table.
 #[derive(Clone, Debug)]
@@ -15,16 +14,15 @@ pub struct RestOperation {
     pub method: Method,
     /// The full route in axum's notation, such as `/v1/ns/{ns}/locks/{name}`.
     pub route: String,
+    /// Whether the operation exists in each namespace.
+    pub is_in_namespace: bool,
+    /// Who may call the operation.
+    pub callers: Callers,
     /// The operation's effect on the store.
     pub effect: Effect,
     /// What the operation's requests tie up.
     pub holds: Holds,
 }
-
-/// Marks an `EventSource` request whose memory account is full. The REST API renders this rejection
-/// itself, because `EventSource` doesn't retry after a 429.
-#[derive(Clone, Copy, Debug)]
-pub struct NoMemory;
 
 /// A response extension that holds a problem code, such as `lock-held`, for the request's span and
 /// the debug log.

@@ -2,29 +2,29 @@
 
 use std::sync::Arc;
 
-use axum::Router;
+use axum::middleware::from_fn;
 use coordination::Coordinator;
 use futures::future::BoxFuture;
 use net::socket::Socket;
-use node::Handle;
 use tls::Acceptor;
 use tokio::net::TcpListener;
 use tokio::sync::watch as latest;
 
-use crate::access::{Access, GuardedRouter};
-use crate::apis::{ApiContext, EtcdApi, RestApi};
+use crate::apis::{EtcdApi, RestApi};
 use crate::connection::Connections;
 use crate::connection::account::Accounts;
 use crate::connection::admission::Admission;
 use crate::connection::http2::STREAMS_MAX;
 use crate::connection::listener;
+use crate::context::ApiContext;
+use crate::cors;
 use crate::draining::Draining;
 use crate::limit_rejections::LimitRejections;
 use crate::metrics::Metrics;
 use crate::ops::{self, Scrapers};
 use crate::options::Options;
 use crate::process;
-use crate::request_router::RequestRouter;
+use crate::request_router::Routes;
 use crate::served_apis::ServedApis;
 
 /// The number of file descriptors reserved for the store (256), the peer port (1,024), the log, and
@@ -63,12 +63,11 @@ impl Server {
     ) -> Self {
         let (drain, draining) = latest::channel(false);
         let draining = Draining::new(draining);
-        let context = ApiContext::new(coordinator.clone(), options.clone(), draining.clone());
+        let context = ApiContext::new(coordinator.clone(), options.clone(), draining);
         let handle = context.coordinator.handle();
         let admission = Admission::new(
             connections_max(&options, handle.config()),
             options.connections_per_address_max,
-            options.requests_per_second,
         )
         .trusting(options.trusted_proxies.clone())
         .with_streams_max(options.max_concurrent_streams.min(STREAMS_MAX));
@@ -90,24 +89,24 @@ impl Server {
             &options,
         );
         let metrics = Arc::new(metrics);
-        let monitoring = ops::router(handle.clone(), Arc::clone(&metrics), Scrapers::Operators);
-        let clients = Scrapers::Clients(handle.clone(), options.access_tokens.clone());
+        let for_scrapers = |scrapers| {
+            ops::router(handle.clone(), Arc::clone(&metrics), scrapers)
+                .route_layer(from_fn(ops::admitted))
+        };
         let etcd = etcd(&context);
         let rest = rest(&context);
-        let http = ops::router(handle.clone(), metrics, clients)
+        let http = for_scrapers(Scrapers::Clients)
             .merge(rest.router)
             .merge(etcd.gateway);
-        let http = guarded(http, handle, &options);
-        let router = RequestRouter::new(
-            &context,
-            etcd.grpc,
+        let routes = Routes {
+            grpc: etcd.grpc,
+            cross_origin: cors::for_listed_origins(http.clone()),
             http,
-            rest.operations,
-            monitoring,
-            accounts,
-        );
+            rest_operations: rest.operations,
+            monitoring: for_scrapers(Scrapers::Operators),
+        };
         Self {
-            connections: Connections::new(router, &options, draining),
+            connections: Connections::new(context, routes, accounts),
             admission,
             drain,
             options,
@@ -154,20 +153,6 @@ impl Server {
             self.drain.send_replace(true);
         };
         tokio::join!(serving, notified);
-    }
-}
-
-/// Wraps the routes in the access rules.
-fn guarded(router: Router, handle: &Handle, options: &Options) -> GuardedRouter {
-    let access = Access::new(
-        options.hosts.clone(),
-        options.origins.clone(),
-        handle.config(),
-    );
-    GuardedRouter {
-        router,
-        access,
-        handle: handle.clone(),
     }
 }
 

@@ -8,7 +8,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use http::{HeaderMap, Request, Response};
+use http::request::Parts;
+use http::{HeaderMap, Response};
 use opentelemetry::propagation::{Extractor, TextMapPropagator};
 use opentelemetry::trace::{Span as _, SpanKind, Status, Tracer as _, TracerProvider as _};
 use opentelemetry::{Context, KeyValue, TraceId};
@@ -128,11 +129,11 @@ impl RequestSpan {
 
     /// Names the span after the request's method and `route`, which is in axum's notation. The path
     /// is only recorded as an attribute, because tools group spans by name.
-    pub(crate) fn describe_request<B>(&mut self, request: &Request<B>, route: Option<&str>) {
-        let method = request.method().as_str();
+    pub(crate) fn describe_request(&mut self, head: &Parts, route: Option<&str>) {
+        let method = head.method.as_str();
         self.0.set_attributes([
             KeyValue::new("http.request.method", method.to_owned()),
-            KeyValue::new("url.path", redact_path(request.uri().path()).into_owned()),
+            KeyValue::new("url.path", redact_path(head.uri.path()).into_owned()),
         ]);
         match route.map(|route| route.replace("{*", "{")) {
             Some(route) => {

@@ -9,7 +9,7 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Wake, Waker};
 
 use admission::WeakMap;
@@ -20,14 +20,13 @@ use pin_project_lite::pin_project;
 /// The maximum number of a tenant's woken tasks that are handed to the runtime at once.
 const PERMITS_MAX: usize = 16;
 
-tokio::task_local! {
-    /// The task that's currently running.
-    static CURRENT: Arc<Task>;
-}
+/// The wake queue of each tenant, across all APIs.
+#[derive(Debug, Default)]
+pub(crate) struct WakeQueues(WeakMap<String, WakeQueue>);
 
-/// The wake queue of each tenant, across all APIs. Clones share the same queues.
+/// A handle to a runtime task that can join a queue. Clones refer to the same task.
 #[derive(Clone, Debug, Default)]
-pub struct WakeQueues(Arc<WeakMap<String, WakeQueue>>);
+pub(crate) struct Task(Arc<TaskState>);
 
 /// One tenant's queue of woken tasks.
 #[derive(Debug, Default)]
@@ -39,15 +38,15 @@ pub(crate) struct WakeQueue {
 struct WaitQueue {
     /// The number of tasks that hold a permit.
     permits: usize,
-    waiting: VecDeque<Arc<Task>>,
+    waiting: VecDeque<Arc<TaskState>>,
 }
 
 /// A runtime task and its position in a queue. Anything that the task waits on gets this as its
 /// waker.
-#[derive(Debug)]
-struct Task {
-    /// The runtime's real waker for the task.
-    waker: Waker,
+#[derive(Debug, Default)]
+struct TaskState {
+    /// The runtime's real waker for the task, which is set when the task is first polled.
+    waker: OnceLock<Waker>,
     position: Mutex<QueuePosition>,
 }
 
@@ -65,52 +64,65 @@ struct QueuePosition {
 struct Permit(Arc<WakeQueue>);
 
 /// Removes the task from its queue when the future is dropped.
-struct Membership(Arc<Task>);
+struct Membership(Arc<TaskState>);
 
 pin_project! {
-    /// The top-level future of a task that can [join](WakeQueue::join) a queue.
+    /// The top-level future of a task that can [join](Task::join) a queue.
     ///
     /// The runtime always polls a top-level future after it's woken, so the task never sits on a
     /// permit.
     pub(crate) struct Queueable<F> {
         #[pin]
         future: F,
-        membership: Option<Membership>,
+        membership: Membership,
     }
 }
 
 impl WakeQueues {
-    /// Routes all of the current request's later wakeups through the wake queue of the caller's
-    /// tenant.
+    /// Returns the queue of the caller's tenant.
+    pub(crate) fn of(&self, caller: &Identity) -> Arc<WakeQueue> {
+        self.0.get_or_create(caller.tenant(), Arc::default)
+    }
+}
+
+impl Task {
+    /// Wraps the task's top-level future. Spawn the result.
+    pub(crate) fn run<F>(self, future: F) -> Queueable<F> {
+        Queueable {
+            future,
+            membership: Membership(self.0),
+        }
+    }
+
+    /// Joins `queue` and waits until the task is polled while holding a permit.
     ///
-    /// Keepalives and releases don't join the queue, which lets them overtake the tenant's woken
-    /// streams.
-    pub fn join(&self, caller: &Identity) {
-        self.0.get_or_create(caller.tenant(), Arc::default).join();
+    /// A permit only lasts for one poll, so a task doesn't hold one while it's waiting for
+    /// something else.
+    pub(crate) async fn wait_for_permit(&self, queue: &Arc<WakeQueue>) {
+        self.join(Arc::clone(queue));
+        tokio::task::yield_now().await;
+    }
+
+    /// Sends all of the task's later wakeups through `queue`.
+    pub(crate) fn join(&self, queue: Arc<WakeQueue>) {
+        self.0.position.lock().queue = Some(queue);
+    }
+
+    /// Takes the task out of its queue.
+    pub(crate) fn leave(&self) {
+        self.0.position.lock().queue = None;
+    }
+}
+
+impl TaskState {
+    fn schedule(&self) {
+        if let Some(waker) = self.waker.get() {
+            waker.wake_by_ref();
+        }
     }
 }
 
 impl WakeQueue {
-    /// Joins the queue and waits until the task is polled while holding a permit.
-    ///
-    /// A permit only lasts for one poll, so a task doesn't hold one while it's waiting for
-    /// something else.
-    pub(crate) async fn wait_for_permit(self: &Arc<Self>) {
-        Arc::clone(self).join();
-        tokio::task::yield_now().await;
-    }
-
-    /// Sends all of the current task's later wakeups through this queue. This has no effect unless
-    /// the task is [`Queueable`].
-    pub(crate) fn join(self: Arc<Self>) {
-        _ = CURRENT.try_with(|task| task.position.lock().queue = Some(self));
-    }
-
-    /// Takes the current task out of its queue.
-    pub(crate) fn leave() {
-        _ = CURRENT.try_with(|task| task.position.lock().queue = None);
-    }
-
     /// Grants a permit to the first waiting task that's still alive, if a permit is free.
     fn grant_permit(self: &Arc<Self>) {
         loop {
@@ -126,18 +138,18 @@ impl WakeQueue {
                 wait_queue.permits += 1;
                 position.permit = Some(Permit(Arc::clone(self)));
                 drop((position, wait_queue));
-                return task.waker.wake_by_ref();
+                return task.schedule();
             }
         }
     }
 }
 
-impl Wake for Task {
+impl Wake for TaskState {
     fn wake(self: Arc<Self>) {
         let mut position = self.position.lock();
         let Some(queue) = position.queue.clone() else {
             drop(position);
-            return self.waker.wake_by_ref();
+            return self.schedule();
         };
         let was_queued = std::mem::replace(&mut position.is_queued, true);
         drop(position);
@@ -169,35 +181,19 @@ impl Drop for Membership {
     }
 }
 
-impl<F> Queueable<F> {
-    pub(crate) const fn new(future: F) -> Self {
-        Self {
-            future,
-            membership: None,
-        }
-    }
-}
-
 impl<F: Future> Future for Queueable<F> {
     type Output = F::Output;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.project();
-        let new = || {
-            Membership(Arc::new(Task {
-                waker: context.waker().clone(),
-                position: Mutex::default(),
-            }))
-        };
-        let Membership(task) = this.membership.get_or_insert_with(new);
+        let Membership(task) = this.membership;
+        task.waker.get_or_init(|| context.waker().clone());
         let mut position = task.position.lock();
         let permit = position.permit.take();
         position.is_queued &= permit.is_none();
         drop(position);
         let waker = Waker::from(Arc::clone(task));
-        CURRENT.sync_scope(Arc::clone(task), || {
-            this.future.poll(&mut Context::from_waker(&waker))
-        })
+        this.future.poll(&mut Context::from_waker(&waker))
     }
 }
 
@@ -225,8 +221,9 @@ mod tests {
             let mut change = change.subscribe();
             let ran = Arc::clone(ran);
             let started = started.clone();
-            tokio::spawn(Queueable::new(async move {
-                queue.join();
+            let task = Task::default();
+            tokio::spawn(task.clone().run(async move {
+                task.join(queue);
                 drop(started);
                 change.changed().await.unwrap();
                 ran.fetch_add(1, Ordering::Relaxed);
@@ -263,8 +260,9 @@ mod tests {
         let start = |_| {
             let queue = Arc::clone(&queue);
             let ran = Arc::clone(&ran);
-            tokio::spawn(Queueable::new(async move {
-                queue.wait_for_permit().await;
+            let task = Task::default();
+            tokio::spawn(task.clone().run(async move {
+                task.wait_for_permit(&queue).await;
                 let before = ran.fetch_add(1, Ordering::Relaxed);
                 let other = tokio::spawn(async move { ran.load(Ordering::Relaxed) });
                 let ran_first = other.await.unwrap() - before;

@@ -90,7 +90,7 @@ impl ClientPort {
     fn build_router(&self) -> Router {
         let draining = Draining::new(self.is_draining.subscribe());
         let context = ApiContext::new(self.coordinator.clone(), Options::default(), draining);
-        rest::router(&context)
+        rest::api(&context).in_process(context)
     }
 }
 

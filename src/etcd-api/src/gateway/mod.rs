@@ -20,22 +20,23 @@ mod text;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::body::Body;
+use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
+use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use node::Handle;
-use server::audit::SharedOrigin;
 use server::encoding_limiter::share_of;
 use server::frame::{CallBody, Outbound, bytes_max_of};
 use server::methods::{GATEWAY_PREFIXES, Method};
-use server::{Account, ApiContext, ClientCertificate, Encoded, Traffic, admit_call, json_errors};
+use server::{ApiContext, Call, GrpcRequest, NotAdmitted, Traffic, admit, json_errors};
 use tokio::time::{Instant, timeout_at};
-use tonic::metadata::MetadataMap;
-use tonic::{Code, Status};
+use tonic::Code;
 
 use crate::gateway::deadline::Until;
 use crate::gateway::routes::{Responses, Route, Routes};
-use crate::grpc::Services;
+use crate::grpc::{Incoming, Services};
 
 struct Gateway {
     handle: Handle,
@@ -63,36 +64,28 @@ pub(crate) fn router(context: &ApiContext, services: Arc<Services>) -> Router {
 
 async fn call(
     State(gateway): State<Arc<Gateway>>,
-    Path(path): Path<String>,
+    path: Result<Path<String>, PathRejection>,
     request: Request,
 ) -> Response {
-    let route = gateway.routes.find(&path);
-    let is_login = route.is_some_and(|route| route.method == Method::Authenticate);
-    if gateway.handle.auth().is_enabled() && !is_login && has_only_certificate(&request) {
-        return named_by_certificate();
-    }
-    let Some(route) = route else {
-        return json_errors::no_route(http::StatusCode::NOT_FOUND, Code::NotFound);
-    };
-    if request.method() != http::Method::POST {
-        return json_errors::no_route(http::StatusCode::METHOD_NOT_ALLOWED, Code::Unimplemented);
-    }
-    let response = match deadline::parse(request.headers()) {
-        Ok(Some(deadline)) => {
-            let response =
-                timeout_at(deadline, gateway.forward(route, request, Some(deadline))).await;
-            response.unwrap_or_else(|_| Err(deadline::exceeded()))
+    let (mut head, body) = request.into_parts();
+    let mut call = Call::take_from(&mut head);
+    let account = call.account().clone();
+    let route = path.ok().and_then(|path| gateway.routes.find(&path));
+    let response = match gateway.check(&call, route, &head) {
+        Ok((route, deadline)) => {
+            let forwarded = gateway.forward(route, call, head, body, deadline);
+            match deadline {
+                Some(deadline) => {
+                    let response = timeout_at(deadline, forwarded).await;
+                    response.unwrap_or_else(|_| Err(deadline::exceeded().into()))
+                }
+                None => forwarded.await,
+            }
         }
-        Ok(None) => gateway.forward(route, request, None).await,
-        Err(status) => Err(status),
+        // Only a client that would be admitted gets to learn what's wrong with its request.
+        Err(response) => admit(&mut call, &mut head).await.map(|()| *response),
     };
-    response.unwrap_or_else(|status| json_errors::refusal(&status))
-}
-
-/// Returns whether the request's only credential is the name in a client certificate.
-fn has_only_certificate(request: &Request) -> bool {
-    request.extensions().get::<ClientCertificate>().is_some()
-        && !request.headers().contains_key(http::header::AUTHORIZATION)
+    response.unwrap_or_else(|rejection| rejection.into_response(&account))
 }
 
 /// Returns the response that etcd sends when a client certificate contains a name. The gateway
@@ -104,50 +97,55 @@ fn named_by_certificate() -> Response {
 }
 
 impl Gateway {
+    /// Returns the route and the deadline, or the response for a request that can't be translated.
+    fn check<'a>(
+        &self,
+        call: &Call,
+        route: Option<&'a Route>,
+        head: &Parts,
+    ) -> Result<(&'a Route, Option<Instant>), Box<Response>> {
+        let is_login = route.is_some_and(|route| route.method == Method::Authenticate);
+        let has_only_certificate =
+            call.has_named_certificate() && !head.headers.contains_key(http::header::AUTHORIZATION);
+        if self.handle.auth().is_enabled() && !is_login && has_only_certificate {
+            return Err(named_by_certificate().into());
+        }
+        let not_found = || json_errors::no_route(http::StatusCode::NOT_FOUND, Code::NotFound);
+        let route = route.ok_or_else(not_found)?;
+        if head.method != http::Method::POST {
+            let status = http::StatusCode::METHOD_NOT_ALLOWED;
+            return Err(json_errors::no_route(status, Code::Unimplemented).into());
+        }
+        let deadline = deadline::parse(&head.headers);
+        Ok((
+            route,
+            deadline.map_err(|status| json_errors::refusal(&status))?,
+        ))
+    }
+
     async fn forward(
         &self,
         route: &Route,
-        request: Request,
+        call: Call,
+        head: Parts,
+        body: Body,
         deadline: Option<Instant>,
-    ) -> Result<Response, Status> {
-        let Self {
-            handle,
-            services,
-            traffic,
-            message_bytes_max,
-            ..
-        } = self;
-        let (mut parts, body) = request.into_parts();
-        admit_call(Some(route.method), &parts.extensions)?;
-        SharedOrigin::translate(&mut parts.extensions);
-        parts.extensions.insert(Encoded::Twice);
-        if route.responses == Responses::Stream {
-            parts
-                .extensions
-                .insert(text::lines(route.output.clone(), traffic.sent.clone()));
-        }
-        let account = Account::current();
-        let share = account.share();
-        let metadata = MetadataMap::from_headers(requests::metadata(&parts.headers));
-        let encoding = || share_of(handle, &account);
-        let bytes_max = bytes_max_of(route.grpc_path.path(), *message_bytes_max);
-        let messages = requests::translate(route, body, bytes_max, share, &encoding()).await?;
-        let mut request = http::Request::new(CallBody::translated(
-            messages,
-            route.grpc_path.path(),
-            *message_bytes_max,
-            traffic.received.clone(),
-        ));
-        *request.method_mut() = http::Method::POST;
-        *request.version_mut() = http::Version::HTTP_2;
-        *request.uri_mut() = route.grpc_path.clone();
-        *request.headers_mut() = metadata.into_headers();
-        *request.extensions_mut() = parts.extensions;
-        let response = match services.call(request).await {
-            Ok(response) => Outbound::wrap(response, traffic.sent.clone())
-                .map(|body| Until::new(body, deadline)),
-            Err(never) => match never {},
+    ) -> Result<Response, NotAdmitted> {
+        let Traffic { received, sent } = &self.traffic;
+        let account = call.account().clone();
+        let encoding = || share_of(&self.handle, &account);
+        let path = route.grpc_path.path();
+        let bytes_max = bytes_max_of(path, self.message_bytes_max);
+        let messages = requests::translate(route, &call, body, bytes_max, encoding());
+        let body = CallBody::translated(messages, path, self.message_bytes_max, received.clone());
+        let incoming = Incoming {
+            translated_metadata: Some(requests::metadata(&head.headers)),
+            json: (route.responses == Responses::Stream)
+                .then(|| text::lines(route.output.clone(), sent.clone())),
+            request: GrpcRequest { call, head, body },
         };
-        response::translate(route, response, &encoding()).await
+        let response = Outbound::wrap(self.services.call(incoming).await?, sent.clone());
+        let response = response.map(|body| Until::new(body, deadline));
+        Ok(response::translate(route, response, &encoding()).await?)
     }
 }

@@ -2,19 +2,19 @@
 
 use admission::Limit;
 use admission::Share;
-use axum::body::{Body, HttpBody};
+use axum::body::Body;
 use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt};
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use http_body::Frame;
-use http_body_util::{BodyExt, LengthLimitError, StreamBody};
+use http_body_util::{BodyExt, StreamBody};
+use model::Rejection;
 use prost_reflect::MessageDescriptor;
 use server::encoding_limiter::convert;
 use server::error::status;
 use server::frame::TranslatedBody;
-use server::{ARRIVAL_DEADLINE, JSON_FACTOR, MemoryShare, RequestMemoryExceeded, whole_body};
-use tokio::time::timeout;
+use server::{BodyError, Call, JSON_FACTOR, MemoryShare};
 use tonic::Status;
 
 use crate::gateway::json;
@@ -64,34 +64,30 @@ pub(crate) fn metadata(headers: &HeaderMap) -> HeaderMap {
 }
 
 /// Translates a request body into gRPC messages, each limited to roughly `message_bytes_max`.
-/// `share` starts out empty, and draws on the memory allotted to the client's address.
 ///
-/// # Errors
-///
-/// Fails if a unary request is invalid. For a streaming request, errors are reported in the stream
-/// instead.
-pub(super) async fn translate(
+/// Nothing is read until the result is polled, which happens once the call has passed the checks on
+/// its head.
+pub(super) fn translate(
     route: &Route,
+    call: &Call,
     body: Body,
     message_bytes_max: usize,
-    share: MemoryShare,
-    encoding: &Share,
-) -> Result<TranslatedBody, Status> {
+    encoding: Share,
+) -> TranslatedBody {
     let bytes_max = message_bytes_max.saturating_mul(JSON_FACTOR);
+    let input = route.input.clone();
     let messages = match route.requests {
         Requests::One => {
-            let text = whole(body, bytes_max).await?;
-            let message = message(&route.input, text, encoding).await?;
-            stream::iter([Ok(Frame::data(message))]).boxed()
+            let call = call.clone();
+            stream::once(async move {
+                let text = call.read_body(body, bytes_max).await;
+                let text = text.map_err(|error| status_of(error, bytes_max))?;
+                message(&input, text, &encoding).await.map(Frame::data)
+            })
+            .boxed()
         }
         Requests::Stream { ends_call } => {
-            let messages = translate_each(
-                route.input.clone(),
-                body,
-                bytes_max,
-                share,
-                encoding.clone(),
-            );
+            let messages = translate_each(input, body, bytes_max, call.account().share(), encoding);
             let more = if ends_call {
                 stream::empty().boxed()
             } else {
@@ -103,7 +99,7 @@ pub(super) async fn translate(
                 .boxed()
         }
     };
-    Ok(StreamBody::new(messages))
+    StreamBody::new(messages)
 }
 
 async fn message(
@@ -119,22 +115,15 @@ async fn message(
     convert(encoding, bytes, conversion).await
 }
 
-async fn whole(body: Body, bytes_max: usize) -> Result<Bytes, Status> {
-    if HttpBody::size_hint(&body).lower() > bytes_max as u64 {
-        return Err(too_large(bytes_max));
-    }
-    match timeout(ARRIVAL_DEADLINE, whole_body(body, bytes_max)).await {
-        Ok(Ok(whole)) => Ok(whole),
-        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large(bytes_max)),
-        Ok(Err(error)) if RequestMemoryExceeded::is_cause_of(&*error) => {
-            Err(status(Limit::ClientMemory))
+fn status_of(error: BodyError, bytes_max: usize) -> Status {
+    match error {
+        BodyError::TooLarge => too_large(bytes_max),
+        BodyError::NoMemory => status(Limit::ClientMemory),
+        BodyError::TokenExpired => status(Rejection::InvalidAuthToken),
+        BodyError::TimedOut => Status::deadline_exceeded("timed out reading the request body"),
+        BodyError::Broken(error) => {
+            Status::invalid_argument(format!("failed to read the request body: {error}"))
         }
-        Ok(Err(error)) => Err(Status::invalid_argument(format!(
-            "failed to read the request body: {error}"
-        ))),
-        Err(_) => Err(Status::deadline_exceeded(
-            "timed out reading the request body",
-        )),
     }
 }
 
@@ -173,9 +162,14 @@ impl Reading {
             if let Some(object) = self.objects.next()? {
                 return message(&self.input, object, &self.encoding).await.map(Some);
             }
-            match self.body.frame().await {
+            match self
+                .body
+                .frame()
+                .await
+                .map(|frame| frame.map_err(BodyError::from))
+            {
                 Some(Ok(frame)) => frame.data_ref().map_or((), |data| self.objects.push(data)),
-                Some(Err(error)) if RequestMemoryExceeded::is_cause_of(&error) => {
+                Some(Err(BodyError::NoMemory)) => {
                     return Err(status(Limit::ClientMemory));
                 }
                 // The client disconnected partway through the body, so it doesn't need a response.
@@ -244,14 +238,11 @@ mod tests {
         assert_eq!(metadata.len(), 5, "{metadata:?}");
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn stalled_request_body_times_out() {
-        let begun = tokio::time::Instant::now();
-        let never = Body::from_stream(stream::pending::<Result<Bytes, std::convert::Infallible>>());
-        let status = whole(never, 10).await.expect_err("nothing comes");
+    #[test]
+    fn stalled_request_body_counts_as_exceeded_deadline() {
         assert_eq!(
-            (status.code(), begun.elapsed()),
-            (tonic::Code::DeadlineExceeded, ARRIVAL_DEADLINE)
+            status_of(BodyError::TimedOut, 10).code(),
+            tonic::Code::DeadlineExceeded
         );
     }
 }

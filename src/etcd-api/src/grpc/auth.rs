@@ -7,19 +7,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use model::{Access, AuthCommand, Identity, KeyRange, Permission, Rejection};
-use node::{Error, Limit, LoginPriority, Unavailable};
+use model::{Access, AuthCommand, KeyRange, Permission, Rejection};
+use node::{Error, Limit, Unavailable};
 use proto::authpb;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb as pb;
-use server::audit::{AuditedRequest, AuditedResponse};
 use server::error::status;
-use server::methods::Method;
-use server::{Login, LoginFrom};
+use server::{Call, Logins, PasswordRate};
 use tokio::time::sleep;
-use tonic::{Code, Request, Status};
+use tonic::{Code, Status};
 
-use crate::grpc::service_context::{GrpcResult, ServiceContext, is_local_login};
+use crate::grpc::service_context::ServiceContext;
 
 /// How long we wait before responding to a login when the queue is full. The Go client retries
 /// within 100 ms, so the server has to provide the backoff.
@@ -28,349 +26,302 @@ const FULL_QUEUE_DELAY: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Auth {
     context: ServiceContext,
+    password_rate: PasswordRate,
+    logins: Logins,
+    /// Logins that we verify locally, without the leader. They need separate permits because a
+    /// normal login holds its permit while waiting for the leader. During an outage, that would
+    /// block local logins.
+    local_logins: Logins,
 }
 
 impl Auth {
     pub(crate) fn new(context: ServiceContext) -> Self {
-        Self { context }
+        Self {
+            context,
+            password_rate: PasswordRate::default(),
+            logins: Logins::default(),
+            local_logins: Logins::default(),
+        }
     }
 
     pub(super) async fn auth_enable(
         &self,
-        request: Request<pb::AuthEnableRequest>,
-    ) -> GrpcResult<pb::AuthEnableResponse> {
-        self.change(
-            Method::AuthEnable,
-            request,
-            |_| AuthCommand::Enable,
-            |header| pb::AuthEnableResponse { header },
-        )
-        .await
+        call: &Call,
+        _: pb::AuthEnableRequest,
+    ) -> Result<pb::AuthEnableResponse, Status> {
+        let header = self.execute(call, AuthCommand::Enable).await?;
+        Ok(pb::AuthEnableResponse { header })
     }
 
     pub(super) async fn auth_disable(
         &self,
-        request: Request<pb::AuthDisableRequest>,
-    ) -> GrpcResult<pb::AuthDisableResponse> {
-        let disable = async |caller, _| {
-            self.check_remote_clients().await?;
-            let header = self.execute(caller, AuthCommand::Disable).await?;
-            Ok(pb::AuthDisableResponse { header })
-        };
-        self.context
-            .respond(Method::AuthDisable, request, disable)
-            .await
+        call: &Call,
+        _: pb::AuthDisableRequest,
+    ) -> Result<pb::AuthDisableResponse, Status> {
+        self.check_remote_clients().await?;
+        let header = self.execute(call, AuthCommand::Disable).await?;
+        Ok(pb::AuthDisableResponse { header })
     }
 
     pub(super) async fn auth_status(
         &self,
-        request: Request<pb::AuthStatusRequest>,
-    ) -> GrpcResult<pb::AuthStatusResponse> {
-        let result = self
+        call: &Call,
+        _: pb::AuthStatusRequest,
+    ) -> Result<pb::AuthStatusResponse, Status> {
+        let auth = self
             .context
-            .respond(Method::AuthStatus, request, async |caller, _| {
-                let auth = self
-                    .context
-                    .handle()
-                    .auth()
-                    .all(&caller)
-                    .await
-                    .map_err(status)?;
-                let enabled = auth.is_enabled();
-                let auth_revision = auth.revision();
-                Ok(pb::AuthStatusResponse {
-                    header: self.header(),
-                    enabled,
-                    auth_revision,
-                })
-            });
-        result.await
+            .handle()
+            .auth()
+            .all(call.identity())
+            .await
+            .map_err(status)?;
+        let enabled = auth.is_enabled();
+        let auth_revision = auth.revision();
+        Ok(pb::AuthStatusResponse {
+            header: self.header(),
+            enabled,
+            auth_revision,
+        })
     }
 
-    /// Logs a user in. This call doesn't require an access token.
+    /// Logs a user in. This call doesn't require an access token. If `is_local` is set, this member
+    /// checks the password on its own, without the leader.
     pub(super) async fn authenticate(
         &self,
-        request: Request<pb::AuthenticateRequest>,
-    ) -> GrpcResult<pb::AuthenticateResponse> {
-        let call = self.context.unary(Method::Authenticate, &request);
-        let response = async {
-            self.context.admit(request.metadata())?;
-            let begun = self.context.begin_login(&request, &request.get_ref().name);
-            let begun = self.context.unless_stopping(begun.map(Ok)).await;
-            let login = match begun.unwrap_or(Err(Unavailable::Stopped)) {
-                Ok(login) => login,
-                Err(cause) => return Err(login_failure(cause.into()).await),
-            };
-            let priority = login.as_ref().map_or(LoginPriority::High, Login::priority);
-            let is_local = is_local_login(request.metadata());
-            let from = request.extensions().get::<LoginFrom>().copied();
-            let pb::AuthenticateRequest { name, password } = request.into_inner();
-            let auth = self.context.handle().auth();
-            let authenticated = if is_local {
-                auth.authenticate_locally(name.clone(), password, priority)
-                    .await
-            } else {
-                auth.authenticate(name.clone(), password, priority).await
-            };
-            if let Some(from) = from {
-                self.context
-                    .password_rate()
-                    .record(from, &name, &authenticated);
-            }
-            let (revision, token) = match authenticated {
-                Ok(granted) => granted,
-                Err(error) => return Err(login_failure(error).await),
-            };
-            login.into_iter().for_each(Login::succeed);
-            Ok(pb::AuthenticateResponse {
-                header: Some(self.context.header(revision)),
-                token,
-            })
+        call: &Call,
+        request: pb::AuthenticateRequest,
+        is_local: bool,
+    ) -> Result<pb::AuthenticateResponse, Status> {
+        let pb::AuthenticateRequest { name, password } = request;
+        let from = call.login_from();
+        let logins = if is_local {
+            &self.local_logins
+        } else {
+            &self.logins
         };
-        call.respond(response.await)
+        let begun = logins.begin(from, &name, &self.password_rate);
+        let begun = self.context.unless_stopping(begun.map(Ok)).await;
+        let login = match begun.unwrap_or(Err(Unavailable::Stopped)) {
+            Ok(login) => login,
+            Err(cause) => return Err(login_failure(cause.into()).await),
+        };
+        let auth = self.context.handle().auth();
+        let authenticated = if is_local {
+            auth.authenticate_locally(name.clone(), password, login.priority())
+                .await
+        } else {
+            auth.authenticate(name.clone(), password, login.priority())
+                .await
+        };
+        self.password_rate.record(from, &name, &authenticated);
+        let (revision, token) = match authenticated {
+            Ok(granted) => granted,
+            Err(error) => return Err(login_failure(error).await),
+        };
+        login.succeed();
+        Ok(pb::AuthenticateResponse {
+            header: Some(self.context.header(revision)),
+            token,
+        })
     }
 
     pub(super) async fn user_add(
         &self,
-        request: Request<pb::AuthUserAddRequest>,
-    ) -> GrpcResult<pb::AuthUserAddResponse> {
-        let result = self
-            .context
-            .respond(Method::UserAdd, request, async |caller, request| {
-                let pb::AuthUserAddRequest {
-                    name,
-                    password,
-                    options,
-                    hashed_password,
-                } = request;
-                let has_password = !options.is_some_and(|options| options.no_password);
-                let password = if has_password {
-                    Some(self.hash(password, &hashed_password).await?)
-                } else {
-                    None
-                };
-                let header = self
-                    .execute(caller, AuthCommand::UserAdd { name, password })
-                    .await?;
-                Ok(pb::AuthUserAddResponse { header })
-            });
-        result.await
+        call: &Call,
+        request: pb::AuthUserAddRequest,
+    ) -> Result<pb::AuthUserAddResponse, Status> {
+        let pb::AuthUserAddRequest {
+            name,
+            password,
+            options,
+            hashed_password,
+        } = request;
+        let has_password = !options.is_some_and(|options| options.no_password);
+        let password = if has_password {
+            Some(self.hash(password, &hashed_password).await?)
+        } else {
+            None
+        };
+        let header = self
+            .execute(call, AuthCommand::UserAdd { name, password })
+            .await?;
+        Ok(pb::AuthUserAddResponse { header })
     }
 
     pub(super) async fn user_get(
         &self,
-        request: Request<pb::AuthUserGetRequest>,
-    ) -> GrpcResult<pb::AuthUserGetResponse> {
-        let result = self
+        call: &Call,
+        request: pb::AuthUserGetRequest,
+    ) -> Result<pb::AuthUserGetResponse, Status> {
+        let roles = self
             .context
-            .respond(Method::UserGet, request, async |caller, request| {
-                let roles = self
-                    .context
-                    .handle()
-                    .auth()
-                    .user_roles(&caller, &request.name)
-                    .await
-                    .map_err(status)?;
-                Ok(pb::AuthUserGetResponse {
-                    header: self.header(),
-                    roles,
-                })
-            });
-        result.await
+            .handle()
+            .auth()
+            .user_roles(call.identity(), &request.name)
+            .await
+            .map_err(status)?;
+        Ok(pb::AuthUserGetResponse {
+            header: self.header(),
+            roles,
+        })
     }
 
     pub(super) async fn user_list(
         &self,
-        request: Request<pb::AuthUserListRequest>,
-    ) -> GrpcResult<pb::AuthUserListResponse> {
-        let result = self
+        call: &Call,
+        _: pb::AuthUserListRequest,
+    ) -> Result<pb::AuthUserListResponse, Status> {
+        let auth = self
             .context
-            .respond(Method::UserList, request, async |caller, _| {
-                let auth = self
-                    .context
-                    .handle()
-                    .auth()
-                    .all(&caller)
-                    .await
-                    .map_err(status)?;
-                Ok(pb::AuthUserListResponse {
-                    header: self.header(),
-                    users: auth.users().map(str::to_owned).collect(),
-                })
-            });
-        result.await
+            .handle()
+            .auth()
+            .all(call.identity())
+            .await
+            .map_err(status)?;
+        Ok(pb::AuthUserListResponse {
+            header: self.header(),
+            users: auth.users().map(str::to_owned).collect(),
+        })
     }
 
     pub(super) async fn user_delete(
         &self,
-        request: Request<pb::AuthUserDeleteRequest>,
-    ) -> GrpcResult<pb::AuthUserDeleteResponse> {
-        let command =
-            |request: pb::AuthUserDeleteRequest| AuthCommand::UserDelete { name: request.name };
-        self.change(Method::UserDelete, request, command, |header| {
-            pb::AuthUserDeleteResponse { header }
-        })
-        .await
+        call: &Call,
+        request: pb::AuthUserDeleteRequest,
+    ) -> Result<pb::AuthUserDeleteResponse, Status> {
+        let command = AuthCommand::UserDelete { name: request.name };
+        let header = self.execute(call, command).await?;
+        Ok(pb::AuthUserDeleteResponse { header })
     }
 
     pub(super) async fn user_change_password(
         &self,
-        request: Request<pb::AuthUserChangePasswordRequest>,
-    ) -> GrpcResult<pb::AuthUserChangePasswordResponse> {
-        let result = self.context.respond(
-            Method::UserChangePassword,
-            request,
-            async |caller, request| {
-                let password = self
-                    .hash(request.password, &request.hashed_password)
-                    .await?;
-                let header = self
-                    .execute(
-                        caller,
-                        AuthCommand::UserChangePassword {
-                            name: request.name,
-                            password,
-                        },
-                    )
-                    .await?;
-                Ok(pb::AuthUserChangePasswordResponse { header })
-            },
-        );
-        result.await
+        call: &Call,
+        request: pb::AuthUserChangePasswordRequest,
+    ) -> Result<pb::AuthUserChangePasswordResponse, Status> {
+        let password = self
+            .hash(request.password, &request.hashed_password)
+            .await?;
+        let header = self
+            .execute(
+                call,
+                AuthCommand::UserChangePassword {
+                    name: request.name,
+                    password,
+                },
+            )
+            .await?;
+        Ok(pb::AuthUserChangePasswordResponse { header })
     }
 
     pub(super) async fn user_grant_role(
         &self,
-        request: Request<pb::AuthUserGrantRoleRequest>,
-    ) -> GrpcResult<pb::AuthUserGrantRoleResponse> {
-        let command =
-            |pb::AuthUserGrantRoleRequest { user, role }| AuthCommand::UserGrantRole { user, role };
-        self.change(Method::UserGrantRole, request, command, |header| {
-            pb::AuthUserGrantRoleResponse { header }
-        })
-        .await
+        call: &Call,
+        request: pb::AuthUserGrantRoleRequest,
+    ) -> Result<pb::AuthUserGrantRoleResponse, Status> {
+        let command = AuthCommand::UserGrantRole {
+            user: request.user,
+            role: request.role,
+        };
+        let header = self.execute(call, command).await?;
+        Ok(pb::AuthUserGrantRoleResponse { header })
     }
 
     pub(super) async fn user_revoke_role(
         &self,
-        request: Request<pb::AuthUserRevokeRoleRequest>,
-    ) -> GrpcResult<pb::AuthUserRevokeRoleResponse> {
-        let command = |pb::AuthUserRevokeRoleRequest { name, role }| AuthCommand::UserRevokeRole {
-            user: name,
-            role,
+        call: &Call,
+        request: pb::AuthUserRevokeRoleRequest,
+    ) -> Result<pb::AuthUserRevokeRoleResponse, Status> {
+        let command = AuthCommand::UserRevokeRole {
+            user: request.name,
+            role: request.role,
         };
-        self.change(Method::UserRevokeRole, request, command, |header| {
-            pb::AuthUserRevokeRoleResponse { header }
-        })
-        .await
+        let header = self.execute(call, command).await?;
+        Ok(pb::AuthUserRevokeRoleResponse { header })
     }
 
     pub(super) async fn role_add(
         &self,
-        request: Request<pb::AuthRoleAddRequest>,
-    ) -> GrpcResult<pb::AuthRoleAddResponse> {
-        let command = |request: pb::AuthRoleAddRequest| AuthCommand::RoleAdd { name: request.name };
-        self.change(Method::RoleAdd, request, command, |header| {
-            pb::AuthRoleAddResponse { header }
-        })
-        .await
+        call: &Call,
+        request: pb::AuthRoleAddRequest,
+    ) -> Result<pb::AuthRoleAddResponse, Status> {
+        let command = AuthCommand::RoleAdd { name: request.name };
+        let header = self.execute(call, command).await?;
+        Ok(pb::AuthRoleAddResponse { header })
     }
 
     pub(super) async fn role_get(
         &self,
-        request: Request<pb::AuthRoleGetRequest>,
-    ) -> GrpcResult<pb::AuthRoleGetResponse> {
-        let result = self
+        call: &Call,
+        request: pb::AuthRoleGetRequest,
+    ) -> Result<pb::AuthRoleGetResponse, Status> {
+        let permissions = self
             .context
-            .respond(Method::RoleGet, request, async |caller, request| {
-                let permissions = self
-                    .context
-                    .handle()
-                    .auth()
-                    .role_permissions(&caller, &request.role)
-                    .await
-                    .map_err(status)?;
-                Ok(pb::AuthRoleGetResponse {
-                    header: self.header(),
-                    perm: permissions.into_iter().map(to_wire).collect(),
-                })
-            });
-        result.await
+            .handle()
+            .auth()
+            .role_permissions(call.identity(), &request.role)
+            .await
+            .map_err(status)?;
+        Ok(pb::AuthRoleGetResponse {
+            header: self.header(),
+            perm: permissions.into_iter().map(to_wire).collect(),
+        })
     }
 
     pub(super) async fn role_list(
         &self,
-        request: Request<pb::AuthRoleListRequest>,
-    ) -> GrpcResult<pb::AuthRoleListResponse> {
-        let result = self
+        call: &Call,
+        _: pb::AuthRoleListRequest,
+    ) -> Result<pb::AuthRoleListResponse, Status> {
+        let auth = self
             .context
-            .respond(Method::RoleList, request, async |caller, _| {
-                let auth = self
-                    .context
-                    .handle()
-                    .auth()
-                    .all(&caller)
-                    .await
-                    .map_err(status)?;
-                Ok(pb::AuthRoleListResponse {
-                    header: self.header(),
-                    roles: auth.roles().map(str::to_owned).collect(),
-                })
-            });
-        result.await
+            .handle()
+            .auth()
+            .all(call.identity())
+            .await
+            .map_err(status)?;
+        Ok(pb::AuthRoleListResponse {
+            header: self.header(),
+            roles: auth.roles().map(str::to_owned).collect(),
+        })
     }
 
     pub(super) async fn role_delete(
         &self,
-        request: Request<pb::AuthRoleDeleteRequest>,
-    ) -> GrpcResult<pb::AuthRoleDeleteResponse> {
-        let command =
-            |request: pb::AuthRoleDeleteRequest| AuthCommand::RoleDelete { name: request.role };
-        self.change(Method::RoleDelete, request, command, |header| {
-            pb::AuthRoleDeleteResponse { header }
-        })
-        .await
+        call: &Call,
+        request: pb::AuthRoleDeleteRequest,
+    ) -> Result<pb::AuthRoleDeleteResponse, Status> {
+        let command = AuthCommand::RoleDelete { name: request.role };
+        let header = self.execute(call, command).await?;
+        Ok(pb::AuthRoleDeleteResponse { header })
     }
 
     pub(super) async fn role_grant_permission(
         &self,
-        request: Request<pb::AuthRoleGrantPermissionRequest>,
-    ) -> GrpcResult<pb::AuthRoleGrantPermissionResponse> {
-        let result = self.context.respond(
-            Method::RoleGrantPermission,
-            request,
-            async |caller, request| {
-                let permission = from_wire(request.perm).map_err(status)?;
-                let command = AuthCommand::RoleGrantPermission {
-                    role: request.name,
-                    permission,
-                };
-                Ok(pb::AuthRoleGrantPermissionResponse {
-                    header: self.execute(caller, command).await?,
-                })
-            },
-        );
-        result.await
+        call: &Call,
+        request: pb::AuthRoleGrantPermissionRequest,
+    ) -> Result<pb::AuthRoleGrantPermissionResponse, Status> {
+        let permission = from_wire(request.perm).map_err(status)?;
+        let command = AuthCommand::RoleGrantPermission {
+            role: request.name,
+            permission,
+        };
+        Ok(pb::AuthRoleGrantPermissionResponse {
+            header: self.execute(call, command).await?,
+        })
     }
 
     pub(super) async fn role_revoke_permission(
         &self,
-        request: Request<pb::AuthRoleRevokePermissionRequest>,
-    ) -> GrpcResult<pb::AuthRoleRevokePermissionResponse> {
-        let command = |pb::AuthRoleRevokePermissionRequest {
-                           role,
-                           key,
-                           range_end,
-                       }| {
-            AuthCommand::RoleRevokePermission {
-                role,
-                range: KeyRange::from_wire(key, range_end),
-            }
+        call: &Call,
+        request: pb::AuthRoleRevokePermissionRequest,
+    ) -> Result<pb::AuthRoleRevokePermissionResponse, Status> {
+        let command = AuthCommand::RoleRevokePermission {
+            role: request.role,
+            range: KeyRange::from_wire(request.key, request.range_end),
         };
-        self.change(Method::RoleRevokePermission, request, command, |header| {
-            pb::AuthRoleRevokePermissionResponse { header }
-        })
-        .await
+        let header = self.execute(call, command).await?;
+        Ok(pb::AuthRoleRevokePermissionResponse { header })
     }
 
     fn header(&self) -> Option<pb::ResponseHeader> {
@@ -400,31 +351,17 @@ impl Auth {
 
     async fn execute(
         &self,
-        caller: Identity,
+        call: &Call,
         command: AuthCommand,
     ) -> Result<Option<pb::ResponseHeader>, Status> {
         let revision = self
             .context
             .handle()
             .auth()
-            .change(caller, command)
+            .change(call.identity().clone(), command)
             .await
             .map_err(status)?;
         Ok(Some(self.context.header(revision)))
-    }
-
-    /// Passes the request to `command`, runs the resulting command, and responds with just a
-    /// header.
-    async fn change<T: AuditedRequest, A: AuditedResponse>(
-        &self,
-        method: Method,
-        request: Request<T>,
-        command: impl FnOnce(T) -> AuthCommand,
-        response: impl FnOnce(Option<pb::ResponseHeader>) -> A,
-    ) -> GrpcResult<A> {
-        let change =
-            async |caller, request| self.execute(caller, command(request)).await.map(response);
-        self.context.respond(method, request, change).await
     }
 
     /// Hashes a password. We reject a request that only supplies a hash, because the user would end

@@ -3,12 +3,12 @@
 use model::{Identity, MemberId, Revision};
 use node::{Member, MemberChange};
 use proto::etcdserverpb as pb;
+use server::Call;
 use server::error::{members_status, status};
-use server::methods::Method;
-use tonic::{Request, Status};
+use tonic::Status;
 
 use crate::grpc::peer_urls::check_peer_urls;
-use crate::grpc::service_context::{GrpcResult, ServiceContext};
+use crate::grpc::service_context::ServiceContext;
 
 #[derive(Debug)]
 pub(crate) struct Cluster {
@@ -22,118 +22,104 @@ impl Cluster {
 
     pub(super) async fn member_list(
         &self,
-        request: Request<pb::MemberListRequest>,
-    ) -> GrpcResult<pb::MemberListResponse> {
-        let result = self
-            .context
-            .respond(Method::MemberList, request, async |_, request| {
-                if request.linearizable {
-                    self.context
-                        .handle()
-                        .confirm_reads()
-                        .await
-                        .map_err(status)?;
-                }
-                let members = members(self.context.handle().cluster().members());
-                Ok(pb::MemberListResponse {
-                    header: self.header(),
-                    members,
-                })
-            });
-        result.await
+        _: &Call,
+        request: pb::MemberListRequest,
+    ) -> Result<pb::MemberListResponse, Status> {
+        if request.linearizable {
+            self.context
+                .handle()
+                .confirm_reads()
+                .await
+                .map_err(status)?;
+        }
+        let members = members(self.context.handle().cluster().members());
+        Ok(pb::MemberListResponse {
+            header: self.header(),
+            members,
+        })
     }
 
     pub(super) async fn member_add(
         &self,
-        request: Request<pb::MemberAddRequest>,
-    ) -> GrpcResult<pb::MemberAddResponse> {
-        let result = self
+        call: &Call,
+        request: pb::MemberAddRequest,
+    ) -> Result<pb::MemberAddResponse, Status> {
+        let pb::MemberAddRequest {
+            peer_ur_ls,
+            is_learner,
+        } = request;
+        check_peer_urls(&peer_ur_ls)?;
+        self.context
+            .handle()
+            .auth()
+            .confirm_root(call.identity())
+            .await
+            .map_err(status)?;
+        let added = self
             .context
-            .respond(Method::MemberAdd, request, async |caller, request| {
-                let pb::MemberAddRequest {
-                    peer_ur_ls,
-                    is_learner,
-                } = request;
-                check_peer_urls(&peer_ur_ls)?;
-                self.context
-                    .handle()
-                    .auth()
-                    .confirm_root(&caller)
-                    .await
-                    .map_err(status)?;
-                let added = self
-                    .context
-                    .handle()
-                    .cluster()
-                    .add_member(peer_ur_ls, is_learner)
-                    .await;
-                let (id, all) = added.map_err(members_status)?;
-                let all = members(all);
-                let member = all.iter().find(|member| member.id == id.get()).cloned();
-                Ok(pb::MemberAddResponse {
-                    header: self.header(),
-                    member,
-                    members: all,
-                })
-            });
-        result.await
+            .handle()
+            .cluster()
+            .add_member(peer_ur_ls, is_learner)
+            .await;
+        let (id, all) = added.map_err(members_status)?;
+        let all = members(all);
+        let member = all.iter().find(|member| member.id == id.get()).cloned();
+        Ok(pb::MemberAddResponse {
+            header: self.header(),
+            member,
+            members: all,
+        })
     }
 
     pub(super) async fn member_remove(
         &self,
-        request: Request<pb::MemberRemoveRequest>,
-    ) -> GrpcResult<pb::MemberRemoveResponse> {
-        let result =
-            self.context
-                .respond(Method::MemberRemove, request, async |caller, request| {
-                    let members = self
-                        .change(&caller, MemberChange::Remove(MemberId::new(request.id)))
-                        .await?;
-                    Ok(pb::MemberRemoveResponse {
-                        header: self.header(),
-                        members,
-                    })
-                });
-        result.await
+        call: &Call,
+        request: pb::MemberRemoveRequest,
+    ) -> Result<pb::MemberRemoveResponse, Status> {
+        let members = self
+            .change(
+                call.identity(),
+                MemberChange::Remove(MemberId::new(request.id)),
+            )
+            .await?;
+        Ok(pb::MemberRemoveResponse {
+            header: self.header(),
+            members,
+        })
     }
 
     pub(super) async fn member_update(
         &self,
-        request: Request<pb::MemberUpdateRequest>,
-    ) -> GrpcResult<pb::MemberUpdateResponse> {
-        let result =
-            self.context
-                .respond(Method::MemberUpdate, request, async |caller, request| {
-                    let pb::MemberUpdateRequest { id, peer_ur_ls } = request;
-                    check_peer_urls(&peer_ur_ls)?;
-                    let change = MemberChange::Update {
-                        id: MemberId::new(id),
-                        peer_urls: peer_ur_ls,
-                    };
-                    Ok(pb::MemberUpdateResponse {
-                        header: self.header(),
-                        members: self.change(&caller, change).await?,
-                    })
-                });
-        result.await
+        call: &Call,
+        request: pb::MemberUpdateRequest,
+    ) -> Result<pb::MemberUpdateResponse, Status> {
+        let pb::MemberUpdateRequest { id, peer_ur_ls } = request;
+        check_peer_urls(&peer_ur_ls)?;
+        let change = MemberChange::Update {
+            id: MemberId::new(id),
+            peer_urls: peer_ur_ls,
+        };
+        Ok(pb::MemberUpdateResponse {
+            header: self.header(),
+            members: self.change(call.identity(), change).await?,
+        })
     }
 
     pub(super) async fn member_promote(
         &self,
-        request: Request<pb::MemberPromoteRequest>,
-    ) -> GrpcResult<pb::MemberPromoteResponse> {
-        let result =
-            self.context
-                .respond(Method::MemberPromote, request, async |caller, request| {
-                    let members = self
-                        .change(&caller, MemberChange::Promote(MemberId::new(request.id)))
-                        .await?;
-                    Ok(pb::MemberPromoteResponse {
-                        header: self.header(),
-                        members,
-                    })
-                });
-        result.await
+        call: &Call,
+        request: pb::MemberPromoteRequest,
+    ) -> Result<pb::MemberPromoteResponse, Status> {
+        let members = self
+            .change(
+                call.identity(),
+                MemberChange::Promote(MemberId::new(request.id)),
+            )
+            .await?;
+        Ok(pb::MemberPromoteResponse {
+            header: self.header(),
+            members,
+        })
     }
 
     async fn change(

@@ -8,11 +8,13 @@ use tonic::Status;
 pub(crate) static CONDITIONAL_HEADERS: [HeaderName; 3] =
     [HeaderName::from_static("if-lock"), IF_MATCH, IF_NONE_MATCH];
 
-/// Returns the error for a call whose `metadata` contains a conditional header, if it does.
-pub(crate) fn rejection(metadata: &HeaderMap) -> Option<Status> {
+/// Rejects a call whose `metadata` contains a conditional header.
+pub(crate) fn check(metadata: &HeaderMap) -> Result<(), Status> {
     let mut names = CONDITIONAL_HEADERS.iter();
-    let name = names.find(|name| metadata.contains_key(*name))?;
-    Some(Status::invalid_argument(format!(
+    let Some(name) = names.find(|name| metadata.contains_key(*name)) else {
+        return Ok(());
+    };
+    Err(Status::invalid_argument(format!(
         "the etcd API doesn't support the {name} header, so nothing was changed; put the \
          condition in a transaction, or use the REST API under /v1"
     )))

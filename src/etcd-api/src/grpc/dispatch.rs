@@ -9,28 +9,25 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use futures::{FutureExt, TryFutureExt, future};
 use http::Request;
-use proto::Codec;
-use server::GrpcFuture;
-use server::frame::CallBody;
 use server::methods::Method;
+use server::{Call, GrpcFuture, GrpcRequest};
 use tonic::body::Body;
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::Service;
-use tonic::server::{Grpc, NamedService};
+use tonic::server::NamedService;
 use tonic::service::Routes;
 use tonic_health::pb::health_server::HealthServer;
-use tower::service_fn;
 
 use crate::grpc::auth::Auth;
+use crate::grpc::checks::is_set;
 use crate::grpc::cluster::Cluster;
-use crate::grpc::conditions;
 use crate::grpc::election::Election;
 use crate::grpc::kv::Kv;
 use crate::grpc::lease::Lease;
 use crate::grpc::lock::Lock;
 use crate::grpc::maintenance::Maintenance;
+use crate::grpc::serve::{self, Incoming};
 use crate::grpc::service_context::ServiceContext;
 use crate::grpc::unserved::with_reason;
 use crate::grpc::watch::Watch;
@@ -65,7 +62,7 @@ pub(crate) struct Services {
     auth: Auth,
     /// The health and reflection services, which are rarely called.
     others: Routes,
-    message_bytes_max: usize,
+    context: ServiceContext,
 }
 
 impl Services {
@@ -80,49 +77,66 @@ impl Services {
             election: Election::new(context.clone()),
             auth: Auth::new(context.clone()),
             others: others(),
-            message_bytes_max: context.message_bytes_max(),
+            context,
         }
     }
 
-    pub(crate) fn call(self: &Arc<Self>, request: Request<CallBody>) -> GrpcFuture {
-        if let Some(rejection) = conditions::rejection(request.headers()) {
-            return Box::pin(future::ok(rejection.into_http()));
+    pub(crate) fn call(self: &Arc<Self>, incoming: Incoming) -> GrpcFuture {
+        let services = Arc::clone(self);
+        match incoming.request.call.method() {
+            Some(method) => services.call_method(method, incoming),
+            None => services.call_other(incoming),
         }
-        if let Some(method) = Method::from_grpc_path(request.uri().path()) {
-            return Arc::clone(self).call_method(method, request);
-        }
-        let path = request.uri().path().to_owned();
-        let response = self.others.clone().call(request.map(Body::new));
-        Box::pin(response.map_ok(move |response| with_reason(&path, response)))
     }
 
-    fn call_method(self: Arc<Self>, method: Method, request: Request<CallBody>) -> GrpcFuture {
-        // `$kind` is the `Grpc` method that decodes the request, calls the handler, and encodes the
-        // response.
+    fn call_other(self: Arc<Self>, mut incoming: Incoming) -> GrpcFuture {
+        Box::pin(async move {
+            incoming.admit_unread(&self.context).await?;
+            let GrpcRequest { head, body, .. } = incoming.request;
+            let path = head.uri.path().to_owned();
+            let request = Request::from_parts(head, Body::new(body));
+            let Ok(response) = self.others.clone().call(request).await;
+            Ok(with_reason(&path, response))
+        })
+    }
+
+    fn call_method(self: Arc<Self>, method: Method, incoming: Incoming) -> GrpcFuture {
+        // A `$flag` is a metadata entry that the handler takes as its last argument.
         macro_rules! serve {
-            ($kind:ident, $service:ident.$handler:ident) => {{
-                // The request body already rejects oversized messages. If tonic's own limit were
-                // any lower, it would reject valid ones.
-                let mut grpc = open_to_gzip!(Grpc::new(Codec::default()))
-                    .max_decoding_message_size(self.message_bytes_max);
-                let handler = service_fn(move |request| {
-                    let services = Arc::clone(&self);
-                    async move { services.$service.$handler(request).await }.boxed()
-                });
-                Box::pin(async move { Ok(grpc.$kind(handler, request).await) })
-            }};
+            (bidi_stream, $service:ident.$handler:ident) => {
+                Box::pin(async move {
+                    let begin = |requests| self.$service.$handler(requests);
+                    serve::bidi_stream(&self.context, incoming, begin).await
+                })
+            };
+            (server_stream, $service:ident.$handler:ident $(, $flag:ident)?) => {
+                Box::pin(async move {
+                    let begin = async |call: &Call, request, end| {
+                        self.$service.$handler(call, request, end $(, $flag)?).await
+                    };
+                    serve::server_stream(&self.context, incoming, begin).await
+                })
+            };
+            (unary, $service:ident.$handler:ident $(, $flag:ident)?) => {
+                Box::pin(async move {
+                    let handler = async |call: &Call, request| {
+                        self.$service.$handler(call, request $(, $flag)?).await
+                    };
+                    serve::unary(&self.context, incoming, handler).await
+                })
+            };
         }
         match method {
             Method::Range => serve!(unary, kv.range),
-            Method::RangeStream => serve!(server_streaming, kv.range_stream),
+            Method::RangeStream => serve!(server_stream, kv.range_stream),
             Method::Put => serve!(unary, kv.put),
             Method::DeleteRange => serve!(unary, kv.delete_range),
             Method::Txn => serve!(unary, kv.txn),
             Method::Compact => serve!(unary, kv.compact),
-            Method::Watch => serve!(streaming, watch.watch),
+            Method::Watch => serve!(bidi_stream, watch.watch),
             Method::LeaseGrant => serve!(unary, lease.lease_grant),
             Method::LeaseRevoke => serve!(unary, lease.lease_revoke),
-            Method::LeaseKeepAlive => serve!(streaming, lease.lease_keep_alive),
+            Method::LeaseKeepAlive => serve!(bidi_stream, lease.lease_keep_alive),
             Method::LeaseTimeToLive => serve!(unary, lease.lease_time_to_live),
             Method::LeaseLeases => serve!(unary, lease.lease_leases),
             Method::MemberList => serve!(unary, cluster.member_list),
@@ -136,12 +150,18 @@ impl Services {
             Method::Defragment => serve!(unary, maintenance.defragment),
             Method::Hash => serve!(unary, maintenance.hash),
             Method::HashKV => serve!(unary, maintenance.hash_kv),
-            Method::Snapshot => serve!(server_streaming, maintenance.snapshot),
+            Method::Snapshot => {
+                let is_serializable = is_set(incoming.metadata(), proto::SERIALIZABLE_SNAPSHOT);
+                serve!(server_stream, maintenance.snapshot, is_serializable)
+            }
             Method::Downgrade => serve!(unary, maintenance.downgrade),
             Method::AuthEnable => serve!(unary, auth.auth_enable),
             Method::AuthDisable => serve!(unary, auth.auth_disable),
             Method::AuthStatus => serve!(unary, auth.auth_status),
-            Method::Authenticate => serve!(unary, auth.authenticate),
+            Method::Authenticate => {
+                let is_local = is_set(incoming.metadata(), proto::LOCAL_LOGIN);
+                serve!(unary, auth.authenticate, is_local)
+            }
             Method::UserAdd => serve!(unary, auth.user_add),
             Method::UserGet => serve!(unary, auth.user_get),
             Method::UserList => serve!(unary, auth.user_list),
@@ -160,7 +180,7 @@ impl Services {
             Method::Campaign => serve!(unary, election.campaign),
             Method::Proclaim => serve!(unary, election.proclaim),
             Method::Leader => serve!(unary, election.leader),
-            Method::Observe => serve!(server_streaming, election.observe),
+            Method::Observe => serve!(server_stream, election.observe),
             Method::Resign => serve!(unary, election.resign),
         }
     }

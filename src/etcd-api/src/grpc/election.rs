@@ -16,16 +16,16 @@ use node::Error;
 use proto::v3electionpb as pb;
 use recipes::election::{Proclaim, ProclaimOutcome};
 use recipes::lock::Suffix;
-use server::methods::Method;
+use server::Call;
+use server::calls::CallRecord;
 use tokio::task::yield_now;
-use tonic::codegen::BoxStream;
-use tonic::{Request, Status};
+use tonic::Status;
 
 use crate::convert;
 use crate::grpc::leader::StreamEnd;
 use crate::grpc::recipe::{AS_LONG_AS_IT_TAKES, claimant, needs_recipe, prefix_of, status};
-use crate::grpc::service_context::{GrpcResult, ServiceContext, stay_open};
-use crate::grpc::stream_handler::{StreamCall, StreamHandler, is_outdated, outdated_credential};
+use crate::grpc::service_context::ServiceContext;
+use crate::grpc::stream_handler::{StreamHandler, is_outdated, outdated_credential};
 
 /// This message must match etcd's.
 const NOT_LEADER: &str = "election: not leader";
@@ -55,136 +55,11 @@ impl Election {
 
     pub(super) async fn campaign(
         &self,
-        request: Request<pb::CampaignRequest>,
-    ) -> GrpcResult<pb::CampaignResponse> {
-        let call = self.context.unary(Method::Campaign, &request);
-        call.respond(self.serve_campaign(request).await)
-    }
-
-    pub(super) async fn proclaim(
-        &self,
-        request: Request<pb::ProclaimRequest>,
-    ) -> GrpcResult<pb::ProclaimResponse> {
-        let result = self
-            .context
-            .respond(Method::Proclaim, request, async |caller, request| {
-                if let Some(leader) = &request.leader {
-                    self.context.write_rates(&caller).claim(&leader.key)?;
-                }
-                let leader = request
-                    .leader
-                    .ok_or_else(|| Status::unknown(LEADER_MISSING))?;
-                let revision = if needs_recipe(&caller, &leader.key) {
-                    Box::pin(self.proclaim_by_recipe(caller, leader, request.value))
-                        .await
-                        .map_err(status)?
-                } else {
-                    let done = self
-                        .context
-                        .handle()
-                        .txn(caller, put_of(leader, request.value))
-                        .await
-                        .map_err(status)?;
-                    done.succeeded.then_some(done.revision)
-                };
-                let revision = revision.ok_or_else(|| Status::unknown(NOT_LEADER))?;
-                Ok(pb::ProclaimResponse {
-                    header: Some(self.context.header(revision)),
-                })
-            });
-        result.await
-    }
-
-    pub(super) async fn leader(
-        &self,
-        request: Request<pb::LeaderRequest>,
-    ) -> GrpcResult<pb::LeaderResponse> {
-        let result = self
-            .context
-            .respond(Method::Leader, request, async |caller, request| {
-                let range = RangeRequest {
-                    order: SortOrder::Ascend,
-                    target: SortTarget::Create,
-                    ..RangeRequest::new(KeyRange::prefix(prefix_of(&request.name))).with_limit(1)
-                };
-                let read = self
-                    .context
-                    .handle()
-                    .range(&caller, range)
-                    .await
-                    .map_err(status)?;
-                let leader = read
-                    .kvs
-                    .into_iter()
-                    .next()
-                    .ok_or_else(|| Status::unknown(NO_LEADER))?;
-                let kv = Some(convert::key_value(leader));
-                Ok(pb::LeaderResponse {
-                    header: Some(self.context.header(read.revision)),
-                    kv,
-                })
-            });
-        result.await
-    }
-
-    pub(super) async fn observe(
-        &self,
-        request: Request<pb::LeaderRequest>,
-    ) -> GrpcResult<BoxStream<pb::LeaderResponse>> {
-        let begun = self
-            .context
-            .stream(Method::Observe, request, async |caller, request, end| {
-                stay_open()?;
-                let range = KeyRange::prefix(prefix_of(&request.name));
-                let watcher = self
-                    .context
-                    .coordinator()
-                    .watch_range(&caller, range)
-                    .await
-                    .map_err(status)?;
-                Ok(Observation {
-                    context: self.context.clone(),
-                    watcher,
-                    end,
-                    last_sent: None,
-                })
-            });
-        begun.await
-    }
-
-    /// Gives up leadership. As in etcd, resigning from an old term succeeds.
-    pub(super) async fn resign(
-        &self,
-        request: Request<pb::ResignRequest>,
-    ) -> GrpcResult<pb::ResignResponse> {
-        let result = self
-            .context
-            .respond(Method::Resign, request, async |caller, request| {
-                let leader = request
-                    .leader
-                    .ok_or_else(|| Status::unknown(LEADER_MISSING))?;
-                election::resign(
-                    self.context.coordinator(),
-                    caller,
-                    leader.key,
-                    Revision::new(leader.rev),
-                )
-                .await
-                .map_err(status)?;
-                Ok(pb::ResignResponse {
-                    header: Some(self.context.header_now()),
-                })
-            });
-        result.await
-    }
-
-    async fn serve_campaign(
-        &self,
-        request: Request<pb::CampaignRequest>,
+        call: &Call,
+        request: pb::CampaignRequest,
     ) -> Result<pb::CampaignResponse, Status> {
         let (caller, pb::CampaignRequest { name, lease, value }) =
-            self.context.accept(Method::Campaign, request).await?;
-        stay_open()?;
+            (call.identity().clone(), request);
         // Copy the fields, because each one keeps the whole message in memory, including any
         // unknown fields.
         let [name, value] = [name, value].map(|field| bytes::Bytes::copy_from_slice(&field));
@@ -211,7 +86,6 @@ impl Election {
             wait: AS_LONG_AS_IT_TAKES,
             keep_position: false,
         };
-        self.context.wake_queues().join(&caller);
         let campaign = election::campaign(self.context.coordinator(), caller, request);
         match campaign.await.map_err(status)? {
             ClaimOutcome::Held { claim, .. } => {
@@ -241,6 +115,109 @@ impl Election {
                 unreachable!("a candidate waits without a limit")
             }
         }
+    }
+
+    pub(super) async fn proclaim(
+        &self,
+        call: &Call,
+        request: pb::ProclaimRequest,
+    ) -> Result<pb::ProclaimResponse, Status> {
+        if let Some(leader) = &request.leader {
+            self.context
+                .write_rates(call.identity())
+                .claim(&leader.key)?;
+        }
+        let leader = request
+            .leader
+            .ok_or_else(|| Status::unknown(LEADER_MISSING))?;
+        let revision = if needs_recipe(call.identity(), &leader.key) {
+            Box::pin(self.proclaim_by_recipe(call.identity().clone(), leader, request.value))
+                .await
+                .map_err(status)?
+        } else {
+            let done = self
+                .context
+                .handle()
+                .txn(call.identity().clone(), put_of(leader, request.value))
+                .await
+                .map_err(status)?;
+            done.succeeded.then_some(done.revision)
+        };
+        let revision = revision.ok_or_else(|| Status::unknown(NOT_LEADER))?;
+        Ok(pb::ProclaimResponse {
+            header: Some(self.context.header(revision)),
+        })
+    }
+
+    pub(super) async fn leader(
+        &self,
+        call: &Call,
+        request: pb::LeaderRequest,
+    ) -> Result<pb::LeaderResponse, Status> {
+        let range = RangeRequest {
+            order: SortOrder::Ascend,
+            target: SortTarget::Create,
+            ..RangeRequest::new(KeyRange::prefix(prefix_of(&request.name))).with_limit(1)
+        };
+        let read = self
+            .context
+            .handle()
+            .range(call.identity(), range)
+            .await
+            .map_err(status)?;
+        let leader = read
+            .kvs
+            .into_iter()
+            .next()
+            .ok_or_else(|| Status::unknown(NO_LEADER))?;
+        let kv = Some(convert::key_value(leader));
+        Ok(pb::LeaderResponse {
+            header: Some(self.context.header(read.revision)),
+            kv,
+        })
+    }
+
+    pub(super) async fn observe(
+        &self,
+        call: &Call,
+        request: pb::LeaderRequest,
+        end: StreamEnd,
+    ) -> Result<Observation, Status> {
+        let range = KeyRange::prefix(prefix_of(&request.name));
+        let watcher = self
+            .context
+            .coordinator()
+            .watch_range(call.identity(), range)
+            .await
+            .map_err(status)?;
+        Ok(Observation {
+            context: self.context.clone(),
+            watcher,
+            end,
+            last_sent: None,
+        })
+    }
+
+    /// Gives up leadership. As in etcd, resigning from an old term succeeds.
+    pub(super) async fn resign(
+        &self,
+        call: &Call,
+        request: pb::ResignRequest,
+    ) -> Result<pb::ResignResponse, Status> {
+        let leader = request
+            .leader
+            .ok_or_else(|| Status::unknown(LEADER_MISSING))?;
+        election::resign(
+            self.context.coordinator(),
+            call.identity().clone(),
+            leader.key,
+            Revision::new(leader.rev),
+        )
+        .await
+        .map_err(status)?;
+        Ok(pb::ResignResponse {
+            header: Some(self.context.header_now()),
+        })
     }
 
     /// Proclaims a value for a caller that only has the participate permission. Returns the
@@ -306,7 +283,7 @@ fn put_of(leader: pb::LeaderKey, value: bytes::Bytes) -> TxnRequest {
 }
 
 /// A stream of leader changes.
-struct Observation {
+pub(super) struct Observation {
     context: ServiceContext,
     watcher: RangeWatcher,
     end: StreamEnd,
@@ -352,7 +329,7 @@ fn end_status(error: Error) -> Status {
 impl StreamHandler for Observation {
     type Response = pb::LeaderResponse;
 
-    async fn next(&mut self, _: &StreamCall) -> Result<Option<pb::LeaderResponse>, Status> {
+    async fn next(&mut self, _: &CallRecord) -> Result<Option<pb::LeaderResponse>, Status> {
         loop {
             if let Some(head) = self.unsent().await {
                 let header = Some(self.context.header(self.watcher.keys().revision()));

@@ -2,20 +2,19 @@
 
 use admission::Purpose;
 use futures::future::BoxFuture;
-use futures::stream::{BoxStream, FuturesOrdered};
+use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt};
 use model::{EffectivePermissions, Identity, LeaseId, PermissionKind, Rejection};
 use node::{Handle, Unavailable};
 use proto::etcdserverpb as pb;
+use server::Call;
+use server::calls::CallRecord;
 use server::error::status;
-use server::methods::Method;
-use server::{Account, Credentials};
-use tonic::metadata::MetadataMap;
-use tonic::{Extensions, Request, Status, Streaming};
+use tonic::Status;
 
-use crate::grpc::leader::StreamEnd;
-use crate::grpc::service_context::{GrpcResult, ServiceContext};
-use crate::grpc::stream_handler::{StreamCall, StreamHandler, responses};
+use crate::grpc::serve::Requests;
+use crate::grpc::service_context::ServiceContext;
+use crate::grpc::stream_handler::StreamHandler;
 
 /// The TTL that `LeaseTimeToLive` reports for a lease that doesn't exist.
 const TTL_OF_NO_LEASE: i64 = -1;
@@ -39,133 +38,115 @@ impl Lease {
 
     pub(super) async fn lease_grant(
         &self,
-        request: Request<pb::LeaseGrantRequest>,
-    ) -> GrpcResult<pb::LeaseGrantResponse> {
-        let credentials = Credentials::from_call(request.metadata(), request.extensions());
-        let result = self
+        call: &Call,
+        request: pb::LeaseGrantRequest,
+    ) -> Result<pb::LeaseGrantResponse, Status> {
+        // A new lease counts as a write in each namespace of the access token. Users with a password
+        // or a certificate have no namespace.
+        for namespace in call
+            .token_grant()
+            .iter()
+            .flat_map(|grant| &grant.namespaces)
+        {
+            self.context.write_rates(call.identity()).lease(namespace)?;
+        }
+        let granted = self
             .context
-            .respond(Method::LeaseGrant, request, async |caller, request| {
-                self.context.count_lease(&caller, &credentials).await?;
-                let granted = self
-                    .context
-                    .handle()
-                    .leases()
-                    .grant(caller, LeaseId::new(request.id), request.ttl)
-                    .await;
-                let (revision, id, ttl) = granted.map_err(status)?;
-                let header = Some(self.context.header(revision));
-                Ok(pb::LeaseGrantResponse {
-                    header,
-                    id: id.get(),
-                    ttl,
-                    error: String::new(),
-                })
-            });
-        result.await
+            .handle()
+            .leases()
+            .grant(
+                call.identity().clone(),
+                LeaseId::new(request.id),
+                request.ttl,
+            )
+            .await;
+        let (revision, id, ttl) = granted.map_err(status)?;
+        let header = Some(self.context.header(revision));
+        Ok(pb::LeaseGrantResponse {
+            header,
+            id: id.get(),
+            ttl,
+            error: String::new(),
+        })
     }
 
     pub(super) async fn lease_revoke(
         &self,
-        request: Request<pb::LeaseRevokeRequest>,
-    ) -> GrpcResult<pb::LeaseRevokeResponse> {
-        let result = self
+        call: &Call,
+        request: pb::LeaseRevokeRequest,
+    ) -> Result<pb::LeaseRevokeResponse, Status> {
+        let id = LeaseId::new(request.id);
+        let revision = self
             .context
-            .respond(Method::LeaseRevoke, request, async |caller, request| {
-                let id = LeaseId::new(request.id);
-                let revision = self
-                    .context
-                    .handle()
-                    .leases()
-                    .revoke(caller, id)
-                    .await
-                    .map_err(status)?;
-                Ok(pb::LeaseRevokeResponse {
-                    header: Some(self.context.header(revision)),
-                })
-            });
-        result.await
+            .handle()
+            .leases()
+            .revoke(call.identity().clone(), id)
+            .await
+            .map_err(status)?;
+        Ok(pb::LeaseRevokeResponse {
+            header: Some(self.context.header(revision)),
+        })
     }
 
-    pub(super) async fn lease_keep_alive(
+    pub(super) fn lease_keep_alive(
         &self,
-        request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
-    ) -> GrpcResult<BoxStream<'static, Result<pb::LeaseKeepAliveResponse, Status>>> {
-        let (call, end) = self
-            .context
-            .begin_stream(Method::LeaseKeepAlive, request.metadata())
-            .await?;
-        let large = self.context.large_messages(&request);
-        let (metadata, extensions, requests) = request.into_parts();
-        self.context
-            .recognize(&Credentials::from_call(&metadata, &extensions))
-            .await;
-        let keep_alives = KeepAlives {
+        requests: Requests<pb::LeaseKeepAliveRequest>,
+    ) -> KeepAlives {
+        KeepAlives {
             context: self.context.clone(),
-            metadata,
-            extensions,
             requests,
-            end,
             renewals: FuturesOrdered::new(),
             outcome: None,
-        };
-        Ok(responses(keep_alives, call, large))
+        }
     }
 
     pub(super) async fn lease_time_to_live(
         &self,
-        request: Request<pb::LeaseTimeToLiveRequest>,
-    ) -> GrpcResult<pb::LeaseTimeToLiveResponse> {
-        let result =
-            self.context
-                .respond(Method::LeaseTimeToLive, request, async |caller, request| {
-                    let pb::LeaseTimeToLiveRequest { id, keys } = request;
-                    let lease = self
-                        .context
-                        .handle()
-                        .leases()
-                        .time_to_live(&caller, LeaseId::new(id), keys)
-                        .await
-                        .map_err(status)?;
-                    let header = Some(self.context.header_now());
-                    Ok(match lease {
-                        Some((lifetime, keys)) => pb::LeaseTimeToLiveResponse {
-                            header,
-                            id,
-                            ttl: lifetime.remaining,
-                            granted_ttl: lifetime.granted_ttl,
-                            keys,
-                        },
-                        None => pb::LeaseTimeToLiveResponse {
-                            header,
-                            id,
-                            ttl: TTL_OF_NO_LEASE,
-                            ..Default::default()
-                        },
-                    })
-                });
-        result.await
+        call: &Call,
+        request: pb::LeaseTimeToLiveRequest,
+    ) -> Result<pb::LeaseTimeToLiveResponse, Status> {
+        let pb::LeaseTimeToLiveRequest { id, keys } = request;
+        let lease = self
+            .context
+            .handle()
+            .leases()
+            .time_to_live(call.identity(), LeaseId::new(id), keys)
+            .await
+            .map_err(status)?;
+        let header = Some(self.context.header_now());
+        Ok(match lease {
+            Some((lifetime, keys)) => pb::LeaseTimeToLiveResponse {
+                header,
+                id,
+                ttl: lifetime.remaining,
+                granted_ttl: lifetime.granted_ttl,
+                keys,
+            },
+            None => pb::LeaseTimeToLiveResponse {
+                header,
+                id,
+                ttl: TTL_OF_NO_LEASE,
+                ..Default::default()
+            },
+        })
     }
 
     pub(super) async fn lease_leases(
         &self,
-        request: Request<pb::LeaseLeasesRequest>,
-    ) -> GrpcResult<pb::LeaseLeasesResponse> {
-        let result = self
-            .context
-            .respond(Method::LeaseLeases, request, async |caller, _| {
-                let auth = self.context.handle().auth();
-                let leases = auth
-                    .with_catch_up(&caller, || auth.leases_for(&caller))
-                    .await
-                    .map_err(status)?
-                    .into_iter();
-                let leases = leases.map(|id| pb::LeaseStatus { id: id.get() }).collect();
-                Ok(pb::LeaseLeasesResponse {
-                    header: Some(self.context.header_now()),
-                    leases,
-                })
-            });
-        result.await
+        call: &Call,
+        _: pb::LeaseLeasesRequest,
+    ) -> Result<pb::LeaseLeasesResponse, Status> {
+        let auth = self.context.handle().auth();
+        let leases = auth
+            .with_catch_up(call.identity(), || auth.leases_for(call.identity()))
+            .await
+            .map_err(status)?
+            .into_iter();
+        let leases = leases.map(|id| pb::LeaseStatus { id: id.get() }).collect();
+        Ok(pb::LeaseLeasesResponse {
+            header: Some(self.context.header_now()),
+            leases,
+        })
     }
 }
 
@@ -175,12 +156,9 @@ impl Lease {
 /// all of its leases and resends unanswered keepalives every 500 ms, so handling them one at a time
 /// would put us further and further behind. Instead, renewals run concurrently and share calls to
 /// the leader.
-struct KeepAlives {
+pub(super) struct KeepAlives {
     context: ServiceContext,
-    metadata: MetadataMap,
-    extensions: Extensions,
-    requests: Streaming<pb::LeaseKeepAliveRequest>,
-    end: StreamEnd,
+    requests: Requests<pb::LeaseKeepAliveRequest>,
     renewals: FuturesOrdered<BoxFuture<'static, Result<pb::LeaseKeepAliveResponse, Status>>>,
     /// The result to return once the renewals in flight are done, or `None` while we're still
     /// accepting requests.
@@ -192,7 +170,9 @@ impl KeepAlives {
     /// memory, so a client's other requests can't starve its keepalives.
     fn has_capacity(&self) -> bool {
         let has_memory = || {
-            Account::current()
+            self.requests
+                .call
+                .account()
                 .memory()
                 .is_below(Purpose::Requests, MEMORY_PERCENT_MAX)
         };
@@ -202,13 +182,21 @@ impl KeepAlives {
     async fn begin_renewal(&mut self, id: i64) -> Result<(), Status> {
         // Authenticate every renewal, because the stream may outlive the caller's token or
         // permissions.
-        let caller = self
-            .context
-            .caller(Method::LeaseKeepAlive, &self.metadata, &self.extensions)
-            .await?;
-        Account::current().count_renewal();
+        let Requests {
+            call, credentials, ..
+        } = &self.requests;
+        let caller = call.identify(credentials).await;
+        let caller = caller.map_err(|rejection| rejection.into_status(call.account()))?;
+        let caller = caller.identity().clone();
+        self.context
+            .handle()
+            .auth()
+            .permit_login(&caller)
+            .map_err(status)?;
+        call.account().count_renewal();
         let renewal = renew(self.context.clone(), caller, id);
-        let memory = Account::current()
+        let memory = call
+            .account()
             .memory()
             .count(Purpose::Requests, size_of_val(&renewal));
         self.renewals
@@ -222,7 +210,7 @@ impl StreamHandler for KeepAlives {
 
     async fn next(
         &mut self,
-        call: &StreamCall,
+        record: &CallRecord,
     ) -> Result<Option<pb::LeaseKeepAliveResponse>, Status> {
         while self.outcome.is_none() || !self.renewals.is_empty() {
             let takes_requests = self.outcome.is_none() && self.has_capacity();
@@ -231,15 +219,15 @@ impl StreamHandler for KeepAlives {
                 Some(renewed) = self.renewals.next() => return renewed.map(Some),
                 // The renewals in flight can't succeed without a leader, so we don't make the
                 // client wait for them to time out.
-                () = self.end.leader.lost() => return Err(status(Unavailable::NoLeader)),
-                () = self.end.draining.begun(), if takes_requests => {
+                () = self.requests.end.leader.lost() => return Err(status(Unavailable::NoLeader)),
+                () = self.requests.end.draining.begun(), if takes_requests => {
                     Err(status(Unavailable::Stopped))
                 }
-                request = self.requests.message(), if takes_requests => request,
+                request = self.requests.messages.message(), if takes_requests => request,
             };
             self.outcome = match request {
                 Ok(Some(pb::LeaseKeepAliveRequest { id })) => {
-                    call.received();
+                    record.received();
                     self.begin_renewal(id).await.err().map(Err)
                 }
                 Ok(None) => Some(Ok(())),

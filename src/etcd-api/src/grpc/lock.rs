@@ -15,11 +15,11 @@ use model::{
 };
 use proto::v3lockpb as pb;
 use recipes::lock::{ClaimId, Unlock};
-use server::methods::Method;
-use tonic::{Request, Status};
+use server::Call;
+use tonic::Status;
 
 use crate::grpc::recipe::{AS_LONG_AS_IT_TAKES, claimant, needs_recipe, prefix_of, status};
-use crate::grpc::service_context::{GrpcResult, ServiceContext, stay_open};
+use crate::grpc::service_context::ServiceContext;
 
 /// The message that the etcd client uses when a waiting caller's key disappears.
 const SESSION_EXPIRED: &str = "mutex: session is expired";
@@ -36,52 +36,10 @@ impl Lock {
 
     pub(super) async fn lock(
         &self,
-        request: Request<pb::LockRequest>,
-    ) -> GrpcResult<pb::LockResponse> {
-        let call = self.context.unary(Method::Lock, &request);
-        call.respond(self.serve_lock(request).await)
-    }
-
-    pub(super) async fn unlock(
-        &self,
-        request: Request<pb::UnlockRequest>,
-    ) -> GrpcResult<pb::UnlockResponse> {
-        let result = self
-            .context
-            .respond(Method::Unlock, request, async |caller, request| {
-                let Some(lease) = ClaimId::from_key(&request.key).map(ClaimId::lease) else {
-                    return Ok(pb::UnlockResponse {
-                        header: Some(self.context.header_now()),
-                    });
-                };
-                let handle = self.context.handle();
-                let key = request.key;
-                let revision = if needs_recipe(&caller, &key) {
-                    Box::pin(handle.run(caller, Unlock { key, token: None }))
-                        .await
-                        .map_err(status)?
-                        .0
-                } else {
-                    handle
-                        .txn(caller, delete_of(key, lease))
-                        .await
-                        .map_err(status)?
-                        .revision
-                };
-                Ok(pb::UnlockResponse {
-                    header: Some(self.context.header(revision)),
-                })
-            });
-        result.await
-    }
-
-    async fn serve_lock(
-        &self,
-        request: Request<pb::LockRequest>,
+        call: &Call,
+        request: pb::LockRequest,
     ) -> Result<pb::LockResponse, Status> {
-        let (caller, pb::LockRequest { name, lease }) =
-            self.context.accept(Method::Lock, request).await?;
-        stay_open()?;
+        let (caller, pb::LockRequest { name, lease }) = (call.identity().clone(), request);
         let prefix = prefix_of(&name);
         // The name would keep the whole message in memory, including any unknown fields.
         drop(name);
@@ -92,7 +50,6 @@ impl Lock {
             keep_position: false,
             ..ClaimRequest::mutex(prefix, session)
         };
-        self.context.wake_queues().join(&caller);
         let claim = lock::claim(self.context.coordinator(), caller, request);
         match claim.await.map_err(status)? {
             ClaimOutcome::Held { claim, .. } => Ok(pb::LockResponse {
@@ -112,6 +69,35 @@ impl Lock {
                 unreachable!("the claim is one key, and its queue has no limit")
             }
         }
+    }
+
+    pub(super) async fn unlock(
+        &self,
+        call: &Call,
+        request: pb::UnlockRequest,
+    ) -> Result<pb::UnlockResponse, Status> {
+        let Some(lease) = ClaimId::from_key(&request.key).map(ClaimId::lease) else {
+            return Ok(pb::UnlockResponse {
+                header: Some(self.context.header_now()),
+            });
+        };
+        let handle = self.context.handle();
+        let key = request.key;
+        let revision = if needs_recipe(call.identity(), &key) {
+            Box::pin(handle.run(call.identity().clone(), Unlock { key, token: None }))
+                .await
+                .map_err(status)?
+                .0
+        } else {
+            handle
+                .txn(call.identity().clone(), delete_of(key, lease))
+                .await
+                .map_err(status)?
+                .revision
+        };
+        Ok(pb::UnlockResponse {
+            header: Some(self.context.header(revision)),
+        })
     }
 }
 

@@ -6,14 +6,14 @@ use model::{Alarm, AlarmCause, AlarmChange, AlarmKind, Identity, MemberId, Revis
 use node::Unavailable;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::alarm_request::AlarmAction;
+use server::Call;
 use server::error::{status, transfer_status};
-use server::methods::Method;
 use server::version;
-use tonic::codegen::BoxStream;
-use tonic::{Request, Status};
+use tonic::Status;
 
 use crate::grpc::downgrade;
-use crate::grpc::service_context::{GrpcResult, ServiceContext};
+use crate::grpc::leader::StreamEnd;
+use crate::grpc::service_context::ServiceContext;
 use crate::grpc::snapshot::BackupResponses;
 
 /// The value etcd reports when there's no quota.
@@ -34,217 +34,74 @@ impl Maintenance {
 
     pub(super) async fn alarm(
         &self,
-        request: Request<pb::AlarmRequest>,
-    ) -> GrpcResult<pb::AlarmResponse> {
-        let result = self
-            .context
-            .respond(Method::Alarm, request, async |caller, request| {
-                let pb::AlarmRequest {
-                    action,
-                    member_id,
-                    alarm,
-                } = request;
-                let kind = kind_of_alarm(alarm)?;
-                let action = AlarmAction::try_from(action)
-                    .map_err(|_| Status::invalid_argument("unknown action"))?;
-                let (revision, alarms) = match (action, kind) {
-                    (AlarmAction::Get, kind) => {
-                        self.context
-                            .handle()
-                            .confirm_reads()
-                            .await
-                            .map_err(status)?;
-                        let mut alarms = self
-                            .context
-                            .handle()
-                            .maintenance()
-                            .alarms()
-                            .map_err(status)?;
-                        alarms.retain(|alarm| {
-                            alarm.kind.is_refusal() && kind.is_none_or(|kind| kind == alarm.kind)
-                        });
-                        (self.context.handle().revision(), alarms)
-                    }
-                    // An alarm without a kind can't be raised or cleared.
-                    (AlarmAction::Activate | AlarmAction::Deactivate, None) => {
-                        (self.context.handle().revision(), Vec::new())
-                    }
-                    (AlarmAction::Activate, Some(kind)) => {
-                        let alarm = Alarm {
-                            kind,
-                            member: MemberId::new(member_id),
-                            cause: AlarmCause::Request,
-                        };
-                        self.change_alarm(caller, AlarmChange::Raise(alarm)).await?
-                    }
-                    (AlarmAction::Deactivate, Some(kind)) => {
-                        self.change_alarm(
-                            caller,
-                            AlarmChange::End {
-                                kind,
-                                member: MemberId::new(member_id),
-                            },
-                        )
-                        .await?
-                    }
-                };
-                let alarms = alarms.into_iter().map(|alarm| pb::AlarmMember {
-                    member_id: alarm.member.get(),
-                    alarm: i32::from(alarm.kind.number()),
+        call: &Call,
+        request: pb::AlarmRequest,
+    ) -> Result<pb::AlarmResponse, Status> {
+        let pb::AlarmRequest {
+            action,
+            member_id,
+            alarm,
+        } = request;
+        let kind = kind_of_alarm(alarm)?;
+        let action = AlarmAction::try_from(action)
+            .map_err(|_| Status::invalid_argument("unknown action"))?;
+        let (revision, alarms) = match (action, kind) {
+            (AlarmAction::Get, kind) => {
+                self.context
+                    .handle()
+                    .confirm_reads()
+                    .await
+                    .map_err(status)?;
+                let mut alarms = self
+                    .context
+                    .handle()
+                    .maintenance()
+                    .alarms()
+                    .map_err(status)?;
+                alarms.retain(|alarm| {
+                    alarm.kind.is_refusal() && kind.is_none_or(|kind| kind == alarm.kind)
                 });
-                Ok(pb::AlarmResponse {
-                    header: Some(self.context.header(revision)),
-                    alarms: alarms.collect(),
-                })
-            });
-        result.await
+                (self.context.handle().revision(), alarms)
+            }
+            // An alarm without a kind can't be raised or cleared.
+            (AlarmAction::Activate | AlarmAction::Deactivate, None) => {
+                (self.context.handle().revision(), Vec::new())
+            }
+            (AlarmAction::Activate, Some(kind)) => {
+                let alarm = Alarm {
+                    kind,
+                    member: MemberId::new(member_id),
+                    cause: AlarmCause::Request,
+                };
+                self.change_alarm(call.identity().clone(), AlarmChange::Raise(alarm))
+                    .await?
+            }
+            (AlarmAction::Deactivate, Some(kind)) => {
+                self.change_alarm(
+                    call.identity().clone(),
+                    AlarmChange::End {
+                        kind,
+                        member: MemberId::new(member_id),
+                    },
+                )
+                .await?
+            }
+        };
+        let alarms = alarms.into_iter().map(|alarm| pb::AlarmMember {
+            member_id: alarm.member.get(),
+            alarm: i32::from(alarm.kind.number()),
+        });
+        Ok(pb::AlarmResponse {
+            header: Some(self.context.header(revision)),
+            alarms: alarms.collect(),
+        })
     }
 
     pub(super) async fn status(
         &self,
-        request: Request<pb::StatusRequest>,
-    ) -> GrpcResult<pb::StatusResponse> {
-        let call = self.context.unary(Method::Status, &request);
-        call.respond(self.serve_status(request).await)
-    }
-
-    pub(super) async fn defragment(
-        &self,
-        request: Request<pb::DefragmentRequest>,
-    ) -> GrpcResult<pb::DefragmentResponse> {
-        let result = self
-            .context
-            .respond(Method::Defragment, request, async |caller, _| {
-                let handle = self.context.handle();
-                handle.auth().permit_change(&caller).map_err(status)?;
-                handle
-                    .maintenance()
-                    .defragment()
-                    .await
-                    .map_err(disk_status)?;
-                Ok(pb::DefragmentResponse { header: None })
-            });
-        result.await
-    }
-
-    pub(super) async fn hash(
-        &self,
-        request: Request<pb::HashRequest>,
-    ) -> GrpcResult<pb::HashResponse> {
-        let result = self.context.respond(Method::Hash, request, async |_, _| {
-            let hash = self
-                .context
-                .handle()
-                .maintenance()
-                .hash()
-                .await
-                .map_err(status)?;
-            Ok(pb::HashResponse {
-                header: Some(self.context.header_now()),
-                hash,
-            })
-        });
-        result.await
-    }
-
-    pub(super) async fn hash_kv(
-        &self,
-        request: Request<pb::HashKvRequest>,
-    ) -> GrpcResult<pb::HashKvResponse> {
-        let result = self
-            .context
-            .respond(Method::HashKV, request, async |_, request| {
-                let revision = Revision::new(request.revision);
-                let hashed = self
-                    .context
-                    .handle()
-                    .maintenance()
-                    .hash_kv(revision)
-                    .await
-                    .map_err(status)?;
-                let compacted =
-                    Some(hashed.compact_revision.get()).filter(|revision| *revision > 0);
-                Ok(pb::HashKvResponse {
-                    // Tools use the header's revision to compare members, so we report the revision
-                    // we hashed. The store may have advanced since then.
-                    header: Some(self.context.header(hashed.revision)),
-                    hash: hashed.hash,
-                    compact_revision: compacted.unwrap_or(NEVER_COMPACTED),
-                    hash_revision: hashed.hash_revision.get(),
-                })
-            });
-        result.await
-    }
-
-    pub(super) async fn snapshot(
-        &self,
-        request: Request<pb::SnapshotRequest>,
-    ) -> GrpcResult<BoxStream<pb::SnapshotResponse>> {
-        let is_serializable = request
-            .metadata()
-            .get(proto::SERIALIZABLE_SNAPSHOT)
-            .is_some_and(|value| value == "true");
-        let begun = self
-            .context
-            .stream(Method::Snapshot, request, async |caller, _, end| {
-                let maintenance = self.context.handle().maintenance();
-                let backup = if is_serializable {
-                    maintenance
-                        .serializable_backup(&caller)
-                        .await
-                        .map_err(disk_status)?
-                } else {
-                    maintenance.backup(&caller).await.map_err(backup_status)?
-                };
-                Ok(BackupResponses { backup, end })
-            });
-        begun.await
-    }
-
-    pub(super) async fn move_leader(
-        &self,
-        request: Request<pb::MoveLeaderRequest>,
-    ) -> GrpcResult<pb::MoveLeaderResponse> {
-        let result = self
-            .context
-            .respond(Method::MoveLeader, request, async |caller, request| {
-                self.context
-                    .handle()
-                    .auth()
-                    .confirm_root(&caller)
-                    .await
-                    .map_err(status)?;
-                let target = MemberId::new(request.target_id);
-                self.context
-                    .handle()
-                    .cluster()
-                    .move_leader(target)
-                    .await
-                    .map_err(transfer_status)?;
-                Ok(pb::MoveLeaderResponse { header: None })
-            });
-        result.await
-    }
-
-    pub(super) async fn downgrade(
-        &self,
-        request: Request<pb::DowngradeRequest>,
-    ) -> GrpcResult<pb::DowngradeResponse> {
-        let response =
-            async |caller, request| downgrade::respond(&self.context, caller, request).await;
-        self.context
-            .respond(Method::Downgrade, request, response)
-            .await
-    }
-
-    async fn serve_status(
-        &self,
-        request: Request<pb::StatusRequest>,
+        _: &Call,
+        _: pb::StatusRequest,
     ) -> Result<pb::StatusResponse, Status> {
-        self.context.admit_also_learner(request.metadata())?;
-        self.context
-            .caller(Method::Status, request.metadata(), request.extensions())
-            .await?;
         let member = self.context.handle().status();
         let no_leader = member
             .leader
@@ -277,6 +134,117 @@ impl Maintenance {
             db_size_quota: quota.map_or(NO_QUOTA, signed),
             downgrade_info: Some(downgrade::info(&self.context)),
         })
+    }
+
+    pub(super) async fn defragment(
+        &self,
+        call: &Call,
+        _: pb::DefragmentRequest,
+    ) -> Result<pb::DefragmentResponse, Status> {
+        let handle = self.context.handle();
+        handle
+            .auth()
+            .permit_change(call.identity())
+            .map_err(status)?;
+        handle
+            .maintenance()
+            .defragment()
+            .await
+            .map_err(disk_status)?;
+        Ok(pb::DefragmentResponse { header: None })
+    }
+
+    pub(super) async fn hash(
+        &self,
+        _: &Call,
+        _: pb::HashRequest,
+    ) -> Result<pb::HashResponse, Status> {
+        let hash = self
+            .context
+            .handle()
+            .maintenance()
+            .hash()
+            .await
+            .map_err(status)?;
+        Ok(pb::HashResponse {
+            header: Some(self.context.header_now()),
+            hash,
+        })
+    }
+
+    pub(super) async fn hash_kv(
+        &self,
+        _: &Call,
+        request: pb::HashKvRequest,
+    ) -> Result<pb::HashKvResponse, Status> {
+        let revision = Revision::new(request.revision);
+        let hashed = self
+            .context
+            .handle()
+            .maintenance()
+            .hash_kv(revision)
+            .await
+            .map_err(status)?;
+        let compacted = Some(hashed.compact_revision.get()).filter(|revision| *revision > 0);
+        Ok(pb::HashKvResponse {
+            // Tools use the header's revision to compare members, so we report the revision
+            // we hashed. The store may have advanced since then.
+            header: Some(self.context.header(hashed.revision)),
+            hash: hashed.hash,
+            compact_revision: compacted.unwrap_or(NEVER_COMPACTED),
+            hash_revision: hashed.hash_revision.get(),
+        })
+    }
+
+    pub(super) async fn snapshot(
+        &self,
+        call: &Call,
+        _: pb::SnapshotRequest,
+        end: StreamEnd,
+        is_serializable: bool,
+    ) -> Result<BackupResponses, Status> {
+        let maintenance = self.context.handle().maintenance();
+        let backup = if is_serializable {
+            maintenance
+                .serializable_backup(call.identity())
+                .await
+                .map_err(disk_status)?
+        } else {
+            maintenance
+                .backup(call.identity())
+                .await
+                .map_err(backup_status)?
+        };
+        Ok(BackupResponses { backup, end })
+    }
+
+    pub(super) async fn move_leader(
+        &self,
+        call: &Call,
+        request: pb::MoveLeaderRequest,
+    ) -> Result<pb::MoveLeaderResponse, Status> {
+        self.context
+            .handle()
+            .auth()
+            .confirm_root(call.identity())
+            .await
+            .map_err(status)?;
+        let target = MemberId::new(request.target_id);
+        self.context
+            .handle()
+            .cluster()
+            .move_leader(target)
+            .await
+            .map_err(transfer_status)?;
+        Ok(pb::MoveLeaderResponse { header: None })
+    }
+
+    pub(super) async fn downgrade(
+        &self,
+        call: &Call,
+        request: pb::DowngradeRequest,
+    ) -> Result<pb::DowngradeResponse, Status> {
+        downgrade::respond(&self.context, call.identity().clone(), request).await
     }
 
     async fn change_alarm(

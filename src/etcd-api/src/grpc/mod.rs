@@ -6,6 +6,7 @@
 //! returns `Unimplemented` with grpc-go's message, which clients recognize.
 
 mod auth;
+mod checks;
 mod cluster;
 mod conditions;
 mod dispatch;
@@ -20,14 +21,15 @@ mod maintenance;
 mod peer_urls;
 mod range_stream;
 mod recipe;
+mod serve;
 mod service_context;
 mod snapshot;
 mod stream_handler;
-mod unary;
 mod unserved;
 mod watch;
 mod write_rates;
 
 pub(crate) use conditions::CONDITIONAL_HEADERS;
 pub(crate) use dispatch::Services;
+pub(crate) use serve::Incoming;
 pub(crate) use service_context::ServiceContext;

@@ -7,33 +7,31 @@
 use model::{RangeRequest, Rejection, SortOrder};
 use node::{RangePart, RangeStream, keys_bytes};
 use proto::etcdserverpb as pb;
+use server::Call;
+use server::calls::CallRecord;
 use server::error::status;
-use server::{Encoded, read_with_memory};
 use tonic::Status;
 
 use crate::convert;
 use crate::grpc::leader::StreamEnd;
 use crate::grpc::service_context::ServiceContext;
-use crate::grpc::stream_handler::{StreamCall, StreamHandler};
+use crate::grpc::stream_handler::StreamHandler;
 
 pub(crate) struct RangeResponses {
     pub(crate) context: ServiceContext,
     pub(crate) stream: RangeStream,
-    pub(crate) encoded: Encoded,
+    pub(crate) call: Call,
     pub(crate) end: StreamEnd,
 }
 
 impl StreamHandler for RangeResponses {
     type Response = pb::RangeStreamResponse;
 
-    async fn next(
-        &mut self,
-        _call: &StreamCall,
-    ) -> Result<Option<pb::RangeStreamResponse>, Status> {
+    async fn next(&mut self, _: &CallRecord) -> Result<Option<pb::RangeStreamResponse>, Status> {
         let part = tokio::select! {
             biased;
             end = self.end.reached() => return Err(status(end)),
-            part = next_part(&mut self.stream, self.encoded) => part.map_err(status)?,
+            part = next_part(&mut self.stream, &self.call) => part.map_err(status)?,
         };
         Ok(part.map(|RangePart { kvs, end }| {
             let header = end.map(|end| self.context.header(end.revision));
@@ -52,16 +50,17 @@ impl StreamHandler for RangeResponses {
 /// read it again later. Otherwise, every waiting stream would hold a part that isn't accounted for.
 async fn next_part(
     stream: &mut RangeStream,
-    encoded: Encoded,
+    call: &Call,
 ) -> Result<Option<RangePart>, node::Error> {
     let read = || {
         let mut advanced = stream.clone();
         async move { Ok((advanced.next().await?, advanced)) }
     };
-    let (part, advanced) = read_with_memory(encoded, read, |(part, _)| {
-        part.as_ref().map_or(0, |part| keys_bytes(&part.kvs))
-    })
-    .await?;
+    let (part, advanced) = call
+        .read_with_memory(read, |(part, _)| {
+            part.as_ref().map_or(0, |part| keys_bytes(&part.kvs))
+        })
+        .await?;
     *stream = advanced;
     Ok(part)
 }

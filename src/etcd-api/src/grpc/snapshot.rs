@@ -5,12 +5,13 @@
 
 use node::{Backup, BackupPart};
 use proto::etcdserverpb as pb;
+use server::calls::CallRecord;
 use server::error::status;
 use server::version;
 use tonic::Status;
 
 use crate::grpc::leader::StreamEnd;
-use crate::grpc::stream_handler::{StreamCall, StreamHandler};
+use crate::grpc::stream_handler::StreamHandler;
 
 pub(crate) struct BackupResponses {
     pub(crate) backup: Backup,
@@ -20,7 +21,7 @@ pub(crate) struct BackupResponses {
 impl StreamHandler for BackupResponses {
     type Response = pb::SnapshotResponse;
 
-    async fn next(&mut self, _call: &StreamCall) -> Result<Option<pb::SnapshotResponse>, Status> {
+    async fn next(&mut self, _call: &CallRecord) -> Result<Option<pb::SnapshotResponse>, Status> {
         let part = tokio::select! {
             biased;
             end = self.end.reached() => return Err(status(end)),

@@ -1,22 +1,17 @@
 //! Drives bidirectional streams. A [`StreamHandler`] produces the responses, and the call is
 //! tracked in the metrics until it finishes.
 
-use std::sync::Arc;
-
 use futures::stream::{BoxStream, StreamExt, unfold};
 use model::Rejection;
 use prost::Message;
-use server::calls::{Call, MethodCalls};
+use server::calls::CallRecord;
 use server::large_messages::LargeMessages;
 use tokio::task::coop::consume_budget;
-use tonic::{Code, Response, Status};
+use tonic::{Code, Status};
 
 /// How much of tokio's 128-unit budget we charge for a compressed or translated message. This makes
 /// the stream yield after a few such messages.
 const COSTLY_MESSAGE_UNITS: usize = 16;
-
-/// The metrics for a streaming call.
-pub(crate) type StreamCall = Call<Arc<MethodCalls>>;
 
 /// The server side of a stream.
 pub(crate) trait StreamHandler: Send + 'static {
@@ -26,7 +21,7 @@ pub(crate) trait StreamHandler: Send + 'static {
     /// the end of the stream or an error.
     fn next(
         &mut self,
-        call: &StreamCall,
+        record: &CallRecord,
     ) -> impl Future<Output = Result<Option<Self::Response>, Status>> + Send;
 }
 
@@ -48,39 +43,29 @@ pub(crate) fn outdated_credential() -> Status {
 
 pub(crate) fn responses<C: StreamHandler>(
     handler: C,
-    call: StreamCall,
-    large: LargeMessages,
-) -> Response<BoxStream<'static, Result<C::Response, Status>>> {
-    let mut response = Response::new(stream(handler, call, large.clone()));
-    response.extensions_mut().insert(large);
-    response
-}
-
-fn stream<C: StreamHandler>(
-    handler: C,
-    call: StreamCall,
+    record: CallRecord,
     large: LargeMessages,
 ) -> BoxStream<'static, Result<C::Response, Status>> {
     // We box the state because it's moved on every response.
-    unfold(Some(Box::new((handler, call, large))), |state| async {
+    unfold(Some(Box::new((handler, record, large))), |state| async {
         let mut state = state?;
-        let (handler, call, large) = &mut *state;
+        let (handler, record, large) = &mut *state;
         let status = loop {
             if large.are_costly() {
                 for _ in 0..COSTLY_MESSAGE_UNITS {
                     consume_budget().await;
                 }
             }
-            match handler.next(call).await {
+            match handler.next(record).await {
                 // Box this future so that it doesn't bloat the future of every stream.
                 Ok(Some(response)) if large.is_large(&response) => {
                     match Box::pin(large.send(response.encoded_len(), || [response].into())).await {
-                        Ok(_) => call.sent(),
+                        Ok(_) => record.sent(),
                         Err(status) => break status,
                     }
                 }
                 Ok(Some(response)) => {
-                    call.sent();
+                    record.sent();
                     return Some((Ok(response), Some(state)));
                 }
                 Ok(None) => {
@@ -91,18 +76,20 @@ fn stream<C: StreamHandler>(
             }
         };
         state.1.end(status.code());
-        Some((Err(status), None))
+        Some((Err(state.2.account().reported(status)), None))
     })
     .boxed()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use admission::{FairLimiter, Tenant};
     use futures::FutureExt;
+    use server::Account;
     use server::calls::Calls;
     use server::methods::Method;
-    use tonic::Extensions;
     use tonic::codec::CompressionEncoding::Gzip;
 
     use super::*;
@@ -112,7 +99,7 @@ mod tests {
     impl StreamHandler for Endless {
         type Response = Vec<u8>;
 
-        async fn next(&mut self, _: &StreamCall) -> Result<Option<Vec<u8>>, Status> {
+        async fn next(&mut self, _: &CallRecord) -> Result<Option<Vec<u8>>, Status> {
             Ok(Some(vec![7; 2000]))
         }
     }
@@ -121,12 +108,16 @@ mod tests {
     async fn stream_yields_to_other_tasks_after_several_compressed_responses() {
         for compression in [None, Some(Gzip)] {
             let large = LargeMessages::new(
-                &Extensions::new(),
+                Account::unlimited(),
                 compression,
+                None,
                 FairLimiter::new(1, 1).share(Tenant::Trusted),
             );
-            let call = Calls::new(&Arc::default()).stream(Method::Watch);
-            let in_a_row = stream(Endless, call, large).take(10).count().now_or_never();
+            let record = Calls::new(&Arc::default()).begin(Method::Watch);
+            let in_a_row = responses(Endless, record, large)
+                .take(10)
+                .count()
+                .now_or_never();
             assert_eq!(in_a_row.is_some(), compression.is_none());
         }
     }
@@ -135,8 +126,9 @@ mod tests {
     fn compression_lowers_threshold_at_which_response_counts_as_large() {
         for compression in [None, Some(Gzip)] {
             let large = LargeMessages::new(
-                &Extensions::new(),
+                Account::unlimited(),
                 compression,
+                None,
                 FairLimiter::new(1, 1).share(Tenant::Trusted),
             );
             assert_eq!(large.is_large(&vec![7_u8; 4000]), compression.is_some());

@@ -13,31 +13,29 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use admission::{Limit, Purpose};
-use futures::stream::BoxStream;
 use model::{AuthVersion, Identity, KEY_BYTES_MAX, KeyRange, Rejection, Revision};
 use node::{
     MemoryReservation, ReaderId, Unavailable, WatchEvents, WatchMessage, WatchRequest, WatchStream,
 };
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::watch_request::RequestUnion;
-use server::audit::{Entry, SharedOrigin};
-use server::calls::name_of_code;
+use server::audit::Entry;
+use server::calls::{CallRecord, name_of_code};
 use server::error::status;
 use server::large_messages::{LargeMessages, message_bytes};
 use server::methods::Method;
-use server::{Account, Credentials, end_of, report_rejection};
+use server::{Call, Credentials, end_of};
 use tokio::sync::watch as latest;
 use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
-use tonic::{Code, Request, Status, Streaming};
+use tonic::{Code, Status, Streaming};
 
 use crate::convert;
 use crate::grpc::fragment;
 use crate::grpc::leader::StreamEnd;
-use crate::grpc::service_context::{GrpcResult, ServiceContext, stay_open};
-use crate::grpc::stream_handler::{
-    StreamCall, StreamHandler, is_outdated, outdated_credential, responses,
-};
+use crate::grpc::serve::Requests;
+use crate::grpc::service_context::ServiceContext;
+use crate::grpc::stream_handler::{StreamHandler, is_outdated, outdated_credential};
 
 /// How many messages we queue for a slow client. etcd uses the same number. Once the queue is full,
 /// the client's watchers read from history.
@@ -62,22 +60,14 @@ impl Watch {
         Self { context }
     }
 
-    pub(super) async fn watch(
-        &self,
-        request: Request<Streaming<pb::WatchRequest>>,
-    ) -> GrpcResult<BoxStream<'static, Result<pb::WatchResponse, Status>>> {
-        let (call, end) = self
-            .context
-            .begin_stream(Method::Watch, request.metadata())
-            .await?;
-        let credentials = Credentials::from_call(request.metadata(), request.extensions());
-        self.context.recognize(&credentials).await;
-        if let Err(status) = stay_open() {
-            call.end(status.code());
-            return Err(status);
-        }
-        let large = self.context.large_messages(&request);
-        let account = Account::current();
+    pub(super) fn watch(&self, requests: Requests<pb::WatchRequest>) -> Session {
+        let Requests {
+            call,
+            credentials,
+            messages,
+            end,
+            large,
+        } = requests;
         let watchers = self.context.handle().watch(MESSAGES_MAX);
         let session = Session {
             credentials,
@@ -86,14 +76,13 @@ impl Watch {
             auth_changes: self.context.handle().auth().changes(),
             auth_seen: self.context.handle().auth().version(),
             ranges: BTreeMap::new(),
-            account,
+            call,
             reserved: BTreeMap::new(),
             denied: BTreeSet::new(),
             is_dismissed: false,
-            trail: SharedOrigin::from_extensions(request.extensions()),
             expires_at: None,
             context: self.context.clone(),
-            requests: request.into_inner(),
+            requests: messages,
             is_input_closed: false,
             watchers,
             end,
@@ -103,10 +92,10 @@ impl Watch {
             fragmented: BTreeSet::new(),
             pieces: VecDeque::new(),
             burst_left: 0,
-            large: large.clone(),
+            large,
         };
         session.set_reader();
-        Ok(responses(session, call, large))
+        session
     }
 }
 
@@ -126,7 +115,7 @@ enum Large {
 }
 
 /// One client's watch stream.
-struct Session {
+pub(super) struct Session {
     context: ServiceContext,
     credentials: Credentials,
     /// Whether the credentials have been accepted for at least one watcher. Until then, we reject
@@ -140,7 +129,7 @@ struct Session {
     /// The auth version at the time of the last permission check.
     auth_seen: AuthVersion,
     ranges: BTreeMap<i64, KeyRange>,
-    account: Account,
+    call: Call,
     /// The memory reserved for each watcher. The hub keeps a watcher until the client cancels it,
     /// even if the watcher has been compacted or denied.
     reserved: BTreeMap<i64, MemoryReservation>,
@@ -150,7 +139,6 @@ struct Session {
     /// Whether we just closed a denied watcher. If it was the last watcher, we close the stream
     /// too.
     is_dismissed: bool,
-    trail: Option<SharedOrigin>,
     /// The expiry time of the access token that was used to create the watchers. The stream closes
     /// at that point.
     expires_at: Option<Instant>,
@@ -178,7 +166,7 @@ struct Session {
 impl StreamHandler for Session {
     type Response = pb::WatchResponse;
 
-    async fn next(&mut self, call: &StreamCall) -> Result<Option<pb::WatchResponse>, Status> {
+    async fn next(&mut self, record: &CallRecord) -> Result<Option<pb::WatchResponse>, Status> {
         if let Some(piece) = self.pieces.pop_front() {
             return Ok(Some(piece));
         }
@@ -204,7 +192,7 @@ impl StreamHandler for Session {
                 message
             } else {
                 self.burst_left = 0;
-                let Some(message) = self.wait(call).await? else {
+                let Some(message) = self.wait(record).await? else {
                     continue;
                 };
                 self.burst_left = BURST_MAX - 1;
@@ -219,7 +207,7 @@ impl StreamHandler for Session {
                     continue;
                 }
                 if self.large.are_large(events) {
-                    Box::pin(self.send_large(events.clone(), call)).await?;
+                    Box::pin(self.send_large(events.clone(), record)).await?;
                     continue;
                 }
             }
@@ -247,7 +235,7 @@ async fn submit(watchers: &WatchStream, pending_request: Option<&PendingRequest>
 impl Session {
     /// Waits for the next message from the hub. Returns `None` if we handled a request or a
     /// permission change instead.
-    async fn wait(&mut self, call: &StreamCall) -> Result<Option<WatchMessage>, Status> {
+    async fn wait(&mut self, record: &CallRecord) -> Result<Option<WatchMessage>, Status> {
         // With a very large number of watchers, the queue may never drain, so give other tasks a
         // chance to run.
         consume_budget().await;
@@ -263,7 +251,7 @@ impl Session {
                 if self.pending_request.is_some() => self.pending_request = None,
             request = self.requests.message(), if self.takes_requests() => match request? {
                 Some(request) => {
-                    call.received();
+                    record.received();
                     self.refused = self.take(request).await?;
                 }
                 None => self.is_input_closed = true,
@@ -292,16 +280,17 @@ impl Session {
         self.pending_request = match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
                 if create.key.len().max(create.range_end.len()) > KEY_BYTES_MAX {
-                    return Ok(Some(self.refusal(&status(Limit::KeySize))));
+                    let status = self.call.account().reported(status(Limit::KeySize));
+                    return Ok(Some(self.refusal(&status)));
                 }
                 let watched = convert::watch(&create);
-                let entry = Entry::from_call(self.trail.clone(), Method::Watch, &create);
+                let entry = Entry::from_call(self.call.origin().cloned(), Method::Watch, &create);
                 let permitted = if self.was_permitted {
                     self.permit_further(&watched.range).await
                 } else {
                     self.permit_first(&watched).await
                 };
-                entry.log_stream_start(&permitted);
+                entry.end_call(permitted.as_ref().map(|()| None));
                 match permitted {
                     Ok(()) => self.was_permitted = true,
                     // Reword the error, because clients won't resume if they see etcd's exact
@@ -313,7 +302,8 @@ impl Session {
                     Err(status) => return Ok(Some(self.refusal(&status))),
                 }
                 let reserved = self
-                    .account
+                    .call
+                    .account()
                     .memory()
                     .reserve(Purpose::Streams, bytes_of(&watched.range));
                 let part = match reserved {
@@ -321,7 +311,8 @@ impl Session {
                     // A watch response can't carry metadata, and etcd has no message for this
                     // rejection.
                     Err(limit) => {
-                        let status = Status::resource_exhausted(report_rejection(limit).detail);
+                        let status =
+                            Status::resource_exhausted(self.call.account().report(limit).detail);
                         return Ok(Some(self.refusal(&status)));
                     }
                 };
@@ -345,8 +336,10 @@ impl Session {
 
     /// Tells the hub which client is reading this stream.
     fn set_reader(&self) {
-        let reader = ReaderId::from_user(self.identity.tenant()).at_address(self.account.address());
-        self.watchers.set_reader(reader, self.account.memory());
+        let reader =
+            ReaderId::from_user(self.identity.tenant()).at_address(self.call.account().address());
+        self.watchers
+            .set_reader(reader, self.call.account().memory());
     }
 
     /// Authorizes the stream's first watcher.
@@ -355,7 +348,9 @@ impl Session {
     /// but failed once the stream was running, the client would reconnect endlessly.
     async fn permit_first(&mut self, request: &WatchRequest) -> Result<(), Status> {
         let handle = self.context.handle();
-        let (identity, expires_at) = self.context.identify(&self.credentials).await?;
+        let caller = self.call.identify(&self.credentials).await;
+        let caller = caller.map_err(|rejection| rejection.into_status(self.call.account()))?;
+        let identity = caller.identity().clone();
         let auth = handle.auth();
         if auth.has_expired(&identity) {
             return Err(status(Rejection::InvalidAuthToken));
@@ -364,8 +359,9 @@ impl Session {
         auth.with_catch_up(&identity, || auth.permit_read(&identity, &request.range))
             .await
             .map_err(status)?;
-        self.expires_at = expires_at;
-        self.context.assign_stream(&self.large, &identity);
+        self.expires_at = caller.expires_at(handle);
+        self.call.join_wake_queue(&identity);
+        self.large.set_share(self.context.encoding_share(&identity));
         self.identity = identity;
         self.set_reader();
         Ok(())
@@ -513,7 +509,7 @@ impl Session {
 
     /// Sends a batch of events that's large in either count or size. We wait for a permit before
     /// converting the events, because all streams share a single copy of the unconverted events.
-    async fn send_large(&mut self, events: WatchEvents, call: &StreamCall) -> Result<(), Status> {
+    async fn send_large(&mut self, events: WatchEvents, record: &CallRecord) -> Result<(), Status> {
         let about = self.about(events.id, events.revision);
         let bytes_max = if self.fragmented.contains(&events.id) {
             self.context.message_bytes_max()
@@ -537,7 +533,7 @@ impl Session {
             sent = self.large.send(bytes, make) => sent?,
         };
         for _ in 0..sent {
-            call.sent();
+            record.sent();
         }
         Ok(())
     }

@@ -290,7 +290,7 @@ async fn cross_origin_requests_follow_cors_allowlist() {
         "{response}"
     );
     assert!(
-        response.contains("access-control-expose-headers: etag, location, revision, request-id"),
+        response.contains("access-control-expose-headers: etag,location,revision,request-id"),
         "{response}"
     );
     let preflight = "OPTIONS /v1/locks/a/claims HTTP/1.1\r\norigin: https://site\r\n\
@@ -306,6 +306,8 @@ async fn cross_origin_requests_follow_cors_allowlist() {
         "idempotency-key",
         "last-event-id",
         "quorate-namespace",
+        "traceparent",
+        "x-request-id",
     ] {
         assert!(response.contains(allowed), "{allowed}: {response}");
     }

@@ -10,6 +10,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::lists::Item;
+use crate::state::Rest;
 
 /// A barrier and its progress.
 #[derive(Debug, Serialize, ToSchema)]
@@ -80,7 +81,11 @@ impl BarrierState {
 }
 
 impl Item for BarrierState {
-    async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
+    async fn read(
+        at: ReadAt<'_>,
+        _: &Rest,
+        resource: Resource,
+    ) -> Result<Option<Self>, node::Error> {
         let prefix = resource.meta();
         let barrier = at.key(BarrierKeys(&prefix).barrier()).await?;
         let progress = at.key(BarrierKeys(&prefix).progress()).await?;

@@ -124,8 +124,10 @@ pub(crate) struct GoalParams {
 }
 
 impl RoundWaitParams {
-    fn duration(&self) -> Result<Option<Duration>, Problem> {
-        self.wait.map(|_| wait::in_body(self.wait)).transpose()
+    fn duration(&self, rest: &Rest) -> Result<Option<Duration>, Problem> {
+        self.wait
+            .map(|_| wait::in_body(rest, self.wait))
+            .transpose()
     }
 }
 
@@ -182,7 +184,7 @@ pub(crate) async fn arrive(
     Query(params): Query<RoundWaitParams>,
     Json(request): Json<ArrivalRequest>,
 ) -> Result<Response, Problem> {
-    let wait = params.duration()?;
+    let wait = params.duration(&rest)?;
     let count = request
         .count
         .filter(|count| (1..=PARTIES_MAX).contains(count))
@@ -262,7 +264,7 @@ pub(crate) async fn show(
     resource: Resource,
     Query((wait, params)): Query<(RoundWaitParams, GoalParams)>,
 ) -> Result<Response, Problem> {
-    let wait = wait.duration()?;
+    let wait = wait.duration(&rest)?;
     let goal = Goal {
         round: params.round.map(Positive::unsigned),
         create_revision: params.create_revision.map(|number| Revision::new(number.0)),

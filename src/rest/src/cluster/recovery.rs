@@ -109,11 +109,11 @@ pub(crate) async fn raise_revision(
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for FormerCluster {
+impl FromRequestParts<Rest> for FormerCluster {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let params = Params::extract(parts, state).await?;
+    async fn from_request_parts(_: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
+        let params = Params::of(rest)?;
         u64::from_str_radix(params.part("former"), 16)
             .map(|id| Self(ClusterId::new(id)))
             .map_err(|_| Problem::invalid("cluster ID must be 1 to 16 hexadecimal digits"))

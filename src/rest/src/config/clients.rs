@@ -1,9 +1,7 @@
 //! Tracks which release each client of a configuration has applied, and which clients are behind.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -16,7 +14,7 @@ use recipes::config::{AckOutcome, part};
 use recipes::names::{SessionId, escape_in_path};
 use rest_model::{ClientDocument, Listing, Timestamp};
 use serde::{Deserialize, Serialize};
-use server::{Encoded, TokenGrant, read_range};
+use server::TokenGrant;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::config::item::permit_secrets;
@@ -118,7 +116,6 @@ pub(crate) struct ClientList {
 pub(crate) async fn acknowledge(
     State(rest): State<Rest>,
     caller: Caller,
-    token_grant: Option<Extension<Arc<TokenGrant>>>,
     ClientPath { set, client }: ClientPath,
     Query(()): Query<()>,
     Json(request): Json<AckRequest>,
@@ -144,7 +141,10 @@ pub(crate) async fn acknowledge(
         last_failure: None,
         at_ms: rest.handle().wall_clock_ms(),
     };
-    let uncounted = token_grant.is_some_and(|grant| is_uncounted(&rest, &grant, &set));
+    let uncounted = rest
+        .call()
+        .token_grant()
+        .is_some_and(|grant| is_uncounted(&rest, grant, &set));
     let (coordinator, lease) = (&rest.coordinator, session.lease());
     let (revision, outcome, report) = if uncounted {
         clients::acknowledge_uncounted(coordinator, &caller, &set, &client, lease, report).await?
@@ -299,7 +299,9 @@ pub(crate) async fn list(
     let folder = set.key(part::CLIENTS);
     let page = Page::new(page, &folder)?;
     let read = RangeRequest::new(set.folder(part::CLIENTS)).at(page.revision());
-    let read = read_range(rest.handle(), &caller, read, Encoded::Once)
+    let read = rest
+        .call()
+        .read_range(read)
         .await
         .map_err(|error| page.problem(error))?;
     let revision = page

@@ -163,7 +163,7 @@ async fn read(
     let selection = selection.into_selection(set)?;
     let set = &selection.set;
     let reveals = secrets.reveals(&rest, &caller, set).await?;
-    let wait = wait.duration()?;
+    let wait = wait.duration(&rest)?;
     let coordinator = &rest.coordinator;
     let has_copy = headers.contains_key(IF_NONE_MATCH);
     // A member without quorum may serve its last release, but it can't see changes, so there's no
@@ -211,7 +211,7 @@ async fn read(
         }
         // A new release wakes the long polls of an entire fleet at once, and their responses may
         // not all fit in memory. Wait for memory instead of rejecting them.
-        let memory = ResponsePermit::wait(release.size()).await;
+        let memory = ResponsePermit::wait(rest.call().account().clone(), release.size()).await;
         let json =
             document_json(&rest, &caller, &selection, view, reveals, &release, found).await?;
         memory.attach();

@@ -2,7 +2,6 @@
 //!
 //! Items are plain JSON, and their metadata is only included on request.
 
-use axum::http::Uri;
 use configuration::Error;
 use configuration::item::{ItemValue, Items, is_json};
 use configuration::secret::{Vault, is_sealed};
@@ -15,7 +14,7 @@ use utoipa::IntoParams;
 
 use crate::problem::Problem;
 use crate::problem::documents::RequiredScope;
-use crate::request::query;
+use crate::request::query::Parameters;
 use crate::state::Rest;
 
 /// The level of detail in a response.
@@ -65,9 +64,11 @@ impl ViewParams {
 }
 
 impl SecretsParams {
-    /// Returns whether `uri` asks for secrets in plaintext.
-    pub(crate) fn is_reveal_in(uri: &Uri) -> bool {
-        query::peek(uri).is_some_and(|params: Self| params.secrets == Some(Secrets::Reveal))
+    /// Returns whether `query` asks for secrets in plaintext.
+    pub(crate) fn is_reveal_in(query: &Parameters) -> bool {
+        query
+            .peek()
+            .is_some_and(|params: Self| params.secrets == Some(Secrets::Reveal))
     }
 
     /// Returns whether the request asks for secrets in plaintext. Fails if it does and the caller

@@ -9,6 +9,7 @@ use utoipa::IntoParams;
 
 use crate::problem::Problem;
 use crate::request::path::Params;
+use crate::state::Rest;
 
 /// Describes a configuration set's path parameters in the OpenAPI document.
 #[derive(IntoParams)]
@@ -53,7 +54,7 @@ pub(crate) fn set_url(set: &ConfigSet) -> String {
     )
 }
 
-pub(crate) fn set_of(params: &Params) -> Result<ConfigSet, Problem> {
+pub(crate) fn set_of(params: &Params<'_>) -> Result<ConfigSet, Problem> {
     Ok(ConfigSet::parse(
         params.namespace()?,
         params.part("app"),
@@ -61,19 +62,19 @@ pub(crate) fn set_of(params: &Params) -> Result<ConfigSet, Problem> {
     )?)
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for SetPath {
+impl FromRequestParts<Rest> for SetPath {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        set_of(&Params::extract(parts, state).await?).map(Self)
+    async fn from_request_parts(_: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
+        set_of(&Params::of(rest)?).map(Self)
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for ItemPath {
+impl FromRequestParts<Rest> for ItemPath {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let params = Params::extract(parts, state).await?;
+    async fn from_request_parts(_: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
+        let params = Params::of(rest)?;
         let key = params.part("key");
         check_item(key)?;
         Ok(Self {
@@ -83,11 +84,11 @@ impl<S: Send + Sync> FromRequestParts<S> for ItemPath {
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for ReleasePath {
+impl FromRequestParts<Rest> for ReleasePath {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let params = Params::extract(parts, state).await?;
+    async fn from_request_parts(_: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
+        let params = Params::of(rest)?;
         Ok(Self {
             set: set_of(&params)?,
             version: parse_version(params.part("version"))?,
@@ -95,11 +96,11 @@ impl<S: Send + Sync> FromRequestParts<S> for ReleasePath {
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for ClientPath {
+impl FromRequestParts<Rest> for ClientPath {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let params = Params::extract(parts, state).await?;
+    async fn from_request_parts(_: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
+        let params = Params::of(rest)?;
         let client = params.part("client");
         check_client(client)?;
         Ok(Self {

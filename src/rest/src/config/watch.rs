@@ -14,7 +14,6 @@
 //! text at the same time, and they'd be closed if they exhausted the budget. Heartbeats continue
 //! during the wait.
 
-use axum::Extension;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
@@ -40,7 +39,6 @@ use crate::events::framing::{
 use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
 use crate::request::query::Query;
-use crate::request::request_id::RequestId;
 use crate::state::Rest;
 
 /// The size in bytes up to which we copy event text instead of sharing it. For a small event, a
@@ -87,7 +85,6 @@ pub(crate) struct ConfigAbsent {
 pub(crate) async fn watch(
     State(rest): State<Rest>,
     caller: Caller,
-    Extension(request_id): Extension<RequestId>,
     SetPath(set): SetPath,
     Query((selection, view, secrets)): Query<(SelectionParams, ViewParams, SecretsParams)>,
     headers: HeaderMap,
@@ -107,7 +104,6 @@ pub(crate) async fn watch(
         selection,
         view: view.view(),
         reveals,
-        request_id: request_id.to_string(),
     };
     let stream = rest
         .unless_stopping(Box::pin(ConfigStream::open(rest.clone(), options)))
@@ -123,7 +119,6 @@ struct WatchOptions {
     reveals: bool,
     framing: Framing,
     freshness: Freshness,
-    request_id: String,
 }
 
 struct ConfigStream {
@@ -239,7 +234,10 @@ impl ConfigStream {
             let event = [&text.bytes()[..], ending.as_bytes()].concat();
             self.ready = Some(Frame::Encoded(event.into()));
         } else {
-            let permit = Box::pin(ResponsePermit::wait(length));
+            let permit = Box::pin(ResponsePermit::wait(
+                self.rest.call().account().clone(),
+                length,
+            ));
             self.large = Some(LargeText { text, permit });
             self.ready = Some(Frame::Encoded(ending.into()));
         }
@@ -279,15 +277,9 @@ impl ConfigStream {
         self.prepare_event().await
     }
 
-    /// Closes the stream with a `problem` event. If the cause persists, the client will get a
-    /// regular HTTP error when it reconnects.
     fn fail(&mut self, problem: Problem) -> Frame {
         self.is_over = true;
-        let revision = self.rest.handle().revision();
-        Frame::event(
-            "problem",
-            &problem.into_document(self.options.request_id.clone(), revision),
-        )
+        self.rest.problem_event(problem)
     }
 }
 

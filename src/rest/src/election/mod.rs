@@ -129,7 +129,7 @@ pub(crate) async fn campaign(
         keep_position,
     } = body;
     let opens_session = session.opens_session();
-    let wait = wait::in_body(wait)?;
+    let wait = wait::in_body(&rest, wait)?;
     let encoding = encoding.unwrap_or_default();
     let value = value.map(|value| encoding.read(value)).transpose()?;
     let content_type = content_type.map(check_content_type).transpose()?;
@@ -397,7 +397,11 @@ impl Election {
 }
 
 impl Item for Election {
-    async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
+    async fn read(
+        at: ReadAt<'_>,
+        _: &Rest,
+        resource: Resource,
+    ) -> Result<Option<Self>, node::Error> {
         let oldest = by_creation(&resource.prefix()).with_limit(1);
         let read = at.range(oldest).await?;
         let Some(kv) = read.kvs.first() else {

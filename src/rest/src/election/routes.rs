@@ -242,7 +242,8 @@ pub(crate) async fn candidacy(
     of: ClaimPath,
     Query(wait): Query<WaitParams>,
 ) -> Result<Response, Problem> {
-    election::show_candidacy(rest, caller, of, wait.duration()?).await
+    let wait = wait.duration(&rest)?;
+    election::show_candidacy(rest, caller, of, wait).await
 }
 
 /// Resign from an election. Steps down if the candidate is the leader, or withdraws it if it's

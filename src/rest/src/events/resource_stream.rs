@@ -21,7 +21,6 @@ use crate::events::resume::{CursorReset, Progress, StreamStart};
 use crate::events::subscriber_stream::{Encoder, SubscriberStream};
 use crate::problem::Problem;
 use crate::request::caller::Caller;
-use crate::request::request_id::RequestId;
 use crate::state::Rest;
 
 /// Turns a resource's keys into events.
@@ -57,7 +56,6 @@ impl<T: ResourceEvents> ResourceEncoder<T> {
         range: KeyRange,
         since: StreamStart,
         mut events: T,
-        request_id: RequestId,
     ) -> Result<SubscriberStream<Self>, Problem> {
         let prefix = range.start().clone();
         // The watcher rejects future revisions itself, so we accept any revision here.
@@ -95,7 +93,7 @@ impl<T: ResourceEvents> ResourceEncoder<T> {
             ready,
             memory,
         };
-        Ok(SubscriberStream::new(rest, encoder, heartbeat, request_id))
+        Ok(SubscriberStream::new(rest, encoder, heartbeat))
     }
 
     async fn queue_events(&mut self, rest: &Rest, update: KeysUpdate) -> Result<(), Error> {

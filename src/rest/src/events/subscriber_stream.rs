@@ -7,7 +7,6 @@ use node::{Error, Unavailable};
 
 use crate::events::framing::{Awaited, Frame, Heartbeat, Source};
 use crate::problem::Problem;
-use crate::request::request_id::RequestId;
 use crate::state::Rest;
 
 /// Encodes a subscriber's events as frames.
@@ -31,31 +30,20 @@ pub(crate) struct SubscriberStream<T> {
     /// The encoder, or `None` once we've sent the final event.
     encoder: Option<T>,
     heartbeat: Heartbeat,
-    request_id: RequestId,
 }
 
 impl<T> SubscriberStream<T> {
-    pub(crate) fn new(
-        rest: &Rest,
-        encoder: T,
-        heartbeat: Heartbeat,
-        request_id: RequestId,
-    ) -> Self {
+    pub(crate) fn new(rest: &Rest, encoder: T, heartbeat: Heartbeat) -> Self {
         Self {
             rest: rest.clone(),
             encoder: Some(encoder),
             heartbeat,
-            request_id,
         }
     }
 
-    /// Closes the stream with a `problem` event. If the cause persists, the client will get a
-    /// regular HTTP error when it reconnects.
     fn fail(&mut self, problem: Problem) -> Frame {
         self.encoder = None;
-        let revision = self.rest.handle().revision();
-        let document = problem.into_document(self.request_id.to_string(), revision);
-        Frame::event("problem", &document)
+        self.rest.problem_event(problem)
     }
 }
 

@@ -13,7 +13,6 @@ use crate::events::resume::StreamStart;
 use crate::problem::Problem;
 use crate::request::caller::Caller;
 use crate::request::query::Query;
-use crate::request::request_id::RequestId;
 use crate::state::Rest;
 
 /// A request for a stream, including the caller, the starting position, and the format. The only
@@ -21,7 +20,6 @@ use crate::state::Rest;
 pub(crate) struct Subscription {
     pub(crate) caller: Caller,
     rest: Rest,
-    request_id: RequestId,
     since: StreamStart,
     framing: Framing,
 }
@@ -33,15 +31,10 @@ impl FromRequestParts<Rest> for Subscription {
         let caller = Caller::from_request_parts(parts, rest).await?;
         let Query(cursor) = Query::from_request_parts(parts, rest).await?;
         let since = StreamStart::from_request(&parts.headers, cursor);
-        let request_id = *parts
-            .extensions
-            .get::<RequestId>()
-            .expect("every request has an id");
         let framing = Framing::accepted(&parts.headers).unwrap_or(Framing::EventStream);
         Ok(Self {
             caller,
             rest: rest.clone(),
-            request_id,
             since,
             framing,
         })
@@ -58,12 +51,11 @@ impl Subscription {
         let Self {
             caller,
             rest,
-            request_id,
             since,
             framing,
         } = self;
         let range = KeyRange::prefix(prefix);
-        let stream = ResourceEncoder::open(&rest, caller, range, since, events, request_id);
+        let stream = ResourceEncoder::open(&rest, caller, range, since, events);
         Ok(respond(framing, rest.unless_stopping(stream).await??))
     }
 }

@@ -111,7 +111,7 @@ impl PendingChanges {
             )
         };
         let bytes = bytes_of(part.iter().map(|event| &event.kv));
-        let memory = ResponsePermit::wait(bytes).await;
+        let memory = ResponsePermit::wait(rest.call().account().clone(), bytes).await;
         let frame = rest.coordinator.render(caller, bytes, render).await;
         memory.attach();
         if !is_last {

@@ -13,7 +13,6 @@ use node::{Entry, FolderRequest, keys_bytes};
 use recipes::is_managed;
 use rest_model::Encoding;
 use serde::{Deserialize, Serialize};
-use server::{Encoded, read_with_memory};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::events::cursor::Cursor;
@@ -151,12 +150,13 @@ pub(crate) async fn list(
     };
     let pinned = request.revision;
     let request = request.with_limit(page.limit);
-    let read = read_with_memory(
-        Encoded::Once,
-        || rest.handle().first_of_range(&caller, request.clone()),
-        |read| keys_bytes(&read.kvs),
-    )
-    .await;
+    let read = rest
+        .call()
+        .read_with_memory(
+            || rest.handle().first_of_range(&caller, request.clone()),
+            |read| keys_bytes(&read.kvs),
+        )
+        .await;
     let mut read = read.map_err(|error| page.problem(error))?;
     let bytes = bytes_of(&read.kvs);
     let response = || {
@@ -218,7 +218,9 @@ async fn list_folder(
         names_only: false,
     };
     let read = || rest.handle().folder(caller, request.clone());
-    let mut part = read_with_memory(Encoded::Once, read, |part| bytes_of_entries(&part.entries))
+    let mut part = rest
+        .call()
+        .read_with_memory(read, |part| bytes_of_entries(&part.entries))
         .await
         .map_err(|error| page.problem(error))?;
     let bytes = bytes_of_entries(&part.entries);

@@ -20,7 +20,6 @@ use bytes::Bytes;
 use coordination::Keys;
 use model::{KeyRange, KeyValue, RangeRequest, Revision};
 use serde::Deserialize;
-use server::{Encoded, read_range};
 use utoipa::IntoParams;
 
 use crate::middleware::envelope::REVISION;
@@ -161,7 +160,15 @@ pub(crate) async fn show(
     // The `HeaderMap` extractor would make a copy, so we take the headers from the request instead.
     let headers = request.into_parts().0.headers;
     let consistency = ReadConsistency::new(&read);
-    let found = find(&rest, &caller, key, consistency, wait.duration()?, headers).await?;
+    let found = find(
+        &rest,
+        &caller,
+        key,
+        consistency,
+        wait.duration(&rest)?,
+        headers,
+    )
+    .await?;
     Ok(found.complete(if found.is_cached {
         StatusCode::NOT_MODIFIED.into_response()
     } else {
@@ -213,7 +220,15 @@ pub(crate) async fn show_entry(
 ) -> Result<Response, Problem> {
     let headers = request.into_parts().0.headers;
     let consistency = ReadConsistency::new(&read);
-    let found = find(&rest, &caller, key, consistency, wait.duration()?, headers).await?;
+    let found = find(
+        &rest,
+        &caller,
+        key,
+        consistency,
+        wait.duration(&rest)?,
+        headers,
+    )
+    .await?;
     if found.is_cached {
         return Ok(found.complete(StatusCode::NOT_MODIFIED.into_response()));
     }
@@ -270,7 +285,9 @@ async fn find(
     }
     consistency.wait_for_min_revision(rest).await?;
     let request = consistency.read(KeyRange::Single(key));
-    let read = read_range(rest.handle(), caller, request, Encoded::Once)
+    let read = rest
+        .call()
+        .read_range(request)
         .await
         .map_err(Problem::from_read_error)?;
     let Some(kv) = read.kvs.into_iter().next() else {

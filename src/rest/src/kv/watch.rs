@@ -3,7 +3,6 @@
 //! There's no gap between the initial snapshot and the changes that follow it. The stream itself is
 //! implemented in `watch_stream.rs`.
 
-use axum::Extension;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
@@ -17,7 +16,6 @@ use crate::kv::watch_stream::KeyEncoder;
 use crate::problem::Problem;
 use crate::request::caller::Caller;
 use crate::request::query::{Binary, Query};
-use crate::request::request_id::RequestId;
 use crate::request::value::EncodingParams;
 use crate::state::Rest;
 
@@ -63,14 +61,13 @@ pub(crate) struct WatchParams {
 pub(crate) async fn watch(
     State(rest): State<Rest>,
     caller: Caller,
-    Extension(request_id): Extension<RequestId>,
     Query((keys, cursor, values)): Query<(WatchParams, CursorParams, EncodingParams)>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let range = range(keys)?;
     let since = StreamStart::from_request(&headers, cursor);
     let framing = Framing::accepted(&headers).unwrap_or(Framing::EventStream);
-    let stream = KeyEncoder::open(&rest, caller, range, values.encoding, since, request_id);
+    let stream = KeyEncoder::open(&rest, caller, range, values.encoding, since);
     Ok(respond(framing, rest.unless_stopping(stream).await??))
 }
 

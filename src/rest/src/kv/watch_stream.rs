@@ -18,7 +18,6 @@ use crate::kv::changes::PendingChanges;
 use crate::problem::{Kind, Problem};
 use crate::rendering::render;
 use crate::request::caller::Caller;
-use crate::request::request_id::RequestId;
 use crate::request::value::{KeyDocument, RequestedEncoding};
 use crate::state::Rest;
 
@@ -65,7 +64,6 @@ impl KeyEncoder {
         range: KeyRange,
         wanted: RequestedEncoding,
         since: StreamStart,
-        request_id: RequestId,
     ) -> Result<SubscriberStream<Self>, Problem> {
         let handle = rest.handle();
         handle
@@ -89,7 +87,7 @@ impl KeyEncoder {
             reset: since.err().flatten(),
             pending: None,
         };
-        Ok(SubscriberStream::new(rest, encoder, heartbeat, request_id))
+        Ok(SubscriberStream::new(rest, encoder, heartbeat))
     }
 
     async fn encode_part(&mut self, rest: &Rest, part: &SnapshotPart) -> Frame {

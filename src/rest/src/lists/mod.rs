@@ -42,6 +42,7 @@ pub(crate) trait Item: Serialize + Send + Sized {
     /// Reads a resource's entry, or returns `None` if the resource didn't exist at that revision.
     fn read(
         at: ReadAt<'_>,
+        rest: &Rest,
         resource: Resource,
     ) -> impl Future<Output = Result<Option<Self>, node::Error>> + Send;
 }
@@ -147,7 +148,7 @@ pub(crate) async fn list<T: Item>(
         let Some(resource) = resource_of(namespace, kind, entry) else {
             continue;
         };
-        let item = T::read(rest.coordinator.at(caller, revision), resource)
+        let item = T::read(rest.coordinator.at(caller, revision), rest, resource)
             .await
             .map_err(|error| page.problem(error))?;
         items.extend(size.count(item));
@@ -174,13 +175,14 @@ pub(crate) async fn list<T: Item>(
 }
 
 /// Reads a resource's entry, leaving out the fields that identify it. See
-/// [`crate::routes::ReadFields`].
-pub(crate) fn fields<T: Item>(
-    at: ReadAt<'_>,
+/// [`crate::state::ReadFields`].
+pub(crate) fn fields<'a, T: Item>(
+    at: ReadAt<'a>,
+    rest: &'a Rest,
     resource: Resource,
-) -> BoxFuture<'_, Result<Option<Map<String, Value>>, node::Error>> {
+) -> BoxFuture<'a, Result<Option<Map<String, Value>>, node::Error>> {
     Box::pin(async move {
-        let item = T::read(at, resource).await?;
+        let item = T::read(at, rest, resource).await?;
         let document = item.and_then(|item| serde_json::to_value(item).ok());
         let Some(Value::Object(mut fields)) = document else {
             return Ok(None);

@@ -321,6 +321,7 @@ impl Search<'_> {
                     let url = resource.url();
                     if let Some(state) = read_fields(
                         self.rest.coordinator.at(self.caller, self.revision),
+                        self.rest,
                         resource,
                     )
                     .await?

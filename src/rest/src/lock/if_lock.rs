@@ -18,12 +18,9 @@
 //! An operation supports the header only if it has [`IfLock`] in its parameters and [`Guarded`] in
 //! its signature. All other operations reject it.
 
-use std::sync::{Arc, OnceLock};
-
-use axum::extract::{FromRequestParts, Request};
+use axum::extract::FromRequestParts;
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
-use axum::response::Response;
 use model::{KeyRange, Rejection, Revision};
 use recipes::lock::{GUARDS_MAX, Guard};
 use recipes::names::Namespace;
@@ -33,7 +30,6 @@ use utoipa::IntoParams;
 
 use crate::problem::documents::RequiredScope;
 use crate::problem::{Kind, Problem, ProblemExtensions};
-use crate::request::caller::identify;
 use crate::request::conditions::IF_LOCK;
 use crate::request::header::structured_string;
 use crate::request::path::Params;
@@ -46,11 +42,6 @@ pub(crate) struct Guarded(pub(crate) Rest);
 /// A lock or election, and the fencing token that its holder must have.
 type Condition = (Resource, Revision);
 
-/// The paths of the locks and elections in the header. `Guarded` sets these when it parses the
-/// header, so that `name_broken_guard` can name the lock if the write is rejected.
-#[derive(Clone, Default)]
-struct GuardPaths(Arc<OnceLock<Vec<String>>>);
-
 /// Describes the `If-Lock` header in the OpenAPI document.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
@@ -61,28 +52,6 @@ pub(crate) struct IfLock {
     /// `"shards";kind="election";token=18430` for an election.
     #[param(rename = "If-Lock")]
     if_lock: Option<String>,
-}
-
-/// Adds the lock's name to the error when a write with an `If-Lock` header is rejected.
-pub(crate) async fn name_broken_guard<F>(
-    mut request: Request,
-    next: impl FnOnce(Request) -> F,
-) -> Response
-where
-    F: Future<Output = Response>,
-{
-    if !request.headers().contains_key(IF_LOCK) {
-        return next(request).await;
-    }
-    let paths = GuardPaths::default();
-    request.extensions_mut().insert(paths.clone());
-    let mut response = next(request).await;
-    if let Some(problem) = response.extensions_mut().get_mut::<Problem>()
-        && let Some(paths) = paths.0.get()
-    {
-        problem.name_broken_guard(paths);
-    }
-    response
 }
 
 impl FromRequestParts<Rest> for Guarded {
@@ -97,22 +66,18 @@ impl FromRequestParts<Rest> for Guarded {
             // rejected the request.
             let named = namespace_in_header(&parts.headers)
                 .map_err(|RejectedNamespace(reason)| Problem::invalid(reason))?;
-            let namespace = named.or(Params::extract(parts, &rest).await?.known_namespace()?);
+            let namespace = named.or(Params::of(&rest)?.known_namespace()?);
             let conditions = if_lock(&parts.headers, namespace.as_ref())?;
-            if let Some(GuardPaths(paths)) = parts.extensions.get() {
-                paths.get_or_init(|| conditions.iter().map(|(lock, _)| lock.url()).collect());
-            }
-            let identity = identify(parts, &rest)
-                .await
-                .map_err(Problem::from_read_error)?
-                .0;
+            let paths = || conditions.iter().map(|(lock, _)| lock.url()).collect();
+            rest.resolved().guard_paths.get_or_init(paths);
+            let identity = rest.call().identity();
             let mut guards = Vec::new();
             for (resource, token) in conditions {
                 let prefix = resource.prefix();
                 let auth = rest.handle().auth();
                 let wait_queue = KeyRange::prefix(prefix.clone());
                 let permitted = auth
-                    .with_catch_up(&identity, || auth.permit_read(&identity, &wait_queue))
+                    .with_catch_up(identity, || auth.permit_read(identity, &wait_queue))
                     .await;
                 permitted.map_err(|rejection| unreadable(rejection, &resource))?;
                 guards.push(Guard { prefix, token });

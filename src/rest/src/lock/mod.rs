@@ -20,7 +20,6 @@ use model::{Identity, KeyRange, KeyValue, RangeRequest, Revision, SortOrder, Sor
 use recipes::Resource;
 use rest_model::{Lock, LockStatus, Named};
 use serde::Serialize;
-use server::{Encoded, read_range};
 use utoipa::ToSchema;
 
 use crate::lists::{Item, list_of};
@@ -152,7 +151,11 @@ async fn summarize(
 }
 
 impl Item for Lock {
-    async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
+    async fn read(
+        at: ReadAt<'_>,
+        _: &Rest,
+        resource: Resource,
+    ) -> Result<Option<Self>, node::Error> {
         let wait_queue = at
             .range(by_creation(&resource.prefix()).with_limit(1))
             .await?;
@@ -184,7 +187,7 @@ impl WaitQueuePage {
     ) -> Result<Self, node::Error> {
         let Some(cursor) = &page.from else {
             let first = by_creation(prefix).with_limit(page.limit + 1);
-            let read = read_range(rest.handle(), caller, first, Encoded::Once).await?;
+            let read = rest.call().read_range(first).await?;
             let mut kvs = read.kvs.into_iter();
             let holder = kvs.next();
             let waiters = kvs.collect();
@@ -207,7 +210,7 @@ impl WaitQueuePage {
             ..at
         }
         .with_limit(page.limit);
-        let read = read_range(rest.handle(), caller, rest_of_queue, Encoded::Once).await?;
+        let read = rest.call().read_range(rest_of_queue).await?;
         Ok(Self {
             holder: head.kvs.into_iter().next(),
             waiters: read.kvs,
@@ -230,7 +233,6 @@ impl Claims {
     /// Reads the requested page, for a request that takes no other parameters.
     pub(crate) async fn read(
         rest: &Rest,
-        caller: &Identity,
         prefix: &Bytes,
         page: PageParams,
     ) -> Result<Self, Problem> {
@@ -244,7 +246,9 @@ impl Claims {
             ..by_creation(prefix).at(page.revision())
         };
         let range = range.with_limit(page.limit);
-        let read = read_range(rest.handle(), caller, range, Encoded::Once)
+        let read = rest
+            .call()
+            .read_range(range)
             .await
             .map_err(|error| page.problem(error))?;
         let revision = page.from.map_or(read.revision, |from| from.revision);

@@ -172,7 +172,7 @@ async fn show(
     page: PageParams,
 ) -> Result<Response, Problem> {
     let prefix = resource.prefix();
-    let claims = Claims::read(rest, caller, &prefix, page).await?;
+    let claims = Claims::read(rest, &prefix, page).await?;
     let revision = claims.revision;
     let found = SharedLock::read(rest.coordinator.at(caller, revision), resource)
         .await
@@ -263,7 +263,11 @@ impl SharedLock {
 }
 
 impl Item for SharedLock {
-    async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
+    async fn read(
+        at: ReadAt<'_>,
+        _: &Rest,
+        resource: Resource,
+    ) -> Result<Option<Self>, node::Error> {
         Ok(Self::read(at, &resource).await?.map(|(lock, _)| lock))
     }
 }

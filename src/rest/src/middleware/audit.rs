@@ -1,20 +1,20 @@
 //! Records the action, target, and outcome of REST requests in the audit log.
 
-use axum::extract::Request;
+use axum::http::request::Parts;
 use axum::response::Response;
 use percent_encoding::percent_decode_str;
 use recipes::config::is_config_key;
 use recipes::names::Namespace;
 use serde::Deserialize;
-use server::audit::{Category, Details, Entry, Outcome, SharedOrigin};
-use server::redact_path;
+use server::audit::{Category, Details, Entry, Outcome};
+use server::{Call, redact_path};
 
 use crate::config::item::SecretsParams;
 use crate::middleware::envelope::REVISION;
-use crate::operation::{Operation, Target, home_of, namespace_in};
+use crate::operation::Target;
 use crate::problem::{Kind, Problem};
-use crate::request::query;
 use crate::request::request_id::RequestId;
+use crate::request::resolved::Resolved;
 
 /// The reason for a forced release is truncated to this many characters.
 const REASON_CHARS_MAX: usize = 1024;
@@ -38,47 +38,52 @@ struct AuditedParams {
 /// Starts an entry if the audit log is enabled. A request that doesn't match an operation can't
 /// change anything, so it counts as a read.
 pub(crate) fn begin(
-    operation: Option<&'static Operation>,
+    call: &Call,
     id: RequestId,
-    request: &Request,
+    head: &Parts,
+    resolved: Option<&Resolved>,
 ) -> Option<Entry> {
-    let trail = SharedOrigin::from_extensions(request.extensions())?;
-    let path: Vec<u8> = percent_decode_str(&redact_path(request.uri().path())).collect();
+    let trail = call.origin()?.clone();
+    let path: Vec<u8> = percent_decode_str(&redact_path(head.uri.path())).collect();
     let details = Details {
         request_id: Some(id),
-        ..operation.map_or_else(Details::default, |operation| details(operation, request))
+        ..resolved.map_or_else(Details::default, details)
     };
-    let is_raw_config = operation.is_some_and(|operation| writes_raw_config(operation, request));
+    let is_raw_config = resolved.is_some_and(writes_raw_config);
     let category = if details.force || details.reveals_secrets || is_raw_config {
         Category::Change
     } else {
-        operation.map_or(Category::Read, |operation| {
-            operation.facts_for(request.uri()).audit
-        })
+        resolved.map_or(Category::Read, |resolved| resolved.facts.audit)
     };
-    let method = request.method().clone();
-    Some(Entry::from_http(trail, method, path, category, details))
+    Some(Entry::from_http(
+        trail,
+        head.method.clone(),
+        path,
+        category,
+        details,
+    ))
 }
 
 /// Returns whether the request writes a configuration key through the plain key-value API, which
 /// can alter the live release.
-fn writes_raw_config(operation: &Operation, request: &Request) -> bool {
-    operation.facts.target == Target::Keys
-        && operation.facts.audit == Category::Routine
-        && operation
-            .keys(request.uri())
-            .is_some_and(|key| is_config_key(&key))
+fn writes_raw_config(resolved: &Resolved) -> bool {
+    resolved.facts.audit == Category::Routine
+        && resolved.keys.as_ref().is_some_and(|key| is_config_key(key))
 }
 
 /// Collects the details to log. Parameters that the operation doesn't take are ignored, so clients
 /// can't inject false details.
-fn details(operation: &'static Operation, request: &Request) -> Details {
-    let params: AuditedParams = query::peek(request.uri()).unwrap_or_default();
+fn details(
+    Resolved {
+        operation, query, ..
+    }: &Resolved,
+) -> Details {
+    let params: AuditedParams = query.peek().unwrap_or_default();
     let force = params.force == Some(true) && operation.takes("force");
     let reason = params.reason.filter(|_| force);
     Details {
         operation: Some(&operation.id),
-        reveals_secrets: operation.takes("secrets") && SecretsParams::is_reveal_in(request.uri()),
+        reveals_secrets: operation.takes("secrets") && SecretsParams::is_reveal_in(query),
         force,
         force_reason: reason.map(|reason| reason.chars().take(REASON_CHARS_MAX).collect()),
         ..Details::default()
@@ -87,16 +92,13 @@ fn details(operation: &'static Operation, request: &Request) -> Details {
 
 /// Records an authenticated request's namespace, taking it from the path or else from the access
 /// token.
-pub(crate) fn record_namespace(operation: Option<&Operation>, request: &Request) {
-    let extensions = request.extensions();
-    let Some((trail, operation)) = extensions.get::<SharedOrigin>().zip(operation) else {
+pub(crate) fn record_namespace(call: &Call, resolved: &Resolved) {
+    let Some(trail) = call.origin() else {
         return;
     };
-    let namespace = match operation.facts.target {
-        Target::Cluster => Namespace::parse(&operation.segment("{namespace}", request.uri())).ok(),
-        target if target.is_in_namespace() => {
-            namespace_in(request.uri(), home_of(extensions.get()))
-        }
+    let namespace = match resolved.facts.target {
+        Target::Cluster => Namespace::parse(resolved.part("namespace")).ok(),
+        target if target.is_in_namespace() => resolved.namespace_or(call.home()),
         _ => None,
     };
     if let Some(namespace) = namespace {

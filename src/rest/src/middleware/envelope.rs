@@ -20,7 +20,8 @@ use crate::state::Rest;
 /// The header that carries the store revision at the time of the response.
 pub(crate) const REVISION: HeaderName = HeaderName::from_static("revision");
 
-pub(crate) fn complete(rest: &Rest, id: RequestId, response: &mut Response) {
+pub(crate) fn complete(rest: &Rest, response: &mut Response) {
+    let id = rest.request_id();
     if let Some(mut problem) = response.extensions_mut().remove::<Problem>() {
         let revision = problem
             .revision()

@@ -4,122 +4,109 @@
 //! quotas. When authentication is enabled, requests don't count either if the caller has no
 //! permissions in the namespace. A rejected write only counts against the caller that sent it.
 
-use axum::extract::Request;
-use axum::http::{StatusCode, Uri};
-use axum::response::{IntoResponse, Response};
+use axum::body::Body;
+use axum::http::StatusCode;
+use axum::response::Response;
 use configuration::set::ConfigSet;
 use coordination::config::rollout;
 use model::{Identity, KeyRange, PermissionKind};
 use recipes::config::part;
 use recipes::names::Namespace;
 use server::audit::Category;
-use server::{Allowance, Callers, Effect, Holds, NamespaceQuotas};
+use server::{Allowance, Call, Callers, Effect, Holds, NamespaceQuotas, QuotaSlot};
 
 use crate::events::framing::keep_with_stream;
-use crate::operation::{Facts, Operation, Target};
+use crate::operation::{Facts, Target};
 use crate::problem::{Kind, Problem};
-use crate::request::{caller, wait};
-use crate::state::Rest;
+use crate::request::resolved::Resolved;
+use crate::request::wait;
+use crate::state::RestState;
 
-pub(crate) struct Applicable<'a> {
-    operation: &'a Operation,
+/// What one request has taken from its namespace's quotas.
+pub(crate) struct Charge {
     namespace: String,
     quotas: NamespaceQuotas,
+    has_counted_write: bool,
+    slot: Option<QuotaSlot>,
+    /// What's left of each quota, for the response headers.
+    allowances: Vec<Allowance>,
 }
 
-/// Returns the quotas that apply to an operation in `namespace`, if any.
-pub(crate) fn applicable<'a>(
-    rest: &Rest,
-    operation: &'a Operation,
-    namespace: &str,
-) -> Option<Applicable<'a>> {
-    if operation.facts.effect.is_exempt() {
-        return None;
+impl Charge {
+    /// Returns an empty charge if any quotas of `namespace` apply to the request.
+    pub(crate) fn applicable(
+        rest: &RestState,
+        call: &Call,
+        request: &Resolved,
+        namespace: &str,
+    ) -> Option<Self> {
+        if request.facts.effect.is_exempt() {
+            return None;
+        }
+        let quotas = rest.quota_usage.quotas(rest.handle(), namespace)?;
+        let subject = call.identity();
+        let applies = may_use(rest, subject, namespace, request.facts)
+            && !is_admin_config_change(rest, subject, namespace, request);
+        applies.then(|| Self {
+            namespace: namespace.to_owned(),
+            quotas,
+            has_counted_write: false,
+            slot: None,
+            allowances: Vec::new(),
+        })
     }
-    let quotas = rest.quota_usage.quotas(rest.handle(), namespace)?;
-    Some(Applicable {
-        operation,
-        namespace: namespace.to_owned(),
-        quotas,
-    })
-}
 
-/// Rejects requests that exceed a quota, and adds the remaining quota to responses.
-pub(crate) async fn enforce<F>(
-    rest: &Rest,
-    applicable: Option<Applicable<'_>>,
-    request: Request,
-    next: impl FnOnce(Request) -> F,
-) -> Response
-where
-    F: Future<Output = Response>,
-{
-    let Some(Applicable {
-        operation,
-        namespace,
-        quotas,
-    }) = applicable
-    else {
-        return next(request).await;
-    };
-    let (parts, body) = request.into_parts();
-    let subject = caller::identify(&parts, rest).await;
-    let mut request = Request::from_parts(parts, body);
-    let Ok((subject, _)) = subject else {
-        return next(request).await;
-    };
-    let mut facts = operation.facts_for(request.uri());
-    if !may_use(rest, &subject, &namespace, facts)
-        || is_admin_config_change(rest, &subject, &namespace, operation, request.uri())
-    {
-        return next(request).await;
-    }
-    let is_write = facts.effect == Effect::Write;
-    if is_write && facts.holds == Holds::Waiter && quotas.limits_waiters() {
-        // We box this to keep the futures of other requests small.
-        match Box::pin(wait::is_requested(&mut request)).await {
-            Ok(true) => {}
-            Ok(false) => facts.holds = Holds::Nothing,
-            Err(problem) => return problem.into_response(),
-        }
-    }
-    let mut allowances = Vec::new();
-    if is_write {
-        match quotas.admit_write(&subject.user) {
-            Ok(remaining) => allowances.extend(remaining.into_iter().flatten()),
-            Err(rate) => {
-                let uri = request.uri();
-                if Box::pin(is_rollout_report(
-                    rest, &subject, &namespace, operation, uri,
-                ))
-                .await
-                {
-                    return next(request).await;
-                }
-                let problem = rate_exceeded(&namespace, rate.allowance);
-                return problem.by_limit(rate.limit).into_response();
+    /// Counts the request, and rejects it if it exceeds a quota.
+    pub(crate) async fn take(
+        &mut self,
+        rest: &RestState,
+        call: &Call,
+        request: &Resolved,
+        body: &mut Body,
+    ) -> Result<(), Problem> {
+        let (subject, namespace) = (call.identity(), &self.namespace);
+        let Facts {
+            effect, mut holds, ..
+        } = request.facts;
+        if effect == Effect::Write {
+            if holds == Holds::Waiter
+                && self.quotas.limits_waiters()
+                && !wait::is_requested(call, request, body).await?
+            {
+                holds = Holds::Nothing;
             }
-        }
-    }
-    let mut response = match quotas.take_slot(facts.holds, facts.effect) {
-        Ok(taken) => {
-            let response = next(request).await;
-            match taken {
-                Some((slot, allowance)) => {
-                    allowances.push(allowance);
-                    // Only a stream keeps its slot once the response has started.
-                    keep_with_stream(response, || slot)
+            match self.quotas.admit_write(&subject.user) {
+                Ok(remaining) => self.allowances.extend(remaining.into_iter().flatten()),
+                Err(_) if is_rollout_report(rest, subject, namespace, request).await => {
+                    return Ok(());
                 }
-                None => response,
+                Err(rate) => {
+                    return Err(rate_exceeded(namespace, rate.allowance).by_limit(rate.limit));
+                }
             }
+            self.has_counted_write = true;
         }
-        Err(allowance) => slots_exceeded(&namespace, allowance).into_response(),
-    };
-    if is_write && is_refusal(response.status()) {
-        quotas.refund_write();
+        let taken = self.quotas.take_slot(holds, effect);
+        if let Some((slot, allowance)) = taken.map_err(|full| slots_exceeded(namespace, full))? {
+            self.slot = Some(slot);
+            self.allowances.push(allowance);
+        }
+        Ok(())
     }
-    Allowance::write_headers(&allowances, response.headers_mut());
-    response
+
+    /// Gives back what the request turned out not to need, and adds the remaining quota to the
+    /// response.
+    pub(crate) fn settle(self, mut response: Response) -> Response {
+        if self.has_counted_write && is_refusal(response.status()) {
+            self.quotas.refund_write();
+        }
+        Allowance::write_headers(&self.allowances, response.headers_mut());
+        match self.slot {
+            // Only a stream keeps its slot once the response has started.
+            Some(slot) => keep_with_stream(response, || slot),
+            None => response,
+        }
+    }
 }
 
 /// Returns whether a write was rejected as invalid or unauthorized, as opposed to just losing a
@@ -134,7 +121,7 @@ fn is_refusal(status: StatusCode) -> bool {
 
 /// Returns whether the caller can read (or, for a write, modify) any keys in the namespace. A
 /// caller that can't will be rejected anyway, and must not use up the namespace's quotas.
-fn may_use(rest: &Rest, subject: &Identity, namespace: &str, facts: Facts) -> bool {
+fn may_use(rest: &RestState, subject: &Identity, namespace: &str, facts: Facts) -> bool {
     const TO_CHANGE: &[PermissionKind] = &[
         PermissionKind::Write,
         PermissionKind::Participate,
@@ -162,13 +149,12 @@ fn may_use(rest: &Rest, subject: &Identity, namespace: &str, facts: Facts) -> bo
 /// These changes are exempt because a bad setting can make services exhaust the write quota, which
 /// is exactly when a rollback needs to succeed.
 fn is_admin_config_change(
-    rest: &Rest,
+    rest: &RestState,
     subject: &Identity,
     namespace: &str,
-    operation: &Operation,
-    uri: &Uri,
+    request: &Resolved,
 ) -> bool {
-    let facts = operation.facts;
+    let facts = request.facts;
     if facts.target != Target::Config || facts.audit != Category::Change {
         return false;
     }
@@ -176,7 +162,7 @@ fn is_admin_config_change(
     if subject.grant.is_none() {
         return auth.permit_root(subject).is_ok();
     }
-    let Some(set) = config_set(namespace, operation, uri) else {
+    let Some(set) = config_set(namespace, request) else {
         return false;
     };
     // `config:admin` is the only configuration scope that may write keys directly.
@@ -188,16 +174,15 @@ fn is_admin_config_change(
 /// Returns whether the request is a client's report during a rollout. If we rejected a failure
 /// report, the client's keepalives would still get through, and a bad release would pass.
 async fn is_rollout_report(
-    rest: &Rest,
+    rest: &RestState,
     subject: &Identity,
     namespace: &str,
-    operation: &Operation,
-    uri: &Uri,
+    request: &Resolved,
 ) -> bool {
     let is_report =
-        operation.facts.target == Target::Config && operation.facts.callers == Callers::Owners;
+        request.facts.target == Target::Config && request.facts.callers == Callers::Owners;
     if is_report
-        && let Some(set) = config_set(namespace, operation, uri)
+        && let Some(set) = config_set(namespace, request)
         && let Ok((_, Some(rollout))) = rollout::read(&rest.coordinator, subject, &set).await
     {
         return rollout.state.is_active();
@@ -205,9 +190,13 @@ async fn is_rollout_report(
     false
 }
 
-fn config_set(namespace: &str, operation: &Operation, uri: &Uri) -> Option<ConfigSet> {
-    let [app, env] = ["{app}", "{env}"].map(|name| operation.segment(name, uri));
-    ConfigSet::parse(Namespace::parse(namespace).ok()?, &app, &env).ok()
+fn config_set(namespace: &str, request: &Resolved) -> Option<ConfigSet> {
+    ConfigSet::parse(
+        Namespace::parse(namespace).ok()?,
+        request.part("app"),
+        request.part("env"),
+    )
+    .ok()
 }
 
 /// Builds the error for exceeding a write quota. The detail doesn't say when to retry, because
@@ -259,12 +248,8 @@ mod tests {
             ("/v1/cluster", None),
             ("/problems", None),
         ] {
-            let (operation, uri) = operation_at(&format!("GET {uri}"));
-            assert_eq!(
-                operation.namespace_name(&uri, None).as_deref(),
-                namespace,
-                "{uri}"
-            );
+            let request = operation_at(&format!("GET {uri}"));
+            assert_eq!(request.namespace_name(None), namespace, "{uri}");
         }
     }
 }

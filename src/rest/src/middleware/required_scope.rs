@@ -3,8 +3,8 @@
 //!
 //! This module doesn't make any authorization decisions.
 
+use axum::http::HeaderValue;
 use axum::http::header::WWW_AUTHENTICATE;
-use axum::http::{HeaderValue, Uri};
 use axum::response::{IntoResponse, Response};
 use model::{EffectivePermissions, KeyRange, PermissionKind, Rejection, namespace_of};
 use recipes::ResourceKind;
@@ -12,10 +12,11 @@ use recipes::names::{CONFIGS, Namespace, PLAIN_KEYS, escape, escape_in_path};
 use serde::Deserialize;
 use server::{Callers, ScopeKind};
 
-use crate::operation::{Operation, Target, namespace_in};
+use crate::operation::Target;
 use crate::problem::documents::RequiredScope;
 use crate::problem::{Kind, Problem, ProblemExtensions};
-use crate::request::query;
+use crate::request::query::Parameters;
+use crate::request::resolved::Resolved;
 
 /// A denial lists at most this many of the access token's prefixes.
 const PREFIXES_MAX: usize = 8;
@@ -28,26 +29,24 @@ struct ListParams {
 impl RequiredScope {
     /// Returns the scope that a request needs, or `None` if no scope would help. A path without a
     /// namespace defaults to `home`.
-    pub(crate) fn for_request(
-        operation: &Operation,
-        uri: &Uri,
-        home: Option<Namespace>,
-    ) -> Option<Self> {
-        let facts = operation.facts_for(uri);
+    pub(crate) fn for_request(request: &Resolved, home: Option<Namespace>) -> Option<Self> {
+        let facts = request.facts;
         // Plain keys aren't namespaced, so we know the scope even without a `home`.
         let is_for_keys = facts.target == Target::Keys;
-        let namespace = namespace_in(uri, home).or_else(|| is_for_keys.then(Namespace::default))?;
+        let namespace = request
+            .namespace_or(home)
+            .or_else(|| is_for_keys.then(Namespace::default))?;
         let sessions = String::from_utf8_lossy(&namespace.session_records()).into_owned();
         let is_list = facts.target == Target::Lists;
         let target = if is_list {
-            first_listed(uri)?
+            first_listed(&request.query)?
         } else {
             facts.target
         };
         let mut further_keys = Vec::new();
         let keys = match target {
             Target::Resource(kind) => {
-                let name = escape(&operation.segment("{name}", uri)).into_owned();
+                let name = escape(request.part("name")).into_owned();
                 further_keys.push(namespace.meta_folder(kind.folder()) + &name);
                 if facts.callers != Callers::Readers {
                     further_keys.push(sessions);
@@ -56,14 +55,14 @@ impl RequiredScope {
             }
             Target::Sessions => sessions,
             Target::Config | Target::AllConfigs => {
-                let names = ["{app}", "{env}"].map(|segment| operation.segment(segment, uri));
+                let names = ["app", "env"].map(|name| request.part(name));
                 let given = names.iter().filter(|name| !name.is_empty());
                 let folders: String = given.map(|name| escape(name) + "/").collect();
                 namespace.folder(CONFIGS) + &folders
             }
             Target::Keys if is_list => namespace.folder(PLAIN_KEYS),
             Target::Keys => {
-                String::from_utf8_lossy(&operation.keys(uri).unwrap_or_default()).into_owned()
+                String::from_utf8_lossy(request.keys.as_deref().unwrap_or_default()).into_owned()
             }
             Target::Lists | Target::Cluster | Target::Page => return None,
         };
@@ -258,8 +257,8 @@ fn plain_prefix(range: KeyRange, raw_prefixes: &[String]) -> Option<String> {
 }
 
 /// Returns the first list named in the `kind` parameter.
-fn first_listed(uri: &Uri) -> Option<Target> {
-    let ListParams { kind } = query::peek(uri)?;
+fn first_listed(query: &Parameters) -> Option<Target> {
+    let ListParams { kind } = query.peek()?;
     match kind.as_deref().and_then(|kinds| kinds.split(',').next()) {
         None | Some("sessions") => Some(Target::Sessions),
         Some("configs") => Some(Target::AllConfigs),
@@ -281,8 +280,7 @@ mod tests {
     use crate::operation::tests::operation_at;
 
     fn required(request: &str) -> Option<RequiredScope> {
-        let (operation, uri) = operation_at(request);
-        RequiredScope::for_request(operation, &uri, Namespace::parse("pay").ok())
+        RequiredScope::for_request(&operation_at(request), Namespace::parse("pay").ok())
     }
 
     #[test]

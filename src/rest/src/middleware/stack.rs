@@ -8,39 +8,35 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::Arc;
 
-use axum::Router;
-use axum::body::HttpBody;
+use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::handler::Handler;
-use axum::http::header::VARY;
+use axum::http::header::{LOCATION, VARY};
+use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, any, get};
+use axum::{Extension, Router};
 use coordination::recording_waits;
 use futures::future::BoxFuture;
-use node::Limit;
-use server::{
-    Holds, NAMESPACE, NoMemory, OTHER_ROUTE, ProblemCode, RejectedNamespace, RejectedPage,
-    RouteMetrics, Untrusted,
-};
+use server::{Call, NAMESPACE, OTHER_ROUTE, ProblemCode, RouteMetrics, admit};
 
-use crate::events::framing::{Framing, keep_with_stream, reject_with_goaway};
-use crate::lock::if_lock;
-use crate::middleware::{audit, authentication, envelope, namespace_quota, rate_limit};
-use crate::operation::{BASE, KEY_SEGMENT, Operation, Target};
-use crate::problem::{Kind, Problem};
+use crate::events::framing::{keep_with_stream, reject_with_goaway};
+use crate::middleware::checks::Checks;
+use crate::middleware::{audit, denial, envelope};
+use crate::operation::{BASE, Operation, Target, with_explicit_namespace};
+use crate::problem::Problem;
 use crate::request::body;
-use crate::request::conditions::reject_ignored;
-use crate::request::idempotency::reject_useless_key;
+use crate::request::resolved::Resolved;
 use crate::routes::{HandlerFn, Route};
 use crate::site::compression::compress;
-use crate::state::Rest;
+use crate::state::{Rest, RestState};
 
 /// An endpoint wrapped in the middleware.
 #[derive(Clone)]
 struct Layered(Arc<Endpoint>);
 
 struct Endpoint {
-    rest: Rest,
+    state: Arc<RestState>,
     responder: Responder,
     operation: Option<&'static Operation>,
     /// The route's metrics, or `None` outside `/v1`. The audit log skips the same requests.
@@ -55,16 +51,16 @@ enum Responder {
 
 /// Builds a router that handles every operation, `files`, and unknown paths.
 pub(crate) fn router(
-    rest: &Rest,
+    state: &Arc<RestState>,
     routes: &'static [Route],
     files: Vec<(String, MethodRouter)>,
 ) -> Router {
     let layered = |responder, operation, label: Option<&str>| {
         Layered(Arc::new(Endpoint {
-            rest: rest.clone(),
+            state: Arc::clone(state),
             responder,
             operation,
-            metrics: label.map(|label| rest.requests.route_metrics(label.to_owned())),
+            metrics: label.map(|label| state.requests.route_metrics(label.to_owned())),
         }))
     };
     let without_methods = |label: Option<&str>| {
@@ -76,22 +72,9 @@ pub(crate) fn router(
     for route in routes {
         let operation = &route.operation;
         let label = label_of(operation);
-        let endpoint = layered(
-            Responder::new(rest, route),
-            Some(operation),
-            label.as_deref(),
-        );
+        let endpoint = layered(Responder::new(route), Some(operation), label.as_deref());
         let method = MethodFilter::try_from(operation.method.clone()).expect("a standard method");
-        let mut paths = operation.routes();
-        // The wildcard doesn't match an empty key. We add a route for that case so that the handler
-        // can reject it with an explanation.
-        paths.extend(
-            operation
-                .path
-                .strip_suffix(KEY_SEGMENT)
-                .map(|path| format!("{BASE}{path}")),
-        );
-        for path in paths {
+        for path in operation.matched_routes() {
             let methods = by_path
                 .remove(&path)
                 .unwrap_or_else(|| without_methods(label.as_deref()));
@@ -124,44 +107,39 @@ fn label_of(operation: &Operation) -> Option<String> {
         .then(|| format!("{BASE}{}", operation.path.replace("{*", "{")))
 }
 
-impl Endpoint {
-    /// Calls the handler, unless the request has a body that the handler would ignore.
-    fn respond(&self, mut request: Request) -> BoxFuture<'_, Response> {
-        match self.operation {
-            Some(operation)
-                if operation.body_fields.is_none() && !request.body().is_end_stream() =>
-            {
-                Box::pin(async move {
-                    match body::expect_none(operation, take(request.body_mut())).await {
-                        Ok(()) => self.responder.call(request, &self.rest).await,
-                        Err(problem) => problem.into_response(),
-                    }
-                })
-            }
-            _ => self.responder.call(request, &self.rest),
-        }
-    }
-}
-
 impl Responder {
-    fn new(rest: &Rest, route: &Route) -> Self {
+    fn new(route: &Route) -> Self {
         let handler = route.handler;
         if route.operation.facts.target != Target::Page {
             return Self::Handler(handler);
         }
-        let rest = rest.clone();
-        Self::page(get(move |request: Request| handler(request, rest)))
+        Self::page(get(move |Extension(rest), request: Request| {
+            handler(request, rest)
+        }))
     }
 
     fn page(page: MethodRouter) -> Self {
         Self::Page(Box::new(compress(page).with_state(())))
     }
 
-    fn call(&self, request: Request, rest: &Rest) -> BoxFuture<'static, Response> {
-        match self {
-            Self::Handler(handler) => handler(request, rest.clone()),
-            Self::Page(page) => Box::pin(Handler::call(MethodRouter::clone(page), request, ())),
+    /// Calls the handler, unless the request has a body that the handler would ignore.
+    async fn call(&self, rest: &Rest, mut head: Parts, mut body: Body) -> Response {
+        if let Some(Resolved { operation, .. }) = rest.find_resolved()
+            && operation.body_fields.is_none()
+            && !body.is_end_stream()
+            && let Err(problem) = Box::pin(body::expect_none(rest, take(&mut body))).await
+        {
+            return problem.into_response();
         }
+        let response = match self {
+            Self::Handler(handler) => handler(Request::from_parts(head, body), rest.clone()),
+            Self::Page(page) => {
+                head.extensions.insert(rest.clone());
+                let request = Request::from_parts(head, body);
+                Box::pin(Handler::call(MethodRouter::clone(page), request, ()))
+            }
+        };
+        response.await
     }
 }
 
@@ -175,59 +153,64 @@ impl Handler<(), ()> for Layered {
     }
 }
 
-async fn through_layers(endpoint: &Endpoint, mut request: Request) -> Response {
-    let rest = &endpoint.rest;
-    let operation = endpoint.operation;
-    let id = rest.request_ids.next();
-    request.extensions_mut().insert(id);
-    if let Some(operation) = operation {
-        request.extensions_mut().insert(operation);
-    }
+async fn through_layers(endpoint: &Endpoint, request: Request) -> Response {
+    let (mut head, body) = request.into_parts();
+    let mut call = Call::take_from(&mut head);
+    let id = endpoint.state.request_ids.next();
+    let resolved = match endpoint.operation {
+        Some(operation) => Some(Resolved::new(operation, &mut head).await),
+        None => None,
+    };
     let metrics = endpoint.metrics.as_ref();
-    let mut record = metrics.map(|metrics| metrics.begin(request.method()));
-    let entry = metrics.and_then(|_| audit::begin(operation, id, &request));
+    let entry = metrics.and_then(|_| audit::begin(&call, id, &head, resolved.as_ref()));
+    let mut checks = Checks {
+        state: &endpoint.state,
+        record: metrics.map(|metrics| metrics.begin(&head.method)),
+        head,
+        body,
+        resolved,
+        charge: None,
+    };
+    let admitted = admit(&mut call, &mut checks).await;
+    let admitted = admitted.map_err(|rejected| checks.render(&call, rejected));
+    let is_event_source = checks.is_event_source();
 
-    let handler = move |request| endpoint.respond(request);
-    let guard = move |request| if_lock::name_broken_guard(request, handler);
-    let counted = record.as_mut();
-    let quota = move |request: Request| {
-        audit::record_namespace(operation, &request);
-        let quotas = operation.and_then(|operation| {
-            let name = operation.namespace_name(request.uri(), request.extensions().get())?;
-            if let Some(record) = counted {
-                record.record_namespace(rest.handle(), &name);
-            }
-            namespace_quota::applicable(rest, operation, &name)
-        });
-        namespace_quota::enforce(rest, quotas, request, guard)
-    };
-    let opens_stream = operation.is_some_and(|operation| {
-        operation.facts.holds == Holds::Stream && operation.method == request.method()
-    });
-    let is_event_source =
-        opens_stream && Framing::accepted(request.headers()) == Some(Framing::EventStream);
-    let mut admitted = if request.extensions().get::<Untrusted>().is_some() {
-        Err(Box::pin(reject_untrusted(rest)).await)
-    } else {
-        admit(operation, &request)
-    };
-    if opens_stream && admitted.is_ok() {
-        admitted = rest.tickets.redeem(rest.handle(), &mut request).await;
-    }
+    let rest = Rest::new(&endpoint.state, id, call, checks.resolved);
     let mut response = match admitted {
-        Ok(()) => authentication::authenticate(rest, request, quota).await,
-        Err(problem) => problem.into_response(),
+        Ok(()) => {
+            endpoint
+                .responder
+                .call(&rest, checks.head, checks.body)
+                .await
+        }
+        Err(response) => response,
     };
 
+    if let Some(charge) = checks.charge {
+        response = charge.settle(response);
+    }
+    if let Some(resolved) = rest.find_resolved() {
+        response = denial::explain(&rest, resolved, response);
+        describe_namespace(rest.call(), resolved, &mut response);
+    }
     if let Some(entry) = entry {
         audit::end(entry, &response);
     }
-    let problem = response.extensions().get::<Problem>();
-    let code = problem.map(|problem| problem.kind().slug());
+    let problem = response.extensions_mut().get_mut::<Problem>();
+    let code = problem.map(|problem| {
+        problem.report_limit(rest.call().account());
+        if let Some(paths) = rest
+            .find_resolved()
+            .and_then(|found| found.guard_paths.get())
+        {
+            problem.name_broken_guard(paths);
+        }
+        problem.kind().slug()
+    });
     if let Some(code) = code {
         response.extensions_mut().insert(ProblemCode(code));
     }
-    if let Some(mut record) = record {
+    if let Some(mut record) = checks.record {
         record.record_response(response.status(), code.unwrap_or_default());
         response = keep_with_stream(response, || record.open_stream());
     }
@@ -235,38 +218,23 @@ async fn through_layers(endpoint: &Endpoint, mut request: Request) -> Response {
     if is_event_source {
         reject_with_goaway(&mut response);
     }
-    if operation.is_some_and(|operation| operation.facts.target.is_in_namespace()) {
-        response.headers_mut().append(VARY, NAMESPACE.into());
-    }
-    envelope::complete(rest, id, &mut response);
+    envelope::complete(&rest, &mut response);
     response
 }
 
-async fn reject_untrusted(rest: &Rest) -> Problem {
-    match Untrusted::confirm(rest.handle()).await {
-        Ok(()) => Problem::new(Kind::ProtectedMode, Untrusted::REASON),
-        Err(unavailable) => Problem::from_read_error(unavailable),
+/// Says that the response depends on the namespace header. If the caller has no default namespace,
+/// this also makes `Location` name one.
+fn describe_namespace(call: &Call, resolved: &Resolved, response: &mut Response) {
+    if !resolved.facts.target.is_in_namespace() {
+        return;
     }
-}
-
-/// Runs the checks that come before authentication: the page's origin, available memory, the
-/// per-address rate limit, the namespace header, and any headers that the operation can't honor.
-fn admit(operation: Option<&Operation>, request: &Request) -> Result<(), Problem> {
-    if let Some(RejectedPage(reason)) = request.extensions().get::<RejectedPage>() {
-        return Err(Problem::new(Kind::OriginNotAllowed, *reason));
+    response.headers_mut().append(VARY, NAMESPACE.into());
+    if call.token_grant().is_some_and(|grant| grant.home.is_none())
+        && let Some(location) = response.headers_mut().get_mut(LOCATION)
+        && let Ok(Ok(explicit)) = location
+            .to_str()
+            .map(|url| with_explicit_namespace(url).parse())
+    {
+        *location = explicit;
     }
-    if request.extensions().get::<NoMemory>().is_some() {
-        return Err(Problem::from_read_error(Limit::ClientMemory));
-    }
-    if !operation.is_some_and(|operation| operation.facts.effect.is_exempt()) {
-        rate_limit::enforce(request)?;
-    }
-    if let Some(RejectedNamespace(reason)) = request.extensions().get::<RejectedNamespace>() {
-        return Err(Problem::invalid(reason.clone()));
-    }
-    operation.map_or(Ok(()), |operation| {
-        body::check_head(operation, request)?;
-        reject_useless_key(operation, request.headers())?;
-        reject_ignored(operation, request.headers())
-    })
 }

@@ -6,27 +6,24 @@
 //! Middleware swaps the ticket for the access token that it stands for, so no other code has to
 //! deal with tickets.
 
-use std::sync::Arc;
-
-use axum::Extension;
 use axum::extract::State;
 use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::Response;
 use rest_model::ApiDuration;
 use serde::{Deserialize, Serialize};
-use server::{Holds, NAMESPACE, RejectedNamespace, TokenGrant, namespaced_uri};
+use server::{Holds, NAMESPACE, RejectedNamespace, namespaced_uri};
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
 use crate::config::item::SecretsParams;
 use crate::middleware::tickets::LIFETIME;
-use crate::operation::{Target, home_of};
+use crate::operation::Target;
 use crate::problem::Problem;
 use crate::request::body::Json;
 use crate::request::caller::Caller;
 use crate::request::path::namespace_required;
-use crate::request::query::Query;
+use crate::request::query::{Parameters, Query};
 use crate::request::reply::reply;
 use crate::routes::{Route, routes};
 use crate::state::Rest;
@@ -81,24 +78,23 @@ pub(crate) struct IssuedTicket {
 pub(crate) async fn issue(
     State(rest): State<Rest>,
     caller: Caller,
-    token_grant: Option<Extension<Arc<TokenGrant>>>,
     _: Query<()>,
     headers: HeaderMap,
     Json(TicketRequest { stream }): Json<TicketRequest>,
 ) -> Result<Response, Problem> {
-    let is_stream = |uri: &Uri| {
-        let operation = rest.operations.find(&Method::GET, uri.path());
-        stream.len() <= STREAM_BYTES_MAX
-            && !stream.contains('#')
-            && uri.authority().is_none()
-            && operation.is_some_and(|operation| operation.holds == Holds::Stream)
-    };
-    let Some(uri) = stream.parse::<Uri>().ok().filter(is_stream) else {
+    let uri = stream.parse::<Uri>().ok().filter(|uri| {
+        stream.len() <= STREAM_BYTES_MAX && !stream.contains('#') && uri.authority().is_none()
+    });
+    let operation = uri
+        .as_ref()
+        .and_then(|uri| rest.operations.find(&Method::GET, uri.path()));
+    let Some((uri, operation)) = uri.zip(operation.filter(|found| found.holds == Holds::Stream))
+    else {
         return Err(Problem::invalid(
             "`stream` must be the path of a streaming endpoint, such as /v1/watch?prefix=app/",
         ));
     };
-    if SecretsParams::is_reveal_in(&uri) {
+    if SecretsParams::is_reveal_in(&Parameters::from_uri(&uri)) {
         return Err(Problem::invalid(
             "stream tickets can't be used to reveal secrets, because URLs end up in logs and \
              browser history",
@@ -106,18 +102,12 @@ pub(crate) async fn issue(
     }
     // `EventSource` hides the status code, so we report a missing namespace now rather than when
     // the stream opens.
-    let with_namespace = uri.path().replacen("/v1/", "/v1/ns/default/", 1);
-    if home_of(token_grant.as_deref()).is_none()
-        && !headers.contains_key(NAMESPACE)
-        && rest
-            .operations
-            .find(&Method::GET, &with_namespace)
-            .is_some()
-    {
+    let lacks_namespace = operation.is_in_namespace && !uri.path().starts_with("/v1/ns/");
+    if lacks_namespace && rest.call().home().is_none() && !headers.contains_key(NAMESPACE) {
         return Err(namespace_required());
     }
     // `EventSource` can't send `Quorate-Namespace`, so the namespace has to be in the URL.
-    let stream = namespaced_uri(rest.operations, &Method::GET, &uri, &headers)
+    let stream = namespaced_uri(Some(operation), &uri, &headers)
         .map_err(|RejectedNamespace(reason)| Problem::invalid(reason))?
         .map_or(stream, |uri| uri.to_string());
     let authorization = headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);

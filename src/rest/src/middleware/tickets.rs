@@ -20,8 +20,8 @@ use std::time::Duration;
 use aws_lc_rs::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::hmac::{self, HMAC_SHA256};
 use aws_lc_rs::rand::{SecureRandom, SystemRandom};
-use axum::extract::Request;
 use axum::http::header::AUTHORIZATION;
+use axum::http::request::Parts;
 use axum::http::{HeaderValue, Uri};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -98,18 +98,15 @@ impl Tickets {
         })
     }
 
-    /// Replaces the ticket in a stream request with the access token that it contains.
+    /// Replaces the ticket in a stream request with the access token that it contains. Returns
+    /// whether there was a ticket.
     ///
     /// # Errors
     ///
     /// Fails if the ticket is invalid, or if the member has neither the key nor a leader.
-    pub(crate) async fn redeem(
-        &self,
-        handle: &Handle,
-        request: &mut Request,
-    ) -> Result<(), Problem> {
-        let Some((stream, ticket)) = split(request.uri()) else {
-            return Ok(());
+    pub(crate) async fn redeem(&self, handle: &Handle, head: &mut Parts) -> Result<bool, Problem> {
+        let Some((stream, ticket)) = split(&head.uri) else {
+            return Ok(false);
         };
         // Another member may have just created the key.
         if !self.has_key(handle) && !handle.auth().catch_up().await {
@@ -126,15 +123,15 @@ impl Tickets {
             .chain(&stored)
             .find_map(|key| open(key, stream, ticket, handle.wall_clock_ms()))
             .ok_or_else(|| Problem::new(Kind::Unauthenticated, detail))?;
-        *request.uri_mut() = stream
+        head.uri = stream
             .parse()
             .map_err(|_| Problem::invalid("invalid stream URL"))?;
         if authorization.is_empty() {
-            request.headers_mut().remove(AUTHORIZATION);
+            head.headers.remove(AUTHORIZATION);
         } else {
-            request.headers_mut().insert(AUTHORIZATION, authorization);
+            head.headers.insert(AUTHORIZATION, authorization);
         }
-        Ok(())
+        Ok(true)
     }
 }
 

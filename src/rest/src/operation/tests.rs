@@ -2,28 +2,54 @@
 //! never affects which operation a request matches.
 
 use std::collections::BTreeSet;
+use std::sync::{Arc, LazyLock};
 
+use axum::Extension;
+use axum::Router;
+use axum::extract::Request;
+use axum::http::request::Parts;
+use axum::routing::any;
+use futures::FutureExt;
 use model::TokenPermissions;
+use recipes::names::Namespace;
 use server::check_permissions;
+use tower_service::Service;
 
 use super::*;
 use crate::openapi::render;
 use crate::problem::documents::RequiredScope;
+use crate::request::resolved::Resolved;
 use crate::routes::Route;
 use crate::{OPERATIONS, ROUTES};
 
-/// Resolves a request such as `GET /v1/locks/a` to its operation and URI, as the server would.
-pub(crate) fn operation_at(request: &str) -> (&'static Operation, Uri) {
+/// A router that responds with the head of each request, including its path parameters.
+static HEADS: LazyLock<Router> = LazyLock::new(|| {
+    let routes = ROUTES.iter().flat_map(|route| route.operation.routes());
+    let echo = async |request: Request| Extension(Arc::new(request.into_parts().0));
+    BTreeSet::from_iter(routes)
+        .iter()
+        .fold(Router::new(), |router, route| {
+            router.route(route, any(echo))
+        })
+        .with_state(())
+});
+
+/// Resolves a request such as `GET /v1/locks/a`, as the server would.
+pub(crate) fn operation_at(request: &str) -> Resolved {
     let (method, uri) = request.split_once(' ').unwrap();
-    let uri: Uri = uri.parse().unwrap();
+    let sent = Request::get(uri).body(String::new()).unwrap();
+    let Ok(response) = HEADS.clone().call(sent).now_or_never().unwrap();
+    let mut head = Parts::clone(response.extensions().get::<Arc<Parts>>().expect(request));
     let found = OPERATIONS
-        .find(&method.parse().unwrap(), uri.path())
+        .find(&method.parse().unwrap(), head.uri.path())
         .expect(request);
     let is_found = |operation: &&Operation| {
         operation.method == found.method && operation.routes().contains(&found.route)
     };
     let mut all = ROUTES.iter().map(|route| &route.operation);
-    (all.find(is_found).unwrap(), uri)
+    Resolved::new(all.find(is_found).unwrap(), &mut head)
+        .now_or_never()
+        .unwrap()
 }
 
 /// Substitutes `name` for every parameter in `route`.
@@ -54,8 +80,8 @@ fn naming_a_resource_after_a_route_segment_does_not_change_operation_or_scope() 
     for operation in all() {
         for route in operation.routes() {
             let required = |name| {
-                let uri = path_with(&route, name).parse().unwrap();
-                RequiredScope::for_request(operation, &uri, Some(Namespace::default()))
+                let request = format!("{} {}", operation.method, path_with(&route, name));
+                RequiredScope::for_request(&operation_at(&request), Some(Namespace::default()))
                     .map(|required| format!("{required:?}"))
             };
             let plain = required("xyz");
@@ -142,10 +168,7 @@ fn keepalives_and_releases_are_exempt_from_rate_limits() {
         "DELETE /v1/queues/a/claims/7.8",
         "POST /v1/queues/a/claims/7.8/nack",
     ] {
-        assert!(
-            operation_at(request).0.facts.effect.is_exempt(),
-            "{request}"
-        );
+        assert!(operation_at(request).facts.effect.is_exempt(), "{request}");
     }
     for request in [
         "PUT /v1/locks/a/claims/1f",
@@ -155,10 +178,7 @@ fn keepalives_and_releases_are_exempt_from_rate_limits() {
         "DELETE /v1/configs/claims/prod",
         "PUT /v1/kv/sessions/1f/keepalive",
     ] {
-        assert!(
-            !operation_at(request).0.facts.effect.is_exempt(),
-            "{request}"
-        );
+        assert!(!operation_at(request).facts.effect.is_exempt(), "{request}");
     }
 }
 
@@ -170,7 +190,6 @@ fn read_counts_as_a_waiter_only_when_it_has_a_wait_parameter() {
         ("GET /v1/barriers/a", Holds::Nothing),
         ("PUT /v1/locks/a/claims/1f", Holds::Waiter),
     ] {
-        let (operation, uri) = operation_at(request);
-        assert_eq!(operation.facts_for(&uri).holds, holds, "{request}");
+        assert_eq!(operation_at(request).facts.holds, holds, "{request}");
     }
 }

@@ -21,7 +21,7 @@ use recipes::names::InvalidName;
 pub(crate) use rest_model::Kind;
 use rest_model::{ApiDuration, Holder, Violation};
 use serde::Serialize;
-use server::{Allowance, RateExceeded};
+use server::{Account, Allowance, RateExceeded};
 use utoipa::ToSchema;
 
 use crate::problem::documents::RequiredScope;
@@ -43,6 +43,8 @@ struct Content {
     names_cause: bool,
     /// The index of the `If-Lock` condition that failed.
     broken_guard: Option<usize>,
+    /// The limit that caused the problem, until it has been reported.
+    limit: Option<node::Limit>,
     extensions: ProblemExtensions,
 }
 
@@ -158,6 +160,7 @@ impl Problem {
             revision: None,
             names_cause: false,
             broken_guard: None,
+            limit: None,
             extensions,
         }))
     }
@@ -199,11 +202,11 @@ impl Problem {
         self.retry_after(Allowance::RETRY_AFTER)
     }
 
-    /// Names the limit that caused the request to be rejected, and reports the rejection.
+    /// Names the limit that caused the request to be rejected.
     pub(crate) fn by_limit(mut self, limit: node::Limit) -> Self {
-        let refusal = server::report_rejection(limit);
-        self.0.extensions.limit = Some(refusal.name);
-        self.with_note(refusal)
+        self.0.limit = Some(limit);
+        self.0.extensions.limit = Some(limit.info().name);
+        self
     }
 
     /// Appends a clause to `detail`.
@@ -229,6 +232,14 @@ impl Problem {
 
     pub(crate) fn detail(&self) -> &str {
         &self.0.detail
+    }
+
+    /// Reports the limit behind the problem, if any, and describes it in `detail`. Call this on every
+    /// problem that goes to the client.
+    pub(crate) fn report_limit(&mut self, account: &Account) {
+        if let Some(limit) = self.0.limit.take() {
+            self.0.detail = format!("{}; {}", self.0.detail, account.report(limit));
+        }
     }
 
     /// If the write failed because of a guard, names that guard's lock or election. `paths` has an

@@ -1,6 +1,6 @@
 //! Serves the human-readable pages that a problem's `type` URL points to.
 
-use axum::extract::{RawPathParams, State};
+use axum::extract::State;
 use axum::http::header::VARY;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -93,13 +93,9 @@ pub(crate) async fn list(State(rest): State<Rest>, headers: HeaderMap) -> Respon
 )]
 pub(crate) async fn show(
     State(rest): State<Rest>,
-    path: RawPathParams,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let kind = path
-        .iter()
-        .next()
-        .and_then(|(_, code)| Kind::from_slug(code));
+    let kind = Kind::from_slug(rest.resolved().part("code"));
     let kind = kind.ok_or_else(|| {
         Problem::new(
             Kind::NotFound,

@@ -1,30 +1,22 @@
-//! Reads request bodies, limiting their size and how long they take to arrive.
+//! Reads request bodies, and parses the ones that hold JSON.
 
 use std::collections::BTreeMap;
-use std::error::Error;
-use std::iter::successors;
-use std::pin::Pin;
-use std::task::{Context, Poll, ready};
 
-use axum::body::{Body, HttpBody};
+use axum::body::Body;
 use axum::extract::{FromRequest, Request};
 use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method};
 use bytes::Bytes;
 use configuration::item::check_parsed_bytes;
-use coordination::wait_for_clients;
-use http_body::{Frame, SizeHint};
-use http_body_util::LengthLimitError;
 use model::{Rejection, find_inexact_number};
 use recipes::json_memory;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_path_to_error::Segment;
-use server::{ARRIVAL_DEADLINE, Allowance, Callers, RequestMemoryExceeded, whole_body};
-use tokio::time::Instant;
+use server::{ARRIVAL_DEADLINE, Allowance, BodyError, Call, Callers};
 
 use crate::operation::{Operation, Target};
 use crate::problem::{Kind, Problem, ProblemExtensions};
-use crate::request::caller::identify;
 use crate::state::Rest;
 
 /// The maximum size of an ordinary JSON body, in bytes.
@@ -48,72 +40,77 @@ pub(crate) struct RoundedJson<T>(pub(crate) T);
 /// under the encoding limiter.
 pub(crate) struct LargeJson<T>(pub(crate) T);
 
-impl<T: DeserializeOwned + Default, S: Sync> FromRequest<S> for Json<T> {
+impl<T: DeserializeOwned + Default> FromRequest<Rest> for Json<T> {
     type Rejection = Problem;
 
-    async fn from_request(request: Request, _: &S) -> Result<Self, Problem> {
-        let (parsed, text) = read_and_parse(request).await?;
+    async fn from_request(request: Request, rest: &Rest) -> Result<Self, Problem> {
+        let text = read_json(rest, request, JSON_BYTES_MAX).await?;
+        let parsed = parse_or_default(&text, rest.resolved().operation)?;
         check_numbers(&text).map(|()| Self(parsed))
     }
 }
 
-impl<T: DeserializeOwned + Default, S: Sync> FromRequest<S> for RoundedJson<T> {
+impl<T: DeserializeOwned + Default> FromRequest<Rest> for RoundedJson<T> {
     type Rejection = Problem;
 
-    async fn from_request(request: Request, _: &S) -> Result<Self, Problem> {
-        Ok(Self(read_and_parse(request).await?.0))
+    async fn from_request(request: Request, rest: &Rest) -> Result<Self, Problem> {
+        let text = read_json(rest, request, JSON_BYTES_MAX).await?;
+        parse_or_default(&text, rest.resolved().operation).map(Self)
     }
 }
 
-async fn read_and_parse<T: DeserializeOwned + Default>(
-    request: Request,
-) -> Result<(T, Bytes), Problem> {
-    let accepts_null = !replaces_settings(&request);
-    let operation = Operation::from_extensions(request.extensions());
-    let text = read_json(request, JSON_BYTES_MAX).await?;
+fn parse_or_default<T: DeserializeOwned + Default>(
+    text: &[u8],
+    operation: &Operation,
+) -> Result<T, Problem> {
     // Generated Go and Rust clients send `null` when an optional body isn't set.
-    if accepts_null && text.trim_ascii() == b"null" {
-        return Ok((T::default(), text));
+    if !replaces_settings(operation) && text.trim_ascii() == b"null" {
+        return Ok(T::default());
     }
-    Ok((parse(&text, operation)?, text))
+    parse(text, operation)
 }
 
 /// Returns whether the request is a `PUT` of anything other than the caller's own session or claim.
 /// If a failed script sends `null`, that must not reset something that other clients rely on.
-fn replaces_settings(request: &Request) -> bool {
-    request.method() == Method::PUT
-        && Operation::from_extensions(request.extensions()).is_none_or(|operation| {
-            operation.facts.callers != Callers::Owners && operation.facts.target != Target::Sessions
-        })
+fn replaces_settings(operation: &Operation) -> bool {
+    let facts = operation.facts;
+    operation.method == Method::PUT
+        && facts.callers != Callers::Owners
+        && facts.target != Target::Sessions
 }
 
 impl<T: DeserializeOwned + Default + Send> FromRequest<Rest> for LargeJson<T> {
     type Rejection = Problem;
 
     async fn from_request(request: Request, rest: &Rest) -> Result<Self, Problem> {
-        let (parts, body) = request.into_parts();
-        let (caller, _) = identify(&parts, rest)
-            .await
-            .map_err(Problem::from_read_error)?;
-        let operation = Operation::from_extensions(&parts.extensions);
-        let text = read_json(Request::from_parts(parts, body), LARGE_JSON_BYTES_MAX).await?;
+        let text = read_json(rest, request, LARGE_JSON_BYTES_MAX).await?;
         let checked_parse = || {
             // Once parsed, small objects can take up 100 times as much memory as their text.
             check_parsed_bytes(json_memory(&text))?;
-            let parsed = parse(&text, operation)?;
+            let parsed = parse(&text, rest.resolved().operation)?;
             check_numbers(&text).map(|()| Self(parsed))
         };
         rest.coordinator
-            .render(&caller, text.len(), checked_parse)
+            .render(rest.call().identity(), text.len(), checked_parse)
             .await
     }
 }
 
 /// Reads a JSON body without parsing it. The result is empty if there's no body.
-pub(crate) async fn read_json(request: Request, bytes_max: usize) -> Result<Bytes, Problem> {
-    let is_json = essence(request.headers()) == "application/json";
-    let text = read(request.into_body(), bytes_max, Kind::RequestTooLarge).await?;
-    if !text.is_empty() && !is_json {
+async fn read_json(rest: &Rest, request: Request, bytes_max: usize) -> Result<Bytes, Problem> {
+    let media_type = essence(request.headers());
+    let text = read(
+        rest.call(),
+        request.into_body(),
+        bytes_max,
+        Kind::RequestTooLarge,
+    )
+    .await?;
+    json_text(&media_type, text)
+}
+
+fn json_text(media_type: &str, text: Bytes) -> Result<Bytes, Problem> {
+    if !text.is_empty() && media_type != "application/json" {
         let detail = "Content-Type must be application/json (with curl, use --json instead of -d)";
         return Err(Problem::new(Kind::UnsupportedMediaType, detail));
     }
@@ -128,16 +125,16 @@ pub(crate) async fn read_json(request: Request, bytes_max: usize) -> Result<Byte
 
 /// Rejects a request that passes a body field as a query parameter. Also rejects a compressed body,
 /// which we'd otherwise store or parse as is.
-pub(crate) fn check_head(operation: &Operation, request: &Request) -> Result<(), Problem> {
+pub(crate) fn check_head(operation: &Operation, head: &Parts) -> Result<(), Problem> {
     let Some(fields) = &operation.body_fields else {
         return Ok(());
     };
-    let encoding = request.headers().get(CONTENT_ENCODING);
+    let encoding = head.headers.get(CONTENT_ENCODING);
     if encoding.is_some_and(|name| !name.as_bytes().eq_ignore_ascii_case(b"identity")) {
         let detail = "Content-Encoding isn't supported; send the body uncompressed";
         return Err(Problem::new(Kind::UnsupportedMediaType, detail));
     }
-    let pairs = request.uri().query().unwrap_or_default().split('&');
+    let pairs = head.uri.query().unwrap_or_default().split('&');
     let mut names = pairs.filter_map(|pair| pair.split('=').next());
     match names.find(|name| fields.iter().any(|field| field == name) && !operation.takes(name)) {
         Some(name) => Err(Problem::invalid(format!(
@@ -149,8 +146,8 @@ pub(crate) fn check_head(operation: &Operation, request: &Request) -> Result<(),
 
 /// Rejects a body sent to an operation that doesn't take one, since the caller presumably expects
 /// it to have an effect. We allow `{}` and `null` because many clients send them by default.
-pub(crate) async fn expect_none(operation: &Operation, body: Body) -> Result<(), Problem> {
-    let text = read(body, JSON_BYTES_MAX, Kind::RequestTooLarge).await?;
+pub(crate) async fn expect_none(rest: &Rest, body: Body) -> Result<(), Problem> {
+    let text = read(rest.call(), body, JSON_BYTES_MAX, Kind::RequestTooLarge).await?;
     if text.trim_ascii().is_empty() {
         return Ok(());
     }
@@ -162,7 +159,7 @@ pub(crate) async fn expect_none(operation: &Operation, body: Body) -> Result<(),
         return Ok(());
     };
     Err(
-        Problem::invalid(detail).with_note(if operation.takes(&field) {
+        Problem::invalid(detail).with_note(if rest.resolved().operation.takes(&field) {
             format!("send {field} in the URL or a header instead, as shown in /docs")
         } else {
             format!("remove the field {field:.200}")
@@ -173,6 +170,7 @@ pub(crate) async fn expect_none(operation: &Operation, body: Body) -> Result<(),
 /// Reads a body that will be written as a value.
 pub(crate) async fn read_value(rest: &Rest, body: Body) -> Result<Bytes, Problem> {
     let value = read(
+        rest.call(),
         body,
         rest.handle().config().request_bytes_max,
         Kind::ValueTooLarge,
@@ -185,94 +183,39 @@ pub(crate) async fn read_value(rest: &Rest, body: Body) -> Result<Bytes, Problem
 }
 
 /// Reads a whole body, failing with a problem of kind `too_large` if it exceeds `bytes_max`.
-pub(crate) async fn read(body: Body, bytes_max: usize, too_large: Kind) -> Result<Bytes, Problem> {
-    let refusal = || {
-        Problem::new(
+pub(crate) async fn read(
+    call: &Call,
+    body: Body,
+    bytes_max: usize,
+    too_large: Kind,
+) -> Result<Bytes, Problem> {
+    let read = call.read_body(body, bytes_max).await;
+    read.map_err(|error| problem_of(error, bytes_max, too_large))
+}
+
+fn problem_of(error: BodyError, bytes_max: usize, too_large: Kind) -> Problem {
+    match error {
+        BodyError::TooLarge => Problem::new(
             too_large,
             format!("request body exceeds the limit of {bytes_max} bytes"),
-        )
-    };
-    // If the length was declared, we can reject the body before it arrives.
-    if HttpBody::size_hint(&body).lower() > bytes_max as u64 {
-        return Err(refusal());
-    }
-    match wait_for_clients(
-        Instant::now() + ARRIVAL_DEADLINE,
-        whole_body(body, bytes_max),
-    )
-    .await
-    {
-        Ok(Ok(whole)) => Ok(whole),
-        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(refusal()),
-        Ok(Err(error)) if RequestMemoryExceeded::is_cause_of(&*error) => {
-            let problem = Problem::new(Kind::TooManyRequests, RequestMemoryExceeded.to_string());
-            Err(problem
+        ),
+        BodyError::NoMemory => {
+            let detail = "this client's in-flight requests exceed its memory limit";
+            Problem::new(Kind::TooManyRequests, detail)
                 .retry_after(Allowance::RETRY_AFTER)
-                .by_limit(node::Limit::ClientMemory))
+                .by_limit(node::Limit::ClientMemory)
         }
-        Ok(Err(error)) if is_late(&*error) => {
-            Err(Problem::from_read_error(Rejection::InvalidAuthToken))
-        }
-        Ok(Err(error)) => Err(Problem::invalid(format!(
-            "failed to read the request body: {error}"
-        ))),
-        Err(_) => {
+        BodyError::TokenExpired => Problem::from_read_error(Rejection::InvalidAuthToken),
+        BodyError::TimedOut => {
             let detail = format!(
                 "timed out after {} seconds waiting for the request body",
                 ARRIVAL_DEADLINE.as_secs()
             );
-            Err(Problem::new(Kind::RequestTimeout, detail))
+            Problem::new(Kind::RequestTimeout, detail)
         }
-    }
-}
-
-/// Wraps a body so that it fails if any part arrives after the access token has expired or been
-/// revoked.
-///
-/// We check the token when we receive the request's head, but the body may come much later.
-pub(crate) fn until_expiry(
-    body: Body,
-    has_expired: impl Fn() -> bool + Send + Unpin + 'static,
-) -> Body {
-    if body.is_end_stream() {
-        body
-    } else {
-        Body::new(UntilExpiry { body, has_expired })
-    }
-}
-
-/// Returns whether a body error was caused by [`until_expiry`].
-fn is_late(error: &(dyn Error + 'static)) -> bool {
-    successors(Some(error), |error| (*error).source()).any(<dyn Error>::is::<Rejection>)
-}
-
-struct UntilExpiry<F> {
-    body: Body,
-    has_expired: F,
-}
-
-impl<F: Fn() -> bool + Unpin> HttpBody for UntilExpiry<F> {
-    type Data = Bytes;
-    type Error = axum::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
-        Poll::Ready(if (self.has_expired)() {
-            Some(Err(axum::Error::new(Rejection::InvalidAuthToken)))
-        } else {
-            frame
-        })
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        HttpBody::size_hint(&self.body)
+        BodyError::Broken(error) => {
+            Problem::invalid(format!("failed to read the request body: {error}"))
+        }
     }
 }
 
@@ -301,10 +244,7 @@ pub(crate) fn essence(headers: &HeaderMap) -> String {
         .to_ascii_lowercase()
 }
 
-fn parse<T: DeserializeOwned + Default>(
-    bytes: &[u8],
-    operation: Option<&Operation>,
-) -> Result<T, Problem> {
+fn parse<T: DeserializeOwned + Default>(bytes: &[u8], operation: &Operation) -> Result<T, Problem> {
     if bytes.is_empty() {
         return Ok(T::default());
     }
@@ -321,7 +261,7 @@ fn parse<T: DeserializeOwned + Default>(
             Some(_) => Some(error.path().to_string()),
         };
         match field {
-            Some(name) if operation.is_some_and(|operation| is_only_in_url(operation, &name)) => {
+            Some(name) if is_only_in_url(operation, &name) => {
                 Problem::invalid(format!("{name} belongs in the URL, not in the JSON body"))
             }
             field => invalid_json(error.inner(), field),
@@ -382,6 +322,7 @@ mod tests {
     use serde::Deserialize;
 
     use super::*;
+    use crate::operation::tests::operation_at;
 
     #[derive(Debug, Default, Deserialize)]
     #[serde(deny_unknown_fields)]
@@ -390,84 +331,42 @@ mod tests {
         number: u8,
     }
 
-    async fn sample(content_type: &str, body: impl Into<Body>) -> Result<u8, Problem> {
-        let request = Request::builder()
-            .header(CONTENT_TYPE, content_type)
-            .body(body.into())
-            .unwrap();
-        Json::<Sample>::from_request(request, &())
-            .await
-            .map(|Json(sample)| sample.number)
+    fn sample(content_type: &'static str, body: impl Into<Bytes>) -> Result<u8, Problem> {
+        let headers =
+            HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(content_type))]);
+        let text = json_text(&essence(&headers), body.into())?;
+        let operation = operation_at("POST /v1/sessions").operation;
+        parse_or_default(&text, operation).map(|sample: Sample| sample.number)
     }
 
-    #[tokio::test]
-    async fn valid_json_body_is_parsed() {
-        assert_eq!(sample("application/json", "null\n").await.unwrap(), 0);
+    #[test]
+    fn valid_json_body_is_parsed() {
+        assert_eq!(sample("application/json", "null\n").unwrap(), 0);
+        assert_eq!(sample("application/json", r#"{"number":7}"#).unwrap(), 7);
         assert_eq!(
-            sample("application/json", r#"{"number":7}"#).await.unwrap(),
+            sample("Application/JSON; charset=utf-8", r#"{"number":7}"#).unwrap(),
             7
         );
-        assert_eq!(
-            sample("Application/JSON; charset=utf-8", r#"{"number":7}"#)
-                .await
-                .unwrap(),
-            7
-        );
-        assert_eq!(
-            sample("text/plain", "").await.unwrap(),
-            0,
-            "no body has no type"
-        );
+        assert_eq!(sample("text/plain", "").unwrap(), 0, "no body has no type");
     }
 
-    #[tokio::test]
-    async fn byte_order_mark_is_skipped_or_named() {
+    #[test]
+    fn byte_order_mark_is_skipped_or_named() {
         let marked = "\u{feff}{\"number\":7}";
-        assert_eq!(sample("application/json", marked).await.unwrap(), 7);
+        assert_eq!(sample("application/json", marked).unwrap(), 7);
         for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
             let body: Vec<u8> = marked.encode_utf16().flat_map(to_bytes).collect();
-            let problem = sample("application/json", body).await.unwrap_err();
+            let problem = sample("application/json", body).unwrap_err();
             assert!(problem.detail().contains("UTF-16 byte order mark"));
         }
     }
 
-    #[tokio::test]
-    async fn body_is_rejected_if_access_token_expires_mid_upload() {
-        // Expiry is checked twice: once after the data, and again at the end of the body.
-        for (valid_checks, expected) in [
-            (0, Err(Kind::Unauthenticated)),
-            (1, Err(Kind::Unauthenticated)),
-            (2, Ok(7)),
-        ] {
-            let checks = std::cell::Cell::new(0);
-            let body = Body::from_stream(futures::stream::iter([Ok::<_, Rejection>(
-                r#"{"number":7}"#,
-            )]));
-            let body = until_expiry(body, move || {
-                checks.replace(checks.get() + 1) >= valid_checks
-            });
-            assert_eq!(
-                sample("application/json", body)
-                    .await
-                    .map_err(|problem| problem.kind()),
-                expected
-            );
-        }
-    }
-
-    #[tokio::test]
-    async fn invalid_bodies_map_to_expected_problem_kinds() {
+    #[test]
+    fn invalid_bodies_map_to_expected_problem_kinds() {
         let kind = |problem: Problem| problem.kind();
         assert_eq!(
-            sample("application/x-www-form-urlencoded", "{}")
-                .await
-                .map_err(kind),
+            sample("application/x-www-form-urlencoded", "{}").map_err(kind),
             Err(Kind::UnsupportedMediaType)
-        );
-        let large = format!("{{\"number\":{}1}}", " ".repeat(JSON_BYTES_MAX));
-        assert_eq!(
-            sample("application/json", large).await.map_err(kind),
-            Err(Kind::RequestTooLarge)
         );
         for body in [
             "{",
@@ -480,26 +379,26 @@ mod tests {
             "\u{0}",
         ] {
             assert_eq!(
-                sample("application/json", body).await.map_err(kind),
+                sample("application/json", body).map_err(kind),
                 Err(Kind::InvalidRequest),
                 "{body}"
             );
         }
         let deep = "[".repeat(10_000);
         assert_eq!(
-            sample("application/json", deep).await.map_err(kind),
+            sample("application/json", deep).map_err(kind),
             Err(Kind::InvalidRequest)
         );
     }
 
-    #[tokio::test]
-    async fn error_for_nearly_valid_json_includes_hint() {
+    #[test]
+    fn error_for_nearly_valid_json_includes_hint() {
         for (body, hint) in [
             ("5", "a JSON object"),
             ("{'number':7}", "double quotes"),
             ("{number:7}", "double quotes"),
         ] {
-            let problem = sample("application/json", body).await.unwrap_err();
+            let problem = sample("application/json", body).unwrap_err();
             assert!(
                 problem.detail().contains(hint),
                 "{body}: {}",
@@ -508,11 +407,9 @@ mod tests {
         }
     }
 
-    #[tokio::test]
-    async fn json_error_reports_line_and_column() {
-        let problem = sample("application/json", "{\n  \"number\": x}")
-            .await
-            .unwrap_err();
+    #[test]
+    fn json_error_reports_line_and_column() {
+        let problem = sample("application/json", "{\n  \"number\": x}").unwrap_err();
         let document = problem.into_document(String::new(), model::Revision::FIRST);
         assert_eq!(
             (document.extensions.line, document.extensions.column),
@@ -520,21 +417,15 @@ mod tests {
         );
     }
 
-    #[tokio::test]
-    async fn size_limit_applies_to_body_of_unknown_length() {
-        let chunks = futures::stream::repeat_with(|| {
-            Ok::<_, std::io::Error>(Bytes::from_static(&[b' '; 1024]))
-        });
-        let problem = read(Body::from_stream(chunks), 4096, Kind::ValueTooLarge)
-            .await
-            .unwrap_err();
-        assert_eq!(problem.kind(), Kind::ValueTooLarge);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn stalled_request_body_times_out() {
-        let body = Body::from_stream(futures::stream::pending::<Result<Bytes, std::io::Error>>());
-        let problem = read(body, 4096, Kind::ValueTooLarge).await.unwrap_err();
-        assert_eq!(problem.kind(), Kind::RequestTimeout);
+    #[test]
+    fn unread_bodies_map_to_expected_problem_kinds() {
+        for (error, kind) in [
+            (BodyError::TooLarge, Kind::ValueTooLarge),
+            (BodyError::NoMemory, Kind::TooManyRequests),
+            (BodyError::TokenExpired, Kind::Unauthenticated),
+            (BodyError::TimedOut, Kind::RequestTimeout),
+        ] {
+            assert_eq!(problem_of(error, 4096, Kind::ValueTooLarge).kind(), kind);
+        }
     }
 }

@@ -28,7 +28,7 @@ impl<T: FromRequestParts<Rest, Rejection = Problem> + Send> FromRequestParts<Res
 impl FromRequestParts<Rest> for Resource {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
-        Params::extract(parts, rest).await?.resource()
+    async fn from_request_parts(_: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
+        Params::of(rest)?.resource()
     }
 }

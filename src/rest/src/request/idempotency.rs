@@ -14,8 +14,6 @@
 //! operation's row in the route table. Writes through the extractor's handle are only applied once,
 //! and a retry on any member gets the original response.
 
-use std::sync::Arc;
-
 use axum::body::Body;
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::uri::PathAndQuery;
@@ -50,37 +48,26 @@ where
 
     async fn from_request(request: Request, rest: &Rest) -> Result<Self, Problem> {
         let (mut parts, body) = request.into_parts();
-        let Guarded(rest) = Guarded::from_request_parts(&mut parts, rest).await?;
+        let Guarded(mut rest) = Guarded::from_request_parts(&mut parts, rest).await?;
         let Some(name) = name(&parts.headers)? else {
             let body = B::from_request(Request::from_parts(parts, body), &rest).await?;
             return Ok(Self(rest, body));
         };
-        let namespace = Params::extract(&mut parts, &rest).await?.namespace()?;
+        let namespace = Params::of(&rest)?.namespace()?;
         // The handler may apply a lower limit of its own.
         let bytes_max = LARGE_JSON_BYTES_MAX.max(rest.handle().config().request_bytes_max);
-        let body = body::read(body, bytes_max, Kind::RequestTooLarge).await?;
+        let body = body::read(rest.call(), body, bytes_max, Kind::RequestTooLarge).await?;
         let mut fingerprint = fingerprint(&parts.method, &parts.uri, &body);
         // The fingerprint is persisted and the body may contain a secret, so we use a keyed hash.
-        let operation = Operation::from_extensions(&parts.extensions);
-        if operation.is_some_and(|operation| operation.facts.target == Target::Config) {
+        if rest.resolved().facts.target == Target::Config {
             fingerprint = rest.config_settings.vault.keyed(fingerprint);
         }
         let request = RequestKey::new(namespace.responses(), name, fingerprint);
-        let rest = rest.for_request(request);
+        rest.coordinator = rest
+            .coordinator
+            .with_handle(rest.handle().for_request(request));
         let body = B::from_request(Request::from_parts(parts, Body::from(body)), &rest).await?;
         Ok(Self(rest, body))
-    }
-}
-
-impl Rest {
-    /// Returns a copy of the state whose writes are tied to one retryable request.
-    fn for_request(&self, request: RequestKey) -> Self {
-        Self {
-            coordinator: self
-                .coordinator
-                .with_handle(self.handle().for_request(request)),
-            shared: Arc::clone(&self.shared),
-        }
     }
 }
 

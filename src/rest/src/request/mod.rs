@@ -16,5 +16,6 @@ pub(crate) mod query;
 pub(crate) mod range;
 pub(crate) mod reply;
 pub(crate) mod request_id;
+pub(crate) mod resolved;
 pub(crate) mod value;
 pub(crate) mod wait;

@@ -2,16 +2,18 @@
 //!
 //! A namespaced path and its short form share the same handler.
 
-use axum::extract::{FromRequestParts, RawPathParams};
+use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use bytes::Bytes;
 use model::{KEY_BYTES_MAX, Revision};
+use recipes::Resource;
 use recipes::lock::ClaimId;
 use recipes::names::{Namespace, SessionId, check_name};
-use recipes::{Resource, ResourceKind};
+use server::Call;
 
-use crate::operation::{Operation, home_of};
 use crate::problem::{Kind, Problem};
+use crate::request::resolved::Resolved;
+use crate::state::Rest;
 
 /// Extracts the namespace from `/v1/ns/{ns}/…`, or uses the caller's default namespace if the path
 /// doesn't have one.
@@ -63,12 +65,10 @@ pub(crate) struct MessagePath {
 /// bytes, including any slashes.
 pub(crate) struct KeyPath(pub(crate) Bytes);
 
-pub(crate) struct Params {
-    parts: RawPathParams,
-    /// The namespace to use if the path doesn't have one, or `None` for an OIDC token.
-    home: Option<Namespace>,
-    /// The kind of resource that `{name}` refers to.
-    kind: Option<ResourceKind>,
+/// The path parameters of a request, which are known to be valid UTF-8.
+pub(crate) struct Params<'a> {
+    call: &'a Call,
+    resolved: &'a Resolved,
 }
 
 /// Builds the error for an OIDC client that didn't specify a namespace.
@@ -80,30 +80,21 @@ pub(crate) fn namespace_required() -> Problem {
     )
 }
 
-impl Params {
-    pub(crate) async fn extract<S: Send + Sync>(
-        parts: &mut Parts,
-        state: &S,
-    ) -> Result<Self, Problem> {
-        let params = RawPathParams::from_request_parts(parts, state).await;
-        let params = params.map_err(|_| Problem::invalid("the path is not valid UTF-8"))?;
-        let home = home_of(parts.extensions.get());
-        let kind = Operation::from_extensions(&parts.extensions)
-            .and_then(|operation| operation.facts.target.resource_kind());
-        Ok(Self {
-            parts: params,
-            home,
-            kind,
-        })
+impl<'a> Params<'a> {
+    pub(crate) fn new(call: &'a Call, resolved: &'a Resolved) -> Result<Self, Problem> {
+        if !resolved.has_valid_path() {
+            return Err(Problem::invalid("the path is not valid UTF-8"));
+        }
+        Ok(Self { call, resolved })
     }
 
-    /// Returns a path parameter, or an empty string if the route doesn't have it. Real names are
-    /// never empty.
+    pub(crate) fn of(rest: &'a Rest) -> Result<Self, Problem> {
+        Self::new(rest.call(), rest.resolved())
+    }
+
+    /// See [`Resolved::part`].
     pub(crate) fn part(&self, name: &str) -> &str {
-        self.parts
-            .iter()
-            .find(|(known, _)| *known == name)
-            .map_or("", |(_, value)| value)
+        self.resolved.part(name)
     }
 
     /// Returns the request's namespace. OIDC clients have to specify one, because if we guessed,
@@ -114,15 +105,18 @@ impl Params {
 
     /// Returns the request's namespace, or `None` if an OIDC client didn't specify one.
     pub(crate) fn known_namespace(&self) -> Result<Option<Namespace>, Problem> {
-        match self.parts.iter().find(|(name, _)| *name == "ns") {
-            None => Ok(self.home.clone()),
-            Some((_, text)) => Ok(Some(Namespace::parse(text)?)),
+        match self.resolved.find_part("ns") {
+            None => Ok(self.call.home()),
+            Some(text) => Ok(Some(Namespace::parse(text)?)),
         }
     }
 
     pub(crate) fn resource(&self) -> Result<Resource, Problem> {
         let kind = self
-            .kind
+            .resolved
+            .facts
+            .target
+            .resource_kind()
             .expect("a route with a name has a kind of resource");
         Ok(Resource::new(self.namespace()?, kind, self.part("name"))?)
     }
@@ -139,28 +133,28 @@ impl Params {
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for NamespacePath {
+impl FromRequestParts<Rest> for NamespacePath {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        Params::extract(parts, state).await?.namespace().map(Self)
+    async fn from_request_parts(_: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
+        Params::of(rest)?.namespace().map(Self)
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for NamedNamespace {
+impl FromRequestParts<Rest> for NamedNamespace {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let namespace = Namespace::parse(Params::extract(parts, state).await?.part("namespace"))?;
+    async fn from_request_parts(_: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
+        let namespace = Namespace::parse(Params::of(rest)?.part("namespace"))?;
         Ok(Self(namespace))
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for SessionPath {
+impl FromRequestParts<Rest> for SessionPath {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let params = Params::extract(parts, state).await?;
+    async fn from_request_parts(_: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
+        let params = Params::of(rest)?;
         Ok(Self {
             namespace: params.namespace()?,
             session: SessionId::parse(params.part("id"))?,
@@ -168,11 +162,11 @@ impl<S: Send + Sync> FromRequestParts<S> for SessionPath {
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for MemberPath {
+impl FromRequestParts<Rest> for MemberPath {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let params = Params::extract(parts, state).await?;
+    async fn from_request_parts(_: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
+        let params = Params::of(rest)?;
         Ok(Self {
             resource: params.resource()?,
             session: SessionId::parse(params.participant("session")?)?,
@@ -180,11 +174,11 @@ impl<S: Send + Sync> FromRequestParts<S> for MemberPath {
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for PartyPath {
+impl FromRequestParts<Rest> for PartyPath {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let params = Params::extract(parts, state).await?;
+    async fn from_request_parts(_: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
+        let params = Params::of(rest)?;
         let party = params.part("party").to_owned();
         check_name(&party)
             .map_err(|reason| Problem::invalid(format!("invalid party: {reason}")))?;
@@ -193,11 +187,11 @@ impl<S: Send + Sync> FromRequestParts<S> for PartyPath {
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for ClaimPath {
+impl FromRequestParts<Rest> for ClaimPath {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let params = Params::extract(parts, state).await?;
+    async fn from_request_parts(_: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
+        let params = Params::of(rest)?;
         Ok(Self {
             resource: params.resource()?,
             id: ClaimId::parse(params.participant("id")?)?,
@@ -205,11 +199,11 @@ impl<S: Send + Sync> FromRequestParts<S> for ClaimPath {
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for DeliveryPath {
+impl FromRequestParts<Rest> for DeliveryPath {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let params = Params::extract(parts, state).await?;
+    async fn from_request_parts(_: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
+        let params = Params::of(rest)?;
         let delivery = params
             .part("claim")
             .rsplit_once('.')
@@ -229,11 +223,11 @@ impl<S: Send + Sync> FromRequestParts<S> for DeliveryPath {
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for MessagePath {
+impl FromRequestParts<Rest> for MessagePath {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let params = Params::extract(parts, state).await?;
+    async fn from_request_parts(_: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
+        let params = Params::of(rest)?;
         Ok(Self {
             resource: params.resource()?,
             message: params.part("message").to_owned(),
@@ -252,10 +246,10 @@ fn parse_token(text: &str) -> Result<Revision, Problem> {
         .ok_or_else(|| Problem::invalid("the fencing token must be a positive integer"))
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for KeyPath {
+impl FromRequestParts<Rest> for KeyPath {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
+    async fn from_request_parts(parts: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
         // If we allowed consecutive slashes, a client could work in testing but end up at a
         // different key when it runs behind a proxy that merges them.
         if parts.uri.path().contains("//") {
@@ -264,9 +258,7 @@ impl<S: Send + Sync> FromRequestParts<S> for KeyPath {
                  second one as %2F, as in /v1/kv/%2Fpayments/kv/color",
             ));
         }
-        let key = Operation::from_extensions(&parts.extensions)
-            .and_then(|operation| operation.keys(&parts.uri));
-        check_key(key.unwrap_or_default()).map(Self)
+        check_key(rest.resolved().keys.clone().unwrap_or_default()).map(Self)
     }
 }
 

@@ -19,6 +19,7 @@ use serde::de::{self, DeserializeOwned, Error as _, IntoDeserializer, Visitor};
 use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
 
 use crate::problem::Problem;
+use crate::state::Rest;
 
 const PARAMETERS_MAX: usize = 32;
 
@@ -38,65 +39,81 @@ pub(crate) struct Positive(pub(crate) i64);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Binary(pub(crate) Bytes);
 
-impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
-    type Rejection = Problem;
+/// A request's decoded query parameters, or the reason why they're invalid.
+#[derive(Debug)]
+pub(crate) struct Parameters(Result<Vec<Parameter>, Problem>);
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
-        parse(parts.uri.query().unwrap_or_default()).map(Self)
-    }
-}
-
-/// Parses a query string, which is the text after the `?`.
-pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Problem> {
-    let mut unread = Parameters::parse(text)?;
-    let parsed = T::deserialize(&mut unread)
-        .map_err(|error| Problem::invalid(format!("invalid query string: {error}")))?;
-    let Some(Parameter { name, .. }) = unread.0.first() else {
-        return Ok(parsed);
-    };
-    Err(Problem::invalid(format!(
-        "unknown query parameter {name:?}"
-    )))
-}
-
-/// Parses `T`'s parameters and ignores the rest, for use in middleware. If this returns `None`, the
-/// handler will reject the request.
-pub(crate) fn peek<T: DeserializeOwned>(uri: &Uri) -> Option<T> {
-    let mut parameters = Parameters::parse(uri.query().unwrap_or_default()).ok()?;
-    T::deserialize(&mut parameters).ok()
-}
-
-/// The parameters that haven't been consumed by a struct yet.
-struct Parameters(Vec<Parameter>);
-
+#[derive(Debug)]
 struct Parameter {
     name: String,
     value: Vec<u8>,
 }
 
+/// The parameters that haven't been consumed by a struct yet.
+struct Unread<'a>(Vec<&'a Parameter>);
+
+impl<T: DeserializeOwned> FromRequestParts<Rest> for Query<T> {
+    type Rejection = Problem;
+
+    async fn from_request_parts(_: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
+        rest.resolved().query.parse().map(Self)
+    }
+}
+
 impl Parameters {
-    fn parse(text: &str) -> Result<Self, Problem> {
-        let mut parameters: Vec<Parameter> = Vec::new();
-        for pair in text.split('&').filter(|pair| !pair.is_empty()) {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let name = String::from_utf8_lossy(&decode(name)).into_owned();
-            if parameters.len() == PARAMETERS_MAX {
-                return Err(Problem::invalid(format!(
-                    "too many query parameters (the limit is {PARAMETERS_MAX})"
-                )));
-            }
-            if parameters.iter().any(|known| known.name == name) {
-                return Err(Problem::invalid(format!(
-                    "duplicate query parameter {name:?}"
-                )));
-            }
-            let value = decode(value);
-            parameters.push(Parameter { name, value });
-        }
-        Ok(Self(parameters))
+    pub(crate) fn from_uri(uri: &Uri) -> Self {
+        Self(split(uri.query().unwrap_or_default()))
     }
 
-    fn take(&mut self, names: &[&'static str]) -> Vec<(&'static str, Parameter)> {
+    /// Parses all of the parameters.
+    fn parse<T: DeserializeOwned>(&self) -> Result<T, Problem> {
+        let mut unread = Unread(self.0.as_ref().map_err(Problem::clone)?.iter().collect());
+        let parsed = T::deserialize(&mut unread)
+            .map_err(|error| Problem::invalid(format!("invalid query string: {error}")))?;
+        let Some(Parameter { name, .. }) = unread.0.first() else {
+            return Ok(parsed);
+        };
+        Err(Problem::invalid(format!(
+            "unknown query parameter {name:?}"
+        )))
+    }
+
+    /// Parses `T`'s parameters and ignores the rest, for use in middleware. If this returns `None`,
+    /// the handler will reject the request.
+    pub(crate) fn peek<T: DeserializeOwned>(&self) -> Option<T> {
+        T::deserialize(&mut Unread(self.0.as_ref().ok()?.iter().collect())).ok()
+    }
+}
+
+/// Parses a query string, which is the text after the `?`.
+#[cfg(test)]
+pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Problem> {
+    Parameters(split(text)).parse()
+}
+
+fn split(text: &str) -> Result<Vec<Parameter>, Problem> {
+    let mut parameters: Vec<Parameter> = Vec::new();
+    for pair in text.split('&').filter(|pair| !pair.is_empty()) {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        let name = String::from_utf8_lossy(&decode(name)).into_owned();
+        if parameters.len() == PARAMETERS_MAX {
+            return Err(Problem::invalid(format!(
+                "too many query parameters (the limit is {PARAMETERS_MAX})"
+            )));
+        }
+        if parameters.iter().any(|known| known.name == name) {
+            return Err(Problem::invalid(format!(
+                "duplicate query parameter {name:?}"
+            )));
+        }
+        let value = decode(value);
+        parameters.push(Parameter { name, value });
+    }
+    Ok(parameters)
+}
+
+impl<'a> Unread<'a> {
+    fn take(&mut self, names: &[&'static str]) -> Vec<(&'static str, &'a Parameter)> {
         let take = |&name| {
             let at = self.0.iter().position(|known| known.name == name)?;
             Some((name, self.0.remove(at)))
@@ -110,7 +127,7 @@ fn decode(text: &str) -> Vec<u8> {
     percent_decode(text.replace('+', " ").as_bytes()).collect()
 }
 
-impl<'de> Deserializer<'de> for &mut Parameters {
+impl<'de> Deserializer<'de> for &mut Unread<'_> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -136,7 +153,7 @@ impl<'de> Deserializer<'de> for &mut Parameters {
     }
 }
 
-impl<'de> de::SeqAccess<'de> for Parameters {
+impl<'de> de::SeqAccess<'de> for Unread<'_> {
     type Error = Error;
 
     fn next_element_seed<T: de::DeserializeSeed<'de>>(
@@ -157,7 +174,7 @@ impl Parameter {
     }
 }
 
-impl IntoDeserializer<'_> for Parameter {
+impl IntoDeserializer<'_> for &Parameter {
     type Deserializer = Self;
 
     fn into_deserializer(self) -> Self {
@@ -165,7 +182,7 @@ impl IntoDeserializer<'_> for Parameter {
     }
 }
 
-impl<'de> Deserializer<'de> for Parameter {
+impl<'de> Deserializer<'de> for &Parameter {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -296,7 +313,7 @@ mod tests {
         for (text, expected) in [("1", true), ("True", true), ("0", false), ("False", false)] {
             let uri: Uri = format!("/?force={text}").parse().unwrap();
             let parsed: Options = parse(uri.query().unwrap()).unwrap();
-            let peeked: Options = peek(&uri).unwrap();
+            let peeked: Options = Parameters::from_uri(&uri).peek().unwrap();
             assert_eq!([parsed.force, peeked.force], [Some(expected); 2], "{text}");
         }
     }
@@ -328,7 +345,8 @@ mod tests {
 
     #[test]
     fn middleware_ignores_unrelated_query_parameters() {
-        let options: Options = peek(&Uri::from_static("/?a=1&force=true")).unwrap();
+        let query = Parameters::from_uri(&Uri::from_static("/?a=1&force=true"));
+        let options: Options = query.peek().unwrap();
         assert_eq!(options.force, Some(true));
     }
 }

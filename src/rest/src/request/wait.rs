@@ -3,18 +3,19 @@
 
 use std::time::Duration;
 
-use axum::extract::Request;
+use axum::body::Body;
 use recipes::names::SessionId;
 use recipes::session::NoSession;
 use recipes::session::Session;
 use rest_model::ApiDuration;
 use serde::Deserialize;
-use server::Account;
+use server::Call;
 use utoipa::IntoParams;
 
 use crate::problem::{Kind, Problem};
 use crate::request::body::{JSON_BYTES_MAX, read};
-use crate::request::query;
+use crate::request::resolved::Resolved;
+use crate::state::Rest;
 
 /// The longest a request can wait. Proxies rarely allow more than a minute, so clients behind a
 /// proxy have to repeat the request to wait longer.
@@ -22,17 +23,22 @@ const WAIT_MAX: Duration = Duration::from_secs(600);
 
 /// Validates the `wait` field in a request body, and reserves the connection for the wait. If the
 /// field is absent, the request doesn't wait.
-pub(crate) fn in_body(wait: Option<ApiDuration>) -> Result<Duration, Problem> {
-    let wait = validate(wait)?;
+pub(crate) fn in_body(rest: &Rest, wait: Option<ApiDuration>) -> Result<Duration, Problem> {
+    reserve(rest, validate(wait)?)
+}
+
+/// Reserves the connection for a wait, unless the wait is zero.
+pub(crate) fn reserve(rest: &Rest, wait: Duration) -> Result<Duration, Problem> {
     if !wait.is_zero() {
-        Account::current()
+        rest.call()
+            .account()
             .stay_open()
             .map_err(Problem::from_read_error)?;
     }
     Ok(wait)
 }
 
-fn validate(wait: Option<ApiDuration>) -> Result<Duration, Problem> {
+pub(crate) fn validate(wait: Option<ApiDuration>) -> Result<Duration, Problem> {
     wait.map_or(Ok(Duration::ZERO), |span| {
         span.within("wait", Duration::ZERO, WAIT_MAX)
             .map_err(Problem::invalid)
@@ -44,13 +50,22 @@ fn validate(wait: Option<ApiDuration>) -> Result<Duration, Problem> {
 ///
 /// A body that we can't parse counts as waiting, so a client can't dodge the quota by writing its
 /// request in an unusual way.
-pub(crate) async fn is_requested(request: &mut Request) -> Result<bool, Problem> {
+pub(crate) async fn is_requested(
+    call: &Call,
+    request: &Resolved,
+    body: &mut Body,
+) -> Result<bool, Problem> {
     let is_zero = |params: WaitParams| validate(params.wait).is_ok_and(|wait| wait.is_zero());
-    if !query::peek(request.uri()).is_some_and(is_zero) {
+    if !request.query.peek().is_some_and(is_zero) {
         return Ok(true);
     }
-    let body = request.body_mut();
-    let text = read(std::mem::take(body), JSON_BYTES_MAX, Kind::RequestTooLarge).await?;
+    let text = read(
+        call,
+        std::mem::take(body),
+        JSON_BYTES_MAX,
+        Kind::RequestTooLarge,
+    )
+    .await?;
     let returns_at_once = text.is_empty() || serde_json::from_slice(&text).is_ok_and(is_zero);
     *body = text.into();
     Ok(!returns_at_once)
@@ -68,8 +83,8 @@ pub(crate) struct WaitParams {
 impl WaitParams {
     /// Returns how long to wait, or zero if the request shouldn't wait. Like [`in_body`], this
     /// reserves the connection.
-    pub(crate) fn duration(&self) -> Result<Duration, Problem> {
-        in_body(self.wait)
+    pub(crate) fn duration(&self, rest: &Rest) -> Result<Duration, Problem> {
+        in_body(rest, self.wait)
     }
 }
 

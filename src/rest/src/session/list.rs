@@ -12,7 +12,6 @@ use node::keys_bytes;
 use recipes::names::{Namespace, SessionId};
 use rest_model::{Listing, Session};
 use serde::Deserialize;
-use server::{Encoded, read_with_memory};
 use utoipa::IntoParams;
 
 use crate::problem::Problem;
@@ -84,7 +83,9 @@ pub(crate) async fn list(
         .with_limit(page.limit)
         .at(page.revision());
     let read = || rest.handle().first_of_range(&caller, request.clone());
-    let read = read_with_memory(Encoded::Once, read, |read| keys_bytes(&read.kvs))
+    let read = rest
+        .call()
+        .read_with_memory(read, |read| keys_bytes(&read.kvs))
         .await
         .map_err(|error| page.problem(error))?;
     let revision = page

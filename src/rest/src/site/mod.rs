@@ -9,18 +9,18 @@ pub(crate) mod compression;
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::extract::Request;
 use axum::http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, LOCATION, REFERRER_POLICY, VARY,
     X_CONTENT_TYPE_OPTIONS,
 };
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::middleware::map_response;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
 use bytes::Bytes;
 use node::block_in_place;
-use server::{Secured, authority};
+use server::authority;
 use sha2::{Digest, Sha256};
 use tokio::sync::OnceCell;
 
@@ -28,6 +28,7 @@ use crate::operation::Target;
 use crate::problem::pages as problem_pages;
 use crate::request::conditions::is_cached;
 use crate::routes::{Route, routes};
+use crate::state::Rest;
 
 const LANDING: &str = include_str!("landing.html");
 
@@ -215,8 +216,8 @@ async fn redirect_to(address: &'static str) -> impl IntoResponse {
 }
 
 /// Serves the landing page. Its example commands use the address that the browser connected to.
-async fn landing(request: Request) -> impl IntoResponse {
-    let scheme = if request.extensions().get::<Secured>().is_some() {
+async fn landing(Extension(rest): Extension<Rest>, head: Parts) -> impl IntoResponse {
+    let scheme = if rest.call().is_secured() {
         "https"
     } else {
         "http"
@@ -225,7 +226,7 @@ async fn landing(request: Request) -> impl IntoResponse {
         headers(HTML),
         LANDING.replace(
             "{origin}",
-            &format!("{scheme}://{}", sanitize(authority(&request))),
+            &format!("{scheme}://{}", sanitize(authority(&head))),
         ),
     )
 }

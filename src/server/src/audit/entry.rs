@@ -10,7 +10,7 @@ use serde::Serialize;
 use tonic::{Code, Status};
 
 use super::log::now;
-use super::objects::{AuditedRequest, AuditedResponse, Category, Object, Objects, shown};
+use super::objects::{AuditedRequest, Category, Object, Objects, shown};
 use super::request_origin::SharedOrigin;
 use crate::methods::Method;
 use crate::request_ids::RequestId;
@@ -19,7 +19,7 @@ use crate::request_ids::RequestId;
 ///
 /// If the entry is dropped before it's finished, the line records that the client didn't wait for
 /// the response.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 #[must_use = "the line is written with the response"]
 pub struct Entry(Option<Box<Draft>>);
 
@@ -165,17 +165,9 @@ impl Entry {
         }
     }
 
-    /// Writes the line for a unary call.
-    pub fn end_call<T: AuditedResponse>(self, result: &Result<T, Status>) {
-        self.end_with(result.as_ref().map(AuditedResponse::revision));
-    }
-
-    /// Writes the line for a stream that has either started or been rejected.
-    pub fn log_stream_start<T>(self, begun: &Result<T, Status>) {
-        self.end_with(begun.as_ref().map(|_| None));
-    }
-
-    fn end_with(self, result: Result<Option<i64>, &Status>) {
+    /// Writes the line for a gRPC call, given its response's revision. A stream's line is written
+    /// when it starts or is rejected.
+    pub fn end_call(self, result: Result<Option<i64>, &Status>) {
         if self.0.is_some() {
             match result {
                 Ok(revision) => self.end(&Outcome::Done, revision),
@@ -270,7 +262,7 @@ impl Draft {
             proxy,
             via: match self.action {
                 Action::Http(..) => "rest",
-                Action::Call(_) if self.trail.is_translated => "json",
+                Action::Call(_) if origin.is_translated => "json",
                 Action::Call(_) => "grpc",
             },
             action: match &self.action {

@@ -4,22 +4,19 @@ use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 
-use http::Extensions;
 use model::ServiceTokenId;
 use parking_lot::Mutex;
 use recipes::names::Namespace;
 
 use super::log::Audit;
 use crate::auth::service_tokens::digest_of;
+use crate::connection::admission::network;
 use crate::request_ids::ClientIds;
 
-/// Where a request came from and who sent it. When the audit log is enabled, every request has this
-/// in its extensions.
+/// Where a request came from and who sent it. It only exists if the audit log is enabled.
 #[derive(Clone, Debug)]
 pub struct SharedOrigin {
     pub(super) origin: Arc<Origin>,
-    /// Whether the JSON gateway translated the request to gRPC.
-    pub(super) is_translated: bool,
 }
 
 /// The origin data that all stages of a request share.
@@ -34,6 +31,8 @@ pub(super) struct Origin {
     pub(super) network: IpAddr,
     /// The common name in the client's certificate.
     pub(super) certificate: Option<String>,
+    /// Whether the JSON gateway translates the request to gRPC.
+    pub(super) is_translated: bool,
     pub(super) ids: ClientIds,
     /// Whether authentication was enabled when the request arrived.
     pub(super) needs_authentication: bool,
@@ -49,8 +48,8 @@ impl SharedOrigin {
         audit: Audit,
         peer: SocketAddr,
         forwarded_for: Option<IpAddr>,
-        network: IpAddr,
         certificate: Option<String>,
+        is_translated: bool,
         ids: ClientIds,
         needs_authentication: bool,
     ) -> Self {
@@ -58,8 +57,9 @@ impl SharedOrigin {
             audit,
             peer,
             forwarded_for,
-            network,
+            network: network(forwarded_for.unwrap_or(peer.ip())),
             certificate,
+            is_translated,
             ids,
             needs_authentication,
             user: OnceLock::new(),
@@ -69,13 +69,7 @@ impl SharedOrigin {
         };
         Self {
             origin: Arc::new(origin),
-            is_translated: false,
         }
-    }
-
-    /// Returns the origin in a request's extensions, or `None` if the audit log is disabled.
-    pub fn from_extensions(extensions: &Extensions) -> Option<Self> {
-        extensions.get::<Self>().cloned()
     }
 
     /// Records the authenticated user.
@@ -101,12 +95,5 @@ impl SharedOrigin {
     /// Records the request's namespace, since the path may not contain it.
     pub fn set_namespace(&self, namespace: Namespace) {
         self.origin.namespace.get_or_init(|| namespace);
-    }
-
-    /// Records that the request has been translated and will continue as a gRPC call.
-    pub fn translate(extensions: &mut Extensions) {
-        if let Some(trail) = extensions.get_mut::<Self>() {
-            trail.is_translated = true;
-        }
     }
 }

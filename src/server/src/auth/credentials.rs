@@ -15,15 +15,11 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use jwt::issuers::{TokenRejection, name_of_issuer};
 use model::{Identity, Rejection};
 use node::Handle;
-use tonic::Extensions;
-use tonic::metadata::MetadataMap;
 
 use super::access_tokens::AccessTokens;
 use super::token_grant::TokenGrant;
 use crate::audit::SharedOrigin;
-use crate::auth::client_info::ClientCertificate;
 use crate::connection::account::Account;
-use crate::connection::activity::Activity;
 
 /// The metadata key that etcd clients send their token in.
 const TOKEN: HeaderName = HeaderName::from_static("token");
@@ -41,18 +37,12 @@ const WRAPPING: [char; 3] = ['"', '\'', ' '];
 /// doesn't remember logins that have expired or been closed.
 const UNKNOWN_LOGIN: &str = "token doesn't match any active login";
 
-/// A request's credentials.
-///
-/// Read the credentials while the router is polling the request. Otherwise, we won't be able to
-/// find the request's connection and memory account.
-#[derive(Clone, Debug, Default)]
+/// A request's credentials, which come from [`Call::credentials`](crate::Call::credentials).
+#[derive(Clone, Debug)]
 pub struct Credentials {
     token: Option<String>,
     common_name: Option<String>,
-    /// The activity of the request's connection.
-    activity: Option<Activity>,
-    /// The request's memory account. This is only set if the request hasn't been moved to its
-    /// user's account yet.
+    /// The request's memory account, unless the request doesn't have one yet.
     account: Option<Account>,
     /// The request's origin, if the audit log is enabled.
     origin: Option<SharedOrigin>,
@@ -60,24 +50,23 @@ pub struct Credentials {
 
 impl Credentials {
     /// Reads the credentials of a gRPC call.
-    pub fn from_call(metadata: &MetadataMap, extensions: &Extensions) -> Self {
-        let headers: &HeaderMap = metadata.as_ref();
-        let certificate = extensions
-            .get::<ClientCertificate>()
-            .filter(|_| !headers.contains_key(OF_GATEWAY));
-        Self {
-            origin: SharedOrigin::from_extensions(extensions),
-            ..Self::new(token_in(headers).as_deref(), certificate)
-        }
+    pub(crate) fn from_call(metadata: &HeaderMap, common_name: Option<&str>) -> Self {
+        let common_name = common_name.filter(|_| !metadata.contains_key(OF_GATEWAY));
+        Self::new(token_in(metadata).as_deref(), common_name)
     }
 
     /// Reads the credentials of an HTTP request.
-    #[must_use]
-    pub fn from_http(headers: &HeaderMap, extensions: &http::Extensions) -> Self {
+    pub(crate) fn from_http(headers: &HeaderMap, common_name: Option<&str>) -> Self {
         let token = headers.get(AUTHORIZATION).map(text_of);
+        Self::new(token.as_deref(), common_name)
+    }
+
+    /// Makes every check record its result in the request's account, connection, and audit entry.
+    pub(crate) fn recorded_in(self, account: Account, origin: Option<SharedOrigin>) -> Self {
         Self {
-            origin: SharedOrigin::from_extensions(extensions),
-            ..Self::new(token.as_deref(), extensions.get())
+            account: Some(account),
+            origin,
+            ..self
         }
     }
 
@@ -106,23 +95,21 @@ impl Credentials {
     /// doesn't grant any access.
     pub(crate) fn cached_user(
         headers: &HeaderMap,
-        certificate: Option<&ClientCertificate>,
+        common_name: Option<&str>,
         handle: &Handle,
         access_tokens: &AccessTokens,
     ) -> Option<Identity> {
         match token_in(headers) {
             Some(token) => user_of_cached(bare(&token), handle, access_tokens),
-            None => certificate
-                .map(|certificate| handle.auth().identify_certificate(&certificate.common_name)),
+            None => common_name.map(|name| handle.auth().identify_certificate(name)),
         }
     }
 
-    fn new(token: Option<&str>, certificate: Option<&ClientCertificate>) -> Self {
+    fn new(token: Option<&str>, common_name: Option<&str>) -> Self {
         Self {
             token: token.map(|token| bare(token).to_owned()),
-            common_name: certificate.map(|certificate| certificate.common_name.clone()),
-            activity: Account::current_activity(),
-            account: Account::current_if_anonymous(),
+            common_name: common_name.map(str::to_owned),
+            account: None,
             origin: None,
         }
     }
@@ -135,7 +122,7 @@ impl Credentials {
     /// # Errors
     ///
     /// Returns the reason if the token is rejected.
-    pub async fn token_grant(
+    pub(crate) async fn token_grant(
         &self,
         handle: &Handle,
         access_tokens: &AccessTokens,
@@ -166,24 +153,16 @@ impl Credentials {
     }
 
     /// Returns whether the token is a JWT with an `iss` claim, which login tokens don't have.
-    #[must_use]
-    pub fn names_issuer(&self) -> bool {
+    fn names_issuer(&self) -> bool {
         self.token.as_deref().and_then(name_of_issuer).is_some()
     }
 
-    /// Rejects the token if it names an issuer. Call this for a token that has no
-    /// [grant](Self::token_grant).
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Rejection::InvalidAuthToken`] if the token names an issuer, since that issuer
-    /// isn't trusted.
-    pub fn reject_unknown_issuer(&self) -> Result<(), Rejection> {
-        let Some(token) = self.token().filter(|_| self.names_issuer()) else {
-            return Ok(());
-        };
-        self.audit_access_token(token, Some(&TokenRejection::Issuer));
-        Err(Rejection::InvalidAuthToken)
+    /// Returns whether the token names an issuer, and if so, records that it was rejected. Call this
+    /// for a token that has no [grant](Self::token_grant), since its issuer can't be a trusted one.
+    pub(crate) fn rejects_issuer(&self) -> bool {
+        let token = self.token().filter(|_| self.names_issuer());
+        let audit = |token: &&str| self.audit_access_token(token, Some(&TokenRejection::Issuer));
+        token.inspect(audit).is_some()
     }
 
     /// Identifies the caller by their login token or certificate. The identity is empty if there
@@ -193,7 +172,7 @@ impl Credentials {
     ///
     /// Returns [`Rejection::InvalidAuthToken`] if the token is invalid or has expired. The client
     /// must authenticate again.
-    pub async fn identify(&self, handle: &Handle) -> Result<Identity, Rejection> {
+    pub(crate) async fn identify(&self, handle: &Handle) -> Result<Identity, Rejection> {
         let identity = match (&self.token, &self.common_name) {
             (None, Some(common_name)) => handle.auth().identify_certificate(common_name),
             (None, None) => Identity::default(),
@@ -203,7 +182,7 @@ impl Credentials {
                 let identity = handle.auth().identify(Some(token.as_str())).await;
                 self.record_token(identity.is_err());
                 if identity.is_err() {
-                    self.audit_unknown_token(token);
+                    self.audit_unknown_token();
                 }
                 identity?
             }
@@ -215,14 +194,18 @@ impl Credentials {
     }
 
     async fn permit_for_token(&self, is_cached: impl FnOnce() -> bool) {
-        if let Some(activity) = &self.activity {
-            activity.permit_for_token(is_cached).await;
+        if let Some(account) = &self.account {
+            account
+                .connection()
+                .activity
+                .permit_for_token(is_cached)
+                .await;
         }
     }
 
     fn record_token(&self, is_refused: bool) {
-        if let Some(activity) = &self.activity {
-            activity.record_token(is_refused);
+        if let Some(account) = &self.account {
+            account.connection().activity.record_token(is_refused);
         }
     }
 
@@ -237,24 +220,23 @@ impl Credentials {
     }
 
     /// Tells the audit log about a token that is neither a login token nor from a trusted issuer.
-    fn audit_unknown_token(&self, token: &str) {
-        let Some(origin) = &self.origin else {
-            return;
-        };
-        if self.names_issuer() {
-            self.audit_access_token(token, Some(&TokenRejection::Issuer));
-        } else {
+    fn audit_unknown_token(&self) {
+        if !self.rejects_issuer()
+            && let Some(origin) = &self.origin
+        {
             origin.set_token_refusal(UNKNOWN_LOGIN);
         }
     }
 
     /// Marks the connection as authenticated and attributes the request to its user.
     fn record_known(&self, identity: &Identity) {
-        let client = identity.client();
-        if let Some(activity) = &self.activity {
-            activity.mark_authenticated(identity.tenant(), &client, identity.grant.as_ref());
-        }
         if let Some(account) = &self.account {
+            let activity = &account.connection().activity;
+            activity.mark_authenticated(
+                identity.tenant(),
+                &identity.client(),
+                identity.grant.as_ref(),
+            );
             account.move_to(identity);
         }
         if let Some(origin) = &self.origin {
@@ -296,14 +278,6 @@ fn user_of_cached(token: &str, handle: &Handle, access_tokens: &AccessTokens) ->
 mod tests {
     use super::*;
 
-    fn certificate() -> http::Extensions {
-        let mut extensions = http::Extensions::new();
-        extensions.insert(ClientCertificate {
-            common_name: "cn".to_owned(),
-        });
-        extensions
-    }
-
     /// The token and the certificate's common name.
     type Found = (Option<String>, Option<String>);
 
@@ -314,13 +288,7 @@ mod tests {
                 HeaderValue::from_static(value),
             )
         });
-        let request = http::Request::builder().extension(ClientCertificate {
-            common_name: "cn".to_owned(),
-        });
-        let mut request = request.body(()).expect("a request");
-        request.headers_mut().extend(headers);
-        let (metadata, extensions, ()) = tonic::Request::from_http(request).into_parts();
-        found(Credentials::from_call(&metadata, &extensions))
+        found(Credentials::from_call(&headers.collect(), Some("cn")))
     }
 
     fn found(credentials: Credentials) -> Found {
@@ -347,7 +315,7 @@ mod tests {
         let mut headers = HeaderMap::new();
         headers.insert(AUTHORIZATION, HeaderValue::from_static("Bearer t"));
         assert_eq!(
-            found(Credentials::from_http(&headers, &certificate())),
+            found(Credentials::from_http(&headers, Some("cn"))),
             expected(Some("t"))
         );
     }
@@ -356,7 +324,7 @@ mod tests {
     fn non_utf8_token_takes_precedence_over_certificate() {
         let token = HeaderValue::from_bytes(b"\xff").unwrap();
         let headers = HeaderMap::from_iter([(AUTHORIZATION, token)]);
-        let credentials = Credentials::from_http(&headers, &certificate());
+        let credentials = Credentials::from_http(&headers, Some("cn"));
         assert_eq!(found(credentials), expected(Some("\u{fffd}")));
     }
 

@@ -55,7 +55,7 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(600);
 /// entirely.
 const REMEMBERED_MAX: usize = 10_000;
 
-/// The address that a login came from. It's added to the extensions of every login request.
+/// The address that a login came from.
 #[derive(Clone, Copy, Debug)]
 pub struct LoginFrom(pub(crate) IpAddr);
 

@@ -10,7 +10,6 @@ pub(crate) mod service_tokens;
 mod token_grant;
 
 pub use access_tokens::AccessTokens;
-pub use client_info::{ClientCertificate, Secured};
 pub use credentials::Credentials;
 pub use logins::{Login, LoginFrom, Logins, PasswordRate};
 pub use permissions::check_permissions;

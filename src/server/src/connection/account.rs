@@ -20,13 +20,14 @@ use admission::{FairLimiter, Limit, MemoryAccount, MemoryReservation, Purpose, S
 use model::Identity;
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
+use tonic::Status;
 
 use crate::connection::activity::{Activity, KeepaliveStream};
 use crate::connection::admission::Pin;
 use crate::connection::pins::{PinKind, PinRequest};
 use crate::connection::shares::ConnectionUser;
 use crate::connection::stalled_readers::StalledReaders;
-use crate::limit_rejections::{LimitRejection, LimitRejections};
+use crate::limit_rejections::{LimitRejection, LimitRejections, unreported_limit};
 
 /// The memory charged for each request until its response has been sent.
 pub(super) const REQUEST_BYTES: usize = 8 * 1024;
@@ -37,14 +38,6 @@ const STREAM_BYTES: usize = 16 * 1024;
 /// How many bytes of body or response are already included in the two sizes above. This means that
 /// most requests only need a single reservation.
 pub(super) const INCLUDED_BYTES: usize = 1024;
-
-tokio::task_local! {
-    /// The account of the request that's being polled.
-    ///
-    /// We use a task-local because an HTTP extension would cost two allocations per request, and
-    /// wouldn't reach the code that builds errors and events.
-    static CURRENT: Account;
-}
 
 /// The accounting state that all of a server's requests share.
 #[derive(Debug, Default)]
@@ -60,7 +53,7 @@ pub(crate) struct Accounts {
 pub(crate) struct ConnectionAccounts {
     pub(crate) server: Arc<Accounts>,
     pub(crate) address: IpAddr,
-    pub(super) activity: Activity,
+    pub(crate) activity: Activity,
     /// The client that sent the last request. We cache it because most connections have only one
     /// client, and looking it up in the account tree takes locks.
     last_client: Mutex<Option<Arc<Client>>>,
@@ -134,29 +127,6 @@ pub(super) struct Unsent {
     pub(super) permit: Mutex<Option<MemoryReservation>>,
 }
 
-/// Counts and logs that `limit` has rejected the request being polled.
-#[must_use]
-pub fn report_rejection(limit: Limit) -> LimitRejection {
-    let account = Account::current();
-    account
-        .connection()
-        .server
-        .limit_rejections
-        .report(limit, account.user())
-}
-
-/// Works like [`report_rejection`], but for a completed response that couldn't get any memory.
-pub(crate) fn report_dropped_response() -> LimitRejection {
-    let account = Account::current();
-    if account.0.purpose == Purpose::Streams {
-        return report_rejection(Limit::ClientMemory);
-    }
-    let advice = "Only the response was dropped. If this was a write, it has already been \
-         applied, so don't send it again.";
-    let limit_rejections = &account.connection().server.limit_rejections;
-    limit_rejections.report_with_advice(Limit::ClientMemory, account.user(), advice)
-}
-
 impl Default for ConnectionAccounts {
     fn default() -> Self {
         Self::new(
@@ -177,15 +147,10 @@ impl ConnectionAccounts {
         }
     }
 
-    /// Charges a new request to its client's account. Only serve the request if it [is
-    /// admitted](Account::is_admitted).
+    /// Charges a new request to the account of the client at `address`. Only serve the request if
+    /// it [is admitted](Account::is_admitted).
     ///
     /// `identity` is `None` for an anonymous request, and empty when authentication is disabled.
-    pub(crate) fn open(self: &Arc<Self>, identity: Option<&Identity>, purpose: Purpose) -> Account {
-        self.open_at(self.address, identity, purpose)
-    }
-
-    /// Works like `open`, but for a client at `address` behind a trusted proxy.
     pub(crate) fn open_at(
         self: &Arc<Self>,
         address: IpAddr,
@@ -246,38 +211,42 @@ impl ConnectionAccounts {
     }
 }
 
-/// The default account is unlimited.
-impl Default for Account {
-    fn default() -> Self {
-        Arc::<ConnectionAccounts>::default().open(Some(&Identity::default()), Purpose::Requests)
-    }
-}
-
 impl Account {
-    /// Returns the account of the request that's being polled, or an unlimited account if we're not
-    /// in a request.
-    pub fn current() -> Self {
-        CURRENT.try_with(Self::clone).unwrap_or_default()
+    /// Returns an account without any limit, for work that no client asked for.
+    #[must_use]
+    pub fn unlimited() -> Self {
+        let connection = Arc::<ConnectionAccounts>::default();
+        let identity = Identity::default();
+        connection.open_at(connection.address, Some(&identity), Purpose::Requests)
     }
 
-    /// Returns the activity of the current request's connection.
-    pub(crate) fn current_activity() -> Option<Activity> {
-        CURRENT
-            .try_with(|account| account.connection().activity.clone())
-            .ok()
+    /// Counts and logs that `limit` has rejected the request.
+    #[must_use]
+    pub fn report(&self, limit: Limit) -> LimitRejection {
+        let limit_rejections = &self.connection().server.limit_rejections;
+        limit_rejections.report(limit, self.user())
     }
 
-    /// Returns the account of the request that's being polled, but only if the request is
-    /// anonymous.
-    pub(crate) fn current_if_anonymous() -> Option<Self> {
-        let if_anonymous =
-            |account: &Self| account.0.client.get().is_none().then(|| account.clone());
-        CURRENT.try_with(if_anonymous).ok()?
+    /// [Reports](Self::report) the limit that caused `status`, if any, and adds the details to the
+    /// status. Call this on every status that goes to the client.
+    #[must_use]
+    pub fn reported(&self, mut status: Status) -> Status {
+        let headers = status.metadata_mut().as_mut();
+        if let Some(limit) = unreported_limit(headers) {
+            headers.extend(self.report(limit).headers());
+        }
+        status
     }
 
-    /// Runs `work` with this account as the [current](Self::current) one.
-    pub(crate) fn scope<T>(&self, work: impl FnOnce() -> T) -> T {
-        CURRENT.sync_scope(self.clone(), work)
+    /// Works like [`Self::report`], but for a completed response that couldn't get any memory.
+    pub(crate) fn report_dropped_response(&self) -> LimitRejection {
+        if self.0.purpose == Purpose::Streams {
+            return self.report(Limit::ClientMemory);
+        }
+        let advice = "Only the response was dropped. If this was a write, it has already been \
+             applied, so don't send it again.";
+        let limit_rejections = &self.connection().server.limit_rejections;
+        limit_rejections.report_with_advice(Limit::ClientMemory, self.user(), advice)
     }
 
     /// Reserves the request's connection for a stream or a wait, until the response has finished.
@@ -479,6 +448,9 @@ impl Account {
     /// The request isn't rejected if that account is full. It keeps its anonymous memory or its
     /// pass, and only later reservations are charged to the user.
     pub(crate) fn move_to(&self, identity: &Identity) {
+        if self.0.client.get().is_some() {
+            return;
+        }
         let client = self.connection().client(identity, self.0.address);
         if self.0.client.set(client).is_ok()
             && let Some(memory) = reserve(&self.memory(), self.0.purpose)
@@ -521,6 +493,16 @@ fn reserve(account: &MemoryAccount, purpose: Purpose) -> Option<MemoryReservatio
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
+
+    impl ConnectionAccounts {
+        pub(crate) fn open(
+            self: &Arc<Self>,
+            identity: Option<&Identity>,
+            purpose: Purpose,
+        ) -> Account {
+            self.open_at(self.address, identity, purpose)
+        }
+    }
 
     /// Returns accounts in which each address gets 1 MiB for requests and 1 MiB for responses.
     pub(crate) fn server() -> Arc<Accounts> {

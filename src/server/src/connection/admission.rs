@@ -1,4 +1,4 @@
-//! Decides which connections to admit, and limits the request rate of each address.
+//! Decides which connections to admit.
 //!
 //! Once a connection limit is reached, a new connection evicts the one with the lowest priority
 //! (see `activity.rs`). If the new connection's address has reached the per-address limit, the
@@ -22,27 +22,23 @@
 //! it's exempt from the per-address connection limit, but it still can't use the reserved slots.
 //!
 //! Memory use doesn't grow with the number of addresses we've ever seen. An address is removed from
-//! the connection table when its last connection closes, and from the rate limiter once its
-//! allowance has fully refilled.
+//! the connection table when its last connection closes.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
-use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use admission::Limit;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::connection::activity::{Activity, Priority, Seat};
 use crate::connection::pins::{PinKind, PinRequest, Pins, pinnable};
 use crate::connection::shares::{Connections, Shares, WARNINGS};
-use crate::methods::Method;
-use crate::rates::{Rate, RateExceeded};
 use crate::trusted_proxies::TrustedProxies;
+use crate::wake_queue::Task;
 
 /// One in every N slots is reserved, where N is this value. The reserved slots are either for
 /// addresses that have no connection yet or for anonymous connections.
@@ -68,7 +64,6 @@ pub(crate) struct Admission {
 struct Addresses {
     open: Mutex<Open>,
     connections_max: usize,
-    rate: Option<Arc<Rate>>,
     rejected: AtomicU64,
 }
 
@@ -128,36 +123,24 @@ pub(crate) enum Full {
 #[derive(Debug)]
 pub(crate) struct Admitted {
     addresses: Arc<Addresses>,
-    network: IpAddr,
+    pub(super) network: IpAddr,
     number: u64,
     pub(crate) activity: Activity,
+    /// The task that will serve the connection.
+    pub(super) task: Task,
     slot: Option<OwnedSemaphorePermit>,
-}
-
-/// The request rate limit for one address. It's stored in a request's extensions, but only if a
-/// limit is configured.
-#[derive(Clone, Debug)]
-pub struct AddressRate {
-    rate: Arc<Rate>,
-    network: IpAddr,
 }
 
 /// The default is unlimited.
 impl Default for Admission {
     fn default() -> Self {
-        Self::new(Semaphore::MAX_PERMITS, usize::MAX, None)
+        Self::new(Semaphore::MAX_PERMITS, usize::MAX)
     }
 }
 
 impl Admission {
     /// Allows `connections_max` connections in total and `per_address_max` from each address.
-    /// `rate` is the number of requests per second allowed from each address, and is also the burst
-    /// size.
-    pub(crate) fn new(
-        connections_max: usize,
-        per_address_max: usize,
-        rate: Option<NonZeroU32>,
-    ) -> Self {
+    pub(crate) fn new(connections_max: usize, per_address_max: usize) -> Self {
         let reserved = connections_max / RESERVED_PART;
         let shares = Arc::new(Mutex::new(Shares::new(connections_max - reserved)));
         let addresses = Addresses {
@@ -167,7 +150,6 @@ impl Admission {
                 ..Open::default()
             }),
             connections_max: per_address_max,
-            rate: rate.map(|rate| Arc::new(Rate::new(rate))),
             rejected: AtomicU64::new(0),
         };
         Self {
@@ -304,6 +286,7 @@ impl Admission {
             network,
             number,
             activity,
+            task: Task::default(),
             slot,
         })
     }
@@ -434,60 +417,10 @@ impl Drop for Pin {
     }
 }
 
-impl Admitted {
-    /// Returns the rate limit for this connection's address, or `None` if no limit is configured.
-    pub(crate) fn address_rate(&self) -> Option<AddressRate> {
-        Some(AddressRate {
-            rate: self.addresses.rate.clone()?,
-            network: self.network,
-        })
-    }
-}
-
 impl Drop for Admitted {
     fn drop(&mut self) {
         self.addresses.open.lock().remove(self.network, self.number);
     }
-}
-
-impl AddressRate {
-    /// Returns the rate limit for the client at `address`. Use this when the connection comes from
-    /// a proxy that's acting for that client.
-    pub(crate) fn of_client(&self, address: IpAddr) -> Self {
-        Self {
-            rate: Arc::clone(&self.rate),
-            network: network(address),
-        }
-    }
-
-    /// Counts one request against the address's rate limit.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the address has exceeded its rate. The caller should reject the request.
-    pub fn admit(&self) -> Result<(), RateExceeded> {
-        self.rate.admit(self.network, Limit::AddressRate)
-    }
-}
-
-/// Counts a gRPC call against its address's rate limit, unless the method is exempt. `called` is
-/// `None` if the method isn't in the method table.
-///
-/// # Errors
-///
-/// Returns an error if the address has exceeded its rate. The caller should reject the call.
-pub fn admit_call(
-    called: Option<Method>,
-    extensions: &http::Extensions,
-) -> Result<(), RateExceeded> {
-    // etcd clients reopen all their watches at once, logging in separately for each, and they give
-    // up on any watch that's rejected. We therefore exempt both watches and logins. Streams are
-    // bounded by the memory accounts instead, and logins have their own queue.
-    let resumes_watch = matches!(called, Some(Method::Watch | Method::Authenticate));
-    if resumes_watch || called.is_some_and(|method| method.effect().is_exempt()) {
-        return Ok(());
-    }
-    extensions.get().map_or(Ok(()), AddressRate::admit)
 }
 
 /// Returns the key that the limits use for `address`: the IPv4 address itself, or the IPv6 /64.
@@ -541,7 +474,7 @@ mod tests {
 
     #[tokio::test]
     async fn per_address_and_total_connection_limits_are_enforced() {
-        let admission = Admission::new(3, 2, None);
+        let admission = Admission::new(3, 2);
         let a = address("10.0.0.1");
         let b = address("10.0.0.2");
         let first = admission.admit(a, false).await.expect("a free slot");
@@ -562,14 +495,13 @@ mod tests {
             Full::Everywhere
         );
         drop(first);
-        let again = admission.admit(a, false).await.expect("a slot came back");
-        assert!(again.address_rate().is_none(), "there is no rate limit");
+        assert!(admission.admit(a, false).await.is_ok(), "a slot came back");
     }
 
     #[tokio::test]
     async fn trusted_proxy_is_exempt_from_per_address_limit() {
         let proxies = TrustedProxies::parse(&["2001:db8::1".to_owned()]).expect("an address");
-        let admission = Admission::new(16, 1, None).trusting(proxies);
+        let admission = Admission::new(16, 1).trusting(proxies);
         let mut taken = Vec::new();
         while let Ok(admitted) = admission.admit(address("2001:db8::1"), false).await {
             taken.push(admitted);
@@ -583,7 +515,7 @@ mod tests {
 
     #[tokio::test]
     async fn single_address_cannot_take_reserved_slots() {
-        let admission = Admission::new(16, usize::MAX, None);
+        let admission = Admission::new(16, usize::MAX);
         let greedy = address("10.0.0.1");
         let other = address("10.0.0.2");
         let mut taken = Vec::new();
@@ -611,7 +543,7 @@ mod tests {
 
     #[tokio::test]
     async fn lowest_priority_connection_is_evicted_first() {
-        let admission = Admission::new(100, 4, None);
+        let admission = Admission::new(100, 4);
         let open = async || open_with(&admission, "10.0.0.1", true).await;
         let (watching, watches) = open().await;
         let (resting, rests) = open().await;
@@ -646,7 +578,7 @@ mod tests {
     #[tokio::test]
     async fn new_connections_outlast_idle_ones_while_authentication_is_disabled() {
         for host in [|_| 1, |number| number] as [fn(u8) -> u8; 2] {
-            let admission = Admission::new(7, usize::MAX, None);
+            let admission = Admission::new(7, usize::MAX);
             let mut tasks = Vec::new();
             for number in 0..14 {
                 let (activity, task) = open(&admission, &format!("10.0.0.{}", host(number))).await;
@@ -661,7 +593,7 @@ mod tests {
 
     #[tokio::test]
     async fn eviction_targets_address_with_most_connections() {
-        let admission = Admission::new(16, usize::MAX, None);
+        let admission = Admission::new(16, usize::MAX);
         let (_, only) = open(&admission, "10.0.0.2").await;
         let mut greedy = Vec::new();
         for _ in 0..13 {
@@ -714,7 +646,7 @@ mod tests {
             |_| vec![("a".into(), "a".into()), ("b".into(), "b".into())];
         let subjects: Owners = |host| vec![("issuer#a".into(), format!("{host}"))];
         for owners in [one_user, two_users, on_one_connection, subjects] {
-            let admission = Admission::new(16, usize::MAX, None);
+            let admission = Admission::new(16, usize::MAX);
             let mut greedy = Vec::new();
             let mut victims = Vec::new();
             for host in 0..80 {
@@ -739,7 +671,7 @@ mod tests {
 
     #[tokio::test]
     async fn flood_of_small_tenants_cannot_evict_streams_in_a_tenants_guaranteed_share() {
-        let admission = Admission::new(256, usize::MAX, None);
+        let admission = Admission::new(256, usize::MAX);
         let mut victims = Vec::new();
         let mut flood = Vec::new();
         for host in 0..7 {
@@ -767,7 +699,7 @@ mod tests {
 
     #[tokio::test]
     async fn user_with_most_connections_loses_an_idle_one_or_else_the_newest() {
-        let admission = Admission::new(16, usize::MAX, None);
+        let admission = Admission::new(16, usize::MAX);
         let (resting, rests) = open(&admission, "10.0.0.2").await;
         resting.mark_authenticated("shop", "modest", None);
         let mut greedy = Vec::new();
@@ -785,7 +717,7 @@ mod tests {
 
     #[tokio::test]
     async fn anonymous_flood_spares_authenticated_connections_and_logins() {
-        let admission = Admission::new(200, usize::MAX, None);
+        let admission = Admission::new(200, usize::MAX);
         let mut held = Vec::new();
         for host in 0..200 {
             held.push(stream(&admission, host, &[("only", "only")]).await);
@@ -807,7 +739,7 @@ mod tests {
 
     #[tokio::test]
     async fn distributed_flood_evicts_its_own_connections_first() {
-        let admission = Admission::new(16, usize::MAX, None);
+        let admission = Admission::new(16, usize::MAX);
         let mut victims = Vec::new();
         for host in 0..30 {
             open_with(&admission, &format!("10.1.0.{host}"), true).await;
@@ -823,7 +755,7 @@ mod tests {
 
     #[tokio::test]
     async fn connections_with_expired_tokens_are_evicted_before_tenant_streams() {
-        let admission = Admission::new(16, usize::MAX, None);
+        let admission = Admission::new(16, usize::MAX);
         let is_withdrawn = Arc::new(AtomicBool::new(false));
         let grant = Arc::new(Grant::everything().until(u64::MAX - 1, Arc::clone(&is_withdrawn)));
         let mut former = Vec::new();
@@ -860,7 +792,7 @@ mod tests {
 
     #[tokio::test]
     async fn closed_connection_does_not_count_toward_user_share() {
-        let admission = Admission::new(1, 1, None);
+        let admission = Admission::new(1, 1);
         let early = admission
             .admit(address("10.0.0.1"), false)
             .await
@@ -888,7 +820,7 @@ mod tests {
 
     #[tokio::test]
     async fn address_state_is_removed_after_last_connection_closes() {
-        let admission = Admission::new(10, 1, None);
+        let admission = Admission::new(10, 1);
         let (_, first) = open(&admission, "10.0.0.1").await;
         drop(
             admission
@@ -913,53 +845,5 @@ mod tests {
         );
         assert_eq!(network(address("::ffff:10.0.0.1")), address("10.0.0.1"));
         assert_ne!(network(address("10.0.0.1")), network(address("10.0.0.2")));
-    }
-
-    #[tokio::test]
-    async fn rate_limit_exempts_only_keepalives_releases_watches_and_logins() {
-        let admission = Admission::new(10, 10, NonZeroU32::new(2));
-        let admitted = admission
-            .admit(address("10.0.0.1"), false)
-            .await
-            .expect("a free slot");
-        let mut extensions = http::Extensions::new();
-        extensions.insert(admitted.address_rate().expect("there is a bound"));
-        let refused = |method| admit_call(Some(method), &extensions).is_err();
-        let range = Method::Range;
-        assert_eq!(
-            [refused(range), refused(range), refused(range)],
-            [false, false, true]
-        );
-        let served: Vec<_> = Method::ALL
-            .into_iter()
-            .filter(|method| !refused(*method))
-            .collect();
-        assert_eq!(
-            served,
-            [
-                Method::Watch,
-                Method::LeaseRevoke,
-                Method::LeaseKeepAlive,
-                Method::Authenticate,
-                Method::Unlock,
-                Method::Resign
-            ]
-        );
-        assert!(
-            admit_call(Some(range), &http::Extensions::new()).is_ok(),
-            "without a limit there is no refusal"
-        );
-        let other = admission
-            .admit(address("10.0.0.2"), false)
-            .await
-            .expect("a free slot");
-        assert!(
-            other
-                .address_rate()
-                .expect("there is a bound")
-                .admit()
-                .is_ok(),
-            "each address has its own limit"
-        );
     }
 }

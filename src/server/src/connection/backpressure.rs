@@ -18,7 +18,7 @@ use axum::BoxError;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
-use http::Request;
+use http::request::Parts;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -28,6 +28,7 @@ use crate::connection::receive_windows::IncomingBody;
 use crate::connection::request_memory::{
     ARRIVAL_DEADLINE, JSON_FACTOR, RequestMemoryExceeded, SMALL_BYTES_MAX,
 };
+use crate::error::status;
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
@@ -102,19 +103,19 @@ struct LargeBody {
 }
 
 /// Waits until the request either [is admitted](Account::is_admitted) or has to be rejected.
-pub(crate) async fn admit(account: &Account, request: &mut Request<IncomingBody>) {
-    let headers = request.headers().iter();
+pub(crate) async fn admit(account: &Account, head: &Parts, body: &mut IncomingBody) {
+    let headers = head.headers.iter();
     let header_bytes: usize = headers
         .map(|(name, value)| HEADER_BYTES + name.as_str().len() + value.len())
         .sum();
-    let target_bytes = request
-        .uri()
+    let target_bytes = head
+        .uri
         .path_and_query()
         .map_or(0, |target| target.as_str().len());
     tokio::select! {
         biased;
         _ = timeout(WAIT_MAX, account.wait_for_admission()) => {}
-        () = count_waiting(account, request.body_mut(), header_bytes + target_bytes) => {}
+        () = count_waiting(account, body, header_bytes + target_bytes) => {}
     }
 }
 
@@ -150,6 +151,8 @@ impl Framing {
 }
 
 impl AdmittedBody {
+    pub(crate) const EMPTY: Self = Self(State::Ended);
+
     pub(crate) const fn new(
         body: IncomingBody,
         account: Account,
@@ -319,7 +322,7 @@ impl LargeBody {
         match framing {
             _ if has_memory => Ok(()),
             Framing::Http => Err(RequestMemoryExceeded.into()),
-            Framing::Grpc { .. } => Err(account.reject(Limit::ClientMemory).into()),
+            Framing::Grpc { .. } => Err(status(Limit::ClientMemory).into()),
         }
     }
 }

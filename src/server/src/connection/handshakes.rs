@@ -29,7 +29,7 @@ use tokio::io::Interest;
 use tokio::time::{Instant, timeout};
 
 use crate::connection::protocol_sniff::reject_plain;
-use crate::wake_queue::WakeQueue;
+use crate::wake_queue::{Task, WakeQueue};
 
 /// A queue up to this length counts as short, and never rejects anything. If a short queue is slow,
 /// that must be because the member was paused, not because it's overloaded, so rejecting handshakes
@@ -86,6 +86,7 @@ impl Handshakes {
     /// plain HTTP, if the member is overloaded, or if `handshake` fails.
     pub(super) async fn run<T, F>(
         &self,
+        task: &Task,
         mut stream: Stream,
         handshake: impl FnOnce(Stream) -> F,
     ) -> io::Result<T>
@@ -95,23 +96,23 @@ impl Handshakes {
         let accepted_at = Instant::now();
         timeout(self.deadline, first_bytes(&mut stream)).await??;
         let time_left = self.deadline.saturating_sub(accepted_at.elapsed());
-        self.wait_in_queue().await?;
+        self.wait_in_queue(task).await?;
         // The client may have timed out while it was queued, so check again before doing any
         // cryptography.
         ensure_open(&stream).await?;
         // Joining only affects later wakeups. The first step of the handshake runs in this poll,
         // under the hello's permit, and the remaining steps go through the second queue.
-        Arc::clone(&self.begun).join();
+        task.join(Arc::clone(&self.begun));
         let finished = timeout(time_left, Box::pin(handshake(stream))).await;
-        WakeQueue::leave();
+        task.leave();
         finished?
     }
 
     /// Waits for this hello's turn, and returns an error if it has to be rejected.
-    async fn wait_in_queue(&self) -> io::Result<()> {
+    async fn wait_in_queue(&self, task: &Task) -> io::Result<()> {
         let queued_at = Instant::now();
         let _waiting = Waiting::new(&self.backlog);
-        self.hellos.wait_for_permit().await;
+        task.wait_for_permit(&self.hellos).await;
         let long_since = self.backlog.lock().long_since;
         let is_overloaded = long_since.is_some_and(|since| since.elapsed() >= self.deadline);
         if !is_overloaded || queued_at.elapsed() <= OVERLOAD_WAIT_MAX {
@@ -187,7 +188,6 @@ mod tests {
     use tokio::time::advance;
 
     use super::*;
-    use crate::wake_queue::Queueable;
 
     const DEADLINE: Duration = Duration::from_secs(5);
 
@@ -199,8 +199,9 @@ mod tests {
     fn hellos(handshakes: &Arc<Handshakes>, count: usize, cost: Duration) -> Vec<JoinHandle<bool>> {
         let start = |_| {
             let handshakes = Arc::clone(handshakes);
-            tokio::spawn(Queueable::new(async move {
-                let is_served = handshakes.wait_in_queue().await.is_ok();
+            let task = Task::default();
+            tokio::spawn(task.clone().run(async move {
+                let is_served = handshakes.wait_in_queue(&task).await.is_ok();
                 if is_served {
                     // The first poll is enough to advance the clock.
                     _ = advance(cost).now_or_never();
@@ -263,7 +264,8 @@ mod tests {
     async fn handshake_is_skipped_when_queued_client_disconnects() {
         let handshakes = Arc::new(Handshakes::new(NO_DEADLINE));
         let (client, stream) = connection().await;
-        let run = handshakes.run(stream, |_| async { Ok(()) });
+        let task = Task::default();
+        let run = handshakes.run(&task, stream, |_| async { Ok(()) });
         // This runs in the same task, so the client disconnects before the hello is polled again.
         let leave = async {
             until_queued(&handshakes).await;
@@ -279,12 +281,14 @@ mod tests {
         let handshakes = Arc::new(Handshakes::new(NO_DEADLINE));
         let (_client, stream) = connection().await;
         let others = Arc::<AtomicUsize>::default();
-        let task = tokio::spawn(Queueable::new(async move {
+        let task = Task::default();
+        let spawned = tokio::spawn(task.clone().run(async move {
             let handshake = async {
                 for _ in 0..HELLOS {
                     let (handshakes, others) = (Arc::clone(&handshakes), Arc::clone(&others));
-                    tokio::spawn(Queueable::new(async move {
-                        handshakes.wait_in_queue().await.unwrap();
+                    let task = Task::default();
+                    tokio::spawn(task.clone().run(async move {
+                        handshakes.wait_in_queue(&task).await.unwrap();
                         others.fetch_add(1, Ordering::Relaxed);
                     }));
                 }
@@ -295,8 +299,8 @@ mod tests {
                 yield_now().await;
                 Ok(handshakes.backlog.lock().length)
             };
-            handshakes.run(stream, |_| handshake).await.unwrap()
+            handshakes.run(&task, stream, |_| handshake).await.unwrap()
         }));
-        assert!(task.await.unwrap() > 0);
+        assert!(spawned.await.unwrap() > 0);
     }
 }

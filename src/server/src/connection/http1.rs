@@ -12,18 +12,20 @@ use std::time::Duration;
 
 use axum::BoxError;
 use futures::TryFutureExt;
-use http::HeaderValue;
 use http::header::CONNECTION;
+use http::{HeaderValue, Request};
 use hyper::server::conn::http1::Builder;
-use hyper::service::{Service, service_fn};
+use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use net::cork::Corked;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, sink};
 use tokio::time::timeout;
 
+use crate::connection::receive_windows::IncomingBody;
 use crate::connection::request_memory::ARRIVAL_DEADLINE;
 use crate::draining::Draining;
 use crate::request_router::RequestRouter;
+use crate::wake_queue::Task;
 
 /// The buffer size for each connection, and the maximum size of a request head. It's higher than
 /// HTTP/2's header limit so that a URL can name a long key.
@@ -64,18 +66,21 @@ impl Http1 {
         &self,
         stream: Corked,
         router: RequestRouter,
+        task: &Task,
         mut draining: Draining,
     ) -> Result<(), BoxError> {
-        let service = service_fn(|request| {
-            router.call(request).map_ok(|mut response| {
-                // Clients that are waiting to retry a stream would otherwise fill the remaining
-                // slots, and push out the connections that keepalives reuse.
-                if router.activity().is_turned_away() {
-                    let close = HeaderValue::from_static("close");
-                    response.headers_mut().insert(CONNECTION, close);
-                }
-                response
-            })
+        let service = service_fn(|request: Request<_>| {
+            router
+                .route(request.map(IncomingBody::Left), task.clone())
+                .map_ok(|mut response| {
+                    // Clients that are waiting to retry a stream would otherwise fill the remaining
+                    // slots, and push out the connections that keepalives reuse.
+                    if router.activity().is_turned_away() {
+                        let close = HeaderValue::from_static("close");
+                        response.headers_mut().insert(CONNECTION, close);
+                    }
+                    response
+                })
         });
         let mut connection = self.builder.serve_connection(TokioIo::new(stream), service);
         let mut is_draining = false;

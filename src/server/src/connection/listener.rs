@@ -21,7 +21,6 @@ use tracing::Instrument;
 use crate::connection::Connections;
 use crate::connection::admission::Admission;
 use crate::draining::Draining;
-use crate::wake_queue::Queueable;
 
 /// Serves connections until draining begins, and then for up to `drain_deadline` longer.
 pub(crate) async fn serve(
@@ -41,17 +40,17 @@ pub(crate) async fn serve(
             (stream, address) = listener.accept() => {
                 // Treat clients on a Unix socket as if they came from the loopback address.
                 let address = address.unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
-                let is_auth_on = connections.router.needs_authentication();
+                let is_auth_on = connections.handle().auth().is_enabled();
                 let Ok(admitted) = admission.admit(address.ip(), is_auth_on).await else {
                     continue
                 };
-                let activity = admitted.activity.clone();
+                let (activity, task) = (admitted.activity.clone(), admitted.task.clone());
                 let connection = Arc::clone(&connections);
                 let served = async move { connection.serve(stream, address, &admitted).await };
                 // A `WARN` span is enabled whenever warnings are, so every warning about a request
                 // will identify its client.
                 let served = served.instrument(tracing::warn_span!("client", %address));
-                activity.set_task(tasks.spawn(Queueable::new(served)));
+                activity.set_task(tasks.spawn(task.run(served)));
             }
         }
     }
@@ -76,7 +75,7 @@ async fn drain(mut tasks: JoinSet<()>, connections: &Connections, deadline: Dura
     {
         return;
     }
-    connections.router.interrupt_writes();
+    connections.handle().cluster().interrupt_writes();
     if timeout(for_responses, all()).await.is_err() {
         tracing::warn!(
             connections = tasks.len(),

@@ -27,7 +27,6 @@ pub(crate) mod http2;
 pub(crate) mod listener;
 mod pins;
 pub(crate) mod protocol_sniff;
-pub(crate) mod purpose;
 pub(crate) mod read_ahead;
 pub(crate) mod receive_windows;
 pub(crate) mod request_memory;
@@ -38,27 +37,26 @@ pub(crate) mod unread_body;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::BoxError;
 use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use net::cork::{Cork, cork};
 use net::socket::Stream;
+use node::Handle;
 use tls::{Acceptor, HandshakeWarnings};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::audit::Audit;
 use crate::auth::client_info::ClientInfo;
+use crate::connection::account::{Accounts, ConnectionAccounts};
 use crate::connection::admission::Admitted;
 use crate::connection::handshakes::Handshakes;
 use crate::connection::http1::Http1;
 use crate::connection::http2::Http2;
-use crate::draining::Draining;
-use crate::options::Options;
-use crate::request_router::RequestRouter;
+use crate::context::ApiContext;
+use crate::request_router::{RequestRouter, Routes};
 use crate::served_apis::ServedApis;
-use crate::trusted_proxies::TrustedProxies;
+use crate::wake_queue::Task;
 
 /// The size of the write buffer that an idle HTTP/2 connection keeps. Idle HTTP/1 connections don't
 /// keep a buffer. HTTP/1 needs a separate connection for each event stream, so there can be a huge
@@ -74,46 +72,42 @@ type Connection<'a> = BoxFuture<'a, Result<(), BoxError>>;
 pub(crate) struct Connections {
     http1: Http1,
     http2: Http2,
-    router: RequestRouter,
-    draining: Draining,
-    head_deadline: Duration,
+    context: Arc<ApiContext>,
+    routes: Arc<Routes>,
+    accounts: Arc<Accounts>,
+    apis: ServedApis,
     tls: Option<Acceptor>,
     handshakes: Arc<Handshakes>,
     handshake_warnings: HandshakeWarnings,
-    audit: Option<Audit>,
-    proxies: TrustedProxies,
 }
 
 impl Connections {
-    pub(crate) fn new(router: RequestRouter, options: &Options, draining: Draining) -> Self {
-        let head_deadline = options.head_deadline;
-        let audit = options.audit.clone();
+    pub(crate) fn new(context: ApiContext, routes: Routes, accounts: Arc<Accounts>) -> Self {
         Self {
             http1: Http1::new(),
-            http2: Http2::new(options),
-            router,
-            draining,
-            head_deadline,
+            http2: Http2::new(&context.options),
+            handshakes: Arc::new(Handshakes::new(context.options.head_deadline)),
+            context: Arc::new(context),
+            routes: Arc::new(routes),
+            accounts,
+            apis: ServedApis::default(),
             tls: None,
-            handshakes: Arc::new(Handshakes::new(head_deadline)),
             handshake_warnings: HandshakeWarnings::default(),
-            audit,
-            proxies: options.trusted_proxies.clone(),
         }
     }
 
     /// Sets the port's TLS acceptor, if it has one, and the APIs it serves.
     pub(crate) fn at(self, tls: Option<Acceptor>, apis: ServedApis) -> Self {
-        Self {
-            router: self.router.serving(apis),
-            tls,
-            ..self
-        }
+        Self { apis, tls, ..self }
+    }
+
+    fn handle(&self) -> &Handle {
+        self.context.coordinator.handle()
     }
 
     /// Serves a connection until it closes.
     pub(crate) async fn serve(&self, stream: Stream, address: SocketAddr, admitted: &Admitted) {
-        let mut draining = self.draining.clone();
+        let mut draining = self.context.draining.clone();
         let opened = tokio::select! {
             biased;
             () = draining.begun() => None,
@@ -133,12 +127,12 @@ impl Connections {
 
     /// Prepares a connection for its first request. If that fails, logs the reason and returns
     /// `None`.
-    async fn open(
-        &self,
+    async fn open<'a>(
+        &'a self,
         stream: Stream,
         address: SocketAddr,
-        admitted: &Admitted,
-    ) -> Option<(Connection<'_>, Cork)> {
+        admitted: &'a Admitted,
+    ) -> Option<(Connection<'a>, Cork)> {
         // `Left` is a TCP socket and `Right` is a Unix socket. The stalled-reader check needs both
         // TCP addresses to query the kernel.
         if let Stream::Left(tcp) = &stream
@@ -146,29 +140,30 @@ impl Connections {
         {
             admitted.activity.set_addresses(local, address);
         }
+        let accounts = ConnectionAccounts::new(
+            Arc::clone(&self.accounts),
+            admission::network(address.ip()),
+            admitted.activity.clone(),
+        );
         let client = ClientInfo {
-            address: Some(address.ip()),
-            proxies: self
-                .proxies
-                .contains(address.ip())
-                .then(|| self.proxies.clone()),
-            secured: None,
-            certificate: None,
+            context: Arc::clone(&self.context),
+            apis: self.apis,
+            peer: address,
+            network: admitted.network,
+            is_proxy: self.context.options.trusted_proxies.contains(address.ip()),
+            is_secured: self.tls.is_some(),
             is_certified: false,
-            address_rate: admitted.address_rate(),
-            activity: admitted.activity.clone(),
-            accounts: self
-                .router
-                .accounts_of(admission::network(address.ip()), &admitted.activity),
-            audit: self.audit.clone().map(|audit| (audit, address)),
+            common_name: None,
+            accounts: Arc::new(accounts),
         };
+        let task = &admitted.task;
         match (stream, &self.tls) {
-            (Stream::Left(stream), None) => self.open_http(stream, client).await,
-            (Stream::Right(stream), None) => self.open_http(stream, client).await,
+            (Stream::Left(stream), None) => self.open_http(stream, client, task).await,
+            (Stream::Right(stream), None) => self.open_http(stream, client, task).await,
             (stream, Some(tls)) => {
                 let stream = self
                     .handshakes
-                    .run(stream, |stream| tls.accept(stream))
+                    .run(task, stream, |stream| tls.accept(stream))
                     .await
                     .inspect_err(|error| {
                         self.handshake_warnings.warn("client", Some(address), error);
@@ -177,32 +172,38 @@ impl Connections {
                 let client = ClientInfo {
                     // We only ask for a certificate if we're going to verify it.
                     is_certified: stream.get_ref().1.peer_certificates().is_some(),
-                    ..client.over_tls(tls.user_of(&stream))
+                    common_name: tls.user_of(&stream),
+                    ..client
                 };
-                self.open_http(stream, client).await
+                self.open_http(stream, client, task).await
             }
         }
     }
 
     /// Chooses the HTTP version based on the connection's first bytes.
-    async fn open_http(
-        &self,
+    async fn open_http<'a>(
+        &'a self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         client: ClientInfo,
-    ) -> Option<(Connection<'_>, Cork)> {
-        let opened = protocol_sniff::open(stream, self.head_deadline, client.activity.clone())
+        task: &'a Task,
+    ) -> Option<(Connection<'a>, Cork)> {
+        let head_deadline = self.context.options.head_deadline;
+        let opened = protocol_sniff::open(stream, head_deadline, client.activity().clone())
             .await
             .inspect_err(|error| log_early_end(error))
             .ok()?;
-        let router = self.router.clone().to(client);
-        let draining = self.draining.clone();
+        let router = RequestRouter {
+            routes: Arc::clone(&self.routes),
+            client: Arc::new(client),
+        };
+        let draining = self.context.draining.clone();
         if opened.is_http2() {
             let (stream, cork) = cork(opened, HTTP2_RESTING_BYTES);
             let served = self.http2.serve(stream, router, draining);
             return Some((Box::pin(served.err_into()), cork));
         }
         let (stream, cork) = cork(opened, 0);
-        let served = self.http1.serve(stream, router, draining);
+        let served = self.http1.serve(stream, router, task, draining);
         // HTTP/2 yields before sending so that it can batch responses into one syscall. HTTP/1 only
         // has one request at a time, so it sends immediately.
         Some((Box::pin(served), cork.without_yield()))

@@ -343,7 +343,7 @@ mod tests {
     #[tokio::test]
     async fn short_requests_get_a_connection_when_streams_and_idle_clients_fill_the_member() {
         for (owner, other) in [(SHOP, BANK), (("", "a"), ("", "b"))] {
-            let admission = Admission::new(600, usize::MAX, None);
+            let admission = Admission::new(600, usize::MAX);
             let streams = pinned(&admission, 700, Stream, owner).await;
             for host in (2..=255).chain([1; 255]) {
                 let from = if host == 1 { owner } else { other };
@@ -357,7 +357,7 @@ mod tests {
 
     #[tokio::test]
     async fn request_is_served_even_if_its_user_has_no_idle_connection_to_give_up() {
-        let admission = Admission::new(24, usize::MAX, None);
+        let admission = Admission::new(24, usize::MAX);
         for host in 0..100 {
             let user = host.to_string();
             let mut client = Client::connect(&admission, host, ("shop", &user)).await;
@@ -369,7 +369,7 @@ mod tests {
     #[tokio::test]
     async fn rejected_subscribers_do_not_push_out_idle_connections() {
         for owner in [SHOP, ("", "a")] {
-            let admission = Admission::new(24, usize::MAX, None);
+            let admission = Admission::new(24, usize::MAX);
             let mut holder = Client::connect(&admission, 1, owner).await;
             holder.request = None;
             for _ in 0..50 {
@@ -387,7 +387,7 @@ mod tests {
             (SHOP, ("shop", "worker")),
             (("", "10.0.0.1"), ("", "10.0.0.2")),
         ] {
-            let admission = Admission::new(24, usize::MAX, None);
+            let admission = Admission::new(24, usize::MAX);
             let greedy = pinned(&admission, 30, Stream, first).await;
             let late = pinned(&admission, 30, Stream, second).await;
             assert!(pinned(&admission, 1, Stream, first).await.is_empty());
@@ -397,7 +397,7 @@ mod tests {
 
     #[tokio::test]
     async fn small_tenants_cannot_displace_a_guaranteed_part() {
-        let admission = Admission::new(192, usize::MAX, None);
+        let admission = Admission::new(192, usize::MAX);
         let mut clients = pinned(&admission, 4, Stream, SHOP).await;
         for tenant in 0..200 {
             clients.extend(pinned(&admission, 1, Stream, (&tenant.to_string(), "a")).await);
@@ -408,7 +408,7 @@ mod tests {
     #[tokio::test]
     async fn keepalive_streams_displace_streams_but_not_the_reverse() {
         for (total, per_address) in [(24, usize::MAX), (1000, 24)] {
-            let admission = Admission::new(total, per_address, None);
+            let admission = Admission::new(total, per_address);
             let streams = pinned(&admission, 30, Stream, SHOP).await;
             let keepalives = pinned(&admission, 10, Keepalive, SHOP).await;
             assert_eq!((open(&streams), open(&keepalives)), (6, 10));
@@ -419,7 +419,7 @@ mod tests {
 
     #[tokio::test]
     async fn keepalive_streams_cannot_lock_out_another_tenant() {
-        let admission = Admission::new(24, usize::MAX, None);
+        let admission = Admission::new(24, usize::MAX);
         let greedy = pinned(&admission, 30, Keepalive, SHOP).await;
         let late = pinned(&admission, 30, Stream, BANK).await;
         assert_eq!((open(&greedy), open(&late)), (8, 8));
@@ -427,7 +427,7 @@ mod tests {
 
     #[tokio::test]
     async fn connection_stays_pinned_until_its_last_request_ends() {
-        let admission = Admission::new(24, usize::MAX, None).with_streams_max(3);
+        let admission = Admission::new(24, usize::MAX).with_streams_max(3);
         let mut client = pinned(&admission, 1, Stream, SHOP).await.remove(0);
         let second = client.pin(Stream, SHOP).expect("two of three streams");
         assert!(client.pin(Stream, SHOP).is_none());
@@ -446,7 +446,7 @@ mod tests {
 
     #[tokio::test]
     async fn closed_connection_frees_its_pin_before_its_requests_end() {
-        let admission = Admission::new(3, usize::MAX, None);
+        let admission = Admission::new(3, usize::MAX);
         let streams = pinned(&admission, 2, Stream, SHOP).await;
         streams[0].task.abort();
         yield_now().await;
@@ -458,7 +458,7 @@ mod tests {
 
     #[tokio::test]
     async fn streams_with_expired_tokens_make_way_first() {
-        let admission = Admission::new(24, usize::MAX, None);
+        let admission = Admission::new(24, usize::MAX);
         let is_withdrawn = Arc::new(AtomicBool::new(false));
         let grant = Arc::new(Grant::everything().until(u64::MAX - 1, Arc::clone(&is_withdrawn)));
         let streams = pinned(&admission, 16, Stream, SHOP).await;
@@ -473,7 +473,7 @@ mod tests {
 
     #[tokio::test]
     async fn keepalive_streams_without_a_pin_make_way_for_new_connections() {
-        let admission = Admission::new(3, usize::MAX, None);
+        let admission = Admission::new(3, usize::MAX);
         let mut streams = Vec::new();
         for _ in 0..3 {
             let mut client = Client::connect(&admission, 1, ("", "")).await;

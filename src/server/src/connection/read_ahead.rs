@@ -22,6 +22,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::connection::backpressure::AdmittedBody;
 use crate::connection::request_memory::MemoryShare;
+use crate::error::status;
 
 /// The most we'll buffer for one stream. The stream fails if it exceeds this.
 const BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -93,10 +94,7 @@ impl Received {
                     .extend(frame.data_ref().map_or(&[][..], Bytes::as_ref));
                 if self.bytes.len() > BYTES_MAX || !self.share.resize(self.bytes.capacity()) {
                     self.clear();
-                    (self.is_over, self.error) = (
-                        true,
-                        Some(self.share.account().reject(Limit::ClientMemory).into()),
-                    );
+                    (self.is_over, self.error) = (true, Some(status(Limit::ClientMemory).into()));
                 }
             }
             end => (self.is_over, self.error) = (true, end.and_then(Result::err)),
@@ -159,7 +157,7 @@ mod tests {
             let _kept = &in_source;
             Ok::<_, Infallible>(Frame::data(data))
         });
-        let body = ReadAhead::new(StreamBody::new(frames), Account::default().share());
+        let body = ReadAhead::new(StreamBody::new(frames), Account::unlimited().share());
         dropped.await.expect_err("no message");
         body
     }

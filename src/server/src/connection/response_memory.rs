@@ -12,9 +12,8 @@ use std::time::Duration;
 
 use admission::{Limit, MemoryAccount, MemoryReservation, Purpose};
 use bytes::{Buf, Bytes};
-use futures::future::select_all;
-use model::{Identity, RangeRequest, RangeResponse};
-use node::{Handle, ReadMemory, in_own_task, keys_bytes};
+use futures::future::{BoxFuture, select_all};
+use node::{Reserve, in_own_task};
 use tokio::time::timeout;
 
 use crate::connection::account::{Account, INCLUDED_BYTES};
@@ -39,7 +38,7 @@ const UNQUEUED_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// How many times a read's result is encoded, which determines how much memory it needs.
 #[derive(Clone, Copy, Debug)]
-pub enum Encoded {
+pub(crate) enum Encoded {
     /// The keys and their encoded copy are in memory at the same time.
     Once,
     /// The encoded copy is also compressed or converted to JSON. The output goes into a buffer that
@@ -47,10 +46,13 @@ pub enum Encoded {
     Twice,
 }
 
-/// Memory reserved for a message that the current request is about to build.
+/// Memory reserved for a message that a request is about to build.
 #[derive(Debug)]
 #[must_use]
-pub struct ResponsePermit(Option<MemoryReservation>);
+pub struct ResponsePermit {
+    account: Account,
+    memory: Option<MemoryReservation>,
+}
 
 /// Outgoing bytes, which stay charged to the account until the connection has sent them.
 #[derive(Debug)]
@@ -63,14 +65,7 @@ pub(crate) struct Sending {
 }
 
 impl Encoded {
-    /// Returns a handle that lets a read reserve memory for the current request. The memory is held
-    /// until the next frame has been sent.
-    #[must_use]
-    pub fn memory(self) -> ReadMemory {
-        ReadMemory::new(self.copies(), |bytes| Box::pin(reserve_for_read(bytes)))
-    }
-
-    const fn copies(self) -> usize {
+    pub(crate) const fn copies(self) -> usize {
         match self {
             Self::Once => 2,
             Self::Twice => 4,
@@ -78,59 +73,14 @@ impl Encoded {
     }
 }
 
-/// Reads a range of keys for the current request's response, waiting for memory if necessary.
-///
-/// # Errors
-///
-/// Returns the same errors as [`Handle::range`], or [`Limit::ClientMemory`] if there's still no
-/// memory after a long wait.
-pub fn read_range(
-    handle: &Handle,
-    caller: &Identity,
-    range: RangeRequest,
-    encoded: Encoded,
-) -> impl Future<Output = Result<RangeResponse, node::Error>> {
-    let read = move || handle.range_with_memory(caller, range.clone(), encoded.memory());
-    read_with_memory(encoded, read, |response| keys_bytes(&response.kvs))
-}
-
-/// Runs a read whose result will be the current request's response, and charges the result to the
-/// account.
-///
-/// If there's no memory for the result, we drop it, wait for memory, and read again. A read that
-/// can return more than a few MiB must also reserve memory up front with [`Encoded::memory`].
-///
-/// # Errors
-///
-/// Returns the read's own error, or [`Limit::ClientMemory`] if there's still no memory after a long
-/// wait.
-pub async fn read_with_memory<T, F: Future<Output = Result<T, node::Error>>>(
-    encoded: Encoded,
-    mut read: impl FnMut() -> F,
-    bytes_of: fn(&T) -> usize,
-) -> Result<T, node::Error> {
-    loop {
-        let result = read().await;
-        let mut permit = ResponsePermit(Account::current().0.unsent.permit.lock().take());
-        let bytes = result.as_ref().map_or(0, bytes_of);
-        if bytes <= TINY_BYTES_MAX {
-            return result;
-        }
-        let wanted = bytes * encoded.copies();
-        if permit.resize(wanted) {
-            permit.attach();
-            return result;
-        }
-        drop((result, permit));
-        // Box this rarely used future so that it doesn't bloat the future of every read.
-        Box::pin(reserve_for_read(wanted)).await?;
+impl Reserve for Account {
+    fn reserve(&self, bytes: usize) -> BoxFuture<'_, Result<(), Limit>> {
+        Box::pin(async move {
+            let permit = timeout(READ_WAIT_MAX, ResponsePermit::wait(self.clone(), bytes)).await;
+            permit.map_err(|_elapsed| Limit::ClientMemory)?.attach();
+            Ok(())
+        })
     }
-}
-
-async fn reserve_for_read(bytes: usize) -> Result<(), Limit> {
-    let permit = timeout(READ_WAIT_MAX, ResponsePermit::wait(bytes)).await;
-    permit.map_err(|_elapsed| Limit::ClientMemory)?.attach();
-    Ok(())
 }
 
 /// Returns the parts of the account that a reservation of this size may use, in order of
@@ -155,28 +105,82 @@ fn try_reserve(memory: &MemoryAccount, bytes: usize) -> Option<MemoryReservation
 }
 
 impl ResponsePermit {
-    /// Waits until the client behind the current request has enough memory for a message. `bytes`
-    /// is the message's estimated size.
-    pub async fn wait(bytes: usize) -> Self {
-        if bytes <= TINY_BYTES_MAX {
-            return Self(None);
+    /// Waits until the client has enough memory for a message. `bytes` is the message's estimated
+    /// size.
+    pub async fn wait(account: Account, bytes: usize) -> Self {
+        let memory = account.wait_for_response(bytes).await;
+        Self { account, memory }
+    }
+
+    /// Hands the memory to the next frame of the request's response.
+    pub fn attach(self) {
+        if self.memory.is_some() {
+            *self.account.0.unsent.permit.lock() = self.memory;
         }
-        let account = Account::current();
+    }
+}
+
+impl Account {
+    /// Implements [`Call::read_with_memory`](crate::Call::read_with_memory).
+    pub(crate) async fn read_with_memory<T, F: Future<Output = Result<T, node::Error>>>(
+        &self,
+        encoded: Encoded,
+        mut read: impl FnMut() -> F,
+        bytes_of: fn(&T) -> usize,
+    ) -> Result<T, node::Error> {
+        loop {
+            let result = read().await;
+            let reserved = self.0.unsent.permit.lock().take();
+            let bytes = result.as_ref().map_or(0, bytes_of);
+            if bytes <= TINY_BYTES_MAX {
+                return result;
+            }
+            let wanted = bytes * encoded.copies();
+            if let Some(memory) = self.resized(reserved, wanted) {
+                *self.0.unsent.permit.lock() = Some(memory);
+                return result;
+            }
+            drop(result);
+            self.reserve(wanted).await?;
+        }
+    }
+
+    /// Corrects an estimate without waiting, or returns `None` if there's no memory for `bytes`.
+    fn resized(
+        &self,
+        reserved: Option<MemoryReservation>,
+        bytes: usize,
+    ) -> Option<MemoryReservation> {
+        let Some(mut memory) = reserved else {
+            return try_reserve(&self.memory(), bytes);
+        };
+        if bytes <= 2 * memory.bytes() {
+            memory.set(bytes);
+        } else {
+            memory.grow(bytes - memory.bytes()).ok()?;
+        }
+        Some(memory)
+    }
+
+    async fn wait_for_response(&self, bytes: usize) -> Option<MemoryReservation> {
+        if bytes <= TINY_BYTES_MAX {
+            return None;
+        }
         // Reuse an earlier permit if it's big enough, and release it otherwise. Holding on to it
         // while we wait for more could deadlock.
-        let earlier = account.0.unsent.permit.lock().take();
+        let earlier = self.0.unsent.permit.lock().take();
         if let Some(earlier) = earlier.filter(|earlier| earlier.bytes() >= bytes) {
-            return Self(Some(earlier));
+            return Some(earlier);
         }
-        let memory = if account.0.purpose == Purpose::Streams {
-            account.connection_memory()
+        let memory = if self.0.purpose == Purpose::Streams {
+            self.connection_memory()
         } else {
-            account.memory()
+            self.memory()
         };
         if bytes <= UNQUEUED_BYTES_MAX
             && let Some(reserved) = try_reserve(&memory, bytes)
         {
-            return Self(Some(reserved));
+            return Some(reserved);
         }
         // Wait in a separate task, because a stream isn't polled while its client isn't reading. If
         // such a stream reached the head of the queue, it would block everyone behind it.
@@ -186,31 +190,9 @@ impl ResponsePermit {
                 .map(|part| Box::pin(memory.wait(*part, bytes)));
             select_all(waits).await.0
         };
-        Self(Some(Box::pin(in_own_task(waiting)).await))
+        Some(Box::pin(in_own_task(waiting)).await)
     }
 
-    /// Hands the memory to the next frame of the current request's response.
-    pub fn attach(self) {
-        if self.0.is_some() {
-            *Account::current().0.unsent.permit.lock() = self.0;
-        }
-    }
-
-    /// Corrects the estimate without waiting, and returns whether the permit now covers `bytes`.
-    fn resize(&mut self, bytes: usize) -> bool {
-        match &mut self.0 {
-            Some(memory) if bytes <= 2 * memory.bytes() => memory.set(bytes),
-            Some(memory) => return memory.grow(bytes - memory.bytes()).is_ok(),
-            None => {
-                self.0 = try_reserve(&Account::current().memory(), bytes);
-                return self.0.is_some();
-            }
-        }
-        true
-    }
-}
-
-impl Account {
     /// Charges a response frame to the account. Returns `None` if there's no memory for it.
     pub(crate) fn sending(&self, bytes: Bytes) -> Option<Sending> {
         let unsent = self.0.unsent.bytes.load(SeqCst) + bytes.len();
@@ -289,29 +271,29 @@ impl Drop for Sending {
 
 #[cfg(test)]
 mod tests {
-    use std::future::{poll_fn, ready};
+    use std::future::ready;
     use std::pin::pin;
     use std::sync::atomic::AtomicUsize;
 
     use super::*;
     use crate::connection::account::tests::{request, server};
 
-    /// Runs `work` in the request's scope. Returns `None` if it's still waiting after a long time.
-    async fn run<T>(account: &Account, work: impl Future<Output = T>) -> Option<T> {
-        let mut work = pin!(work);
-        let scoped = poll_fn(|cx| account.scope(|| work.as_mut().poll(cx)));
-        timeout(READ_WAIT_MAX / 2, scoped).await.ok()
+    /// Runs `work`, and returns `None` if it's still waiting after a long time.
+    async fn run<T>(work: impl Future<Output = T>) -> Option<T> {
+        timeout(READ_WAIT_MAX / 2, work).await.ok()
     }
 
     #[tokio::test(start_paused = true)]
     async fn one_mib_responses_do_not_contend_with_large_read() {
         let server = server();
         let _download = server.member.count(Purpose::Responses, 60 << 20);
-        let read = read_with_memory(Encoded::Twice, || ready(Ok(())), |()| 1 << 20);
-        let result = run(&request(&server, Purpose::Requests), read).await;
+        let account = request(&server, Purpose::Requests);
+        let read = account.read_with_memory(Encoded::Twice, || ready(Ok(())), |()| 1 << 20);
+        let result = run(read).await;
         assert_eq!(result, Some(Ok(())));
+        drop(account);
         let stream = request(&server, Purpose::Streams);
-        assert!(run(&stream, ResponsePermit::wait(1 << 20)).await.is_some());
+        assert!(run(ResponsePermit::wait(stream, 1 << 20)).await.is_some());
         assert!(!server.member.is_contended());
     }
 
@@ -321,15 +303,15 @@ mod tests {
             let server = server();
             let mut download = Some(server.member.count(Purpose::Responses, 60 << 20));
             let [first, second] = [(); 2].map(|()| request(&server, Purpose::Streams));
-            let mut sending = run(&first, ResponsePermit::wait(1 << 20)).await;
-            let mut waiting = pin!(ResponsePermit::wait(1 << 20));
-            assert!(run(&second, &mut waiting).await.is_none());
+            let mut sending = run(ResponsePermit::wait(first, 1 << 20)).await;
+            let mut waiting = pin!(ResponsePermit::wait(second, 1 << 20));
+            assert!(run(&mut waiting).await.is_none());
             if frees_reserve {
                 drop(sending.take());
             } else {
                 drop(download.take());
             }
-            assert!(run(&second, waiting).await.is_some());
+            assert!(run(waiting).await.is_some());
             assert!(!server.member.is_contended(), "nobody is waiting anymore");
         }
     }
@@ -341,8 +323,7 @@ mod tests {
         let full = account.memory().count(Purpose::Responses, BYTES);
         let reads = AtomicUsize::new(0);
         let read = || ready(Ok(reads.fetch_add(1, SeqCst)));
-        let mut reading = pin!(read_with_memory(Encoded::Once, read, |_| BYTES));
-        let mut reading = poll_fn(|cx| account.scope(|| reading.as_mut().poll(cx)));
+        let mut reading = pin!(account.read_with_memory(Encoded::Once, read, |_| BYTES));
         assert!(timeout(READ_WAIT_MAX / 2, &mut reading).await.is_err());
         assert_eq!(reads.load(SeqCst), 1);
         drop(full);

@@ -19,10 +19,9 @@ use http_body_util::BodyExt;
 use parking_lot::Mutex;
 use tonic::Status;
 use tonic::body::Body;
-use tonic::codec::CompressionEncoding;
-use tonic::metadata::MetadataMap;
 
 use crate::connection::request_memory::MemoryShare;
+use crate::error::status;
 use crate::large_messages::LargeResponse;
 
 /// The size of a gRPC message prefix, which is a one-byte compression flag followed by a four-byte
@@ -75,7 +74,7 @@ impl Inflater {
         let job = move || {
             let plain = inflate(&message, bytes_max)?;
             if !memory.lock().grow_to(plain.len()) {
-                return Err(memory.lock().account().reject(Limit::ClientMemory));
+                return Err(status(Limit::ClientMemory));
             }
             Ok(plain)
         };
@@ -135,19 +134,25 @@ fn too_large(bytes_max: usize) -> Status {
 
 /// Chooses the response encoding by rewriting the request's headers, and returns whether the call
 /// needs an [`Inflater`].
+pub(crate) fn accept_gzip(headers: &mut HeaderMap) -> bool {
+    headers.remove(ACCEPTED);
+    let is_gzip = headers.get(ENCODING) == Some(&GZIP);
+    if is_gzip {
+        headers.remove(ENCODING);
+        headers.insert(ACCEPTED, GZIP);
+    }
+    is_gzip
+}
+
+/// Checks that a call's body doesn't need a decompressor other than gzip, which the router has
+/// already taken care of.
 ///
 /// # Errors
 ///
-/// Returns an error if the client uses an encoding that we don't support.
-pub(crate) fn settle(headers: &mut HeaderMap) -> Result<bool, Status> {
-    headers.remove(ACCEPTED);
+/// Returns grpc-go's error if the client uses an encoding that we don't support.
+pub fn check_encoding(headers: &HeaderMap) -> Result<(), Status> {
     match headers.get(ENCODING).map(HeaderValue::as_bytes) {
-        None | Some(b"" | b"identity") => Ok(false),
-        Some(b"gzip") => {
-            headers.remove(ENCODING);
-            headers.insert(ACCEPTED, GZIP);
-            Ok(true)
-        }
+        None | Some(b"" | b"identity") => Ok(()),
         Some(other) => {
             let other = String::from_utf8_lossy(other);
             Err(Status::unimplemented(format!(
@@ -155,11 +160,4 @@ pub(crate) fn settle(headers: &mut HeaderMap) -> Result<bool, Status> {
             )))
         }
     }
-}
-
-/// Returns the encoding that the server chose for this request's responses.
-pub fn response_encoding(metadata: &MetadataMap) -> Option<CompressionEncoding> {
-    AsRef::<HeaderMap>::as_ref(metadata)
-        .contains_key(ACCEPTED)
-        .then_some(CompressionEncoding::Gzip)
 }

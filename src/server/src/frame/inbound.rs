@@ -17,7 +17,6 @@ use prometheus_client::metrics::counter::Counter;
 use tokio::task::coop::poll_proceed;
 use tonic::Status;
 
-use crate::connection::account::report_rejection;
 use crate::connection::read_ahead::RequestBody;
 use crate::connection::request_memory::MemoryShare;
 use crate::encoding_limiter::INLINE_BYTES_MAX;
@@ -25,6 +24,7 @@ use crate::error::status;
 use crate::frame::compression::Inflater;
 use crate::frame::decoding::{DecodePermit, acquire_permit, inflate};
 use crate::frame::limits::{Messages, bytes_max_of, too_large};
+use crate::limit_rejections::naming;
 
 /// The client-streaming methods.
 pub(crate) const STREAMS: [&str; 4] = [
@@ -160,8 +160,7 @@ impl<B> Inbound<B> {
             if self.is_stream {
                 return Err(plain);
             }
-            return Err(report_rejection(Limit::RequestSize)
-                .status(plain.code(), plain.message().to_owned()));
+            return Err(naming(Limit::RequestSize, plain));
         }
         let is_all = used == self.rest.len();
         if !self.is_stream && (!is_all || (was_complete && used > 0)) {

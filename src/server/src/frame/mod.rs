@@ -8,7 +8,7 @@ mod outbound;
 #[cfg(test)]
 mod tests;
 
-pub use compression::{PREFIX_BYTES, response_encoding};
+pub use compression::{PREFIX_BYTES, check_encoding};
 pub use inbound::{CallBody, TranslatedBody};
 pub(crate) use inbound::{Inbound, STREAMS};
 pub use limits::bytes_max_of;

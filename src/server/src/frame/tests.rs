@@ -105,7 +105,7 @@ async fn read_only(body: &mut (impl Body<Data = Bytes, Error = Status> + Unpin),
 
 #[tokio::test]
 async fn messages_are_decompressed_across_any_chunk_boundary() {
-    let memory = Account::default();
+    let memory = Account::unlimited();
     let fast = Compression::fast();
     let sent = [gzipped(300, fast), message(3), gzipped(0, fast)].concat();
     let plain = [message(300), message(3), message(0)].concat();
@@ -132,7 +132,7 @@ async fn messages_are_decompressed_across_any_chunk_boundary() {
 
 #[tokio::test]
 async fn methods_that_expect_small_messages_reject_large_ones() {
-    let memory = Account::default();
+    let memory = Account::unlimited();
     for path in STREAMS.into_iter().chain([
         "/etcdserverpb.Auth/Authenticate",
         "/grpc.health.v1.Health/Check",
@@ -162,7 +162,7 @@ async fn methods_that_expect_small_messages_reject_large_ones() {
 async fn largest_message_is_charged_until_call_completes() {
     let used = |account: &Account| account.memory().used(admission::Purpose::Requests);
     for sent in [message(100_000), gzipped(100_000, Compression::fast())] {
-        let memory = Account::default();
+        let memory = Account::unlimited();
         let before = used(&memory);
         let mut body = call_of(&memory, STREAMS[0], &[&sent, &message(0)]);
         read_only(&mut body, 100_000 + 2 * PREFIX_BYTES).await;
@@ -177,7 +177,7 @@ async fn largest_message_is_charged_until_call_completes() {
 
 #[tokio::test(start_paused = true)]
 async fn only_large_messages_wait_for_permit() {
-    let memory = Account::default();
+    let memory = Account::unlimited();
     let share = single_permit();
     let call = |path: &str, sent: &[u8]| {
         let body = Full::new(Bytes::copy_from_slice(sent));

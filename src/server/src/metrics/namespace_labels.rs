@@ -76,12 +76,16 @@ impl Default for NamespaceLabels {
 }
 
 impl NamespaceLabels {
-    /// Returns the label for the request that this task is currently polling.
+    /// Returns the label for the request that `account` belongs to.
     ///
     /// An unauthorized caller mustn't be able to add a value, or to add series or errors to another
     /// team's metrics.
-    pub(super) fn of_request(&self, handle: &Handle, name: &str) -> NamespaceLabel {
-        let account = Account::current();
+    pub(super) fn of_request(
+        &self,
+        handle: &Handle,
+        account: &Account,
+        name: &str,
+    ) -> NamespaceLabel {
         let Some(caller) = account.identity() else {
             return NamespaceLabel::Absent;
         };

@@ -26,6 +26,7 @@ use tokio::time::Instant;
 
 use super::namespace_labels::{NamespaceLabel, NamespaceLabels};
 use crate::calls::BOUNDS_MS;
+use crate::connection::account::Account;
 
 type Label = (&'static str, Cow<'static, str>);
 
@@ -182,10 +183,9 @@ pub struct RequestRecord<'a> {
 impl RequestRecord<'_> {
     /// Attributes the request to the namespace `name`, but only if the caller has a permission
     /// there.
-    ///
-    /// Call this while the server is polling the request, after its access token has been checked.
-    pub fn record_namespace(&mut self, handle: &Handle, name: &str) {
-        self.outcome.namespace = self.metrics.requests.namespaces.of_request(handle, name);
+    pub fn record_namespace(&mut self, handle: &Handle, account: &Account, name: &str) {
+        let namespaces = &self.metrics.requests.namespaces;
+        self.outcome.namespace = namespaces.of_request(handle, account, name);
     }
 
     /// Records the response's status. If the request was rejected, `problem` is the kind of

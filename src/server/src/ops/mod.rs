@@ -11,14 +11,16 @@ mod tests;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::http::header::{CONTENT_TYPE, VARY};
 use axum::http::request::Parts;
-use axum::response::IntoResponse;
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use model::{Alarm, Identity, KeyRange, RangeRequest};
 use node::{Error, Handle, Stall};
 
+use crate::call::{Call, admit};
 use crate::metrics::{Format, Metrics};
 use crate::ops::method::GetOnly;
 pub(crate) use crate::ops::scrapers::Scrapers;
@@ -116,6 +118,17 @@ pub(crate) fn router<M: Member>(member: M, metrics: Arc<Metrics>, scrapers: Scra
         })
 }
 
+/// The middleware that admits the requests for [`router`].
+pub(crate) async fn admitted(request: Request, next: Next) -> Response {
+    let (mut head, body) = request.into_parts();
+    let mut call = Call::take_from(&mut head);
+    if let Err(rejection) = admit(&mut call, &mut head).await {
+        return rejection.into_response(call.account());
+    }
+    head.extensions.insert(call);
+    next.run(Request::from_parts(head, body)).await
+}
+
 async fn versions(_: GetOnly) -> impl IntoResponse {
     let body = format!(
         r#"{{"etcdserver":"{}","etcdcluster":"{}","storage":"{}"}}"#,
@@ -129,10 +142,10 @@ async fn versions(_: GetOnly) -> impl IntoResponse {
 async fn metrics_page<M: Member>(
     _: GetOnly,
     State(ops): State<Ops<M>>,
-    request: Parts,
+    mut request: Parts,
 ) -> impl IntoResponse {
     let format = Format::accepted(&request.headers);
-    let namespaces = ops.scrapers.namespaces_for(&request).await;
+    let namespaces = ops.scrapers.namespaces_for(&mut request).await;
     (
         [(CONTENT_TYPE, format.content_type()), (VARY, "accept")],
         ops.metrics.page(format, namespaces).await,

@@ -4,13 +4,14 @@
 //! rejection carries an [`Allowance`] for the response headers. Keepalives and releases are exempt,
 //! since throttling a keepalive could cost a client its locks.
 
+mod addresses;
 mod allowance;
 mod namespaces;
 mod rate;
 mod users;
 
+pub(crate) use addresses::AddressRates;
 pub use allowance::{Allowance, RateExceeded};
 pub(crate) use allowance::{RATE_LIMIT, RATE_LIMIT_POLICY};
 pub use namespaces::{NamespaceQuotas, QuotaReport, QuotaSlot, QuotaUsage};
-pub(crate) use rate::Rate;
-pub use users::UserRates;
+pub(crate) use users::UserRates;

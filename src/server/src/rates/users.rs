@@ -1,7 +1,6 @@
 //! Limits each user's request rate across all APIs and addresses.
 
 use std::num::NonZeroU32;
-use std::sync::Arc;
 
 use admission::Limit;
 use model::Identity;
@@ -9,23 +8,19 @@ use model::Identity;
 use super::allowance::RateExceeded;
 use super::rate::Rate;
 
-/// An optional per-user rate limit. Clones are cheap and share the same counts.
-#[derive(Clone, Debug)]
-pub struct UserRates(Option<Arc<Rate>>);
+/// An optional per-user rate limit.
+#[derive(Debug)]
+pub(crate) struct UserRates(Option<Rate>);
 
 impl UserRates {
     /// Allows each user `rate` requests per second, or an unlimited number if it's `None`.
     pub(crate) fn new(rate: Option<NonZeroU32>) -> Self {
-        Self(rate.map(|rate| Arc::new(Rate::new(rate))))
+        Self(rate.map(Rate::new))
     }
 
     /// Counts a request against the caller's rate. Anonymous requests aren't counted, since they
     /// would all share one rate.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the user has exceeded their rate. The request should be rejected.
-    pub fn admit(&self, caller: &Identity) -> Result<(), RateExceeded> {
+    pub(crate) fn admit(&self, caller: &Identity) -> Result<(), RateExceeded> {
         match &self.0 {
             Some(rate) if !caller.user.is_empty() => rate.admit(caller.client(), Limit::UserRate),
             _ => Ok(()),

@@ -22,7 +22,6 @@ use model::{KeyRange, KeyValue, RangeRequest, RangeResponse, Revision};
 use recipes::config::{about_key, number, part, version_of_release};
 use rest_model::{ItemDocument, ListedRelease, Plain, ReleaseList, ReleaseSummary, Timestamp};
 use serde::{Deserialize, Serialize};
-use server::{Encoded, read_range};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::config::item::{View, ViewParams, plain_values, with_metadata};
@@ -95,13 +94,13 @@ pub(crate) async fn list(
     let page = Page::new(page, &folder)?;
     // The first read pins the revision for the whole page.
     let first = KeyRange::Single(set.key(part::LIVE));
-    let first = read(&rest, &caller, &page, first, page.revision()).await?;
+    let first = read(&rest, &page, first, page.revision()).await?;
     let live = first.kvs.first().and_then(|kv| number(&kv.value));
     let revision = page
         .from
         .as_ref()
         .map_or(first.revision, |cursor| cursor.revision);
-    let end = end_of_page(&rest, &caller, &set, &page, revision).await?;
+    let end = end_of_page(&rest, &set, &page, revision).await?;
     let from = |start| KeyRange::Span {
         start: about_key(&set.prefix(), start),
         end: about_key(&set.prefix(), end),
@@ -126,7 +125,7 @@ pub(crate) async fn list(
     };
     let limit = usize::try_from(page.limit).unwrap_or(usize::MAX);
     let start = versions().rev().take(limit).min().unwrap_or(1);
-    let found = read(&rest, &caller, &page, from(start), revision).await?;
+    let found = read(&rest, &page, from(start), revision).await?;
     let secret_keys = secrets::keys(&rest.coordinator, &caller, &set).await?;
     let response = || {
         let mut items = Vec::new();
@@ -163,7 +162,6 @@ pub(crate) async fn list(
 /// Returns the exclusive upper bound of the versions on this page.
 async fn end_of_page(
     rest: &Rest,
-    caller: &Caller,
     set: &ConfigSet,
     page: &Page,
     at: Revision,
@@ -172,7 +170,7 @@ async fn end_of_page(
         return Ok(number(&cursor.after).unwrap_or(1));
     }
     let key = KeyRange::Single(set.key(part::LATEST));
-    let found = read(rest, caller, page, key, at).await?;
+    let found = read(rest, page, key, at).await?;
     let latest = found.kvs.first().and_then(|kv| number(&kv.value));
     Ok(latest.unwrap_or(0) + 1)
 }
@@ -180,7 +178,6 @@ async fn end_of_page(
 /// Reads `range` at revision `at`, or at the latest revision if `at` is zero.
 async fn read(
     rest: &Rest,
-    caller: &Caller,
     page: &Page,
     range: KeyRange,
     at: Revision,
@@ -189,7 +186,8 @@ async fn read(
         serializable: at > Revision::ZERO,
         ..RangeRequest::new(range).at(at)
     };
-    read_range(rest.handle(), caller, read, Encoded::Once)
+    rest.call()
+        .read_range(read)
         .await
         .map_err(|error| page.problem(error))
 }

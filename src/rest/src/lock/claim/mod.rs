@@ -55,6 +55,7 @@ pub(crate) async fn claim(
     } = request;
     let opens_session = session.opens_session();
     let request = body.check(&resource, session, suffix)?;
+    wait::reserve(&rest, request.wait)?;
     let outcome = Box::pin(lock::claim(&rest.coordinator, caller.identity(), request)).await;
     let (status, claim) =
         match claim_status(outcome.map_err(Problem::from_write_error)?, opens_session) {

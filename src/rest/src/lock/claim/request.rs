@@ -61,7 +61,7 @@ impl ClaimRequest {
             suffix,
             meta: meta_value(self.meta)?,
             waiting_max: Some(WAITING_MAX),
-            wait: wait::in_body(self.wait)?,
+            wait: wait::validate(self.wait)?,
             keep_position: self.keep_position.unwrap_or(false),
             is_dated: true,
         })

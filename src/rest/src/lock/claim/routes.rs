@@ -221,7 +221,8 @@ macro_rules! claims_of {
                 Query(wait): Query<WaitParams>,
                 headers: HeaderMap,
             ) -> Result<Response, Problem> {
-                claim::show(rest, caller, of, wait.duration()?, headers).await
+                let wait = wait.duration(&rest)?;
+                claim::show(rest, caller, of, wait, headers).await
             }
 
             /// Release {kind}. Deletes the claim, whether it's held or still waiting in line. Pass

@@ -37,7 +37,7 @@ use crate::connection::response_memory::Sending;
 use crate::draining::Draining;
 use crate::options::Options;
 use crate::request_router::RequestRouter;
-use crate::wake_queue::Queueable;
+use crate::wake_queue::Task;
 
 /// The maximum size of a header list, as HTTP/2 counts it.
 const HEADERS_BYTES_MAX: u32 = 16 * 1024;
@@ -174,12 +174,10 @@ impl Http2 {
                     }
                     let (head, stream) = request.into_parts();
                     let body = IncomingBody::Right(windows.body(&head.headers, stream));
-                    let response = router.route(Request::from_parts(head, body));
+                    let task = Task::default();
+                    let response = router.route(Request::from_parts(head, body), task.clone());
                     let responder = Responder::Head { response, reply };
-                    // A `Queueable` task waits in its tenant's queue when it's woken, so a tenant
-                    // with many tasks doesn't delay the others (see `wake_queue.rs`).
-                    self.requests
-                        .spawn(Queueable::new(responder.in_current_span()));
+                    self.requests.spawn(task.run(responder.in_current_span()));
                 }
                 Poll::Ready(None) => return Poll::Ready(Ok(())),
                 Poll::Pending => {
