@@ -19,10 +19,10 @@ use crate::lock::if_lock::IfLock;
 use crate::operation::Target;
 use crate::problem::{Kind, Problem};
 use crate::request::body::Json;
-use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::conditions::{Tags, conflict};
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
+use crate::request::plain::Plain;
 use crate::request::reply::reply;
 use crate::routes::{Route, routes};
 use crate::state::Rest;
@@ -189,7 +189,7 @@ fn not_a_number(name: &str) -> Problem {
     )
 )]
 pub(crate) async fn increment(
-    Call(caller, counter): Call,
+    Plain(caller, counter): Plain,
     Idempotent(rest, Json(request)): Idempotent<Json<IncrementRequest>>,
 ) -> Result<Response, Problem> {
     let IncrementRequest { by, min, max } = request;
@@ -240,7 +240,7 @@ pub(crate) async fn increment(
     )
 )]
 pub(crate) async fn set(
-    Call(caller, counter): Call,
+    Plain(caller, counter): Plain,
     headers: HeaderMap,
     Idempotent(rest, Json(request)): Idempotent<Json<CounterRequest>>,
 ) -> Result<Response, Problem> {
@@ -294,7 +294,7 @@ fn expected(headers: &HeaderMap) -> Result<Option<Revision>, Problem> {
 )]
 pub(crate) async fn show(
     State(rest): State<Rest>,
-    Call(caller, counter): Call,
+    Plain(caller, counter): Plain,
 ) -> Result<Response, Problem> {
     let key: Bytes = counter.etcd_name().into();
     let read = rest

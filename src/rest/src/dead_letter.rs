@@ -11,9 +11,9 @@ use rest_model::SentMessage;
 
 use crate::problem::{Kind, Problem};
 use crate::queue::queue_full;
-use crate::request::call::Call;
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
 use crate::request::path::MessagePath;
+use crate::request::plain::Plain;
 use crate::request::reply::reply;
 
 /// Retry a dead letter. Atomically moves a message from the dead-letter queue to the back of its
@@ -52,7 +52,7 @@ use crate::request::reply::reply;
     )
 )]
 pub(crate) async fn retry(
-    Call(caller, MessagePath { resource, message }): Call<MessagePath>,
+    Plain(caller, MessagePath { resource, message }): Plain<MessagePath>,
     Idempotent(rest, _): Idempotent<Body>,
 ) -> Result<Response, Problem> {
     if rest.handle().cluster().cluster_version() < ClusterVersion::V2 {

@@ -10,8 +10,8 @@ use recipes::{Recipe, Remove, RemoveOutcome};
 use crate::config::set::{ReleasePath, SetParams, SetPath, set_url};
 use crate::lock::if_lock::{Guarded, IfLock};
 use crate::problem::{Kind, Problem};
-use crate::request::call::Call;
 use crate::request::caller::Caller;
+use crate::request::plain::Plain;
 use crate::state::Rest;
 
 /// Delete a counter. If you increment the counter again, it starts over from 0.
@@ -35,7 +35,7 @@ use crate::state::Rest;
 )]
 pub(crate) async fn counter(
     Guarded(rest): Guarded,
-    Call(caller, counter): Call,
+    Plain(caller, counter): Plain,
 ) -> Result<StatusCode, Problem> {
     let command = participants_removal(KeyRange::Single(counter.etcd_name().into()), None);
     remove(&rest, &caller, command, &counter.url()).await
@@ -63,7 +63,7 @@ pub(crate) async fn counter(
 )]
 pub(crate) async fn semaphore(
     Guarded(rest): Guarded,
-    Call(caller, semaphore): Call,
+    Plain(caller, semaphore): Plain,
 ) -> Result<StatusCode, Problem> {
     let command = participants_removal(
         KeyRange::Single(semaphore.record()),
@@ -86,7 +86,7 @@ pub(crate) async fn semaphore(
 )]
 pub(crate) async fn barrier(
     Guarded(rest): Guarded,
-    Call(caller, barrier): Call,
+    Plain(caller, barrier): Plain,
 ) -> Result<StatusCode, Problem> {
     let command = participants_removal(KeyRange::prefix(barrier.meta()), None);
     remove(&rest, &caller, command, &barrier.url()).await
@@ -116,7 +116,7 @@ pub(crate) async fn barrier(
 )]
 pub(crate) async fn queue(
     Guarded(rest): Guarded,
-    Call(caller, queue): Call,
+    Plain(caller, queue): Plain,
 ) -> Result<StatusCode, Problem> {
     let command = Remove {
         keys: [queue.prefix(), queue.meta()].map(KeyRange::prefix).into(),
@@ -146,7 +146,7 @@ pub(crate) async fn queue(
 )]
 pub(crate) async fn config(
     Guarded(rest): Guarded,
-    Call(caller, SetPath(set)): Call<SetPath>,
+    Plain(caller, SetPath(set)): Plain<SetPath>,
 ) -> Result<StatusCode, Problem> {
     let command = Remove {
         // Delete the keys in this order, so that clients never follow a pointer to a deleted
@@ -182,7 +182,7 @@ pub(crate) async fn config(
 )]
 pub(crate) async fn release(
     Guarded(rest): Guarded,
-    Call(caller, ReleasePath { set, version }): Call<ReleasePath>,
+    Plain(caller, ReleasePath { set, version }): Plain<ReleasePath>,
 ) -> Result<StatusCode, Problem> {
     let command = RemoveRelease {
         set: set.prefix(),

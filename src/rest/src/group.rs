@@ -25,9 +25,9 @@ use crate::lock::holder::{name_of_session, owner_of_session, session_of};
 use crate::lock::if_lock::IfLock;
 use crate::operation::Target;
 use crate::problem::{Kind, Problem};
-use crate::request::call::Call;
 use crate::request::idempotency::IdempotencyKey;
 use crate::request::path::MemberPath;
+use crate::request::plain::Plain;
 use crate::request::reply::reply;
 use crate::request::value::{InputEncoding, RequestedEncoding};
 use crate::request::wait;
@@ -379,13 +379,13 @@ async fn add_member(request: Participation<MemberRequest>) -> Result<Response, P
 )]
 pub(crate) async fn leave(
     State(rest): State<Rest>,
-    Call(
+    Plain(
         caller,
         MemberPath {
             resource: group,
             session,
         },
-    ): Call<MemberPath>,
+    ): Plain<MemberPath>,
 ) -> Result<Response, Problem> {
     let key = recipes::lock::contender_key(&group.prefix(), session.lease());
     rest.handle()
@@ -413,7 +413,7 @@ pub(crate) async fn leave(
 )]
 pub(crate) async fn show(
     State(rest): State<Rest>,
-    Call(caller, group): Call,
+    Plain(caller, group): Plain,
 ) -> Result<Response, Problem> {
     let keys = rest
         .coordinator

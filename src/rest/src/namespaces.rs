@@ -11,10 +11,10 @@ use rest_model::{LimitDocument, Listing, NamespaceDocument, QuotaDocument, Usage
 use crate::operation::Target;
 use crate::problem::Problem;
 use crate::request::body::Json;
-use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::page::{Page, PageParams, PageToken};
 use crate::request::path::NamedNamespace;
+use crate::request::plain::Plain;
 use crate::request::query::Query;
 use crate::request::reply::{no_content, reply};
 use crate::routes::{Route, routes};
@@ -143,7 +143,7 @@ pub(crate) async fn list(
 )]
 pub(crate) async fn show(
     State(rest): State<Rest>,
-    Call(caller, NamedNamespace(namespace)): Call<NamedNamespace>,
+    Plain(caller, NamedNamespace(namespace)): Plain<NamedNamespace>,
 ) -> Result<Response, Problem> {
     let sessions = KeyRange::prefix(namespace.session_records());
     rest.handle()
@@ -188,7 +188,7 @@ pub(crate) async fn show(
 )]
 pub(crate) async fn set_quota(
     State(rest): State<Rest>,
-    Call(caller, NamedNamespace(namespace)): Call<NamedNamespace>,
+    Plain(caller, NamedNamespace(namespace)): Plain<NamedNamespace>,
     Json(quota): Json<QuotaDocument>,
 ) -> Result<Response, Problem> {
     let change = SetQuota {
@@ -224,7 +224,7 @@ pub(crate) async fn set_quota(
 )]
 pub(crate) async fn remove_quota(
     State(rest): State<Rest>,
-    Call(caller, NamedNamespace(namespace)): Call<NamedNamespace>,
+    Plain(caller, NamedNamespace(namespace)): Plain<NamedNamespace>,
 ) -> Result<Response, Problem> {
     let change = SetQuota {
         namespace: namespace.as_str().to_owned().into(),

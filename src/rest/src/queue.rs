@@ -28,10 +28,10 @@ use crate::lock::if_lock::{Guarded, IfLock};
 use crate::operation::Target;
 use crate::problem::{Kind, Problem};
 use crate::request::body::{self, Json};
-use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
 use crate::request::path::DeliveryPath;
+use crate::request::plain::Plain;
 use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::request::value::RequestedEncoding;
@@ -165,7 +165,7 @@ list_of!(list, "/queues", "listQueues", "queues", Queues, QueueState);
 )]
 pub(crate) async fn set(
     Guarded(rest): Guarded,
-    Call(caller, queue): Call,
+    Plain(caller, queue): Plain,
     Json(request): Json<QueueRequest>,
 ) -> Result<Response, Problem> {
     let key = QueueKeys::new(&queue).attempts_max;
@@ -218,7 +218,7 @@ pub(crate) async fn set(
 )]
 pub(crate) async fn show(
     State(rest): State<Rest>,
-    Call(caller, queue): Call,
+    Plain(caller, queue): Plain,
 ) -> Result<Response, Problem> {
     state(&rest, &caller, &queue).await
 }
@@ -397,7 +397,7 @@ fn delay_lease(
     )
 )]
 pub(crate) async fn take(
-    Call(caller, queue): Call,
+    Plain(caller, queue): Plain,
     Idempotent(rest, Json(request)): Idempotent<Json<TakeRequest>>,
 ) -> Result<Response, Problem> {
     let wait = wait::in_body(&rest, request.wait)?;
@@ -538,7 +538,7 @@ async fn delivery_session(
 )]
 pub(crate) async fn ack(
     State(rest): State<Rest>,
-    Call(caller, delivery): Call<DeliveryPath>,
+    Plain(caller, delivery): Plain<DeliveryPath>,
 ) -> Result<Response, Problem> {
     settle(&rest, caller, delivery, Verdict::Done).await
 }
@@ -577,7 +577,7 @@ pub(crate) async fn ack(
 )]
 pub(crate) async fn nack(
     State(rest): State<Rest>,
-    Call(caller, delivery): Call<DeliveryPath>,
+    Plain(caller, delivery): Plain<DeliveryPath>,
     Json(request): Json<NackRequest>,
 ) -> Result<Response, Problem> {
     let verdict = match (request.unhandled.unwrap_or(false), request.delay) {

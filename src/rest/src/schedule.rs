@@ -22,8 +22,8 @@ use crate::lock::if_lock::{Guarded, IfLock};
 use crate::operation::Target;
 use crate::problem::{Kind, Problem};
 use crate::request::body::Json;
-use crate::request::call::Call;
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
+use crate::request::plain::Plain;
 use crate::request::reply::reply;
 use crate::routes::{Route, routes};
 use crate::state::Rest;
@@ -159,7 +159,7 @@ list_of!(
     )
 )]
 pub(crate) async fn set(
-    Call(caller, schedule): Call,
+    Plain(caller, schedule): Plain,
     Idempotent(rest, Json(request)): Idempotent<Json<ScheduleRequest>>,
 ) -> Result<Response, Problem> {
     let ScheduleRequest {
@@ -245,7 +245,7 @@ pub(crate) async fn set(
 )]
 pub(crate) async fn show(
     State(rest): State<Rest>,
-    Call(caller, schedule): Call,
+    Plain(caller, schedule): Plain,
 ) -> Result<Response, Problem> {
     let found = find(&rest, &caller, &schedule).await?;
     Ok(reply(
@@ -296,7 +296,7 @@ async fn find(rest: &Rest, caller: &Identity, schedule: &Resource) -> Result<Sch
 )]
 pub(crate) async fn delete(
     Guarded(rest): Guarded,
-    Call(caller, schedule): Call,
+    Plain(caller, schedule): Plain,
 ) -> Result<Response, Problem> {
     let set = SetSchedule {
         key: schedule.etcd_name().into(),

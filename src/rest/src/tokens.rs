@@ -16,9 +16,9 @@ use crate::middleware::audit::CreatedToken;
 use crate::operation::Target;
 use crate::problem::{Kind, Problem};
 use crate::request::body::Json;
-use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::path::Params;
+use crate::request::plain::Plain;
 use crate::request::query::Query;
 use crate::request::reply::{no_content, reply};
 use crate::routes::{Route, routes};
@@ -149,7 +149,7 @@ pub(crate) async fn list(
 )]
 pub(crate) async fn revoke(
     State(rest): State<Rest>,
-    Call(caller, TokenPath(id)): Call<TokenPath>,
+    Plain(caller, TokenPath(id)): Plain<TokenPath>,
 ) -> Result<Response, Problem> {
     let revoked = rest
         .handle()

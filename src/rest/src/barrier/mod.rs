@@ -27,9 +27,9 @@ use crate::lock::if_lock::{Guarded, IfLock};
 use crate::operation::Target;
 use crate::problem::{Kind, Problem};
 use crate::request::body::Json;
-use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::path::PartyPath;
+use crate::request::plain::Plain;
 use crate::request::query::{Positive, Query};
 use crate::request::reply::reply;
 use crate::request::wait;
@@ -304,7 +304,7 @@ pub(crate) async fn show(
 )]
 pub(crate) async fn abort(
     Guarded(rest): Guarded,
-    Call(caller, resource): Call,
+    Plain(caller, resource): Plain,
     Json(request): Json<BarrierAbortRequest>,
 ) -> Result<Response, Problem> {
     let missing = || {

@@ -7,9 +7,9 @@ use axum::response::Response;
 use model::ClusterId;
 
 use crate::problem::{Kind, Problem};
-use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::path::Params;
+use crate::request::plain::Plain;
 use crate::request::query::Query;
 use crate::request::reply::no_content;
 use crate::state::Rest;
@@ -42,7 +42,7 @@ pub(crate) struct FormerCluster(ClusterId);
 )]
 pub(crate) async fn confirm(
     State(rest): State<Rest>,
-    Call(caller, FormerCluster(former)): Call<FormerCluster>,
+    Plain(caller, FormerCluster(former)): Plain<FormerCluster>,
 ) -> Result<Response, Problem> {
     let confirmed = rest
         .handle()

@@ -19,10 +19,10 @@ use crate::lock::claim::routes::UnlockParams;
 use crate::lock::if_lock::{Guarded, IfLock};
 use crate::operation::Target;
 use crate::problem::Problem;
-use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::idempotency::IdempotencyKey;
 use crate::request::path::ClaimPath;
+use crate::request::plain::Plain;
 use crate::request::query::Query;
 use crate::request::wait::WaitParams;
 use crate::routes::{Route, routes};
@@ -89,7 +89,7 @@ list_of!(
 )]
 pub(crate) async fn show(
     State(rest): State<Rest>,
-    Call(caller, election): Call,
+    Plain(caller, election): Plain,
 ) -> Result<Response, Problem> {
     election::show(rest, caller, election).await
 }
@@ -341,7 +341,7 @@ pub(crate) async fn resign(
 )]
 pub(crate) async fn proclaim(
     Guarded(rest): Guarded,
-    Call(caller, election): Call,
+    Plain(caller, election): Plain,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {

@@ -21,10 +21,10 @@ use utoipa::{IntoParams, ToSchema};
 use crate::lock::if_lock::{Guarded, IfLock};
 use crate::problem::Problem;
 use crate::request::body;
-use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::conditions::{Tags, conflict, expectations};
 use crate::request::path::KeyPath;
+use crate::request::plain::Plain;
 use crate::request::query::Query;
 use crate::request::reply::{no_content, reply};
 use crate::request::value::show_key;
@@ -226,7 +226,7 @@ async fn put_expiring(
 )]
 pub(crate) async fn delete(
     Guarded(rest): Guarded,
-    Call(caller, KeyPath(key)): Call<KeyPath>,
+    Plain(caller, KeyPath(key)): Plain<KeyPath>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let conditions = conditions(&headers, &key)?;

@@ -14,8 +14,8 @@ use utoipa::ToSchema;
 use crate::lock::shared::no_limit;
 use crate::problem::{Kind, Problem};
 use crate::request::body::Json;
-use crate::request::call::Call;
 use crate::request::conditions::Tags;
+use crate::request::plain::Plain;
 use crate::request::reply::reply;
 use crate::state::Rest;
 
@@ -84,7 +84,7 @@ pub(crate) struct LimitState {
 )]
 pub(crate) async fn set_limit(
     State(rest): State<Rest>,
-    Call(caller, resource): Call,
+    Plain(caller, resource): Plain,
     headers: HeaderMap,
     Json(request): Json<LimitRequest>,
 ) -> Result<Response, Problem> {
@@ -159,7 +159,7 @@ pub(crate) async fn set_limit(
 )]
 pub(crate) async fn clear_override(
     State(rest): State<Rest>,
-    Call(caller, resource): Call,
+    Plain(caller, resource): Plain,
 ) -> Result<Response, Problem> {
     if !has_sources(&rest) {
         return Err(Problem::new(

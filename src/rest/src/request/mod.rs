@@ -5,13 +5,13 @@
 //! problem.
 
 pub(crate) mod body;
-pub(crate) mod call;
 pub(crate) mod caller;
 pub(crate) mod conditions;
 pub(crate) mod header;
 pub(crate) mod idempotency;
 pub(crate) mod page;
 pub(crate) mod path;
+pub(crate) mod plain;
 pub(crate) mod query;
 pub(crate) mod range;
 pub(crate) mod reply;

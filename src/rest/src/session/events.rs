@@ -10,8 +10,8 @@ use utoipa::ToSchema;
 
 use crate::events::framing::{Awaited, Frame, Framing, Heartbeat, Source, respond};
 use crate::problem::Problem;
-use crate::request::call::Call;
 use crate::request::path::SessionPath;
+use crate::request::plain::Plain;
 use crate::session::claims::{ListedClaim, SessionClaim};
 use crate::session::{SessionState, describe_session, not_found};
 use crate::state::Rest;
@@ -91,13 +91,13 @@ pub(crate) struct SessionEnded {
 )]
 pub(crate) async fn subscribe(
     State(rest): State<Rest>,
-    Call(
+    Plain(
         caller,
         SessionPath {
             namespace,
             session: id,
         },
-    ): Call<SessionPath>,
+    ): Plain<SessionPath>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let framing = Framing::accepted(&headers).unwrap_or(Framing::EventStream);

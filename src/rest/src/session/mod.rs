@@ -31,10 +31,10 @@ use utoipa::{IntoParams, ToSchema};
 use crate::lock::if_lock::IfLock;
 use crate::problem::{Kind, Problem};
 use crate::request::body::Json;
-use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
 use crate::request::path::{NamespacePath, SessionPath};
+use crate::request::plain::Plain;
 use crate::request::query::Query;
 use crate::request::reply::{nothing_deleted, reply};
 use crate::session::claims::{ListedClaim, SessionClaim, SessionDelivery};
@@ -136,7 +136,7 @@ pub(crate) fn describe_session(
     )
 )]
 pub(crate) async fn create(
-    Call(caller, NamespacePath(namespace)): Call<NamespacePath>,
+    Plain(caller, NamespacePath(namespace)): Plain<NamespacePath>,
     Idempotent(rest, Json(request)): Idempotent<Json<SessionRequest>>,
 ) -> Result<Response, Problem> {
     let (ttl, record) = request.check()?;
@@ -200,13 +200,13 @@ pub(crate) async fn create(
 )]
 pub(crate) async fn open(
     State(rest): State<Rest>,
-    Call(
+    Plain(
         caller,
         SessionPath {
             namespace,
             session: id,
         },
-    ): Call<SessionPath>,
+    ): Plain<SessionPath>,
     Json(request): Json<SessionRequest>,
 ) -> Result<Response, Problem> {
     let (ttl, record) = request.check()?;
@@ -278,13 +278,13 @@ fn conflict(id: SessionId) -> Problem {
 )]
 pub(crate) async fn show(
     State(rest): State<Rest>,
-    Call(
+    Plain(
         caller,
         SessionPath {
             namespace,
             session: id,
         },
-    ): Call<SessionPath>,
+    ): Plain<SessionPath>,
 ) -> Result<Response, Problem> {
     let kv = session::record(
         &rest.coordinator,
@@ -347,13 +347,13 @@ pub(crate) async fn show(
 )]
 pub(crate) async fn keep_alive(
     State(rest): State<Rest>,
-    Call(
+    Plain(
         caller,
         SessionPath {
             namespace,
             session: id,
         },
-    ): Call<SessionPath>,
+    ): Plain<SessionPath>,
     Json(request): Json<KeepaliveRequest>,
 ) -> Result<Response, Problem> {
     let ttl = request.ttl.map(ttl_seconds).transpose()?;

@@ -13,10 +13,10 @@ use serde::de::DeserializeOwned;
 use crate::lock::if_lock::Guarded;
 use crate::problem::Problem;
 use crate::request::body::Json;
-use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::idempotency::Idempotent;
 use crate::request::path::{ClaimPath, MemberPath};
+use crate::request::plain::Plain;
 use crate::session::new_session::{OpensSession, open_session};
 use crate::state::Rest;
 
@@ -49,7 +49,8 @@ where
 
     async fn from_request(request: Request, rest: &Rest) -> Result<Self, Problem> {
         let (mut parts, body) = request.into_parts();
-        let Call(caller, resource) = Call::<Resource>::from_request_parts(&mut parts, rest).await?;
+        let Plain(caller, resource) =
+            Plain::<Resource>::from_request_parts(&mut parts, rest).await?;
         let Idempotent(rest, Json(body)) =
             Idempotent::<Json<B>>::from_request(Request::from_parts(parts, body), rest).await?;
         let (session, body) = body.split();
@@ -73,8 +74,8 @@ where
     async fn from_request(request: Request, rest: &Rest) -> Result<Self, Problem> {
         let (mut parts, body) = request.into_parts();
         let Guarded(rest) = Guarded::from_request_parts(&mut parts, rest).await?;
-        let Call(caller, MemberPath { resource, session }) =
-            Call::from_request_parts(&mut parts, &rest).await?;
+        let Plain(caller, MemberPath { resource, session }) =
+            Plain::from_request_parts(&mut parts, &rest).await?;
         let Json(body) = Json::<B>::from_request(Request::from_parts(parts, body), &rest).await?;
         let session = open_session(&rest, &resource.namespace, session).await?;
         Ok(Self(Participation {
@@ -96,8 +97,8 @@ where
     async fn from_request(request: Request, rest: &Rest) -> Result<Self, Problem> {
         let (mut parts, body) = request.into_parts();
         let Guarded(rest) = Guarded::from_request_parts(&mut parts, rest).await?;
-        let Call(caller, ClaimPath { resource, id }) =
-            Call::from_request_parts(&mut parts, &rest).await?;
+        let Plain(caller, ClaimPath { resource, id }) =
+            Plain::from_request_parts(&mut parts, &rest).await?;
         let Json(body) = Json::<B>::from_request(Request::from_parts(parts, body), &rest).await?;
         // A PUT needs a claim ID with a suffix. Otherwise, all callers that share a session would
         // get the same claim and hold the lock at the same time.

@@ -21,10 +21,10 @@ use crate::lock::if_lock::IfLock;
 use crate::middleware::audit::EndedSecrecy;
 use crate::problem::{Kind, Problem};
 use crate::request::body::LargeJson;
-use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::conditions::Tags;
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
+use crate::request::plain::Plain;
 use crate::request::reply::reply;
 use crate::state::Rest;
 
@@ -83,7 +83,7 @@ const SIZE_WARNING: &str = "This release can push the configuration's stream eve
     )
 )]
 pub(crate) async fn publish(
-    Call(caller, SetPath(set)): Call<SetPath>,
+    Plain(caller, SetPath(set)): Plain<SetPath>,
     headers: HeaderMap,
     Idempotent(rest, LargeJson(request)): Idempotent<LargeJson<ReleaseRequest>>,
 ) -> Result<Response, Problem> {
@@ -143,7 +143,7 @@ pub(crate) async fn publish(
 )]
 pub(crate) async fn check(
     State(rest): State<Rest>,
-    Call(caller, SetPath(set)): Call<SetPath>,
+    Plain(caller, SetPath(set)): Plain<SetPath>,
     LargeJson(request): LargeJson<ReleaseRequest>,
 ) -> Result<Response, Problem> {
     let mut request = request.parse(set, None)?;

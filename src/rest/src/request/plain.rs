@@ -12,9 +12,9 @@ use crate::state::Rest;
 
 /// Extracts the caller and the part of the path that names the target, and rejects any query
 /// parameters.
-pub(crate) struct Call<T = Resource>(pub(crate) Caller, pub(crate) T);
+pub(crate) struct Plain<T = Resource>(pub(crate) Caller, pub(crate) T);
 
-impl<T: FromRequestParts<Rest, Rejection = Problem> + Send> FromRequestParts<Rest> for Call<T> {
+impl<T: FromRequestParts<Rest, Rejection = Problem> + Send> FromRequestParts<Rest> for Plain<T> {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
