@@ -2,6 +2,7 @@
 
 mod acceptance;
 mod access;
+mod admission;
 mod audit;
 mod auth_switch;
 mod bad_input;
