@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use axum::Router;
 use http::{HeaderName, Method};
 use tower_http::cors::{AllowOrigin, CorsLayer};
 
@@ -41,9 +40,9 @@ const EXPOSED: [&str; 12] = [
 /// How long a browser may cache these rules.
 const MAX_AGE: Duration = Duration::from_secs(600);
 
-/// Wraps `router` for requests whose origin is listed. The result allows any origin, so other
-/// requests must bypass it.
-pub(crate) fn for_listed_origins(router: Router) -> Router {
+/// Returns the layer for requests whose origin is listed. It allows any origin, so other requests
+/// must bypass it.
+pub(crate) fn for_listed_origins() -> CorsLayer {
     let methods = [
         Method::POST,
         Method::GET,
@@ -52,11 +51,10 @@ pub(crate) fn for_listed_origins(router: Router) -> Router {
         Method::DELETE,
         Method::PATCH,
     ];
-    let cors = CorsLayer::new()
+    CorsLayer::new()
         .allow_origin(AllowOrigin::mirror_request())
         .allow_methods(methods)
         .allow_headers(ALLOWED.map(HeaderName::from_static))
         .expose_headers(EXPOSED.map(HeaderName::from_static))
-        .max_age(MAX_AGE);
-    Router::new().fallback_service(router).layer(cors)
+        .max_age(MAX_AGE)
 }

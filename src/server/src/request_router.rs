@@ -23,7 +23,7 @@ use crate::apis::{GrpcFuture, GrpcHandler, GrpcRequest};
 use crate::audit::SharedOrigin;
 use crate::auth::Credentials;
 use crate::auth::client_info::ClientInfo;
-use crate::call::{Call, Destination, Operation, check_memory};
+use crate::call::{Call, Destination, Operation, check_memory_and_headers};
 use crate::connection::activity::{ActiveRequest, Activity};
 use crate::connection::admission::network;
 use crate::connection::backpressure::{self, AdmittedBody, Framing};
@@ -54,6 +54,8 @@ pub(crate) struct Routes {
     pub(crate) http: Router,
     /// The same routes as `http`, with CORS.
     pub(crate) cross_origin: Router,
+    /// Answers CORS preflights, whatever their path.
+    pub(crate) preflight: Router,
     pub(crate) rest_operations: &'static RestOperations,
     /// The subset of `http` for sockets that only serve metrics and health checks.
     pub(crate) monitoring: Router,
@@ -186,7 +188,7 @@ impl RequestRouter {
         call.is_untrusted = is_protected && !needs_authentication;
 
         let (account, task) = (call.account.clone(), call.task.clone());
-        let has_memory = check_memory(&call, &head).is_ok();
+        let has_memory = check_memory_and_headers(&call, &head).is_ok();
         let body = if has_memory {
             charged(body, &call, &head)
         } else {
@@ -251,6 +253,9 @@ impl RequestRouter {
         let mut router = match self.client.apis {
             ServedApis::Monitoring => self.routes.monitoring.clone(),
             ServedApis::Grpc => return Box::pin(future::ok(only_grpc())),
+            _ if matches!(call.destination.operation, Operation::Preflight) => {
+                self.routes.preflight.clone()
+            }
             _ if call.context().access.lists_origin(&head.headers) => {
                 self.routes.cross_origin.clone()
             }

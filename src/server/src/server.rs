@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use axum::Router;
 use axum::middleware::from_fn;
 use coordination::Coordinator;
 use futures::future::BoxFuture;
@@ -100,7 +101,10 @@ impl Server {
             .merge(etcd.gateway);
         let routes = Routes {
             grpc: etcd.grpc,
-            cross_origin: cors::for_listed_origins(http.clone()),
+            cross_origin: http.clone().layer(cors::for_listed_origins()),
+            preflight: Router::new()
+                .layer(cors::for_listed_origins())
+                .layer(from_fn(ops::admitted)),
             http,
             rest_operations: rest.operations,
             monitoring: for_scrapers(Scrapers::Operators),

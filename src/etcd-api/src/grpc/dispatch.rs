@@ -92,10 +92,11 @@ impl Services {
     fn call_other(self: Arc<Self>, mut incoming: Incoming) -> GrpcFuture {
         Box::pin(async move {
             incoming.admit_unread(&self.context).await?;
-            let GrpcRequest { head, body, .. } = incoming.request;
+            let GrpcRequest { call, head, body } = incoming.request;
             let path = head.uri.path().to_owned();
             let request = Request::from_parts(head, Body::new(body));
-            let Ok(response) = self.others.clone().call(request).await;
+            let Ok(mut response) = self.others.clone().call(request).await;
+            call.account().report_named(response.headers_mut());
             Ok(with_reason(&path, response))
         })
     }

@@ -4,6 +4,7 @@ use axum::body::Body;
 use axum::http::HeaderValue;
 use axum::http::header::WWW_AUTHENTICATE;
 use axum::http::request::Parts;
+use axum::http::uri::PathAndQuery;
 use axum::response::{IntoResponse, Response};
 use jwt::issuers::TokenRejection;
 use model::{KeyRange, PermissionKind};
@@ -52,13 +53,22 @@ impl Api for Checks<'_> {
         &self.head
     }
 
-    async fn check_request(&mut self, _: &Call) -> Result<(), Rejected> {
+    async fn check_request(&mut self, call: &Call) -> Result<(), Rejected> {
         let Some(operation) = self.resolved.as_ref().map(|resolved| resolved.operation) else {
             return Ok(());
         };
         body::check_head(operation, &self.head)?;
         reject_useless_key(operation, &self.head.headers)?;
         reject_ignored(operation, &self.head.headers)?;
+        // A stream keeps its parameters for as long as it's open.
+        let url = self
+            .head
+            .uri
+            .path_and_query()
+            .map_or("", PathAndQuery::as_str);
+        if self.opens_stream() && !call.account().share().grow_to(url.len()) {
+            return Err(NotAdmitted::NoMemory.into());
+        }
         let (tickets, handle) = (&self.state.tickets, self.state.handle());
         if self.opens_stream() && tickets.redeem(handle, &mut self.head).await? {
             self.resolved = Some(Resolved::new(operation, &mut self.head).await);
@@ -159,7 +169,12 @@ impl Checks<'_> {
             NotAdmitted::Rate(exceeded) => exceeded.into(),
             NotAdmitted::Namespace(RejectedNamespace(reason)) => Problem::invalid(reason),
             NotAdmitted::Token(rejection) => return rejected_token(&rejection),
-            NotAdmitted::Login(rejection) => Problem::from_read_error(rejection),
+            NotAdmitted::Login(rejection) => {
+                if let Some(resolved) = &self.resolved {
+                    audit::record_namespace(call, resolved);
+                }
+                Problem::from_read_error(rejection)
+            }
             NotAdmitted::StaysOpen(limit) => Problem::from_read_error(limit),
             NotAdmitted::NoMemory
             | NotAdmitted::TooManyHeaders

@@ -85,10 +85,12 @@ impl Resolved {
     }
 
     /// Returns the namespace in the path, or `home` if there isn't one. Returns `None` if the name
-    /// is invalid.
+    /// or the path is invalid.
     pub(crate) fn namespace_or(&self, home: Option<Namespace>) -> Option<Namespace> {
         self.find_part("ns")
-            .map_or(home, |name| Namespace::parse(name).ok())
+            .map_or(home.filter(|_| self.has_valid_path()), |name| {
+                Namespace::parse(name).ok()
+            })
     }
 
     /// Returns the name of the namespace that the request counts against for quotas and metrics, if

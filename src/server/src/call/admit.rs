@@ -53,10 +53,10 @@ impl Api for Parts {
     }
 }
 
-/// Runs every check that stands between a request and its handler, and identifies the caller.
+/// Runs the checks that stand between a request and its handler, and identifies the caller.
 ///
-/// By now, the request has waited for memory if it's allowed to. The stages that come after the
-/// handler has started are listed in the `admission` crate's README.
+/// By now, the request has been routed, and has waited for memory if it's allowed to. The stages
+/// that come after the handler has started are listed in the `admission` crate's README.
 ///
 /// # Errors
 ///
@@ -65,14 +65,15 @@ pub async fn admit<A: Api>(call: &mut Call, api: &mut A) -> Result<(), A::Error>
     let operation = call.destination.operation;
 
     // These checks only look at the connection and the request's head.
-    check_memory(call, api.head())?;
+    check_memory_and_headers(call, api.head())?;
     check_protected_mode(call).await?;
     check_host_and_origin(call, api.head())?;
     check_address_rate(call)?;
     check_namespace_header(call)?;
 
-    // REST rejects headers that the operation can't honor, and redeems a stream ticket. gRPC reads
-    // the request message, and checks the client's version and this member's role.
+    // REST rejects headers that the operation can't honor, charges a stream's URL, and redeems a
+    // stream ticket. gRPC rejects unknown encodings and conditional headers, reads the request
+    // message, and checks the client's version, the leader, and this member's role.
     api.check_request(call).await?;
 
     let credentials = call.credentials(api.metadata());
@@ -102,7 +103,7 @@ pub async fn admit<A: Api>(call: &mut Call, api: &mut A) -> Result<(), A::Error>
 }
 
 /// Rejects a request whose account had no memory for it, or whose head needs more than it's charged.
-pub(crate) fn check_memory(call: &Call, head: &Parts) -> Result<(), NotAdmitted> {
+pub(crate) fn check_memory_and_headers(call: &Call, head: &Parts) -> Result<(), NotAdmitted> {
     if !call.account.is_admitted() && !is_probe(head.uri.path()) {
         return Err(NotAdmitted::NoMemory);
     }

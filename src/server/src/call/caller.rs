@@ -58,9 +58,10 @@ impl Call {
             Operation::Grpc(_) | Operation::Gateway(_) => {
                 Credentials::from_call(headers, common_name)
             }
-            Operation::Rest(_) | Operation::Status | Operation::Monitoring => {
-                Credentials::from_http(headers, common_name)
-            }
+            Operation::Rest(_)
+            | Operation::Status
+            | Operation::Preflight
+            | Operation::Monitoring => Credentials::from_http(headers, common_name),
         };
         credentials.recorded_in(self.account.clone(), self.origin.clone())
     }

@@ -19,7 +19,7 @@ use node::{Handle, ReadMemory, keys_bytes};
 use recipes::names::Namespace;
 use tonic::codec::CompressionEncoding;
 
-pub(crate) use admit::check_memory;
+pub(crate) use admit::check_memory_and_headers;
 pub use admit::{Api, admit};
 pub use body::BodyError;
 pub use caller::Caller;

@@ -39,6 +39,8 @@ pub(crate) enum Operation {
     Rest(Option<&'static RestOperation>),
     /// Health, version, or metrics on a client port.
     Status,
+    /// A CORS preflight from a listed origin.
+    Preflight,
     /// Anything on a port that only serves metrics and health checks.
     Monitoring,
 }
@@ -75,6 +77,10 @@ impl Destination {
             Operation::Grpc(Method::from_grpc_path(path))
         } else if client.apis == ServedApis::Monitoring {
             Operation::Monitoring
+        } else if head.method == http::Method::OPTIONS
+            && client.context.access.lists_origin(&head.headers)
+        {
+            Operation::Preflight
         } else if is_for_gateway() {
             let method = Method::from_gateway_path(path);
             Operation::Gateway(method.filter(|_| head.method == http::Method::POST))
@@ -105,7 +111,7 @@ impl Operation {
     pub(crate) const fn method(self) -> Option<Method> {
         match self {
             Self::Grpc(method) | Self::Gateway(method) => method,
-            Self::Rest(_) | Self::Status | Self::Monitoring => None,
+            Self::Rest(_) | Self::Status | Self::Preflight | Self::Monitoring => None,
         }
     }
 
@@ -141,8 +147,8 @@ impl Operation {
         // give up on any watch that's rejected. Streams are bounded by the memory accounts instead,
         // and logins have their own queue.
         let resumes_watch = matches!(self.method(), Some(Method::Watch | Method::Authenticate));
-        let is_for_operators = matches!(self, Self::Status | Self::Monitoring);
-        !resumes_watch && !is_for_operators && !self.facts().0.is_exempt()
+        let calls_api = matches!(self, Self::Grpc(_) | Self::Gateway(_) | Self::Rest(_));
+        calls_api && !resumes_watch && !self.facts().0.is_exempt()
     }
 
     pub(super) fn authentication(self) -> Authentication {

@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 
 use admission::{FairLimiter, Limit, MemoryAccount, MemoryReservation, Purpose, Share, Tenant};
+use http::HeaderMap;
 use model::Identity;
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
@@ -231,11 +232,15 @@ impl Account {
     /// status. Call this on every status that goes to the client.
     #[must_use]
     pub fn reported(&self, mut status: Status) -> Status {
-        let headers = status.metadata_mut().as_mut();
+        self.report_named(status.metadata_mut().as_mut());
+        status
+    }
+
+    /// Works like [`Self::reported`], for a status that has already been turned into headers.
+    pub fn report_named(&self, headers: &mut HeaderMap) {
         if let Some(limit) = unreported_limit(headers) {
             headers.extend(self.report(limit).headers());
         }
-        status
     }
 
     /// Works like [`Self::report`], but for a completed response that couldn't get any memory.

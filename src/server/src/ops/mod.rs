@@ -118,7 +118,8 @@ pub(crate) fn router<M: Member>(member: M, metrics: Arc<Metrics>, scrapers: Scra
         })
 }
 
-/// The middleware that admits the requests for [`router`].
+/// The middleware that admits requests that have no checks of their own, such as those for
+/// [`router`].
 pub(crate) async fn admitted(request: Request, next: Next) -> Response {
     let (mut head, body) = request.into_parts();
     let mut call = Call::take_from(&mut head);
