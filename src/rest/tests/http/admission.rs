@@ -2,8 +2,9 @@
 
 use std::num::NonZeroU32;
 
+use admission::Purpose;
 use http::Method;
-use server::Options;
+use server::{Names, Options};
 
 use crate::support::{RestMember, options, secured};
 
@@ -54,5 +55,37 @@ async fn caller_is_identified_before_handler_reads_any_input() {
         let response = member.client.call(method, path, headers, body).await;
         response.problem(401, "unauthenticated");
     }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn preflight_from_listed_origin_still_needs_an_allowed_host() {
+    for (allowed_host, status) in [("localhost", 200), ("other", 421)] {
+        let member = RestMember::start_with(Options {
+            origins: Names::new(&["https://site".to_owned()]),
+            hosts: Names::new(&[allowed_host.to_owned()]),
+            ..options()
+        })
+        .await;
+        for (_, path) in REQUESTS {
+            let origin = [("origin", "https://site")];
+            let response = member
+                .client
+                .send_request(Method::OPTIONS, path, &origin, "")
+                .await;
+            assert_eq!(response.status, status, "{path}");
+        }
+        member.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn stream_is_charged_for_its_url() {
+    const CURSOR_BYTES: usize = 50_000;
+    let member = RestMember::start().await;
+    let query = format!("prefix=a&cursor={}", "z".repeat(CURSOR_BYTES));
+    let stream = member.client.watch(&query, &[]).await;
+    assert!(member.handle().memory().used(Purpose::Streams) > CURSOR_BYTES);
+    drop(stream);
     member.stop().await;
 }
