@@ -9,6 +9,7 @@ import (
 	"io"
 	"iter"
 	"net/http"
+	"strings"
 	"time"
 )
 
@@ -138,6 +139,9 @@ func (s *stream) readAt(ctx context.Context, route route, handle func(Event) err
 		return err
 	}
 	defer response.Body.Close()
+	if !strings.HasPrefix(response.Header.Get("Content-Type"), streamType) {
+		return invalid("%s is not an event stream", s.request.path)
+	}
 	s.request.phase = streaming
 	lines := bufio.NewReader(response.Body)
 	for {

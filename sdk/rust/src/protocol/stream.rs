@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures::stream::BoxStream;
+use http::header::CONTENT_TYPE;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use serde::Deserialize;
@@ -23,6 +24,8 @@ use crate::error::{Error, Result};
 
 /// How long a stream may stay silent before it times out. Members send a heartbeat every 4 seconds.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
+
+const STREAM_TYPE: &str = "application/x-ndjson";
 
 /// A stream of updates that resumes automatically after an interruption.
 ///
@@ -65,7 +68,7 @@ impl EventReader {
         let mut retries = Retries::new(backoff);
         retries.phase = phase;
         Self {
-            request: request.header("accept", "application/x-ndjson"),
+            request: request.header("accept", STREAM_TYPE),
             retries,
             silence_max: SILENCE_MAX,
             connection: None,
@@ -158,6 +161,14 @@ impl Lines {
         // Open a new connection, so that the stream doesn't take the idle one that keepalives use.
         let mut connection = transport.dial(route).await?;
         let response = transport.open(route, &mut connection, request).await?;
+        let is_stream = response
+            .headers()
+            .get(CONTENT_TYPE)
+            .is_some_and(|kind| kind.as_bytes().starts_with(STREAM_TYPE.as_bytes()));
+        if !is_stream {
+            let reason = format!("{} is not an event stream", request.path);
+            return Err(Error::Invalid(reason).into());
+        }
         Ok(Self {
             body: response.into_body(),
             buffer: BytesMut::new(),

@@ -321,5 +321,8 @@ def problem_of(response: Response) -> Problem:
 def parse_line(line: bytearray) -> StreamEvent | None:
     if not line.strip():
         return None
-    event = json.loads(line.decode())
-    return StreamEvent(event["event"], event.get("data"), event.get("id"))
+    try:
+        event = json.loads(line.decode())
+        return StreamEvent(event["event"], event.get("data"), event.get("id"))
+    except (ValueError, KeyError, TypeError) as error:
+        raise Broken(OSError(f"invalid event: {error}")) from error

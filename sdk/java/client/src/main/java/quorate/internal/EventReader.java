@@ -2,6 +2,7 @@ package quorate.internal;
 
 import java.io.IOException;
 import java.util.function.Consumer;
+import quorate.QuorateException;
 import quorate.internal.Decision.Action;
 import quorate.internal.Decision.Phase;
 import quorate.internal.Decision.Result;
@@ -32,7 +33,7 @@ final class EventReader implements AutoCloseable {
   Json next(long silenceMaxMs) {
     try {
       if (exchange == null) {
-        exchange = transport.attempt(request, call, silenceMaxMs);
+        exchange = open(silenceMaxMs);
         request.phase = Phase.OPEN;
       }
       return read();
@@ -61,6 +62,16 @@ final class EventReader implements AutoCloseable {
     }
   }
 
+  private Exchange open(long silenceMaxMs) throws Transport.AttemptException {
+    Exchange opened = transport.attempt(request, call, silenceMaxMs);
+    if (!opened.header("Content-Type").orElse("").startsWith(Exchange.STREAM_TYPE)) {
+      opened.close();
+      var error = new IllegalArgumentException(request.path + " is not an event stream");
+      throw transport.settle(request, opened.route, Result.REJECTED, error, 0);
+    }
+    return opened;
+  }
+
   private Json read() throws Transport.AttemptException {
     String line;
     try {
@@ -73,7 +84,12 @@ final class EventReader implements AutoCloseable {
     if (line == null) {
       throw end(Result.CLOSED, "the stream ended");
     }
-    Json event = Json.parse(line);
+    Json event;
+    try {
+      event = Json.parse(line);
+    } catch (QuorateException e) {
+      throw end(Result.BROKEN, "invalid event: " + e.getMessage());
+    }
     if (event.text("event").equals("goaway")) {
       throw end(Result.UNAVAILABLE, "the member asked the client to reconnect (goaway)");
     }

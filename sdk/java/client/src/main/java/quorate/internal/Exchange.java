@@ -47,6 +47,7 @@ final class Exchange implements Response, AutoCloseable {
   private ClassicHttpResponse response;
   private byte[] body;
   private BufferedReader lines;
+  private boolean isAtEnd;
 
   Exchange(Connections connections, Endpoints endpoints, Route route, Request request, Call call) {
     this.connections = connections;
@@ -80,7 +81,7 @@ final class Exchange implements Response, AutoCloseable {
       response = open();
       HttpEntity entity = response.getEntity();
       if (status() == 200 && request.isStream()) {
-        lines = new BufferedReader(new InputStreamReader(entity.getContent(), UTF_8));
+        lines = linesOf(entity);
         deadline = Clock.NEVER;
       } else {
         body = entity == null ? new byte[0] : EntityUtils.toByteArray(entity, Integer.MAX_VALUE);
@@ -98,10 +99,11 @@ final class Exchange implements Response, AutoCloseable {
     }
   }
 
-  /** Reads the next line, or returns null at the end of the stream. */
+  /** Reads the next complete line, or returns null at the end of the stream. */
   String readLine() throws IOException {
     reader = Thread.currentThread();
-    return lines.readLine();
+    String line = lines.readLine();
+    return isAtEnd ? null : line;
   }
 
   void abortIfDue() {
@@ -206,6 +208,22 @@ final class Exchange implements Response, AutoCloseable {
         }
       }
     }
+  }
+
+  /**
+   * {@link BufferedReader#readLine} doesn't say whether a line was terminated, but it only reads to
+   * the end of the input if the line wasn't.
+   */
+  private BufferedReader linesOf(HttpEntity entity) throws IOException {
+    return new BufferedReader(
+        new InputStreamReader(entity.getContent(), UTF_8) {
+          @Override
+          public int read(char[] buffer, int offset, int length) throws IOException {
+            int count = super.read(buffer, offset, length);
+            isAtEnd = count < 0;
+            return count;
+          }
+        });
   }
 
   private boolean isReused() {
