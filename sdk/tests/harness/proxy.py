@@ -62,6 +62,7 @@ class Fault:
     code: str | None = None  # If set, the error looks like it came from a member.
     retryable: bool = False
     outcome: str | None = None
+    stream: str | None = None  # If set, the response is an event stream with this body.
     hits: list = field(default_factory=list)
 
     def await_hit(self):
@@ -101,6 +102,8 @@ class Fault:
             if self.outcome:
                 problem["outcome"] = self.outcome
             body = json.dumps(problem)
+        elif self.stream:
+            media_type, body = "application/x-ndjson", self.stream
         return (
             f"HTTP/1.1 {self.status} Error\r\ncontent-type: {media_type}\r\n"
             f"content-length: {len(body)}\r\n\r\n{body}"

@@ -1,5 +1,6 @@
 """Test that streams and waiting calls fail over along with the session."""
 
+import pytest
 from quorate_harness import eventually
 
 from harness.driver import data
@@ -66,5 +67,31 @@ def test_closed_idle_connection_does_not_trigger_failover(each_sdk):
 
         # Retry, because a machine stall can cause a failover.
         assert any(stays() for _ in range(5))
+
+    each_sdk(scenario)
+
+
+@pytest.mark.parametrize(
+    ("ending", "moves"),
+    [
+        pytest.param('{"event":"cu', False, id="partial-line"),
+        pytest.param('{"event":"cut","id":"9"}', False, id="missing-newline"),
+        pytest.param('{"event":"cu\n', True, id="invalid-json"),
+    ],
+)
+def test_stream_resumes_after_bad_line(each_sdk, ending, moves):
+    """An unterminated line counts as `closed`, and an invalid one as `broken`."""
+    path = "elections/e/events"
+    bodies = ['{"event":"first","id":"1"}\n' + ending, '{"event":"second","id":"2"}\n']
+
+    def scenario(client, proxy):
+        for body in bodies:
+            proxy.inject(Action.FAIL, path, status=200, stream=body)
+        stream = client.do("events", path=path)
+        stream.expect("event", event="first")
+        stream.expect("event", event="second")
+        first, second, *_ = proxy.matching(path)
+        assert second.headers["last-event-id"] == "1"
+        assert (second.member is not first.member) == moves
 
     each_sdk(scenario)

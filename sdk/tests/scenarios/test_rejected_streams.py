@@ -68,6 +68,17 @@ def test_stream_raises_when_first_connection_is_rejected(each_sdk, api, auth):
     each_sdk(rejected_with("permission-denied", [403]), **ANN)
 
 
+def test_stream_raises_when_response_is_not_a_stream(each_sdk, api):
+    api.hold("a")
+
+    def scenario(client, proxy):
+        error = client.do("events", path="locks/a").fails("Invalid")
+        assert "locks/a is not an event stream" in error["message"]
+        assert [each.status for each in proxy.matching("locks/a")] == [200]
+
+    each_sdk(scenario)
+
+
 def test_stream_resumes_when_permission_is_restored(
     programs, connect, new_proxy, api, auth
 ):
