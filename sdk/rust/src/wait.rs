@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use crate::error::{Error, Result, WAIT_TIMEOUT};
 use crate::protocol::encoding::millis;
-use crate::protocol::request::Request;
+use crate::protocol::request::{Request, Response};
 use crate::protocol::time::{Limit, POLL_MAX};
 use crate::remote::Remote;
 
@@ -32,6 +32,11 @@ pub struct Wait {
 struct Arrived {
     open: bool,
     create_revision: u64,
+}
+
+/// Reads a barrier's state. This fails for any other page, such as a proxy's sign-in form.
+pub(crate) fn is_open(response: &Response) -> Result<bool> {
+    response.field("open")
 }
 
 impl Wait {
@@ -93,7 +98,7 @@ impl Wait {
             }
             let problem = match transport.send(request.polling(wait)).await {
                 Err(Error::Problem(it)) if it.code.as_deref() == Some(WAIT_TIMEOUT) => it,
-                result => return result.map(drop),
+                result => return is_open(&result?).map(drop),
             };
             if limit.is_over() {
                 return Err(Error::WaitTimeout(problem.detail + timeout_note));

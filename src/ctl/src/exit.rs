@@ -102,8 +102,12 @@ impl Exit {
         Self::new(8, text)
     }
 
-    /// Reports that a member rejected a REST request.
+    /// Reports that a member or a proxy rejected a REST request.
     fn rejected(problem: &Problem) -> Self {
+        // A 404 or 409 without a code came from a proxy, so it says nothing about the target.
+        if problem.code.is_none() {
+            return Self::failed(printable::line(problem.to_string().trim_start()));
+        }
         let kind = kind_of(problem);
         let Violations { errors } = Violations::deserialize(&problem.document).unwrap_or_default();
         let errors: String = errors.iter().map(violation_line).collect();

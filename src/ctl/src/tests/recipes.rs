@@ -3,6 +3,9 @@
 //! We use a real member to test edits, releases, rollouts, and operations on other clients' locks.
 //! The remaining tests cover value types and output.
 
+use std::io::{BufRead, BufReader, Write, copy, sink};
+use std::net::TcpListener;
+use std::thread;
 use std::time::Duration;
 
 use client::Method;
@@ -99,6 +102,37 @@ async fn newest(config: &Config) -> Value {
     )
     .await["items"][0]["version"]
         .take()
+}
+
+/// Returns the settings for a proxy that answers one request with `status` and a web page.
+fn proxy_page(status: u16) -> Config {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let config = Config::at([listener.local_addr().unwrap().to_string()]);
+    thread::spawn(move || {
+        let (mut stream, _) = listener.accept().unwrap();
+        let mut lines = BufReader::new(&stream).lines();
+        while !lines.next().unwrap().unwrap().is_empty() {}
+        let page = format!("HTTP/1.1 {status} Proxy\r\ncontent-length: 6\r\n\r\n<html>");
+        stream.write_all(page.as_bytes()).unwrap();
+        drop(copy(&mut stream, &mut sink()));
+    });
+    config
+}
+
+#[tokio::test]
+async fn proxy_page_is_neither_success_nor_a_missing_resource() {
+    for (status, line) in [
+        (200, "quorate barrier wait b"),
+        (
+            200,
+            "quorate barrier arrive b --party p --count 1 --no-wait",
+        ),
+        (200, "quorate barrier abort b --reason r"),
+        (404, "quorate barrier wait b"),
+        (409, "quorate queue send q m"),
+    ] {
+        assert_eq!(run(&proxy_page(status), line).await, Err(1), "{line}");
+    }
 }
 
 #[tokio::test]
