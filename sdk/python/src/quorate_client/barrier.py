@@ -1,5 +1,7 @@
 """Provide barriers, which let a set of parties wait for each other."""
 
+from typing import Any
+
 from ._core.base.endpoints import segment, with_query
 from ._core.base.retry import POLL_SECONDS, Wait
 from ._core.base.runtime import clock
@@ -87,7 +89,7 @@ class AsyncBarrier:
         """Record that `party` has arrived in round 1, without waiting for the
         others.
         """
-        await self._channel.send(self._arrival(party, count, 1))
+        await self._send(self._arrival(party, count, 1))
 
     async def wait(
         self, *, round: int | None = None, wait: float | None = None
@@ -106,7 +108,7 @@ class AsyncBarrier:
             raise TypeError("wait must be a number of seconds, not None")
         limit = Wait.of(self._channel.runtime, wait)
         arrival = self._arrival(party, count, round)
-        state = (await self._channel.send(arrival, limit.deadline)).json()
+        state = await self._send(arrival, limit.deadline)
         if state["open"]:
             return
         try:
@@ -118,6 +120,10 @@ class AsyncBarrier:
         """Permanently break all rounds that haven't opened, so their waiters fail."""
         body = fields(reason=reason, ttl=self._ttl)
         await self._channel.call("POST", f"{self._path}/abort", body)
+
+    async def _send(self, request: Request, deadline: float | None = None) -> Any:
+        """Return the barrier's state. Parsing it rejects a proxy's sign-in page."""
+        return (await self._channel.send(request, deadline)).json()
 
     def _arrival(self, party: str, count: int, round: int) -> Request:
         body = fields(count=count, round=round, ttl=self._ttl)
@@ -143,7 +149,7 @@ class AsyncBarrier:
                 self._path, round=round, wait=seconds, create_revision=revision
             )
             try:
-                await self._channel.send(Request("GET", path, poll=poll), wait.deadline)
+                await self._send(Request("GET", path, poll=poll), wait.deadline)
                 return
             except Problem as problem:
                 if problem.code != "wait-timeout":

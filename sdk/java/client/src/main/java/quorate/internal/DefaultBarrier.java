@@ -56,15 +56,16 @@ record DefaultBarrier(Core core, Resource resource, Duration ttl) implements Bar
       request.acceptsWaitTimeout = true;
       Exchange response =
           core.transport.send(isProbe ? request.query("wait", "0s") : request.longPoll(call), call);
+      // Parse the body first, so that a proxy's sign-in page can't pass for an open barrier.
+      Json document = response.document();
       if (response.status() == 200) {
         return;
       }
-      Json timeout = response.document();
       if (!call.mayWait()) {
-        throw new WaitTimeoutException(timeout.text("detail") + timeoutSuffix);
+        throw new WaitTimeoutException(document.text("detail") + timeoutSuffix);
       }
-      if (createRevision == null && timeout.has("create_revision")) {
-        createRevision = timeout.number("create_revision");
+      if (createRevision == null && document.has("create_revision")) {
+        createRevision = document.number("create_revision");
       }
     }
   }
