@@ -101,7 +101,7 @@ pub enum LeaseEnd {
     /// A client revoked the lease.
     Closed,
     /// The lease's own client revoked it because no keepalive succeeded before the client's
-    /// deadline.
+    /// deadline, or a successor revoked it because the client's process had died.
     Abandoned,
     /// No keepalive arrived within the TTL.
     Expired,

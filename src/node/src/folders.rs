@@ -15,8 +15,8 @@ use crate::error::Error;
 use crate::handle::Handle;
 use crate::request_size::has_few_keys;
 
-/// The number of keys per read. Once we've seen a directory's first key, we skip the rest of that
-/// directory.
+/// The maximum number of keys per read. Once we've seen a directory's first key, we skip the rest of
+/// that directory.
 const KEYS_AT_ONCE: usize = 64;
 
 /// A page is full once its keys and values reach this many bytes.
@@ -67,6 +67,17 @@ pub enum Entry {
         /// The number of keys in the directory, or `None` if only names were requested.
         keys: Option<i64>,
     },
+}
+
+impl Entry {
+    /// Returns the key-value pair, or `None` for a directory.
+    #[must_use]
+    pub fn into_key(self) -> Option<KeyValue> {
+        match self {
+            Self::Key(kv) => Some(kv),
+            Self::Folder { .. } => None,
+        }
+    }
 }
 
 impl Handle {
@@ -198,8 +209,8 @@ pub fn read(
     wanted: impl Fn(&Entry) -> bool,
 ) -> Result<Folder, ReadError> {
     let all = KeyRange::prefix(request.prefix.clone());
-    let bounds = PageBounds {
-        keys_max: KEYS_AT_ONCE,
+    let mut bounds = PageBounds {
+        keys_max: request.limit.saturating_add(1).min(KEYS_AT_ONCE),
         bytes_max: BYTES_MAX,
         keys_only: request.names_only,
     };
@@ -220,6 +231,7 @@ pub fn read(
         }
         let page = reader.page(&rest, folder.at, bounds)?;
         (folder.at, next) = (page.at, page.next);
+        bounds.keys_max = KEYS_AT_ONCE.min(2 * bounds.keys_max);
         for kv in page.kvs {
             if last
                 .as_ref()

@@ -294,6 +294,12 @@ impl Handle {
         self.context().reader.reclaimed_versions()
     }
 
+    /// Returns how many keys and events this member has read since it opened its store.
+    #[must_use]
+    pub fn keys_read(&self) -> u64 {
+        self.context().reader.keys_read()
+    }
+
     /// Returns the counters for client requests on this member.
     #[must_use]
     pub fn traffic(&self) -> &Arc<Traffic> {

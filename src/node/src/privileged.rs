@@ -7,8 +7,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use consensus::Leadership;
-use model::{Command, LeaseId, Revision, Term};
+use bytes::Bytes;
+use consensus::{Leadership, LossSource};
+use model::{ClusterId, Command, LeaseId, Revision, Term};
 use state::{Outcome, Reader};
 use tokio::sync::watch as latest;
 use tokio::time::Instant;
@@ -67,6 +68,23 @@ impl Privileged {
         metrics
             .has_unreadable_secrets
             .store(has_any, Ordering::Relaxed);
+    }
+
+    /// Returns the ID of this member's cluster.
+    #[must_use]
+    pub fn cluster_id(&self) -> ClusterId {
+        self.0.context().identity.cluster
+    }
+
+    /// Lets the other members query this member's record of lost locks. Call this only once.
+    pub fn serve_losses(&self, source: Arc<dyn LossSource>) {
+        self.0.context().consensus.serve_losses(source);
+    }
+
+    /// Sends `query` to the other members' records of lost locks, and returns the answers that
+    /// arrive in time.
+    pub async fn losses_of_others(&self, query: Bytes) -> Vec<Bytes> {
+        self.0.context().consensus.losses_of_others(query).await
     }
 
     /// Returns a copy of `handle` whose writes use `job`'s permits and have no deadline.

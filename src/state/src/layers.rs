@@ -63,7 +63,7 @@ use crate::metadata::auth::Auth;
 use crate::metadata::lease::LeaseTable;
 use crate::metadata::quota_accounts::QuotaAccounts;
 use crate::read::key_counts::KeyCounts;
-use crate::read::page_counts::PageCounts;
+use crate::read::page_cache::PageCache;
 use crate::storage::{Storage, View};
 use crate::{Fault, Options, stored};
 
@@ -114,7 +114,9 @@ pub(crate) struct Shared {
     pub(crate) auth: ArcSwap<Auth>,
     pub(crate) quota_accounts: RwLock<QuotaAccounts>,
     pub(crate) key_counts: RwLock<KeyCounts>,
-    pub(crate) page_counts: PageCounts,
+    pub(crate) page_cache: PageCache,
+    /// The number of keys and events that lookups, scans, and counts have visited.
+    pub(crate) keys_read: AtomicU64,
     pub(crate) garbage: RwLock<Garbage>,
     pub(crate) wait_queue_summaries: Arc<WaitQueueSummaries>,
     /// How far cleanup has progressed. Jobs hold this lock while they write to the store, which
@@ -182,7 +184,8 @@ impl Shared {
             auth: ArcSwap::new(auth),
             quota_accounts: RwLock::new(quota_accounts),
             key_counts: RwLock::new(key_counts.at(head.revision, &options)),
-            page_counts: PageCounts::default(),
+            page_cache: PageCache::new(options.page_cache_bytes_max),
+            keys_read: AtomicU64::default(),
             garbage: RwLock::new(garbage),
             wait_queue_summaries: Arc::default(),
             cursor: Mutex::new(cursor),
@@ -393,6 +396,7 @@ impl ReadView {
     }
 
     pub(crate) fn get(&self, key: &Bytes, at: Revision) -> Result<Option<KeyValue>, Fault> {
+        self.shared.keys_read.fetch_add(1, Ordering::Relaxed);
         if let Some(event) = self.layers.find(key, at) {
             return Ok(event.live().cloned());
         }

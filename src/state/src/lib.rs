@@ -57,6 +57,7 @@ pub use options::Options;
 pub use prefix_search::PrefixSearch;
 pub use read::hash::HashKv;
 pub use read::page::{Page, PageBounds};
+pub use read::page_cache::Totals;
 pub use read::range::PageEnd;
 pub use read::reader::{Reader, Sizes};
 pub use snapshot::chunk::StreamPosition;

@@ -6,6 +6,9 @@ const MEMORY_PER_MEMTABLE: usize = 32;
 /// The member's memory must be at least this many times the size of one queue index.
 const MEMORY_PER_INDEX: usize = 16;
 
+/// The member's memory must be at least this many times the size of the page cache.
+const MEMORY_PER_PAGE_CACHE: usize = 64;
+
 /// The memory needed to index one full work queue with a short name. We allow this much even on
 /// small members, because a queue that doesn't fit has to be scanned by every command.
 const FULL_QUEUE_BYTES: usize = 32 << 20;
@@ -60,8 +63,11 @@ pub struct Options {
     /// short names.
     pub index_bytes_max: usize,
     /// The maximum number of keys in a wait queue's summary. A reader has to look up each of these
-    /// keys.
+    /// keys, and a first page that's any longer scans the queue.
     pub summary_keys_max: usize,
+    /// The memory limit for the counts, orders, and totals that the pages of a listing share, in
+    /// bytes. The entry that's being built can use up to half as much again.
+    pub page_cache_bytes_max: usize,
 }
 
 impl Options {
@@ -84,6 +90,7 @@ impl Options {
         index_steps_max: 4,
         index_bytes_max: 256 * 1024,
         summary_keys_max: 4,
+        page_cache_bytes_max: 64 * 1024,
     };
 
     /// Scales the sizes down to suit a member with `memory_bytes` of memory.
@@ -91,7 +98,9 @@ impl Options {
     pub fn within_memory(self, memory_bytes: usize) -> Self {
         let share = memory_bytes / MEMORY_PER_MEMTABLE;
         let index_share = (memory_bytes / MEMORY_PER_INDEX).max(FULL_QUEUE_BYTES);
+        let page_cache_share = memory_bytes / MEMORY_PER_PAGE_CACHE;
         Self {
+            page_cache_bytes_max: self.page_cache_bytes_max.min(page_cache_share),
             memtable_bytes_max: self.memtable_bytes_max.min(share),
             index_bytes_max: self.index_bytes_max.min(index_share),
             ..self
@@ -119,6 +128,7 @@ impl Default for Options {
             index_steps_max: 64,
             index_bytes_max: 1 << 30,
             summary_keys_max: 128,
+            page_cache_bytes_max: 32 * 1024 * 1024,
         }
     }
 }

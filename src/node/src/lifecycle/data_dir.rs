@@ -6,6 +6,7 @@
 //! ```text
 //! wal, state        the member's log and state
 //! state.stray/      dotfiles that were in `state` before it held a state (written by `state`)
+//! losses            the record of lost locks (written by `coordination`)
 //! id                the member's ID, if it has no log (written by `consensus`)
 //! restored          marks a restored state that isn't in a cluster yet (written by `consensus`)
 //! yielded-ID        marks that this member's cluster lost to a rival (written by `consensus`)
@@ -37,6 +38,7 @@ use crate::lifecycle::log_dir::{CURRENT, move_dir, sync_parent_dir};
 
 pub(crate) const LOG: &str = "wal";
 pub(crate) const STATE: &str = "state";
+pub(crate) const LOSSES: &str = "losses";
 pub(crate) const NEXT: &str = "next";
 pub(crate) const STAGING: &str = "quorate-restore";
 const GONE: &str = "gone";
@@ -114,6 +116,11 @@ impl DataDir<'_> {
             self.forget_yielding()?;
             fs::remove_file(self.at(LEFT))?;
             sync_parent_dir(&self.at(LEFT))?;
+        }
+        // Without a state, the member may be about to start a different history under the same
+        // cluster ID. The record of losses is never a reason not to start, so we ignore errors.
+        if !self.at(STATE).exists() {
+            let _ = fs::remove_file(self.at(LOSSES));
         }
         Ok(())
     }

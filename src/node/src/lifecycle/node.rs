@@ -1,5 +1,7 @@
 //! Manages a running member from startup to shutdown.
 
+use std::path::{Path, PathBuf};
+
 use futures::future::BoxFuture;
 use model::AppliedBatch;
 use tokio::sync::{mpsc, watch as latest};
@@ -24,6 +26,7 @@ pub struct Node {
     /// We don't close the peer port until consensus has stopped, because a leader still needs its
     /// peers while it's transferring leadership.
     pub(crate) peer_port: Option<PeerPort>,
+    pub(super) losses_file: Option<PathBuf>,
     pub(super) tasks: Tasks,
     pub(super) subscriptions: Subscriptions,
     /// Changes to `true` when this member's data diverges from the majority's.
@@ -58,6 +61,23 @@ impl Node {
     /// member [fails](Self::failed).
     pub fn spawn(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn(name, task);
+    }
+
+    /// Spawns a task like [`Self::spawn`], but lets it finish its work when the member stops. The
+    /// task must exit soon after the receiver that it's given changes to `true`.
+    pub fn spawn_to_end<F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        name: &'static str,
+        task: impl FnOnce(latest::Receiver<bool>) -> F,
+    ) {
+        self.tasks.spawn_to_end(name, task(self.stop.subscribe()));
+    }
+
+    /// Returns where to save the record of lost locks, or `None` if the member was
+    /// [started in](Self::start_in) an environment that has no data directory.
+    #[must_use]
+    pub fn losses_file(&self) -> Option<&Path> {
+        self.losses_file.as_deref()
     }
 
     /// Waits until this member can serve all requests, meaning that the membership includes its

@@ -31,8 +31,8 @@ const SALVAGE: &str = "If the cluster has other members, add them to --initial-c
      If this is the only member, salvage the store with `quorate snapshot save --data-dir DIR \
      FILE`, then restore that file or a backup";
 
-const RESTORE: &str = "Restore a backup or, if the cluster has other members, restart this one \
-     with an empty data directory";
+const RESTORE: &str = "If the cluster has other members, restart this one with an empty data \
+     directory. Restore a backup only if it has none";
 
 const START_OTHERS: &str = "Restart this member once the others are running";
 

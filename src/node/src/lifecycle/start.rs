@@ -27,7 +27,7 @@ use crate::large_values::LargeValues;
 use crate::leases::keeper;
 use crate::lifecycle::bootstrap::find_identity;
 use crate::lifecycle::certificates::Certificates;
-use crate::lifecycle::data_dir::{DataDir, LOG, STATE};
+use crate::lifecycle::data_dir::{DataDir, LOG, LOSSES, STATE};
 use crate::lifecycle::failure::Failure;
 use crate::lifecycle::force_new_cluster::{discard_needless_requests, force_new_cluster};
 use crate::lifecycle::node::Node;
@@ -123,6 +123,7 @@ impl Node {
             );
         }
         node.peer_port = peer_port;
+        node.losses_file = Some(node.handle.config().data_dir.join(LOSSES));
         if node.peer_port.is_none() && node.handle.cluster().members().len() > 1 {
             node.stop().await?;
             return Err(Failure::NoPeerPort);
@@ -311,6 +312,7 @@ impl Node {
             announced,
             stop,
             peer_port: None,
+            losses_file: None,
             subscriptions: outputs.subscriptions,
             tasks,
             diverged,

@@ -2,9 +2,9 @@
 //!
 //! A summary provides two things. One is the time when the first contender reached the front of the
 //! queue. That time isn't stored in any key, so members only know it if they were tracking the
-//! queue at that point. The other is the set of keys in a short queue, which saves readers a scan.
-//! Every session that has used a lock leaves a tombstone under the lock's prefix, and a scan would
-//! have to pass over all of them.
+//! queue at that point. The other is the keys at the front of the queue, which save readers a scan
+//! when they want its first page, or all of a short queue. Every session that has used a lock
+//! leaves a tombstone under the lock's prefix, and a scan would have to pass over all of them.
 //!
 //! The machine updates or removes a summary before publishing a change's revision. A summary's keys
 //! are therefore correct at the revision where they last changed, and at every published revision
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::{Event, EventKind, Revision};
 use parking_lot::{Mutex, RwLock};
-use recipes::WaitQueue;
+use recipes::{Contender, WaitQueue};
 
 /// The summary of each indexed wait queue, by prefix.
 #[derive(Debug, Default)]
@@ -27,10 +27,30 @@ pub(crate) struct WaitQueueSummary {
     /// The first contender's create revision, and the time it reached the front of the queue, in
     /// Unix milliseconds.
     pub(super) first_since: Option<(Revision, u64)>,
-    /// The queue's keys, or `None` while the queue is long.
-    keys: Option<BTreeSet<Bytes>>,
-    /// The revision from which `keys` is valid.
+    front: Front,
+    /// The revision from which `front` is valid.
     valid_from: Revision,
+}
+
+/// The first [`summary_keys_max`](crate::Options::summary_keys_max) keys of a wait queue.
+#[derive(Debug, Default)]
+pub(crate) struct Front {
+    /// Each key with its create revision, which puts them in the queue's order.
+    positions: BTreeSet<(Revision, Bytes)>,
+    /// The number of keys in the whole queue.
+    pub(crate) queue_len: usize,
+}
+
+impl Front {
+    /// Iterates over the keys in the queue's order.
+    pub(crate) fn keys(&self) -> impl ExactSizeIterator<Item = &Bytes> {
+        self.positions.iter().map(|(_, key)| key)
+    }
+
+    /// Returns `true` if the queue has no other keys.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.positions.len() == self.queue_len
+    }
 }
 
 impl WaitQueueSummaries {
@@ -41,23 +61,19 @@ impl WaitQueueSummaries {
         (known == first).then_some(since_ms)
     }
 
-    /// Calls `read` with all the keys under `prefix` at the published revision `at`, if a summary
-    /// has them.
+    /// Calls `read` with the front of the queue under `prefix` at the published revision `at`, if a
+    /// summary has it.
     ///
     /// The machine may be blocked while `read` runs.
-    pub(crate) fn with_keys<T>(
+    pub(crate) fn with_front<T>(
         &self,
         prefix: &[u8],
         at: Revision,
-        read: impl FnOnce(&BTreeSet<Bytes>) -> T,
+        read: impl FnOnce(&Front) -> Option<T>,
     ) -> Option<T> {
         let summaries = self.0.read();
         let summary = summaries.get(prefix)?.lock();
-        summary
-            .keys
-            .as_ref()
-            .filter(|_| summary.valid_from <= at)
-            .map(read)
+        (summary.valid_from <= at).then(|| read(&summary.front))?
     }
 
     pub(super) fn insert(&self, prefix: &[u8], summary: Arc<Mutex<WaitQueueSummary>>) {
@@ -73,7 +89,7 @@ impl WaitQueueSummaries {
     pub(super) fn remove_empty(&self) {
         self.0
             .write()
-            .retain(|_, summary| !summary.lock().keys.as_ref().is_some_and(BTreeSet::is_empty));
+            .retain(|_, summary| summary.lock().front.queue_len > 0);
     }
 
     pub(super) fn clear(&self) {
@@ -86,7 +102,10 @@ impl WaitQueueSummary {
     pub(super) fn new(wait_queue: &WaitQueue, revision: Revision, keys_max: usize) -> Self {
         Self {
             first_since: None,
-            keys: keys_if_short(wait_queue, keys_max),
+            front: Front {
+                positions: wait_queue.iter().take(keys_max).map(position).collect(),
+                queue_len: wait_queue.len(),
+            },
             valid_from: revision,
         }
     }
@@ -95,26 +114,33 @@ impl WaitQueueSummary {
     pub(super) fn follow(&mut self, event: &Event, wait_queue: &WaitQueue, keys_max: usize) {
         let kv = &event.kv;
         self.valid_from = kv.mod_revision;
-        let Some(keys) = self.keys.as_mut().filter(|_| wait_queue.len() <= keys_max) else {
-            self.keys = keys_if_short(wait_queue, keys_max);
-            return;
-        };
+        self.front.queue_len = wait_queue.len();
+        let positions = &mut self.front.positions;
         match event.kind {
             EventKind::Put => {
-                // Use the queue's copy of the key, since the event's copy would pin its log entry.
-                let contender = wait_queue.nth(wait_queue.ahead_of(kv.create_revision, &kv.key));
-                keys.extend(contender.map(|contender| contender.key.clone()));
+                let is_ahead_of = |(created, key): &(Revision, Bytes)| {
+                    (kv.create_revision, &kv.key) < (*created, key)
+                };
+                if positions.len() < keys_max || positions.last().is_some_and(is_ahead_of) {
+                    // Use the queue's copy of the key, since the event's would pin its log entry.
+                    let ahead = wait_queue.ahead_of(kv.create_revision, &kv.key);
+                    positions.extend(wait_queue.nth(ahead).map(position));
+                }
+                if positions.len() > keys_max {
+                    positions.pop_last();
+                }
             }
-            EventKind::Delete => _ = keys.remove(&kv.key),
+            EventKind::Delete => {
+                if let Some(previous) = &event.previous
+                    && positions.remove(&(previous.create_revision, kv.key.clone()))
+                {
+                    positions.extend(wait_queue.nth(positions.len()).map(position));
+                }
+            }
         }
     }
 }
 
-/// Copies the queue's keys if its length is at most half of `keys_max`.
-///
-/// This hysteresis keeps us from copying a queue on every event while its length hovers around the
-/// maximum.
-fn keys_if_short(wait_queue: &WaitQueue, keys_max: usize) -> Option<BTreeSet<Bytes>> {
-    let keys = wait_queue.iter().map(|contender| contender.key.clone());
-    (wait_queue.len() <= keys_max / 2).then(|| keys.collect())
+fn position(contender: &Contender) -> (Revision, Bytes) {
+    (contender.create_revision, contender.key.clone())
 }

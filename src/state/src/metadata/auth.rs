@@ -44,8 +44,8 @@ pub struct Auth {
 pub struct User {
     pub(crate) password: Option<Bytes>,
     pub(crate) roles: BTreeSet<String>,
-    /// The union of the permissions of the user's roles.
-    pub(crate) permissions: EffectivePermissions,
+    /// The union of the permissions of the user's roles, shared by all users with the same roles.
+    pub(crate) permissions: Arc<EffectivePermissions>,
     /// The revision at which the user was added, which distinguishes them from a deleted user with
     /// the same name.
     pub(crate) added: u64,
@@ -87,16 +87,10 @@ impl Auth {
         }
         for (name, record) in metadata.under(auth_record::USERS) {
             let name = auth_record::decode_name(auth_record::USERS, name)?;
-            let user = auth_record::decode_user(record)?;
-            let permissions = auth.permissions_of(&user.roles);
-            auth.users.insert(
-                name,
-                Arc::new(User {
-                    permissions,
-                    ..user
-                }),
-            );
+            auth.users
+                .insert(name, Arc::new(auth_record::decode_user(record)?));
         }
+        auth.refresh_permissions(|_, _| true);
         for (_, record) in metadata.under(auth_record::TOKENS) {
             let (revision, token) = auth_record::decode_token(record)?;
             Arc::make_mut(&mut auth.service_tokens).insert(revision, token);
@@ -264,8 +258,38 @@ impl Auth {
         }
     }
 
+    /// Brings the permissions of the users that `is_stale` selects up to date. They're computed
+    /// once for each set of roles, and only if no other user already has them.
+    pub(super) fn refresh_permissions(&mut self, is_stale: impl Fn(&str, &User) -> bool) {
+        let (stale, current): (Vec<_>, Vec<_>) = self
+            .users
+            .iter()
+            .partition(|(name, user)| is_stale(name, user));
+        let mut by_roles: BTreeMap<_, _> =
+            stale.iter().map(|(_, user)| (&user.roles, None)).collect();
+        for (_, user) in current {
+            if let Some(shared) = by_roles.get_mut(&user.roles) {
+                shared.get_or_insert_with(|| Arc::clone(&user.permissions));
+            }
+        }
+        let refreshed: Vec<_> = stale
+            .into_iter()
+            .map(|(name, user)| {
+                let shared = by_roles.entry(&user.roles).or_default();
+                let permissions =
+                    shared.get_or_insert_with(|| Arc::new(self.permissions_of(&user.roles)));
+                let user = User {
+                    permissions: Arc::clone(permissions),
+                    ..User::clone(user)
+                };
+                (name.clone(), Arc::new(user))
+            })
+            .collect();
+        self.users.extend(refreshed);
+    }
+
     /// Returns the union of the given roles' permissions.
-    pub(crate) fn permissions_of(&self, roles: &BTreeSet<String>) -> EffectivePermissions {
+    fn permissions_of(&self, roles: &BTreeSet<String>) -> EffectivePermissions {
         const WRITE: PermissionKinds = PermissionKinds::from_kinds(&[PermissionKind::Write]);
         const READ: PermissionKinds = PermissionKinds::from_kinds(&[PermissionKind::Read]);
         let permissions = roles

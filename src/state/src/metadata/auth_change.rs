@@ -252,17 +252,17 @@ impl Auth {
         roles: BTreeSet<String>,
         since: u64,
     ) {
-        let permissions = self.permissions_of(&roles);
         let added = self.user(&name).map_or(since, |user| user.added);
         let user = User {
             password: password.as_ref().map(own),
             roles,
-            permissions,
+            permissions: Arc::default(),
             added,
             since,
         };
         metadata.set(name_under(USERS, &name), user_record(&user));
-        self.users.insert(name, Arc::new(user));
+        self.users.insert(name.clone(), Arc::new(user));
+        self.refresh_permissions(|user, _| user == name);
     }
 
     fn change_roles(
@@ -287,28 +287,21 @@ impl Auth {
     fn set_role(&mut self, metadata: &mut MetadataTable, name: String, role: Role) {
         metadata.set(name_under(ROLES, &name), role_record(&role));
         self.roles.insert(name.clone(), Arc::new(role));
-        for user in self.users_with(&name) {
-            let permissions = self
-                .user(&user)
-                .map(|user| self.permissions_of(&user.roles))
-                .unwrap_or_default();
-            if let Some(user) = self.users.get_mut(&user) {
-                Arc::make_mut(user).permissions = permissions;
+        self.refresh_permissions(|_, user| user.has_role(&name));
+    }
+
+    fn delete_role(&mut self, metadata: &mut MetadataTable, role: &str) {
+        self.roles.remove(role);
+        metadata.remove(&name_under(ROLES, role));
+        let mut changed = BTreeSet::new();
+        for (name, user) in &mut self.users {
+            if user.has_role(role) {
+                Arc::make_mut(user).roles.remove(role);
+                metadata.set(name_under(USERS, name), user_record(user));
+                changed.insert(name.clone());
             }
         }
-    }
-
-    fn delete_role(&mut self, metadata: &mut MetadataTable, name: &str) {
-        self.roles.remove(name);
-        metadata.remove(&name_under(ROLES, name));
-        for user in self.users_with(name) {
-            self.change_roles(metadata, &user, |roles| roles.remove(name));
-        }
-    }
-
-    fn users_with(&self, role: &str) -> Vec<String> {
-        let having = self.users.iter().filter(|(_, user)| user.has_role(role));
-        having.map(|(name, _)| name.clone()).collect()
+        self.refresh_permissions(|name, _| changed.contains(name));
     }
 }
 

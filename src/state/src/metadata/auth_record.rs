@@ -19,9 +19,10 @@
 //! ```
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use model::{AUTH_NAME_BYTES_MAX, Access, EffectivePermissions, ServiceToken, Wire};
+use model::{AUTH_NAME_BYTES_MAX, Access, ServiceToken, Wire};
 
 use crate::Fault;
 use crate::metadata::METADATA_NAME_BYTES_MAX;
@@ -123,7 +124,7 @@ pub(crate) fn decode_user(record: &Bytes) -> Result<User, Fault> {
     Ok(User {
         password,
         roles,
-        permissions: EffectivePermissions::default(),
+        permissions: Arc::default(),
         added,
         since,
     })

@@ -5,6 +5,7 @@
 //! since then.
 
 use std::cmp::Reverse;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use model::{Change, KeyRange, Revision};
@@ -211,6 +212,8 @@ fn sum_blocks(
             .map(step)
             .sum::<i64>();
         events += change.events.len() as i64;
+        let read = change.events.len() as u64;
+        view.shared.keys_read.fetch_add(read, Ordering::Relaxed);
         if events > keys_now.min(visits_max) {
             return Ok(None);
         }

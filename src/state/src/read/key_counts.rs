@@ -146,6 +146,22 @@ impl KeyCounts {
         }
     }
 
+    /// Returns the latest block boundary that's followed by at least `wanted` keys of `range`,
+    /// counting only whole blocks. Returns `None` if there isn't one.
+    pub(super) fn start_of_last(&self, range: &KeyRange, wanted: i64) -> Option<Bytes> {
+        if range.is_empty() {
+            return None;
+        }
+        let mut keys = 0;
+        // The last block may extend past the range.
+        let mut blocks = self.blocks.range::<[u8], _>(range.bounds()).rev().skip(1);
+        let (start, _) = blocks.find(|(_, size)| {
+            keys += size.keys;
+            keys >= wanted
+        })?;
+        Some(start.clone())
+    }
+
     #[cfg(test)]
     pub(crate) fn sizes(&self) -> Vec<i64> {
         self.blocks.values().map(|size| size.keys).collect()

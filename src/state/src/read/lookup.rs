@@ -16,7 +16,7 @@ use crate::{Fault, ReadError, stored};
 const KEYS_PER_SCAN: usize = 1024;
 
 /// The number of scan steps that take as long as one point read.
-const STEPS_OF_A_READ: i64 = 8;
+pub(super) const STEPS_OF_A_READ: i64 = 8;
 
 /// Calls `visit` with the latest version of each key. These versions are safe to retain. The keys
 /// must exist and be in ascending order.

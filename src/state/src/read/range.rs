@@ -4,8 +4,9 @@
 //! `server/etcdserver/txn/range.go`). The count covers the whole range regardless of the limit, but
 //! the keys past the limit are counted without being read.
 
+use std::any::Any;
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use model::{
@@ -13,8 +14,10 @@ use model::{
     SortTarget,
 };
 
+use crate::apply::wait_queue_summaries::Front;
 use crate::layers::ReadView;
 use crate::read::count;
+use crate::read::page_cache::{CacheKey, Topic};
 use crate::read::scan::Merge;
 use crate::stored::Candidate;
 use crate::{DataSize, Fault, ReadError, price};
@@ -72,12 +75,81 @@ pub(crate) struct KeysAt<'a> {
 }
 
 impl KeysAt<'_> {
-    /// If `range` is a short wait queue and its summary lists its keys, returns those keys.
-    fn contenders(&self, range: &KeyRange) -> Option<BTreeSet<Bytes>> {
+    /// Builds the response to `request` by scanning its range in key order.
+    pub(super) fn read(
+        &self,
+        request: &RangeRequest,
+        bounds: ReadBounds,
+    ) -> Result<Option<RangeResponse>, ReadError> {
+        let read = read(self, request, self.view.revision, bounds)?;
+        Ok(read.map(|read| read.response))
+    }
+
+    pub(super) fn cached<T: Any + Send + Sync>(
+        &self,
+        topic: Topic,
+        range: &KeyRange,
+    ) -> Option<Arc<T>> {
+        let at = self.at;
+        self.view
+            .shared
+            .page_cache
+            .get(CacheKey { topic, range, at })
+    }
+
+    pub(super) fn cache<T: Any + Send + Sync>(
+        &self,
+        topic: Topic,
+        range: &KeyRange,
+        value: Arc<T>,
+        bytes: usize,
+    ) {
+        let at = self.at;
+        let key = CacheKey { topic, range, at };
+        self.view.shared.page_cache.insert(key, value, bytes);
+    }
+
+    /// Returns `false` for a range that's no longer than the block that any page may have to count.
+    pub(super) fn is_worth_caching(&self, keys: usize) -> bool {
+        keys as i64 > self.view.shared.options.block_keys_max
+    }
+
+    /// Counts the keys that are left in `range` after a page that covered `on_page` of them.
+    ///
+    /// At an old revision, counting can mean scanning the keys, so each page works out its count
+    /// from the previous one. `rest` is what's left of the range, first without the page's last key
+    /// and then with it, because some clients ask for that key again.
+    pub(super) fn count_rest(
+        &self,
+        range: &KeyRange,
+        on_page: i64,
+        rest: &[KeyRange; 2],
+        visits_max: usize,
+    ) -> Result<Option<i64>, Fault> {
+        if self.at == self.view.revision {
+            return self.count(&rest[0], visits_max);
+        }
+        let remaining = match self.cached::<i64>(Topic::Count, range) {
+            Some(count) => Some(*count - on_page),
+            None => self.count(&rest[0], visits_max)?,
+        };
+        if let Some(remaining) = remaining {
+            self.cache(Topic::Count, &rest[0], Arc::new(remaining), 0);
+            self.cache(Topic::Count, &rest[1], Arc::new(remaining + 1), 0);
+        }
+        Ok(remaining)
+    }
+
+    /// If `range` is a wait queue and its summary is valid, calls `read` with the queue's front.
+    pub(super) fn with_front<T>(
+        &self,
+        range: &KeyRange,
+        read: impl FnOnce(&Front) -> Option<T>,
+    ) -> Option<T> {
         let prefix = range.start();
         let summaries = &self.view.shared.wait_queue_summaries;
-        let keys = summaries.with_keys(prefix, self.at, BTreeSet::clone)?;
-        (*range == KeyRange::prefix(prefix.clone())).then_some(keys)
+        let found = summaries.with_front(prefix, self.at, read)?;
+        (*range == KeyRange::prefix(prefix.clone())).then_some(found)
     }
 }
 
@@ -87,9 +159,14 @@ impl Keys for KeysAt<'_> {
     }
 
     fn scan<'s>(&'s self, range: &KeyRange) -> Merge<'s> {
-        let Some(keys) = self.contenders(range) else {
+        let all = |front: &Front| {
+            let keys = front.keys().cloned();
+            front.is_whole().then(|| Vec::from_iter(keys))
+        };
+        let Some(mut keys) = self.with_front(range, all) else {
             return Merge::open(self.view, range, self.at);
         };
+        keys.sort_unstable();
         let kvs = keys
             .into_iter()
             .filter_map(|key| self.get(&key).transpose());
@@ -97,22 +174,18 @@ impl Keys for KeysAt<'_> {
     }
 
     fn count(&self, range: &KeyRange, visits_max: usize) -> Result<Option<i64>, Fault> {
-        match self.contenders(range) {
-            Some(keys) => Ok(Some(keys.len() as i64)),
+        match self.with_front(range, |front| front.is_whole().then_some(front.queue_len)) {
+            Some(keys) => Ok(Some(keys as i64)),
             None => count::count(self.view, range, self.at, visits_max),
         }
     }
 
     fn count_after(&self, page: PageEnd<'_>, visits_max: usize) -> Result<Option<i64>, Fault> {
-        if self.at == self.view.revision {
-            return self.count(&page.rest(), visits_max);
-        }
-        let page_counts = &self.view.shared.page_counts;
-        let remaining = match page_counts.get(page.range, self.at) {
-            Some(count) => Some(count - page.keys),
-            None => self.count(&page.rest(), visits_max)?,
-        };
-        Ok(remaining.inspect(|keys| page_counts.record(page.range, self.at, page.last_key, *keys)))
+        let with_last_key = page
+            .range
+            .starting_at(Bytes::copy_from_slice(page.last_key));
+        let rest = [page.rest(), with_last_key];
+        self.count_rest(page.range, page.keys, &rest, visits_max)
     }
 }
 
@@ -237,7 +310,7 @@ fn find(
         found.cost = kv.as_ref().map_or(0, cost);
         found
             .kvs
-            .extend(kv.filter(|kv| passes_filters(request, kv)));
+            .extend(kv.filter(|kv| passes_filters(request, kv.create_revision, kv.mod_revision)));
         return Ok(Some(found));
     }
     // Read one key past the limit to find out whether there are more. A sorted range can't be
@@ -257,7 +330,7 @@ fn find(
         let mut kv = next?.into_kv()?;
         found.keys_read += 1;
         found.cost += cost(&kv);
-        if !passes_filters(request, &kv) {
+        if !passes_filters(request, kv.create_revision, kv.mod_revision) {
             has_gaps = true;
             continue;
         }
@@ -313,7 +386,7 @@ pub(super) fn drop_value(kv: &mut KeyValue) {
 
 /// Copies a small key-value pair that we're keeping without its neighbors. Otherwise, the pair
 /// would pin the entire storage block, and that memory doesn't count toward the response size.
-fn detach_from_block(kv: &mut KeyValue) {
+pub(super) fn detach_from_block(kv: &mut KeyValue) {
     if kv.value.len() <= SMALL_VALUE_BYTES {
         kv.key = Bytes::copy_from_slice(&kv.key);
         kv.value = Bytes::copy_from_slice(&kv.value);
@@ -332,15 +405,23 @@ pub(crate) fn after(key: &[u8]) -> Bytes {
     next.freeze()
 }
 
-fn passes_filters(request: &RangeRequest, kv: &KeyValue) -> bool {
-    let at_least =
-        |bound: Revision, revision: Revision| bound == Revision::ZERO || revision >= bound;
-    let at_most =
-        |bound: Revision, revision: Revision| bound == Revision::ZERO || revision <= bound;
-    at_least(request.min_mod_revision, kv.mod_revision)
-        && at_most(request.max_mod_revision, kv.mod_revision)
-        && at_least(request.min_create_revision, kv.create_revision)
-        && at_most(request.max_create_revision, kv.create_revision)
+pub(super) fn passes_filters(
+    request: &RangeRequest,
+    created: Revision,
+    modified: Revision,
+) -> bool {
+    at_least(request.min_mod_revision, modified)
+        && at_most(request.max_mod_revision, modified)
+        && at_least(request.min_create_revision, created)
+        && at_most(request.max_create_revision, created)
+}
+
+pub(super) fn at_least(bound: Revision, revision: Revision) -> bool {
+    bound == Revision::ZERO || revision >= bound
+}
+
+pub(super) fn at_most(bound: Revision, revision: Revision) -> bool {
+    bound == Revision::ZERO || revision <= bound
 }
 
 /// Sorts `kvs`, which must be in key order to begin with. The sort is stable, so the result is

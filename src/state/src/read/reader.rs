@@ -7,7 +7,9 @@
 //! Once the state machine [installs](crate::Machine::install) a new state, the next read sees that
 //! state. The revision never goes backward from earlier reads.
 
+use std::any::{Any, TypeId};
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
@@ -15,12 +17,13 @@ use bytes::Bytes;
 use model::{
     Alarm, AuthVersion, Change, ClusterVersion, Command, EffectivePermissions, Event, Identity,
     KeyRange, KeyValue, LeaseId, LogId, LogIndex, MemberId, Op, RangeRequest, RangeResponse,
-    Rejection, Revision, Succession, TxnRequest, TxnResponse,
+    Rejection, Revision, SortTarget, Succession, TxnRequest, TxnResponse,
 };
 use recipes::InUse;
 
 use crate::access::{self, Caller, LeaseAction};
 use crate::apply::txn;
+use crate::apply::wait_queue_summaries::Front;
 use crate::apply::write_batch::WriteBatch;
 use crate::layers::{ReadView, Shared};
 use crate::metadata::auth::Auth;
@@ -30,11 +33,11 @@ use crate::metadata::revision_gaps::RevisionGaps;
 use crate::metadata::{Metadata, alarm, cluster_record, downgrade};
 use crate::meter::Meter;
 use crate::read::abandon::CallerView;
-use crate::read::estimate;
 use crate::read::hash::{self, HashKv};
-use crate::read::history;
 use crate::read::page::{self, Page, PageBounds};
-use crate::read::range::{self, Keys, KeysAt, PageEnd, ReadBounds};
+use crate::read::page_cache::{Topic, Totals};
+use crate::read::range::{Keys, KeysAt, PageEnd, ReadBounds};
+use crate::read::{descending, estimate, history, revision_order};
 use crate::snapshot::export::Export;
 use crate::{DataSize, Fault, ReadError, TableCounts};
 
@@ -172,8 +175,59 @@ impl Reader {
     ) -> Result<Option<RangeResponse>, ReadError> {
         let view = self.view();
         let at = view.resolve(request.revision)?;
-        let read = range::read(&KeysAt { view: &view, at }, request, view.revision, bounds)?;
-        Ok(read.map(|read| read.response))
+        let keys = KeysAt { view: &view, at };
+        let is_page = request.limit > 0 && request.range.is_wide() && !request.count_only;
+        if !is_page || request.stops_at_limit() {
+            return keys.read(request, bounds);
+        }
+        match request.target {
+            SortTarget::Key => descending::read(&keys, request, bounds),
+            SortTarget::Create | SortTarget::Mod => revision_order::read(&keys, request, bounds),
+            // A request can't say where such a page should start, so there's never a second one.
+            SortTarget::Version | SortTarget::Value => keys.read(request, bounds),
+        }
+    }
+
+    /// Returns the totals that were [cached](Self::cache_totals) for `range` at `revision`, if
+    /// they're still there.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Rejection::FutureRevision`] or [`Rejection::Compacted`] if the revision isn't
+    /// available, in which case the caller should ask for a different one.
+    pub fn totals<T: Any + Send + Sync>(
+        &self,
+        range: &KeyRange,
+        revision: Revision,
+    ) -> Result<Option<Arc<T>>, Rejection> {
+        let view = self.view();
+        let at = view.resolve(revision)?;
+        Ok(KeysAt { view: &view, at }.cached(Topic::Totals(TypeId::of::<T>()), range))
+    }
+
+    /// Caches the totals of `range` at revision `at` for later pages, and returns them. Nothing is
+    /// cached if `at` is zero, since the latest revision may have changed in the meantime.
+    pub fn cache_totals<T: Any + Send + Sync>(
+        &self,
+        range: &KeyRange,
+        at: Revision,
+        totals: Totals<T>,
+    ) -> Arc<T> {
+        let view = self.view();
+        let keys = KeysAt { view: &view, at };
+        let value = Arc::new(totals.value);
+        if at > Revision::ZERO && keys.is_worth_caching(totals.keys) {
+            let topic = Topic::Totals(TypeId::of::<T>());
+            keys.cache(topic, range, Arc::clone(&value), totals.bytes);
+        }
+        value
+    }
+
+    /// Returns how many keys and events have been visited by lookups, scans, and counts since the
+    /// store was opened.
+    #[must_use]
+    pub fn keys_read(&self) -> u64 {
+        self.shared.load().keys_read.load(Ordering::Relaxed)
     }
 
     /// Reads the first [`Page`] of `range` at revision `requested`, where zero means the latest.
@@ -554,11 +608,11 @@ impl Reader {
     /// This doesn't read the store, so `false` is inconclusive.
     #[must_use]
     pub fn is_only_contender(&self, prefix: &[u8], key: &[u8], at: Revision) -> bool {
-        let is_alone = |keys: &BTreeSet<Bytes>| keys.len() == 1 && keys.contains(key);
+        let is_alone = |front: &Front| Some(front.queue_len == 1 && front.keys().eq([key]));
         self.shared
             .load()
             .wait_queue_summaries
-            .with_keys(prefix, at, is_alone)
+            .with_front(prefix, at, is_alone)
             == Some(true)
     }
 

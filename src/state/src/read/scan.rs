@@ -2,6 +2,7 @@
 //! ascending order.
 
 use std::cmp::Ordering;
+use std::sync::atomic::{self, AtomicU64};
 
 use bytes::Bytes;
 use crossbeam_skiplist::map::Entry;
@@ -94,16 +95,23 @@ pub(crate) fn lanes<'a>(view: &'a ReadView, range: &KeyRange, at: Revision) -> V
 /// If several lanes have the same key, the newest version wins, and ties go to the earliest lane.
 pub(crate) struct Merge<'a> {
     lanes: Vec<(Option<Candidate>, Lane<'a>)>,
+    keys_read: u64,
+    /// The total that `keys_read` is added to when the scan ends.
+    total_read: Option<&'a AtomicU64>,
 }
 
 impl<'a> Merge<'a> {
     pub(crate) fn open(view: &'a ReadView, range: &KeyRange, at: Revision) -> Self {
-        Self::new(lanes(view, range, at))
+        let mut merge = Self::new(lanes(view, range, at));
+        merge.total_read = Some(&view.shared.keys_read);
+        merge
     }
 
     pub(crate) fn new(lanes: Vec<Lane<'a>>) -> Self {
         Self {
             lanes: lanes.into_iter().map(|lane| (None, lane)).collect(),
+            keys_read: 0,
+            total_read: None,
         }
     }
 
@@ -166,9 +174,18 @@ impl Iterator for Merge<'_> {
                 return Some(Err(fault));
             }
             let Candidate { key, version, .. } = self.take()?;
+            self.keys_read += 1;
             if let Some(version) = version {
                 return Some(Ok(Found { key, version }));
             }
+        }
+    }
+}
+
+impl Drop for Merge<'_> {
+    fn drop(&mut self) {
+        if let Some(total) = self.total_read {
+            total.fetch_add(self.keys_read, atomic::Ordering::Relaxed);
         }
     }
 }

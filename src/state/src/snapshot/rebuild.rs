@@ -8,11 +8,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use model::{
-    AUTH_NAME_BYTES_MAX, ClusterVersion, EffectivePermissions, Event, EventKind, KeyValue, LeaseId,
-    LogId, Permission, Revision,
+    AUTH_NAME_BYTES_MAX, ClusterVersion, Event, EventKind, KeyValue, LeaseId, LogId, Permission,
+    Revision,
 };
 
 use crate::format::{self, Head, HistoryKey, LeaseRecord, Position};
@@ -124,7 +125,7 @@ impl Rebuild {
         let user = User {
             password,
             roles,
-            permissions: EffectivePermissions::default(),
+            permissions: Arc::default(),
             added: 0,
             since: 0,
         };

@@ -110,6 +110,26 @@ fn allowed(harness: &mut Harness, name: &str, command: Command) {
 }
 
 #[test]
+fn users_with_the_same_roles_share_their_permissions() {
+    let mut harness = Harness::in_memory();
+    with_users(&mut harness);
+    let mut change = |command| {
+        as_user(&mut harness, ROOT, auth(command)).unwrap();
+        let auth = harness.reader().auth();
+        let [writer, other] = ["writer", "none"].map(|name| &auth.user(name).unwrap().permissions);
+        let may_read_x = other.may(model::PermissionKind::Read, &KeyRange::Single(bytes("x")));
+        (std::sync::Arc::ptr_eq(writer, other), may_read_x.is_ok())
+    };
+    assert_eq!(change(grant_role("none", "rw")), (true, false));
+    assert_eq!(change(allow("rw", Access::Read, "x", "")), (true, true));
+    assert_eq!(change(grant_role("none", "ro")), (false, true));
+    assert_eq!(change(revoke_permission("rw", "x", "")), (false, false));
+    assert_eq!(change(allow("ro", Access::Read, "x", "")), (false, true));
+    let name = "ro".to_owned();
+    assert_eq!(change(AuthCommand::RoleDelete { name }), (true, false));
+}
+
+#[test]
 fn invalid_user_and_role_changes_return_specific_errors() {
     let mut harness = Harness::in_memory();
     let refused = |harness: &mut Harness, command: AuthCommand| harness.refused(auth(command));

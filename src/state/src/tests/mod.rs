@@ -37,6 +37,7 @@ mod rules_quota;
 mod rules_revision_floor;
 mod rules_txn;
 mod service_tokens;
+mod sorted_pages;
 mod space;
 mod storages;
 mod upstream;

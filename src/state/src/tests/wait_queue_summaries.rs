@@ -1,10 +1,11 @@
 //! Tests reading wait queues through their summaries.
 
-use model::{LeaseId, RangeRequest, Revision};
+use model::{Command, LeaseId, Op, RangeRequest, Revision, SortOrder, SortTarget};
+use proptest::prelude::*;
 use recipes::lock::Enqueue;
 use recipes::session::Session;
 
-use super::harness::{Harness, delete, grant, lock, put, read, recipe, revoke};
+use super::harness::{Harness, delete, grant, lock, put, put_request, read, recipe, revoke, txn};
 
 /// Makes a claim with a new lease, which causes the state machine to index the wait queue.
 fn claim(harness: &mut Harness, prefix: &str, lease: i64) {
@@ -15,6 +16,15 @@ fn claim(harness: &mut Harness, prefix: &str, lease: i64) {
         session,
         Enqueue::Enqueue { waiting_max: None },
     )));
+}
+
+/// Returns a request for the oldest `limit` keys from `start` to the end of `a/`.
+fn first_page(start: &str, limit: i64) -> RangeRequest {
+    RangeRequest {
+        target: SortTarget::Create,
+        order: SortOrder::Ascend,
+        ..read(start, "a0").with_limit(limit)
+    }
 }
 
 /// Asserts that, at every revision, reading `a/` gives the same result as scanning a wider range
@@ -31,6 +41,14 @@ fn assert_reads_as_a_scan(harness: &Harness) {
                 reader.range(&from("a/")).unwrap(),
                 reader.range(&from("a")).unwrap()
             );
+        }
+        for limit in 1..=5 {
+            let page = |start| {
+                reader
+                    .range(&first_page(start, limit).at(revision))
+                    .unwrap()
+            };
+            assert_eq!(page("a/"), page("a"));
         }
     }
 }
@@ -71,4 +89,44 @@ fn reading_a_heavily_used_lock_does_not_scan_the_store() {
     let (reader, _) = harness.reader().for_caller();
     reader.range(&read("a", "a0")).unwrap_err();
     assert_eq!(reader.range(&read("a/", "a0")).unwrap().count, 1);
+}
+
+#[test]
+fn first_page_of_a_changing_queue_reads_only_its_own_keys() {
+    let mut harness = Harness::in_memory();
+    for lease in 1..=50 {
+        claim(&mut harness, "a/", lease);
+    }
+    for lease in 1..=10 {
+        harness.ok(revoke(lease));
+        claim(&mut harness, "a/", 50 + lease);
+        let reader = harness.reader();
+        let before = reader.keys_read();
+        let page = reader.range(&first_page("a/", 3)).unwrap();
+        assert_eq!((page.kvs.len(), page.more, page.count), (3, true, 50));
+        assert_eq!(page.kvs[0].lease, LeaseId::new(lease + 1));
+        assert!(reader.keys_read() - before <= 3);
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    #[test]
+    fn summary_matches_a_scan_after_any_writes(
+        writes in prop::collection::vec((0..12_u8, 0..5_u8), 1..20),
+    ) {
+        let mut harness = Harness::in_memory();
+        claim(&mut harness, "a/", 1);
+        let key = |number: u8| format!("a/{number:02}");
+        for (number, kind) in writes {
+            // Keys that are written together tie, so the later ones here overtake the earlier ones.
+            let together = (0..kind).rev().map(|n| Op::Put(put_request(&key(number + n), "v")));
+            harness.ok(match kind {
+                0 => delete(&key(number), &key(number + 3)),
+                _ => Command::Txn(txn(together.collect())),
+            });
+            assert_reads_as_a_scan(&harness);
+        }
+    }
 }
