@@ -844,6 +844,24 @@ pub struct KeysHash {
 /// Indicates that there's no checksum for the requested revision.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NoKeysHash {}
+/// Requests part of a member's record of lost locks.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LossesRequest {
+    /// Identifies the sender and the receiver.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    /// Which losses to return, encoded by the coordination crate.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub query: ::prost::bytes::Bytes,
+}
+/// The response to Losses.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LossesResponse {
+    /// The losses and the revisions that the member's record covers, encoded by the coordination
+    /// crate.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub answer: ::prost::bytes::Bytes,
+}
 /// Requests a member's health report.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportRequest {
@@ -1673,6 +1691,26 @@ pub mod peer_client {
             req.extensions_mut().insert(GrpcMethod::new("quoratepb.Peer", "Report"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns some of the lost locks that the member has on record. Members running 0.1 fail this
+        /// call with UNIMPLEMENTED, and the caller does without their records.
+        pub async fn losses(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LossesRequest>,
+        ) -> std::result::Result<tonic::Response<super::LossesResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/quoratepb.Peer/Losses");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("quoratepb.Peer", "Losses"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Returns the member's identity, its cluster, and the other members it knows about.
         ///
         /// This is the only call without a header, since the sender may not have a cluster yet. It's also
@@ -1868,6 +1906,12 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::ReportRequest>,
         ) -> std::result::Result<tonic::Response<super::ReportResponse>, tonic::Status>;
+        /// Returns some of the lost locks that the member has on record. Members running 0.1 fail this
+        /// call with UNIMPLEMENTED, and the caller does without their records.
+        async fn losses(
+            &self,
+            request: tonic::Request<super::LossesRequest>,
+        ) -> std::result::Result<tonic::Response<super::LossesResponse>, tonic::Status>;
         /// Returns the member's identity, its cluster, and the other members it knows about.
         ///
         /// This is the only call without a header, since the sender may not have a cluster yet. It's also
@@ -2376,6 +2420,49 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReportSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quoratepb.Peer/Losses" => {
+                    #[allow(non_camel_case_types)]
+                    struct LossesSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::LossesRequest>
+                    for LossesSvc<T> {
+                        type Response = super::LossesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LossesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::losses(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LossesSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -30,6 +30,7 @@ use crate::membership::silent_members::SilentMembers;
 use crate::near_limit::NearLimit;
 use crate::peers::Peers;
 use crate::peers::key_hashes::HashSource;
+use crate::peers::loss_source::LossSource;
 use crate::peers::metrics::{Metrics, RaftMetrics};
 use crate::peers::reports::ReportSource;
 use crate::propose::admission::Admission;
@@ -74,6 +75,7 @@ pub struct Shared {
     pub(crate) lease_source: OnceLock<Arc<dyn LeaseSource>>,
     pub(crate) unapplied: Mutex<Unapplied>,
     pub(crate) hash_source: OnceLock<Arc<dyn HashSource>>,
+    pub(crate) loss_source: OnceLock<Arc<dyn LossSource>>,
     pub(crate) report_source: OnceLock<Arc<dyn ReportSource>>,
     pub(crate) server: ServerMetrics,
     /// Set when shutdown begins. If the leader is shutting down too, this keeps it from

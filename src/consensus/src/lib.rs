@@ -106,6 +106,7 @@ pub use membership::rejected_joins::WaitingMember;
 pub use membership::roster::Member;
 pub use own_task::{in_own_task, output_of, send_to_shared, uncancelled};
 pub use peers::key_hashes::{HashSource, KeysHash};
+pub use peers::loss_source::LossSource;
 pub use peers::metrics::{PeerMetrics, RaftMetrics, TransferMetrics};
 pub use peers::reports::ReportSource;
 pub use propose::PROPOSAL_BYTES_MAX;

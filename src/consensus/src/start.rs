@@ -359,6 +359,7 @@ fn serve(
         lease_source: OnceLock::new(),
         unapplied: Mutex::default(),
         hash_source: OnceLock::new(),
+        loss_source: OnceLock::new(),
         report_source: OnceLock::new(),
         is_stopping: AtomicBool::new(false),
         waits: Mutex::default(),

@@ -11,11 +11,11 @@ use futures::stream::BoxStream;
 use prost::Message;
 use proto::quoratepb::{
     AppendRequest, AppendResponse, ChangeMembersRequest, ChangeMembersResponse, FetchRequest,
-    HashKeysRequest, HashKeysResponse, LeaseLifetimeRequest, LeaseLifetimeResponse, ProbeResponse,
-    ProposeRequest, ProposeResponse, ReadIndexRequest, ReadIndexResponse, RenewLeasesRequest,
-    RenewLeasesResponse, ReportRequest, ReportResponse, SnapshotChunk, SnapshotProgressRequest,
-    SnapshotProgressResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    HashKeysRequest, HashKeysResponse, LeaseLifetimeRequest, LeaseLifetimeResponse, LossesRequest,
+    LossesResponse, ProbeResponse, ProposeRequest, ProposeResponse, ReadIndexRequest,
+    ReadIndexResponse, RenewLeasesRequest, RenewLeasesResponse, ReportRequest, ReportResponse,
+    SnapshotChunk, SnapshotProgressRequest, SnapshotProgressResponse, SnapshotResponse,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
 use crate::{CallError, Header, Timing};
@@ -216,16 +216,18 @@ calls! {
     hash_keys: HashKeys(HashKeysRequest) -> HashKeysResponse;
     /// Asks for a report on the member's health and traffic.
     report: Report(ReportRequest) -> ReportResponse;
+    /// Asks for part of the member's record of lost locks.
+    losses: Losses(LossesRequest) -> LossesResponse;
     /// Asks how much of a snapshot has arrived.
     snapshot_progress: SnapshotProgress(SnapshotProgressRequest) -> SnapshotProgressResponse;
 }
 
 impl PeerCall {
-    /// Returns whether the request is larger than 64 KiB. Such requests use a separate connection
-    /// so that they don't delay small RPCs.
+    /// Returns whether the request is larger than 64 KiB, or its response may be. Such requests use
+    /// a separate connection so that they don't delay small RPCs.
     #[must_use]
     pub fn is_bulk(&self) -> bool {
-        self.encoded_len() > SMALL_BYTES_MAX
+        matches!(self, Self::Losses(_)) || self.encoded_len() > SMALL_BYTES_MAX
     }
 }
 

@@ -226,6 +226,7 @@ impl Peer for RemotePeer {
             PeerCall::LeaseLifetime(request) => send!(lease_lifetime(request) -> LeaseLifetime),
             PeerCall::ChangeMembers(request) => send!(change_members(request) -> ChangeMembers),
             PeerCall::HashKeys(request) => send!(hash_keys(request) -> HashKeys),
+            PeerCall::Losses(request) => send!(losses(request) -> Losses),
             PeerCall::Report(request) => send!(report(request) -> Report),
             PeerCall::SnapshotProgress(request) => {
                 send!(snapshot_progress(request) -> SnapshotProgress)

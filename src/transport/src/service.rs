@@ -13,10 +13,10 @@ use proto::quoratepb::peer_server::{self, PeerServer};
 use proto::quoratepb::{
     AppendRequest, AppendResponse, ChangeMembersRequest, ChangeMembersResponse, Failure,
     FetchRequest, HashKeysRequest, HashKeysResponse, LeaseLifetimeRequest, LeaseLifetimeResponse,
-    MultiplexRequest, MultiplexResponse, ProbeRequest, ProbeResponse, ReportRequest,
-    ReportResponse, SnapshotChunk, SnapshotProgressRequest, SnapshotProgressResponse,
-    SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
-    multiplex_response,
+    LossesRequest, LossesResponse, MultiplexRequest, MultiplexResponse, ProbeRequest,
+    ProbeResponse, ReportRequest, ReportResponse, SnapshotChunk, SnapshotProgressRequest,
+    SnapshotProgressResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse, multiplex_response,
 };
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -223,6 +223,16 @@ impl peer_server::Peer for Service {
     ) -> Result<Response<ChangeMembersResponse>, Status> {
         self.respond(request, |request, timeout| {
             self.peer().change_members(request, timeout)
+        })
+        .await
+    }
+
+    async fn losses(
+        &self,
+        request: Request<LossesRequest>,
+    ) -> Result<Response<LossesResponse>, Status> {
+        self.respond(request, |request, timeout| {
+            self.peer().losses(request, timeout)
         })
         .await
     }

@@ -58,8 +58,13 @@ pub(crate) async fn purge(
         }
         kept = 0;
         let (matched, last) = progress(&raft);
+        // openraft won't purge past its latest snapshot, and the one that we trigger below may not
+        // be ready in time. If we gave up on entries that are still in the log, the member would get
+        // neither them nor a snapshot until the next flush.
+        let snapshot = raft.data_metrics().borrow_watched().snapshot;
+        let purged = goal.min(snapshot.map_or(0, |snapshot| snapshot.index));
         for member in slow_followers.check(matched, last, goal) {
-            log_retention.give_up(member, goal);
+            log_retention.give_up(member, purged);
         }
         if raft.trigger().snapshot().await.is_err() {
             return;

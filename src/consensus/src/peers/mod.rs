@@ -5,6 +5,8 @@ pub(crate) mod counted_peer;
 pub(crate) mod frames;
 mod heartbeat_failures;
 pub(crate) mod key_hashes;
+pub(crate) mod loss_source;
+mod losses;
 pub(crate) mod metrics;
 pub(crate) mod network;
 pub(crate) mod pipeline;

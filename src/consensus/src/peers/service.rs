@@ -177,6 +177,7 @@ impl Service {
             PeerCall::HashKeys(request) => {
                 PeerReply::HashKeys(self.hash_keys(request, timeout).await)
             }
+            PeerCall::Losses(request) => PeerReply::Losses(self.handle.own_losses(request)?),
             PeerCall::Report(request) => PeerReply::Report(self.handle.own_report(request.scope())),
             PeerCall::SnapshotProgress(request) => {
                 PeerReply::SnapshotProgress(self.report_progress(request).await?)

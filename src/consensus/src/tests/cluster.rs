@@ -88,6 +88,8 @@ pub(super) struct Cluster {
     pub(super) options: state::Options,
     /// Each member's leader priority, which takes effect the next time that member starts.
     pub(super) priorities: BTreeMap<u64, u32>,
+    /// How much log to keep behind a snapshot, which takes effect as each member starts.
+    pub(super) catch_up_bytes: u64,
 }
 
 impl Cluster {
@@ -170,6 +172,7 @@ impl Cluster {
             snapshot_count,
             options: state::Options::default(),
             priorities: BTreeMap::new(),
+            catch_up_bytes: crate::CATCH_UP_BYTES,
         };
         for member in first {
             cluster.start(*member).await;
@@ -210,6 +213,7 @@ impl Cluster {
                 heartbeat: ELECTION_TIMEOUT / 10,
             },
             snapshot_count: self.snapshot_count,
+            catch_up_bytes: self.catch_up_bytes,
             ..Config::new(model::ClusterId::new(0xc1), id(member), members)
         };
         let outlet = MemberWires {
@@ -348,7 +352,13 @@ impl Cluster {
 
     /// Writes more entries than the log retains when no transfer is pinning it.
     pub(super) async fn write_much(&self, member: u64, round: u64) {
-        let writes = (0..crate::CATCH_UP_ENTRIES + 3_000).map(|n| {
+        self.write(member, round, crate::CATCH_UP_ENTRIES + 3_000)
+            .await;
+    }
+
+    /// Writes `count` entries, many at a time.
+    pub(super) async fn write(&self, member: u64, round: u64, count: u64) {
+        let writes = (0..count).map(|n| {
             let handle = self.at(member).handle.clone();
             async move {
                 handle

@@ -162,6 +162,34 @@ async fn slow_member_does_not_block_log_purge() {
     .await;
 }
 
+/// When the limit on bytes sets our goal, openraft purges only up to the previous flush. A member
+/// that's between the two needs the log, because nothing will send it a snapshot.
+#[tokio::test(start_paused = true)]
+async fn member_that_lagged_at_two_flushes_catches_up_in_idle_cluster() {
+    in_virtual_time(async |execution| {
+        let mut cluster = Cluster::run_by(execution, &[1, 2, 3], 1_500).await;
+        let (behind, leader) = (cluster.leader().await, cluster.follower().await);
+        cluster.catch_up_bytes = 500;
+        cluster.stop(leader).await;
+        cluster.start(leader).await;
+        cluster.caught_up(leader, behind).await;
+        cluster.move_leader(behind, leader).await;
+        cluster.write(leader, 0, 1_300).await;
+        // The member is further behind at the second flush, so it counts as slow.
+        for (round, missed) in [(1, 300), (2, 1_800)] {
+            cluster.caught_up(behind, leader).await;
+            cluster.stop(behind).await;
+            sleep(Duration::from_secs(31)).await;
+            cluster.write(leader, round, missed).await;
+            sleep(Duration::from_secs(1)).await;
+            cluster.start(behind).await;
+        }
+        cluster.caught_up(behind, leader).await;
+        cluster.shutdown().await;
+    })
+    .await;
+}
+
 /// If the disk fills up while we're retaining the log for a peer, we need that space back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: writes more entries than the log keeps"]

@@ -224,7 +224,7 @@ impl Peer for Fake {
                     ..ReportResponse::default()
                 })
             }
-            PeerCall::HashKeys(_) | PeerCall::SnapshotProgress(_) => {
+            PeerCall::HashKeys(_) | PeerCall::Losses(_) | PeerCall::SnapshotProgress(_) => {
                 return Absent.call(call, timeout);
             }
         };
