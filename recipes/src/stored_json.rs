@@ -35,10 +35,9 @@ impl RecordBound {
     /// Parses `text`, or returns `None` if it's invalid or exceeds this bound.
     #[must_use]
     pub fn read<T: DeserializeOwned>(self, text: &[u8]) -> Option<T> {
-        // Every value takes at least one byte, so there's no need to count the values in a short
-        // text.
-        let fits =
-            text.len() <= self.bytes && (text.len() <= self.values || count(text).0 <= self.values);
+        // An exact count is slow, so we only make one when the quick estimate is too high.
+        let fits = text.len() <= self.bytes
+            && (values_at_most(text) <= self.values || count(text).0 <= self.values);
         if fits {
             serde_json::from_slice(text).ok()
         } else {
@@ -67,6 +66,15 @@ pub(crate) fn number_after(beginning: &[u8], text: &[u8]) -> Option<u32> {
         .take_while(|byte| byte.is_ascii_digit())
         .count();
     std::str::from_utf8(&rest[..length]).ok()?.parse().ok()
+}
+
+/// Returns an upper bound for the values that [`count`] finds, by also counting the punctuation
+/// inside strings.
+fn values_at_most(text: &[u8]) -> usize {
+    // Each chunk's sum fits in a byte, which lets the compiler vectorize the loop.
+    let starts_value = |byte: &u8| u8::from((*byte == b',') | (*byte == b'[') | (*byte == b'{'));
+    let in_chunk = |chunk: &[u8]| usize::from(chunk.iter().map(starts_value).sum::<u8>());
+    text.chunks(128).map(in_chunk).sum()
 }
 
 /// Returns the number of values and the number of objects in `text`. An empty object or array is

@@ -52,7 +52,7 @@ mod tally;
 pub use ack::{AckOutcome, Acknowledge};
 pub use end_rollout_wait::{EndWait, WaitOutcome};
 pub use fleet::CLIENTS_MAX;
-pub use item::{Content, Item};
+pub use item::{Content, Item, JSON_TYPE, TEXT_TYPE};
 pub use keys::{
     ITEMS_MAX, TIMERS, about_key, acks_prefix, all_sets, app_prefix, is_config_key, number,
     parts_of, release_key, set_of_client_key, set_of_secrets_folder, set_prefix,

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use model::LeaseId;
 
 use super::item::Content;
-use super::keys::{below, release_key};
+use super::keys::release_key;
 use super::part;
 use crate::Ledger;
 use crate::invalid::check_key;
@@ -49,24 +49,31 @@ impl MarkChanges {
         not_secret: &[String],
     ) -> Result<Option<Self>, L::Fault> {
         let not_secret = BTreeSet::from_iter(not_secret);
-        let items = BTreeSet::from_iter(content.items.keys());
+        let items = content.items.iter();
+        let mut keys = Vec::from_iter(items.map(|(key, item)| (key, is_sealed(&item.value))));
+        let absent = not_secret
+            .iter()
+            .filter(|key| !content.items.contains_key(**key));
+        keys.extend(absent.map(|key| (*key, false)));
+        keys.sort();
         let mut changes = Self::default();
         let mut clear = Vec::new();
-        for &key in items.union(&not_secret) {
-            let mark = below(set, part::secret(key));
+        let mut mark = [set, part::SECRETS.as_bytes()].concat();
+        let prefix_bytes = mark.len();
+        for (key, is_secret) in keys {
+            mark.truncate(prefix_bytes);
+            mark.extend_from_slice(key.as_bytes());
             // If the content was copied from a forged release, it may have an item name that's too
             // long to use in a key.
             if check_key(&mark).is_err() {
                 continue;
             }
-            let is_secret = content
-                .items
-                .get(key)
-                .is_some_and(|item| is_sealed(&item.value));
             let is_marked = ledger.get(&mark)?.is_some();
             match (is_secret, is_marked) {
-                (true, false) => changes.added.push(mark),
-                (false, true) if not_secret.contains(key) => changes.removed.push(mark),
+                (true, false) => changes.added.push(mark.clone().into()),
+                (false, true) if not_secret.contains(key) => {
+                    changes.removed.push(mark.clone().into())
+                }
                 (false, true) => clear.push(key),
                 (true, true) | (false, false) => {}
             }

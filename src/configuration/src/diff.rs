@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use crate::item::{Items, plain};
+use crate::item::{Items, in_order, plain};
 use crate::secret::is_sealed;
 
 /// A change to one configuration item, expressed as a JSON Patch operation.
@@ -72,23 +72,25 @@ pub fn schema_change(before: &Content, after: &Content) -> Option<SchemaChange> 
 
 /// Returns the operations that turn `before` into `after`, in key order.
 pub fn diff(before: &Items, after: &Items) -> Vec<PatchOperation> {
-    let keys: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
+    let (mut old, mut new) = (in_order(before), in_order(after));
+    let written = after.iter().filter(|(key, item)| old(key) != Some(item));
+    let removed = before.iter().filter(|(key, _)| new(key).is_none());
+    let keys: BTreeSet<&String> = written.chain(removed).map(|(key, _)| key).collect();
     let operation = |key: &String| {
         let (old, new) = (before.get(key), after.get(key));
         let op = match (old, new) {
             (None, _) => PatchKind::Add,
             (_, None) => PatchKind::Remove,
-            _ if old == new => return None,
             _ => PatchKind::Replace,
         };
-        Some(PatchOperation {
+        PatchOperation {
             op,
             path: pointer(key),
             old: old.map(shown),
             value: new.map(shown),
-        })
+        }
     };
-    keys.into_iter().filter_map(operation).collect()
+    keys.into_iter().map(operation).collect()
 }
 
 /// Returns the keys of the secrets that changed. An item counts if it's secret either before or
@@ -126,7 +128,7 @@ mod tests {
     fn items(items: &[(&str, &str)]) -> Items {
         let item = |value: &str| Item {
             value: value.to_owned().into(),
-            content_type: Some("text/plain".to_owned()),
+            content_type: Some("text/plain".into()),
         };
         items
             .iter()

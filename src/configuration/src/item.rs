@@ -4,12 +4,13 @@
 //! In plain JSON, an item with the JSON media type appears as the value it contains. Any other text
 //! becomes a string, and any other bytes become a base64 string.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use recipes::config::Item;
+use recipes::config::{Item, JSON_TYPE, TEXT_TYPE};
 use recipes::json_memory;
 use serde_json::Value;
 
@@ -22,12 +23,6 @@ const PARSED_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// How deeply a client's JSON may be nested. Clients' parsers stop at 128 levels, and the response
 /// adds a few levels of its own.
 pub const DEPTH_MAX: usize = 100;
-
-/// The media type of an item that was sent as a string.
-const TEXT: &str = "text/plain; charset=utf-8";
-
-/// The media type of an item that was sent as any JSON value other than a string.
-const JSON: &str = "application/json";
 
 /// The overhead of each item in a response, not counting its strings.
 const ITEM_BYTES: usize = 128;
@@ -81,12 +76,13 @@ pub fn plain(item: &Item) -> Value {
 /// `application/json`.
 pub fn plain_item(value: &Value) -> Item {
     let (value, content_type) = match value {
-        Value::String(text) => (text.clone(), TEXT),
-        value => (value.to_string(), JSON),
+        Value::String(text) => (text.clone(), TEXT_TYPE),
+        value => (value.to_string(), JSON_TYPE),
     };
     Item {
-        value: value.into(),
-        content_type: Some(content_type.to_owned()),
+        // The cache keeps these bytes and only counts their length, so drop any spare capacity.
+        value: value.into_bytes().into_boxed_slice().into(),
+        content_type: Some(content_type.into()),
     }
 }
 
@@ -95,13 +91,13 @@ pub fn plain_item(value: &Value) -> Item {
 pub fn file_item(bytes: Bytes) -> Item {
     Item {
         value: bytes,
-        content_type: Some("application/octet-stream".to_owned()),
+        content_type: Some("application/octet-stream".into()),
     }
 }
 
 /// Returns `true` if the item's media type is `application/json`.
 pub fn is_json(item: &Item) -> bool {
-    item.content_type.as_deref() == Some(JSON)
+    item.content_type.as_deref() == Some(JSON_TYPE)
 }
 
 /// Returns the total size of the items in bytes, including their keys.
@@ -151,7 +147,7 @@ pub fn check_parsed_bytes(bytes: usize) -> Result<(), Error> {
 ///
 /// Returns [`Error::Invalid`], naming the item, if an item is more than 100 levels deep. The client
 /// should store that item as text.
-pub fn check_depth(items: &Items) -> Result<(), Error> {
+pub fn check_depth(items: &[(&String, &Item)]) -> Result<(), Error> {
     // Each level takes two bytes for its brackets, so a short value can't be too deep and we don't
     // need to parse it.
     let may_be_deep = |item: &Item| item.value.len() > 2 * DEPTH_MAX && is_json(item);
@@ -186,7 +182,22 @@ pub(crate) fn memory(key: &str, item: &Item) -> usize {
         (true, true) => item.value.len() * SECRET_JSON_FACTOR,
         (false, _) => item.value.len(),
     };
-    ITEM_BYTES + key.len() + item.content_type.as_ref().map_or(0, String::len) + value
+    ITEM_BYTES + key.len() + item.content_type.as_deref().map_or(0, str::len) + value
+}
+
+/// Returns a function that looks up keys in `sorted`, for a caller that asks in ascending order.
+/// This compares each key about once, instead of searching a tree for it.
+pub(crate) fn in_order<'k, T>(
+    sorted: impl IntoIterator<Item = (&'k String, T)>,
+) -> impl FnMut(&str) -> Option<T> {
+    let mut sorted = sorted.into_iter().peekable();
+    move |key| loop {
+        match sorted.peek()?.0.as_str().cmp(key) {
+            Ordering::Less => _ = sorted.next(),
+            Ordering::Equal => return sorted.next().map(|(_, value)| value),
+            Ordering::Greater => return None,
+        }
+    }
 }
 
 #[cfg(test)]
@@ -198,17 +209,17 @@ mod tests {
     fn item(value: &'static [u8], content_type: &str) -> Item {
         Item {
             value: value.into(),
-            content_type: Some(content_type.to_owned()).filter(|text| !text.is_empty()),
+            content_type: (!content_type.is_empty()).then(|| content_type.to_owned().into()),
         }
     }
 
     #[test]
     fn plain_json_round_trips() {
         for (value, bytes, content_type) in [
-            (json!("50"), "50", TEXT),
-            (json!(50), "50", JSON),
-            (json!({"a": [1]}), r#"{"a":[1]}"#, JSON),
-            (json!(""), "", TEXT),
+            (json!("50"), "50", TEXT_TYPE),
+            (json!(50), "50", JSON_TYPE),
+            (json!({"a": [1]}), r#"{"a":[1]}"#, JSON_TYPE),
+            (json!(""), "", TEXT_TYPE),
         ] {
             let item = plain_item(&value);
             assert_eq!(
@@ -224,9 +235,9 @@ mod tests {
         for (value, content_type, expected) in [
             (&b"50"[..], "text/plain", json!("50")),
             (b"50", "", json!("50")),
-            (b"50", JSON, json!(50)),
-            (b"null", JSON, json!(null)),
-            (b"{", JSON, json!("{")),
+            (b"50", JSON_TYPE, json!(50)),
+            (b"null", JSON_TYPE, json!(null)),
+            (b"{", JSON_TYPE, json!("{")),
             (b"\xff", "", json!("/w==")),
         ] {
             let item = item(value, content_type);

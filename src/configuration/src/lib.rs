@@ -21,5 +21,6 @@ pub mod secret;
 pub mod selection;
 pub mod set;
 pub mod spelling;
+pub mod summary;
 
 pub use error::{Error, SchemaError, Violation};

@@ -1,7 +1,7 @@
 //! Holds a parsed release together with its compiled flags.
 //!
 //! Releases are immutable, so all of the work that depends on a release's size is done once, in
-//! [`Release::new`].
+//! [`Release::new`]. Items that are the same as in an earlier release reuse that release's work.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,8 @@ use std::sync::Arc;
 use recipes::config::Content;
 
 use crate::flags::{self, Context, EvaluationError, Flag, Resolution};
-use crate::item::{self, check_parsed_bytes};
+use crate::item::{self, in_order};
+use crate::summary::{SummarizedContent, Summary};
 
 /// The memory overhead of each release, item, and flag, not counting its contents.
 const ENTRY_BYTES: usize = 200;
@@ -19,12 +20,12 @@ const ENTRY_BYTES: usize = 200;
 const COMPILED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A release that's ready for reads and flag evaluation.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Release {
-    content: Arc<Content>,
+    content: Arc<SummarizedContent>,
     /// The items that are flags. A flag is `None` if keeping it would exceed
     /// [`COMPILED_BYTES_MAX`], in which case we recompile it for each evaluation.
-    flags: BTreeMap<String, Option<Flag>>,
+    flags: BTreeMap<String, Option<Arc<Flag>>>,
     size: usize,
     flags_size: usize,
     parsed_bytes: usize,
@@ -32,36 +33,47 @@ pub struct Release {
 }
 
 impl Release {
-    /// Creates a release, measuring its items and compiling its flags.
-    pub fn new(content: Content) -> Self {
-        let length = |text: &Option<String>| text.as_ref().map_or(0, String::len);
+    /// Creates a release, summarizing its items and compiling its flags.
+    ///
+    /// We don't parse the items that `similar` also has, but the result is the same either way. In
+    /// particular, [`Self::memory`] includes everything that the two releases share.
+    pub fn new(content: Arc<Content>, similar: Option<&Self>) -> Self {
+        let empty = Self::default();
+        let similar = similar.unwrap_or(&empty);
+        let mut similar_flag = in_order(&similar.flags);
         let size = item::size(&content.items);
-        let mut memory = ENTRY_BYTES + length(&content.schema) + size;
-        let mut flags = BTreeMap::new();
+        let mut memory = ENTRY_BYTES + content.schema.as_ref().map_or(0, String::len) + size;
+        let mut summaries = Vec::with_capacity(content.items.len());
+        let mut flags = Vec::new();
         let mut flags_size = 0;
         let mut parsed_bytes = 0;
         let mut compiled_bytes = 0;
-        for (key, item) in &content.items {
-            memory += ENTRY_BYTES + length(&item.content_type);
-            let item_bytes = item::memory(key, item);
-            parsed_bytes += item_bytes;
-            // We check the size first because compiling parses the item, and another program may
-            // have written an item that's too large to parse safely.
-            if check_parsed_bytes(item_bytes).is_ok()
-                && let Some(flag) = Flag::compile(key, item)
-            {
-                let fits = compiled_bytes + flag.memory() <= COMPILED_BYTES_MAX;
-                if fits {
-                    compiled_bytes += flag.memory();
+        for (key, item, known) in similar.content.matched(&content.items) {
+            let (summary, flag) = match known {
+                Some(known) => (Arc::clone(known), similar_flag(key).cloned().flatten()),
+                None => {
+                    let (summary, flag) = Summary::new(key, item);
+                    (Arc::new(summary), flag.map(Arc::new))
+                }
+            };
+            memory += ENTRY_BYTES + item.content_type.as_deref().map_or(0, str::len);
+            memory += summary.memory();
+            parsed_bytes += summary.parsed_bytes;
+            if let Some(flag_bytes) = summary.flag_bytes {
+                let mut kept = None;
+                if compiled_bytes + flag_bytes <= COMPILED_BYTES_MAX {
+                    compiled_bytes += flag_bytes;
+                    kept = flag.or_else(|| Flag::compile(key, item).map(Arc::new));
                 }
                 memory += ENTRY_BYTES + key.len();
                 flags_size += key.len() + item.value.len();
-                flags.insert(key.clone(), fits.then_some(flag));
+                flags.push((key.clone(), kept));
             }
+            summaries.push(summary);
         }
         Self {
-            content: Arc::new(content),
-            flags,
+            content: Arc::new(SummarizedContent { content, summaries }),
+            flags: flags.into_iter().collect(),
             size,
             flags_size,
             parsed_bytes,
@@ -70,7 +82,7 @@ impl Release {
     }
 
     /// Returns the release's items and schema.
-    pub const fn content(&self) -> &Arc<Content> {
+    pub const fn content(&self) -> &Arc<SummarizedContent> {
         &self.content
     }
 
@@ -126,10 +138,37 @@ impl Release {
 #[cfg(test)]
 mod tests {
     use recipes::OBJECT_BYTES;
-    use serde_json::{Map, json};
+    use serde_json::{Map, Value, json};
 
     use super::*;
     use crate::item::plain_item;
+
+    fn content(items: &[(&str, &Value)]) -> Arc<Content> {
+        let items = items.iter();
+        Arc::new(Content {
+            items: items
+                .map(|(key, value)| ((*key).to_owned(), plain_item(value)))
+                .collect(),
+            schema: None,
+        })
+    }
+
+    #[test]
+    fn release_reuses_unchanged_flags_and_counts_their_memory() {
+        let flag = |on| json!({"state": "ENABLED", "variants": {"on": on}, "defaultVariant": "on"});
+        let (one, two) = (flag(1), flag(2));
+        let old = Release::new(content(&[("a", &one), ("b", &one), ("d", &one)]), None);
+        let next = content(&[("b", &two), ("c", &one), ("d", &one)]);
+        let new = Release::new(Arc::clone(&next), Some(&old));
+        let compiled = |release: &Release| release.flags["d"].clone().unwrap();
+        assert!(Arc::ptr_eq(&compiled(&old), &compiled(&new)));
+        let evaluated = new.evaluate("b", &mut Context::new(Map::new(), 0));
+        assert_eq!(evaluated.unwrap().value, Some(json!(2)));
+        assert_eq!(
+            format!("{new:?}"),
+            format!("{:?}", Release::new(next, None))
+        );
+    }
 
     #[test]
     fn flags_beyond_compile_budget_still_evaluate() {
@@ -137,17 +176,15 @@ mod tests {
         let variants = json!({"large": {"list": large}, "small": {}});
         let flag = json!({"state": "ENABLED", "variants": variants, "defaultVariant": "small"});
         let items = [("a", &flag), ("b", &flag), ("c", &json!(7))];
-        let release = Release::new(Content {
-            items: items
-                .map(|(key, value)| (key.to_owned(), plain_item(value)))
-                .into(),
-            schema: None,
-        });
+        let release = Release::new(content(&items), None);
         assert!(release.flags["a"].is_some() && release.flags["b"].is_none());
         assert!((COMPILED_BYTES_MAX / 2..COMPILED_BYTES_MAX).contains(&release.memory()));
         let evaluate = |key| release.evaluate(key, &mut Context::new(Map::new(), 0));
         assert_eq!(evaluate("a").unwrap().value, Some(json!({})));
         assert_eq!(evaluate("b"), evaluate("a"));
         assert_eq!(evaluate("c"), Err(EvaluationError::NotAFlag));
+        let with_room = Release::new(content(&items[1..]), Some(&release));
+        assert!(with_room.flags["b"].is_some());
+        assert!(Release::new(content(&items), Some(&with_room)).flags["b"].is_none());
     }
 }

@@ -226,7 +226,7 @@ mod tests {
     fn ciphertext_is_bound_to_key_and_item() {
         let item = Item {
             value: "hunter2".into(),
-            content_type: Some("text/plain".to_owned()),
+            content_type: Some("text/plain".into()),
         };
         let sealed = vault(1)
             .seal(&set("prod"), "db.password", item.clone())

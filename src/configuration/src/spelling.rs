@@ -7,6 +7,7 @@
 //! `hosts[1]`, conflict in the same way.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use recipes::config::Item;
@@ -15,6 +16,7 @@ use serde_json::Value;
 use crate::error::Error;
 use crate::item::{Items, check_memory, is_json, plain};
 use crate::secret::is_sealed;
+use crate::summary::Draft;
 
 /// The hash of a property's [`Name`], along with the property's value as text.
 ///
@@ -66,7 +68,7 @@ impl Name {
 /// Checks that a request doesn't give conflicting values to different spellings of a key.
 ///
 /// `after` is the result of applying the request to `before`, and `named` lists the items that the
-/// request changes. Call [`check_memory`] on `after` first.
+/// request changes. Call [`Draft::check_memory`] first.
 ///
 /// # Errors
 ///
@@ -74,18 +76,18 @@ impl Name {
 /// from another spelling of the same key. The client should use the existing spelling or name both.
 pub fn check_spellings(
     before: &Items,
-    after: &Items,
+    after: &Draft<'_>,
     named: &BTreeSet<&String>,
 ) -> Result<(), Error> {
     let opaque = after
-        .iter()
+        .items()
         .filter(|(_, item)| is_opaque(item))
         .map(|(key, _)| Name::new(key).id())
         .collect();
     // The changes, indexed by property name and old value. Each entry maps the new values to the
     // keys that set them.
     let mut changed: BTreeMap<_, BTreeMap<String, &String>> = BTreeMap::new();
-    for (key, item) in after.iter().filter(|(key, _)| named.contains(key)) {
+    for (key, item) in after.items().filter(|(key, _)| named.contains(key)) {
         let mut old = live_properties(before, key, &opaque);
         for (name, value) in BTreeMap::from_iter(properties(key, item, &opaque)) {
             let old = old.remove(&name);
@@ -94,7 +96,9 @@ pub fn check_spellings(
             }
         }
     }
-    for (key, item) in after.iter().filter(|(key, _)| !named.contains(key)) {
+    let names = changed.keys().map(|(name, _)| *name).collect();
+    let related = after.items_that_may_set(&names);
+    for (key, item) in related.filter(|(key, _)| !named.contains(key)) {
         for (name, value) in properties(key, item, &opaque) {
             // If two spellings already have different values, an earlier request must have named
             // them both, so it's fine to change them individually.
@@ -149,6 +153,16 @@ pub fn check_secret_spellings<'i>(
     Ok(())
 }
 
+/// Returns the hashes of all the property names that an item can set, whichever other items are
+/// opaque. `value` is the item as plain JSON.
+pub(crate) fn possible_names(key: &str, item: &Item, value: &Value) -> Box<[u64]> {
+    let mut names = BTreeSet::new();
+    visit(key, item, value, &|_| true, &mut |name, _| {
+        _ = names.insert(name)
+    });
+    names.into_iter().collect()
+}
+
 /// Returns `true` for a JSON secret. We have to assume it could have any member, because inspecting
 /// it would leak the members' names.
 fn is_opaque(item: &Item) -> bool {
@@ -164,38 +178,56 @@ fn live_properties(live: &Items, key: &String, opaque: &BTreeSet<u64>) -> BTreeM
         .collect()
 }
 
-/// Returns the properties that an item sets.
-///
-/// `opaque` holds the names of the opaque items. An opaque item has to conflict with any key nested
-/// under it, so the item and the nested key both set the [`Name::id_of_members`] property, each to
-/// a different value. So do a list and a key that indexes into it.
+/// Returns the properties that an item sets. `opaque` holds the names of the opaque items.
 fn properties(key: &str, item: &Item, opaque: &BTreeSet<u64>) -> Vec<Property> {
     let mut found = Vec::new();
-    if is_opaque(item) {
-        found.push((Name::new(key).id_of_members(), key.to_owned()));
-    }
-    collect(Name::default(), key, plain(item), opaque, &mut found);
+    let mut add = |name, value: &dyn Display| found.push((name, value.to_string()));
+    visit(
+        key,
+        item,
+        &plain(item),
+        &|name| opaque.contains(&name),
+        &mut add,
+    );
     found
 }
 
-/// Adds the properties in `value` to `found`. `name` is the name built from all the keys above
+/// Calls `found` with each property that an item sets.
+///
+/// An opaque item has to conflict with any key nested under it, so the item and the nested key both
+/// set the [`Name::id_of_members`] property, each to a different value. So do a list and a key that
+/// indexes into it.
+fn visit(
+    key: &str,
+    item: &Item,
+    value: &Value,
+    is_opaque_name: &impl Fn(u64) -> bool,
+    found: &mut impl FnMut(u64, &dyn Display),
+) {
+    if is_opaque(item) {
+        found(Name::new(key).id_of_members(), &key);
+    }
+    visit_value(Name::default(), key, value, is_opaque_name, found);
+}
+
+/// Calls `found` with each property in `value`. `name` is the name built from all the keys above
 /// `key`.
-fn collect(
+fn visit_value(
     mut name: Name,
     key: &str,
-    value: Value,
-    opaque: &BTreeSet<u64>,
-    found: &mut Vec<Property>,
+    value: &Value,
+    is_opaque_name: &impl Fn(u64) -> bool,
+    found: &mut impl FnMut(u64, &dyn Display),
 ) {
     for part in key.split('.') {
-        if opaque.contains(&name.id()) {
-            found.push((name.id_of_members(), String::new()));
+        if is_opaque_name(name.id()) {
+            found(name.id_of_members(), &"");
         }
         for piece in part.split_inclusive('[') {
             let before_bracket = piece.strip_suffix('[');
             name.push(before_bracket.unwrap_or(piece));
             if before_bracket.is_some() {
-                found.push((name.id_of_members(), String::new()));
+                found(name.id_of_members(), &"");
                 name.push("[");
             }
         }
@@ -203,14 +235,14 @@ fn collect(
     match value {
         Value::Object(members) => {
             for (key, member) in members {
-                collect(name.clone(), &key, member, opaque, found);
+                visit_value(name.clone(), key, member, is_opaque_name, found);
             }
         }
         Value::Array(_) => {
-            found.push((name.id(), value.to_string()));
-            found.push((name.id_of_members(), "[]".to_owned()));
+            found(name.id(), value);
+            found(name.id_of_members(), &"[]");
         }
-        Value::String(value) => found.push((name.id(), value)),
-        value => found.push((name.id(), value.to_string())),
+        Value::String(text) => found(name.id(), text),
+        value => found(name.id(), value),
     }
 }

@@ -61,9 +61,13 @@ impl Flag {
         if !is_json(item) || is_sealed(&item.value) {
             return None;
         }
-        let json = plain(item);
+        Self::from_json(key, &plain(item))
+    }
+
+    /// Like [`Self::compile`], for an item that has already been parsed.
+    pub(crate) fn from_json(key: &str, json: &Value) -> Option<Self> {
         if let Value::Bool(value) = json {
-            return Some(Self::Boolean(value));
+            return Some(Self::Boolean(*value));
         }
         let state = json["state"].as_str().unwrap_or_default();
         let signs = [
@@ -72,7 +76,7 @@ impl Flag {
             state.eq_ignore_ascii_case("ENABLED") || state.eq_ignore_ascii_case("DISABLED"),
         ];
         let is_definition = signs.into_iter().filter(|sign| *sign).count() >= 2;
-        is_definition.then(|| match Definition::parse(&json) {
+        is_definition.then(|| match Definition::parse(json) {
             Ok(definition) => Self::Defined(Box::new(definition)),
             Err(error) => Self::Invalid(error.within(key)),
         })
